@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# A cache in front of a node, as docs/operations/http.md sets it up: nginx answers while no node does, and asks again when one
+# A cache in front of a node, as docs/guide/http.md sets it up: nginx answers while no node does, and asks again when one
 # is back. Usage: run.sh path/to/meridian
 #
 # Debian's package `nginx` is enough. Without it there is nothing to run: that is said as SKIPPED.
@@ -77,7 +77,7 @@ python3 -c 'print([3] * 5000)' >"$work/3.json"
     echo "daemon off; worker_processes 1; pid $work/nginx.pid; error_log $work/nginx.log; events {}"
     echo "http { access_log off; client_body_temp_path $work/body; proxy_temp_path $work/proxy;"
     echo "fastcgi_temp_path $work/fastcgi; uwsgi_temp_path $work/uwsgi; scgi_temp_path $work/scgi;"
-    sed -n '/^```nginx$/,/^```$/p' "$here/../../../docs/operations/http.md" | grep -v '^```' | sed \
+    sed -n '/^```nginx$/,/^```$/p' "$here/../../../docs/guide/http.md" | grep -v '^```' | sed \
         -e "s|/var/cache/nginx/meridian|$work/cache|" -e "s|listen 8080|listen 127.0.0.1:$front|" \
         -e "s|server 10.1.0.1:7402|server 127.0.0.1:$http|" -e '/server 10\./d' -e "s|SDK_KEY|$key|"
     echo "}"

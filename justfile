@@ -47,6 +47,10 @@ scripts:
     git ls-files '*.py' ':!node/tests' ':!node/packaging' | xargs mypy --strict --cache-dir target/mypy
     git ls-files .ci/run '*.sh' | xargs shellcheck --severity=warning
 
+# Count the lines of Rust: all but generated code, and the code of the product crates.
+lines:
+    @.ci/lines.py
+
 # Runs all tests so often beside two busy loops, and lists which failed how often.
 flaky TIMES="10":
     .ci/suite.py --times {{TIMES}}

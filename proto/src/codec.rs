@@ -1,4 +1,4 @@
-//! Messages as prost encodes them, in buffers that begin small.
+//! A prost codec with small initial buffers.
 
 use std::marker::PhantomData;
 
@@ -6,11 +6,11 @@ use prost::Message;
 use tonic::codec::{BufferSettings, Codec};
 use tonic_prost::ProstCodec;
 
-/// What each call sets aside at first, and an open stream keeps: tonic's own 8 KiB are most of what a silent stream
-/// costs. A larger message makes its buffer grow.
+/// The initial buffer size of each call. An open stream keeps its buffer, so tonic's default of 8 KiB would
+/// be most of an idle stream's memory.
 const BUFFER_BYTES: usize = 1 << 10;
 
-/// Messages that are ready at the same time go as one, up to here. As tonic has it.
+/// Messages that are ready together are batched up to this size, as by tonic's default.
 const YIELD_BYTES: usize = 32 << 10;
 
 /// Sends a `T` and receives a `U`.

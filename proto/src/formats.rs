@@ -1,23 +1,110 @@
-//! Versions of what outlives a process, all of them. Each rises when a program of the version before could not read what is
-//! written, or would make something else of it; whoever reads one keeps reading those before.
+//! The table of document formats, and the versions of all stored formats.
 //!
-//! What goes over the wire has its version in the name of its package, such as `meridian.config.v1`: fields are added to it,
-//! and never taken away or changed.
+//! A version rises when the previous release cannot read the new data, or would misread it. Readers keep
+//! supporting all earlier versions. `docs/operations/upgrading.md` lists them by release.
 //!
-//! `docs/operations/upgrading.md` has them in a table by release, with what that means for operators. Tests hold both to what
-//! was released.
+//! Wire formats carry their version in the package name, such as `meridian.config.v1`. Fields are only added.
 
-/// A node's data directory: the file that says whose it is, where everything else lies, and the log.
+use std::fmt;
+
+use crate::config;
+
+/// The layout of a node's data directory, its identity file and its log.
 pub const DATA_DIRECTORY: u32 = 1;
 
-/// Files of snapshots and of backups, as containers.
+/// The container format of snapshots and backups.
 pub const SNAPSHOT: u32 = 1;
 
-/// What the commands of the log do, and the rows that they leave, on the disk and in snapshots and backups.
+/// The meaning of log commands, and the rows that they produce.
 pub const STATE: u32 = 1;
 
-/// What a stopped node says of itself for `meridian recover`.
+/// A stopped node's report for `meridian recover`.
 pub const INSPECTION: u32 = 1;
 
-/// The last config known, as clients keep it in a file.
+/// A client's cache file with the last known config.
 pub const CONFIG_CACHE: u32 = 1;
+
+/// How a document is validated and rendered.
+///
+/// To add a format, add it here, to [`Self::ALL`], and to `Format` in `config.proto` and `command.proto`. The
+/// compiler leads to the rest. Validation rules are in `replication/model/src/formats/`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum DocumentFormat {
+    Json,
+    Statsig,
+    Flagd,
+}
+
+impl DocumentFormat {
+    pub const ALL: [Self; 3] = [Self::Json, Self::Statsig, Self::Flagd];
+
+    /// Name, file ending and description. Names are hashed state, because refusals quote them.
+    const fn row(self) -> (&'static str, &'static str, &'static str) {
+        match self {
+            Self::Json => ("json", ".json", "Any JSON"),
+            Self::Statsig => {
+                ("statsig", ".statsig.json", "A Statsig project, as \"download config specs\" gives it")
+            }
+            Self::Flagd => ("flagd", ".flagd.json", "A flagd flag set"),
+        }
+    }
+
+    pub const fn as_str(self) -> &'static str {
+        self.row().0
+    }
+
+    pub const fn file_ending(self) -> &'static str {
+        self.row().1
+    }
+
+    pub const fn description(self) -> &'static str {
+        self.row().2
+    }
+
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|format| format.as_str() == name)
+    }
+
+    /// Splits a file name into its stem and its format. The longest matching ending wins.
+    pub fn split_file_name(name: &str) -> Option<(&str, Self)> {
+        let split = |format: Self| Some((name.strip_suffix(format.file_ending())?, format));
+        Self::ALL.into_iter().filter_map(split).min_by_key(|(stem, _)| stem.len())
+    }
+
+    /// Parses the number of a [`config::Format`]. `None` if it is unspecified or unknown.
+    pub fn from_proto(number: i32) -> Option<Self> {
+        Self::ALL.into_iter().find(|format| config::Format::from(*format) as i32 == number)
+    }
+}
+
+impl From<DocumentFormat> for config::Format {
+    fn from(format: DocumentFormat) -> Self {
+        match format {
+            DocumentFormat::Json => Self::Json,
+            DocumentFormat::Statsig => Self::Statsig,
+            DocumentFormat::Flagd => Self::Flagd,
+        }
+    }
+}
+
+impl fmt::Display for DocumentFormat {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn table_has_every_format_of_the_contract() {
+        for number in (1..).take_while(|number| config::Format::try_from(*number).is_ok()) {
+            let format = DocumentFormat::from_proto(number).expect("`ALL` lists every format");
+            assert_eq!(DocumentFormat::from_name(format.as_str()), Some(format));
+            let file = format!("eu.west{}", format.file_ending());
+            assert_eq!(DocumentFormat::split_file_name(&file), Some(("eu.west", format)));
+        }
+        assert_eq!([0, 99].map(DocumentFormat::from_proto), [None, None]);
+    }
+}

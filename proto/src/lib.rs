@@ -1,4 +1,4 @@
-//! Every byte that leaves a process. No logic lives here: conversions belong to the crate that owns the meaning.
+//! Wire and storage contracts. Conversions belong to the crate that owns the meaning.
 //!
 //! | module | contract | spoken with |
 //! |---|---|---|
@@ -8,7 +8,7 @@
 //! | [`raft`] | peer RPC, log entries, stored rows | other nodes, the disk |
 //! | [`statsig`] | Statsig's forward proxy, vendored | unmodified Statsig SDKs |
 //! | [`flagd`] | flagd's source of flags, vendored | unmodified flagd providers, flagd |
-//! | [`formats`] | versions of what is stored | the disk |
+//! | [`formats`] | document formats, versions of stored formats | the disk |
 
 #![forbid(unsafe_code)]
 
@@ -20,7 +20,7 @@ pub use meridian::config::v1 as config;
 pub use meridian::raft::v1 as raft;
 pub use meridian::relay::v1 as relay;
 
-/// Code that `tests/generated.rs` makes from the `.proto` files. It carries no docs of its own; those files do.
+/// Includes code that `tests/generated.rs` generates from the `.proto` files.
 macro_rules! generated {
     ($package:literal) => {
         include!(concat!("generated/", $package, ".rs"));

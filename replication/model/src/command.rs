@@ -21,6 +21,13 @@ pub struct Command {
     pub mutation: Mutation,
 }
 
+impl Command {
+    /// A command that the cluster issues itself. It has no request id and no origin.
+    pub fn by_cluster(actor: impl Into<String>, mutation: Mutation, time_ms: u64) -> Self {
+        Self { request_id: None, actor: actor.into(), origin: String::new(), time_ms, mutation }
+    }
+}
+
 /// A change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Mutation {

@@ -4,41 +4,13 @@
 //! speak of the plain bytes.
 
 use std::cell::RefCell;
-use std::fmt;
 
 use bytes::Bytes;
+pub use meridian_proto::formats::DocumentFormat as Format;
 use zstd::bulk::Compressor;
 
 use crate::ids::Digest;
 use crate::limits::DOCUMENT_BYTES;
-
-/// How a document is understood, checked and rendered.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Format {
-    /// Any JSON value; its meaning is the application's.
-    Json,
-    /// A Statsig project, "download config specs" version 2.
-    Statsig,
-    /// A flagd flag set.
-    Flagd,
-}
-
-impl Format {
-    /// The name operators use.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Json => "json",
-            Self::Statsig => "statsig",
-            Self::Flagd => "flagd",
-        }
-    }
-}
-
-impl fmt::Display for Format {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
-    }
-}
 
 /// How [`Document::stored`] is encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

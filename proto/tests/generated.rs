@@ -18,6 +18,10 @@ const CONTRACTS: [&str; 8] = [
     "vendor/flagd/sync.proto",
 ];
 
+/// Admin messages that the commands print as they are with `--output json`.
+const PRINTED_AS_JSON: [&str; 9] =
+    ["Answers", "Certificate", "Drill", "Event", "EventCount", "Placement", "RoundTrip", "SdkKey", "Vitals"];
+
 /// Where the product's code is.
 const PRODUCT: &str = "src/generated";
 /// Where the code of etcd's contract is, for the comparison with it.
@@ -27,8 +31,14 @@ const ETCD: &str = "../chaos/src/bench/etcd";
 fn generate(product: &Path, etcd: &Path) {
     let descriptors = protox::compile(CONTRACTS, ["."]).unwrap();
     std::fs::write(product.join("descriptors.bin"), descriptors.encode_to_vec()).unwrap();
-    // Documents and log entries are large: as `Bytes` they are slices of the received buffer, not copies.
-    tonic_prost_build::configure()
+    let builder = PRINTED_AS_JSON.iter().fold(tonic_prost_build::configure(), |builder, message| {
+        builder.type_attribute(format!(".meridian.admin.v1.{message}"), "#[derive(serde::Serialize)]")
+    });
+    builder
+        .field_attribute(".meridian.admin.v1.Vitals.clock_ms", "#[serde(skip)]")
+        .type_attribute(".meridian.admin.v1.Quota", "#[derive(serde::Serialize, serde::Deserialize)]")
+        .type_attribute(".meridian.admin.v1.Quota", "#[serde(deny_unknown_fields)]")
+        // Documents and log entries are large: as `Bytes` they are slices of the received buffer.
         .bytes(".meridian")
         .codec_path("crate::codec::Prost")
         .out_dir(product)

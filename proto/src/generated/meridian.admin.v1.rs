@@ -57,6 +57,7 @@ pub struct CreateEnvironmentResponse {
     pub environment: ::core::option::Option<Environment>,
 }
 /// An SDK key, without its secret.
+#[derive(serde::Serialize)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SdkKey {
     /// First 16 hex digits of the secret's SHA-256.
@@ -245,6 +246,8 @@ pub struct RotateOperatorResponse {
     pub old: ::core::option::Option<Operator>,
 }
 /// What may be asked for, on each node.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(deny_unknown_fields)]
 #[derive(Clone, Copy, PartialEq, ::prost::Message)]
 pub struct Quota {
     /// 0.001 to 1,000,000.
@@ -740,6 +743,7 @@ pub struct DrainResponse {
     pub nodes: ::prost::alloc::vec::Vec<u64>,
 }
 /// Where leaders should be, and whether lost voters are replaced.
+#[derive(serde::Serialize)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Placement {
     /// Rises by one with each change; 0: never set.
@@ -787,6 +791,7 @@ pub struct ListEventsResponse {
     pub events: ::prost::alloc::vec::Vec<Event>,
 }
 /// One change of the cluster itself: members, placement, drains, repairs.
+#[derive(serde::Serialize)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Event {
     #[prost(uint64, tag = "1")]
@@ -934,6 +939,7 @@ pub struct EventCounts {
     #[prost(uint64, repeated, tag = "6")]
     pub missing_nodes: ::prost::alloc::vec::Vec<u64>,
 }
+#[derive(serde::Serialize)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EventCount {
     #[prost(string, tag = "1")]
@@ -965,6 +971,7 @@ pub struct HoldDrillRequest {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HoldDrillResponse {}
 /// What a node says of the drill that it takes part in.
+#[derive(serde::Serialize)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Drill {
     #[prost(string, tag = "1")]
@@ -1126,10 +1133,12 @@ pub mod node {
     }
 }
 /// How a node and its machine are, as the node sees it. What is 0 or absent is not known, unless said otherwise.
+#[derive(serde::Serialize)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Vitals {
     /// Its clock when it was asked.
     #[prost(uint64, tag = "1")]
+    #[serde(skip)]
     pub clock_ms: u64,
     /// Of the file system with its data directory: what the node may still write, and all there is.
     #[prost(uint64, tag = "2")]
@@ -1168,6 +1177,7 @@ pub struct Vitals {
     pub configuration_warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The certificates in one file.
+#[derive(serde::Serialize)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Certificate {
     /// Which setting names the file, e.g. `tls.certificate_file`.
@@ -1176,6 +1186,7 @@ pub struct Certificate {
     #[prost(uint64, tag = "2")]
     pub expires_at_ms: u64,
 }
+#[derive(serde::Serialize)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RoundTrip {
     #[prost(uint64, tag = "1")]
@@ -1185,6 +1196,7 @@ pub struct RoundTrip {
     pub micros: u64,
 }
 /// How the readers of a node fared, as the node sees it.
+#[derive(serde::Serialize)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Answers {
     #[prost(uint64, tag = "1")]

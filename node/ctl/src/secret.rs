@@ -13,16 +13,21 @@ const UNBIASED: u8 = 248;
 /// What a secret is for. Its start lets people and secret scanners tell. SDK keys begin as Statsig's do, because its SDKs write
 /// their key into logs and mask only what follows `secret-`.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Kind {
+pub enum Kind {
     SdkKey,
     OperatorToken,
+    /// An operator token whose hash is in the configuration of the nodes.
+    ConfiguredToken,
+    JoinToken,
 }
 
 /// A new secret, its kind and 32 random characters. Fails where the system has no randomness to give.
-pub(crate) fn generate(kind: Kind) -> Result<Secret, getrandom::Error> {
+pub fn generate(kind: Kind) -> Result<Secret, getrandom::Error> {
     let start = match kind {
         Kind::SdkKey => "secret-",
         Kind::OperatorToken => "op-",
+        Kind::ConfiguredToken => "operator-",
+        Kind::JoinToken => "join-",
     };
     let mut secret = String::from(start);
     let mut random = [0; 2 * CHARACTERS];

@@ -22,7 +22,7 @@ mod rules;
 mod service;
 mod slo;
 mod status;
-mod table;
+pub(crate) mod table;
 
 use std::borrow::Cow;
 use std::io::{self, Write};

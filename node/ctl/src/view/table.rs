@@ -5,21 +5,21 @@ use std::io::{self, Write};
 use super::clean;
 
 /// Rows under a heading; cells are cleaned.
-pub(super) struct Table<const COLUMNS: usize> {
+pub struct Table<const COLUMNS: usize> {
     rows: Vec<[String; COLUMNS]>,
 }
 
 impl<const COLUMNS: usize> Table<COLUMNS> {
-    pub(super) fn new(heading: [&str; COLUMNS]) -> Self {
+    pub fn new(heading: [&str; COLUMNS]) -> Self {
         Self { rows: vec![heading.map(str::to_owned)] }
     }
 
-    pub(super) fn row(&mut self, cells: [String; COLUMNS]) {
+    pub fn row(&mut self, cells: [String; COLUMNS]) {
         self.rows.push(cells.map(|cell| clean(&cell).into_owned()));
     }
 
     /// Two spaces between columns, none at the end of a line.
-    pub(super) fn write(&self, to: &mut dyn Write) -> io::Result<()> {
+    pub fn write(&self, to: &mut dyn Write) -> io::Result<()> {
         let width =
             |column: usize| self.rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
         let widths: [usize; COLUMNS] = std::array::from_fn(width);

@@ -13,6 +13,8 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,targe
 # glibc, certificates of public authorities, and a user that is not root; no shell.
 FROM gcr.io/distroless/cc-debian12:nonroot
 COPY --from=build /image /
+COPY README.md /usr/share/doc/meridian/
+COPY docs /usr/share/doc/meridian/docs
 USER 65532:65532
 VOLUME ["/var/lib/meridian"]
 # SDKs and operators; other nodes; config over HTTP; probes and metrics.

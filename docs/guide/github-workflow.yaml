@@ -1,0 +1,59 @@
+# Plans, applies and checks the configs of a repository. Copy it to .github/workflows/configs.yaml.
+name: configs
+on:
+  pull_request:
+    paths: ["configs/**"]
+  push:
+    branches: [main]
+    paths: ["configs/**"]
+  schedule:
+    - cron: "17 4 * * *"
+
+env:
+  # The image of node/packaging/Dockerfile, in your registry.
+  MERIDIAN: docker run --rm --interactive --volume ./configs:/configs:ro --workdir / --env MERIDIAN_ENDPOINTS --env MERIDIAN_TOKEN ${{ vars.MERIDIAN_IMAGE }}
+  MERIDIAN_ENDPOINTS: ${{ vars.MERIDIAN_ENDPOINTS }}
+
+jobs:
+  plan:
+    if: github.event_name != 'schedule'
+    runs-on: ubuntu-latest
+    env:
+      MERIDIAN_TOKEN: ${{ secrets.MERIDIAN_READER }}
+    steps:
+      - uses: actions/checkout@v5
+      - name: Plan
+        env:
+          WHY: ${{ github.event.head_commit.message || github.event.pull_request.title }}
+        run: |
+          planned() { "$@" || [ $? = 2 ]; }
+          planned $MERIDIAN plan configs > plan.txt
+          planned $MERIDIAN plan configs --message "${WHY%%$'\n'*}" --output json > plan.json
+          { echo '```diff'; cat plan.txt; echo '```'; } >> "$GITHUB_STEP_SUMMARY"
+      - uses: actions/upload-artifact@v4
+        with:
+          name: plan
+          path: plan.json
+
+  apply:
+    if: github.event_name == 'push'
+    needs: plan
+    runs-on: ubuntu-latest
+    environment: production
+    concurrency: configs
+    env:
+      MERIDIAN_TOKEN: ${{ secrets.MERIDIAN_PUBLISHER }}
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: plan
+      - run: $MERIDIAN apply --plan - < plan.json
+
+  drift:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-latest
+    env:
+      MERIDIAN_TOKEN: ${{ secrets.MERIDIAN_READER }}
+    steps:
+      - uses: actions/checkout@v5
+      - run: $MERIDIAN drift configs

@@ -1,5 +1,5 @@
 //! The program itself. Cargo builds it for this test, and CI hurts clusters with what it built.
-#![allow(clippy::unwrap_used, missing_docs)]
+#![allow(clippy::unwrap_used)]
 
 use std::process::Command;
 

@@ -1,5 +1,5 @@
 //! What the first reader of a release costs, in each form, and what everybody after them does.
-#![allow(missing_docs, clippy::unwrap_used)]
+#![allow(clippy::unwrap_used)]
 
 use std::hint::black_box;
 use std::sync::Arc;

@@ -27,7 +27,7 @@ macro_rules! generated {
     };
 }
 
-#[allow(missing_docs, unreachable_pub, clippy::all)] // generated
+#[allow(unreachable_pub, clippy::all)] // generated
 /// The packages, nested as their names say, because generated code refers to its siblings by `super`.
 mod meridian {
     pub mod config {
@@ -52,13 +52,13 @@ mod meridian {
     }
 }
 
-#[allow(missing_docs, unreachable_pub, clippy::all)] // generated
+#[allow(unreachable_pub, clippy::all)] // generated
 /// `statsig_forward_proxy`: Statsig's contract, vendored.
 pub mod statsig {
     generated!("statsig_forward_proxy");
 }
 
-#[allow(missing_docs, unreachable_pub, clippy::all)] // generated
+#[allow(unreachable_pub, clippy::all)] // generated
 /// `flagd.sync.v1`: flagd's contract, vendored.
 pub mod flagd {
     generated!("flagd.sync.v1");

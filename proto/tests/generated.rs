@@ -1,5 +1,5 @@
 //! The code that `.proto` files become is committed, so that a build needs no Protobuf compiler. Here it is held to them.
-#![allow(clippy::unwrap_used, missing_docs)]
+#![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeMap;
 use std::path::Path;

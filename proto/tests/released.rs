@@ -1,6 +1,6 @@
 //! What was released stays: no field, value or method is taken away, and none becomes another one. Nodes, clients and disks of
 //! other versions rest on it.
-#![allow(clippy::unwrap_used, missing_docs)]
+#![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,7 @@
 //! What a decision costs with 100,000 keys that owe something. At most 200 ns is asked for, reading the clock included.
 //!
 //! Measured is the time that the thread has the processor: a decision never waits, and a busy machine shall not count.
-#![allow(missing_docs, clippy::unwrap_used)]
+#![allow(clippy::unwrap_used)]
 
 use std::hint::black_box;
 use std::net::{IpAddr, Ipv4Addr};

@@ -1,5 +1,5 @@
 //! What must hold of the chain of limits, whoever asks whatever when.
-#![allow(clippy::unwrap_used, missing_docs)]
+#![allow(clippy::unwrap_used)]
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr};

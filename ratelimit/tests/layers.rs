@@ -1,5 +1,5 @@
 //! The layers before real services: what a client of each kind is told, and that nothing behind is touched.
-#![allow(clippy::unwrap_used, missing_docs)]
+#![allow(clippy::unwrap_used)]
 
 use std::convert::Infallible;
 use std::net::{IpAddr, Ipv4Addr};

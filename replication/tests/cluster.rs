@@ -1,5 +1,5 @@
 //! Members in one process, over real sockets and real disks.
-#![allow(clippy::unwrap_used, missing_docs)]
+#![allow(clippy::unwrap_used)]
 
 use std::net::TcpListener;
 use std::time::{Duration, Instant};

@@ -1,5 +1,5 @@
 //! What a node can prove about its view, while there is a leader and while there is none.
-#![allow(clippy::unwrap_used, missing_docs)]
+#![allow(clippy::unwrap_used)]
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! Who leads, and how that moves: asked by an operator, wished by the placement, or because a node is drained or stops.
-#![allow(clippy::unwrap_used, missing_docs)]
+#![allow(clippy::unwrap_used)]
 
 use std::time::{Duration, Instant};
 

@@ -1,5 +1,5 @@
 //! How nodes come and go: joining, votes, leaving for good, and what is refused on the way.
-#![allow(clippy::unwrap_used, missing_docs)]
+#![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,5 +1,5 @@
 //! Life after a loss: a majority of the voters gone, or everything but a backup.
-#![allow(clippy::print_stdout, clippy::unwrap_used, missing_docs)]
+#![allow(clippy::print_stdout, clippy::unwrap_used)]
 
 mod support;
 

@@ -1,5 +1,5 @@
 //! Data directories that nodes of earlier versions left, each file compressed. A node of today goes on from them.
-#![allow(clippy::unwrap_used, missing_docs)]
+#![allow(clippy::unwrap_used)]
 
 mod support;
 

@@ -92,6 +92,7 @@
 //! Left to others: what a config means, and what to tell an operator (`meridian-ctl`).
 
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 mod access;
 mod answer;

@@ -2,7 +2,6 @@
 //! compiles. That it does is the test.
 //!
 //! Lines are added here with each release, and none is changed: an error here is one in the applications of others.
-#![allow(missing_docs)]
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,5 @@
 //! What a change and a read of the state cost with ten projects and with ten thousand, and what sealing and opening a document does.
-#![allow(missing_docs, clippy::unwrap_used)]
+#![allow(clippy::unwrap_used)]
 
 use std::hint::black_box;
 

@@ -1,5 +1,5 @@
 //! What the audit chain says of each change, and its stored form.
-#![allow(clippy::unwrap_used, missing_docs)]
+#![allow(clippy::unwrap_used)]
 
 use meridian_model::audit::Record;
 use meridian_model::command::{Command, Mutation};

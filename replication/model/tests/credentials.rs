@@ -1,5 +1,5 @@
 //! Keys, tokens and their limits over time: how they follow one another, and how they end.
-#![allow(clippy::unwrap_used, missing_docs)]
+#![allow(clippy::unwrap_used)]
 
 use meridian_model::command::{Command, Mutation};
 use meridian_model::limits::{EXPIRED_PER_TICK, KEYS_PER_ENVIRONMENT, PROJECTS_PER_OPERATOR};

@@ -1,5 +1,5 @@
 //! What must hold of `State::apply` for any sequence of commands (docs/INVARIANTS.md: I1, I2, I3, I11).
-#![allow(clippy::unwrap_used, missing_docs)]
+#![allow(clippy::unwrap_used)]
 
 mod commands;
 

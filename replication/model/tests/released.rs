@@ -1,6 +1,6 @@
 //! Logs that earlier versions decided, each with the state that came of it. A node of today must come to the same state, and
 //! write those commands as they are there: nodes of both versions share a cluster while it is upgraded, and on the way back.
-#![allow(clippy::unwrap_used, missing_docs)]
+#![allow(clippy::unwrap_used)]
 
 mod commands;
 

@@ -1,5 +1,5 @@
 //! Which release comes after which: what a rollback restores, and what a change of format needs.
-#![allow(clippy::unwrap_used, missing_docs)]
+#![allow(clippy::unwrap_used)]
 
 use meridian_model::state::State;
 use meridian_model::{

@@ -1,5 +1,5 @@
 //! Members in one process, over real sockets and real disks.
-#![allow(clippy::unwrap_used, dead_code, missing_docs, unreachable_pub)]
+#![allow(clippy::unwrap_used, dead_code, unreachable_pub)]
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;

@@ -22,7 +22,7 @@ use meridian_ratelimit::age::MaxAge;
 use meridian_ratelimit::clock::MonotonicClock;
 use meridian_ratelimit::http::Http;
 use meridian_ratelimit::{ByteBudget, Comeback, GuardLayer, Limit, Peer, Quota, Refused, budget, limits};
-use meridian_replication::planted::planted;
+use meridian_replication::failpoint::planted;
 
 use crate::config::Limits;
 

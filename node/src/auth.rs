@@ -16,11 +16,12 @@ use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, KeyHash};
 use meridian_replication::Catalog;
 
-use crate::slo::Canaries;
+use crate::observability::slo::Canaries;
 
 pub mod denials;
 mod operator;
 mod origin;
+pub mod token;
 
 pub use denials::{Denials, Reason};
 pub use operator::{Lack, Operator};

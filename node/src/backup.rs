@@ -1,7 +1,7 @@
 //! Copies of the whole cluster, outside of it: taken by an operator or on a schedule, verified, kept.
 //!
 //! A backup is done when all of it was read back from where it was put: the file that came from a node was proved by the
-//! code that also restores ([`meridian_replication::recovery::verify`]), and what the store gives back has its checksum.
+//! code that also restores ([`meridian_replication::offline::recovery::verify`]), and what the store gives back has its checksum.
 
 mod command;
 mod kept;
@@ -11,7 +11,7 @@ mod target;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
-use meridian_replication::recovery::{self, Archive};
+use meridian_replication::offline::recovery::{self, Archive};
 use tempfile::NamedTempFile;
 
 pub use command::{Backup, run};

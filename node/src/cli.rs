@@ -49,7 +49,7 @@ pub(crate) enum Command {
         --node 3=ap-south/a@10.2.0.1\n  \
         meridian init ./try --cluster-id try --node 1=a/a@127.0.0.1:7400 --node 2=b/a@127.0.0.1:7410 \
         --node 3=c/a@127.0.0.1:7420")]
-    Init(meridian::init::Init),
+    Init(meridian::commands::init::Init),
 
     /// Run a node
     ///
@@ -101,14 +101,14 @@ pub(crate) enum Command {
 
     /// Make certificates
     #[command(subcommand)]
-    Cert(meridian::cert::Command),
+    Cert(meridian::commands::cert::Command),
 
     /// Run a whole cluster on this machine, to try things on
-    Dev(meridian::dev::Args),
+    Dev(meridian::commands::dev::Args),
 
     /// Measure a cluster
     #[command(subcommand)]
-    Bench(meridian::bench::Command),
+    Bench(meridian::commands::bench::Command),
 
     /// Copy everything the cluster holds to a file or an object store, and verify the copy
     ///
@@ -118,11 +118,11 @@ pub(crate) enum Command {
 
     /// Make keys for signed configs, and check the files that applications start from without a node
     #[command(subcommand)]
-    Bundle(meridian::bundle::Command),
+    Bundle(meridian::commands::bundle::Command),
 
     /// Read the record of who did what, and check that nobody changed it
     #[command(subcommand)]
-    Audit(meridian::audit::Command),
+    Audit(meridian::commands::audit::Command),
 
     /// Begin a cluster with a backup: put it into the empty data directory of a stopped node
     ///
@@ -134,7 +134,7 @@ pub(crate) enum Command {
     /// Stop what is left, run `meridian recover inspect --output json` on each survivor, then this on the one whose log
     /// reaches furthest. What nobody holds any more is lost: it is said what that may be, and nothing happens before you
     /// agree. With a majority of the voters left, start them instead.
-    Recover(meridian::recover::Recover),
+    Recover(meridian::commands::recover::Recover),
 
     /// Print what a shell needs to complete this command line
     #[command(after_help = "Examples:\n  \
@@ -207,7 +207,7 @@ pub(crate) struct Edge {
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
     #[command(flatten)]
-    pub(crate) source: meridian::restore::Source,
+    pub(crate) source: meridian::commands::restore::Source,
 
     /// Configuration of the node that is to be the first one
     #[arg(long, value_name = "FILE", env = "MERIDIAN_CONFIG")]

@@ -27,7 +27,7 @@ use meridian_proto::config::config_service_server;
 use meridian_proto::flagd::flag_sync_service_server;
 use meridian_proto::relay::relay_service_server::{self, RelayServiceServer};
 use meridian_proto::statsig::statsig_forward_proxy_server;
-use meridian_replication::relay::Relay;
+use meridian_replication::edge::Relay;
 use meridian_replication::{Handle, Replica};
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
@@ -35,8 +35,8 @@ use tonic::service::interceptor::InterceptedService;
 use tonic_health::pb::health_server::{self, HealthServer};
 use tonic_health::server::{HealthReporter, HealthService};
 
-use crate::access::Access;
 use crate::listener::Protocol;
+use crate::reads::access::Access;
 
 mod access;
 mod admin;

@@ -26,41 +26,17 @@
 
 #![forbid(unsafe_code)]
 
-pub mod access;
 pub mod admission;
-pub mod audit;
 pub mod auth;
 pub mod backup;
-pub mod bench;
-pub mod bundle;
-pub mod cert;
+pub mod commands;
 pub mod config;
-pub mod demand;
-pub mod dev;
-mod diagnosis;
-pub mod doctor;
-pub mod edge;
 pub mod events;
 pub mod grpc;
-pub mod health;
 pub mod http;
-pub mod init;
-pub mod interface;
+pub mod lifecycle;
 pub mod listener;
-pub mod metrics;
-mod node_file;
-pub mod recover;
-pub mod render;
-pub mod restore;
-pub mod serve;
-pub mod service;
-pub mod slo;
-pub mod stamp;
-pub mod supervisor;
-pub mod systemd;
-pub mod telemetry;
+pub mod observability;
+pub mod reads;
+pub mod server;
 pub mod tls;
-pub mod token;
-mod vitals;
-mod watch;
-mod witness;

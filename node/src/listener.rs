@@ -28,14 +28,14 @@ use bytes::Bytes;
 use http_body::Body;
 use meridian_ratelimit::age::MaxAge;
 use meridian_ratelimit::floor::Floor;
-use meridian_replication::host::TcpListener;
+use meridian_replication::platform::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use tower::{BoxError, ServiceExt as _};
 
 use crate::config::Door;
-use crate::service::Service;
+use crate::lifecycle::serving_state::Service;
 
 mod answer;
 mod connection;

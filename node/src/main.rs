@@ -5,10 +5,12 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser as _};
 use futures::future::BoxFuture;
+use meridian::auth::token;
+use meridian::backup;
+use meridian::commands::{audit, bench, bundle, cert, dev, doctor, init, interface, recover, restore};
 use meridian::config::{self, Invalid, Loaded, Log, LogFormat, Sources};
-use meridian::serve::{self, Process};
-use meridian::telemetry;
-use meridian::{audit, backup, bench, bundle, cert, dev, doctor, init, interface, recover, restore, token};
+use meridian::observability::telemetry;
+use meridian::server::{self, Process};
 use meridian_ctl::{Global, OutputFormat};
 use tokio::runtime::Runtime;
 
@@ -78,7 +80,7 @@ type Ended = anyhow::Result<ExitCode>;
 fn run_node(args: Serve) -> Ended {
     let loaded = config::load(Sources::of_process(args.config, args.overrides.set));
     let until_stdin_closes = args.until_stdin_closes;
-    run_process(loaded, |config| &config.log, |config| serve::process(config, until_stdin_closes))
+    run_process(loaded, |config| &config.log, |config| server::process(config, until_stdin_closes))
 }
 
 fn run_edge(args: Edge, as_json: bool) -> Ended {
@@ -89,7 +91,7 @@ fn run_edge(args: Edge, as_json: bool) -> Ended {
         return checked(&loaded, as_json);
     }
     let until_stdin_closes = args.until_stdin_closes;
-    run_process(loaded, |edge| &edge.common.log, |edge| serve::edge::process(edge, until_stdin_closes))
+    run_process(loaded, |edge| &edge.common.log, |edge| server::edge::process(edge, until_stdin_closes))
 }
 
 /// What runs until it is stopped.
@@ -110,7 +112,7 @@ fn run_process<C>(
         tracing::warn!("{warning}");
     }
     let log_format = log(&loaded.config).format;
-    let runtime = serve::runtime()?;
+    let runtime = server::runtime()?;
     let served = runtime.block_on(process(loaded.config));
     // What was left behind goes with the process.
     runtime.shutdown_background();
@@ -120,7 +122,7 @@ fn run_process<C>(
         LogFormat::Json => tracing::error!("{error:#}"),
     }
     // Whoever supervises the process must not start a node again that the others do not want.
-    Ok(if error.is::<serve::Unwelcome>() { USAGE } else { FAILED }.into())
+    Ok(if error.is::<server::Unwelcome>() { USAGE } else { FAILED }.into())
 }
 
 fn check(args: CheckConfig, as_json: bool) -> Ended {

@@ -6,8 +6,8 @@ use openraft::raft::{
 };
 use prost::Message;
 
-use crate::network::wire::Wire;
 use crate::types::{Entry, SnapshotMeta, StoredMembership, TypeConfig};
+use crate::wire::Wire;
 
 /// Decodes a message as it comes from a peer or out of the log; what was taken can be written again. `kind` chooses which
 /// message it is.

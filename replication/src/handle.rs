@@ -12,20 +12,20 @@ use openraft::errors::{ClientWriteError, ForwardToLeader, RaftError};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
-use crate::catalog::Catalog;
+use crate::cluster::status::{NodeReport, NodeStatus, Readiness};
 use crate::error::{Fatal, Leader, ProposeError, ReadError};
-use crate::host::offload;
-use crate::joining;
-use crate::leadership;
 use crate::member::{Lifeline, MemberState, now_ms};
 use crate::membership::Member;
 use crate::membership::change::ListedMember;
+use crate::membership::join;
+use crate::membership::leadership;
 use crate::metrics::StorageMetrics;
-use crate::network::wire::Wire as _;
-use crate::status::{NodeReport, NodeStatus, Readiness};
+use crate::platform::offload;
+use crate::reads::catalog::Catalog;
 use crate::storage;
 use crate::trace::Step;
 use crate::types::{EncodedCommand, Reply, TypeConfig};
+use crate::wire::Wire as _;
 
 /// Proposals that may wait for the log at once. The log blocks Raft itself at 64 MB of unsynced writes.
 const PROPOSED_BYTES: usize = 32 << 20;
@@ -260,7 +260,7 @@ impl Handle {
     /// Asks the leader to remove this node for good, which it does for a learner: neither id nor data directory is of use
     /// afterwards. Bounded by about five seconds; tells in the log whether it worked.
     pub async fn leave(&self) {
-        joining::leave(&self.state).await;
+        join::leave(&self.state).await;
     }
 
     /// Hands leadership over if this node leads, stops Raft, and makes the catalog durable. After it returns the data

@@ -1,72 +1,51 @@
 //! One log, one state, many readers: the regional nodes agree here, through Raft, on what is published.
 //!
 //! [`start`] brings a member up; its [`Handle`] is the only door. Writers propose commands and get the decision of
-//! [`meridian_model::State::apply`]; readers take the [`catalog::View`] and never meet Raft. No type of openraft,
+//! [`meridian_model::State::apply`]; readers take the [`reads::catalog::View`] and never meet Raft. No type of openraft,
 //! `raft-log` or sled is public: this is the only crate that names them.
 
 #![deny(unsafe_code)] // one exception, argued in `storage::fsync_shim`
 
-mod activity;
-mod alarm;
-pub mod audit;
-mod barrier;
-pub mod catalog;
-mod disk;
-pub mod drill;
+pub mod cluster;
+pub mod edge;
 mod error;
-mod export;
-mod formation;
-mod freshness;
+pub mod failpoint;
+mod fatal_signal;
 #[doc(hidden)]
 pub mod fuzzing;
 mod handle;
-pub mod host;
-mod joining;
-mod leader_clock;
-mod leadership;
-mod machine;
 mod member;
 mod membership;
 mod metrics;
 mod network;
+pub mod offline;
 mod options;
-mod placement;
-pub mod planted;
-mod projection;
-mod promotion;
-mod read_index;
-pub mod recovery;
-pub mod relay;
-mod repair;
-mod replica;
-mod sampled;
-mod served_before;
-mod service_state;
+pub mod platform;
+pub mod reads;
 #[cfg(feature = "simulation")]
 pub mod simulation;
-mod state_rows;
-mod status;
+mod state;
 mod storage;
 mod trace;
 mod types;
-mod upkeep;
+pub(crate) mod wire;
 
-pub use activity::Witness;
-pub use barrier::BarrierError;
-pub use catalog::Catalog;
+pub use cluster::activity::Witness;
+pub use cluster::service_state::{Answers, ServiceState};
+pub use cluster::status::{NodeReport, NodeStatus, NotReady, Readiness};
 pub use error::{Fatal, Leader, ProposeError, ReadError, StartError, utc};
-pub use export::Export;
 pub use handle::{Committed, Handle};
-pub use leader_clock::Reading as LeaderClockReading;
-pub use leadership::TransferError;
 pub use membership::Member;
 pub use membership::change::{ChangeError, ListedMember, MembersChanged, MembershipChange};
+pub use membership::leadership::TransferError;
 pub use metrics::{FLUSH_MICROS, Flushes, Follower, StorageMetrics};
 pub use network::tls::{PeerTls, TlsError, peer_name};
 pub use options::{Admits, Founder, Join, Options, Profile, Timing};
-pub use replica::Replica;
-pub use service_state::{Answers, ServiceState};
-pub use status::{NodeReport, NodeStatus, NotReady, Readiness};
+pub use reads::barrier::BarrierError;
+pub use reads::catalog::Catalog;
+pub use reads::leader_clock::Reading as LeaderClockReading;
+pub use reads::replica::Replica;
+pub use state::export::Export;
 pub use trace::Cause;
 
 /// Brings this node up: opens its data directory, rebuilds its catalog if it must, joins the others.
@@ -74,12 +53,12 @@ pub use trace::Cause;
 /// Returns as soon as what is on disk can be served, whether or not any peer is there. `peer_listener` is already
 /// bound: a port in use is the caller's to report. Blocks while the log is replayed: about 3 s for 1 GB.
 #[cfg(not(feature = "simulation"))]
-pub fn start(options: Options, peer_listener: host::Bound) -> Result<Handle, StartError> {
+pub fn start(options: Options, peer_listener: platform::Bound) -> Result<Handle, StartError> {
     member::start(options, peer_listener)
 }
 
 /// Brings this node up on the runtime of the caller: in a simulation there is no other.
 #[cfg(feature = "simulation")]
-pub async fn start(options: Options, peer_listener: host::Bound) -> Result<Handle, StartError> {
+pub async fn start(options: Options, peer_listener: platform::Bound) -> Result<Handle, StartError> {
     member::start(options, peer_listener).await
 }

@@ -15,17 +15,14 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tonic::transport::Server;
 
-use crate::activity::Witnessed;
-use crate::alarm::Alarm;
-use crate::barrier::Barriers;
-use crate::catalog::Catalog;
-use crate::disk::{Disk, refuse};
+use crate::cluster::activity::Witnessed;
+use crate::cluster::status::{NodeStatus, NotReady, Readiness};
+use crate::cluster::trace_sampling::Told;
+use crate::cluster::{drill, service_state};
 use crate::error::{Leader, StartError};
-use crate::freshness::Freshness;
+use crate::fatal_signal::Alarm;
 use crate::handle::Handle;
-use crate::host::{self, TcpListener, block_in_place};
-use crate::leader_clock::LeaderClock;
-use crate::machine::{Machine, SnapshotFiles};
+use crate::membership::{bootstrap, join, leadership, placement, promotion, repair};
 use crate::network::door::Door;
 use crate::network::passport::Home;
 use crate::network::peer::Peers;
@@ -35,17 +32,21 @@ use crate::network::{
     CONNECTION_WINDOW_BYTES, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES, warm,
 };
 use crate::options::{Founder, Join, Options, Timing};
-use crate::projection::Projection;
-use crate::sampled::Told;
-use crate::served_before::ServedBefore;
-use crate::status::{NodeStatus, NotReady, Readiness};
+use crate::platform::{self, TcpListener, block_in_place};
+use crate::reads::barrier::Barriers;
+use crate::reads::catalog::Catalog;
+use crate::reads::freshness;
+use crate::reads::freshness::Freshness;
+use crate::reads::leader_clock::LeaderClock;
+use crate::state::disk::{Disk, refuse};
+use crate::state::machine::{Machine, SnapshotFiles};
+use crate::state::maintenance;
+use crate::state::projection::Projection;
+use crate::state::restart_floor::ServedBefore;
 use crate::storage;
 use crate::storage::identity::DataDir;
 use crate::storage::log::{FlushTimes, LogUsage};
 use crate::types::Raft;
-use crate::{
-    drill, formation, freshness, joining, leadership, placement, promotion, repair, service_state, upkeep,
-};
 
 /// One thread for Raft alone; SDK traffic has others. Its tasks hand each entry on to one another: with a second thread
 /// each hand-over would wake the other one up, which costs a lone publish a tenth of a millisecond. What blocks (the
@@ -262,7 +263,7 @@ impl Lifeline {
 
 /// See [`crate::start`]. The member lives on a thread that owns its runtime, so that the caller's may be any.
 #[cfg(not(feature = "simulation"))]
-pub(crate) fn start(options: Options, listener: host::Bound) -> Result<Handle, StartError> {
+pub(crate) fn start(options: Options, listener: platform::Bound) -> Result<Handle, StartError> {
     let (started, wait) = std::sync::mpsc::channel();
     let thread = std::thread::Builder::new().name("raft".to_owned());
     let spawned = thread.spawn(move || {
@@ -287,7 +288,7 @@ pub(crate) fn start(options: Options, listener: host::Bound) -> Result<Handle, S
 
 /// See [`crate::start`].
 #[cfg(feature = "simulation")]
-pub(crate) async fn start(options: Options, listener: host::Bound) -> Result<Handle, StartError> {
+pub(crate) async fn start(options: Options, listener: platform::Bound) -> Result<Handle, StartError> {
     let (started, wait) = tokio::sync::oneshot::channel();
     tokio::spawn(async move {
         let (lifeline, stopped) = Lifeline::new();
@@ -305,7 +306,7 @@ fn machine(what: &str, source: std::io::Error) -> StartError {
 /// A member from its start to its end. `started` is told how the start went, and answers whether anybody cares.
 async fn live(
     options: Options,
-    listener: host::Bound,
+    listener: platform::Bound,
     lifeline: Lifeline,
     started: impl FnOnce(Result<Handle, StartError>) -> bool,
 ) {
@@ -313,7 +314,8 @@ async fn live(
     let founders = options.founders.clone();
     let door = Door { tls: options.tls.clone(), admits: options.admits.clone() };
     let member = open(options).await.and_then(|state| {
-        let listener = host::adopt(listener).map_err(|source| machine("use the peer listener", source))?;
+        let listener =
+            platform::adopt(listener).map_err(|source| machine("use the peer listener", source))?;
         Ok((state, listener))
     });
     let (state, listener) = match member {
@@ -331,9 +333,9 @@ async fn live(
     tasks.spawn(serve(state.clone(), door, listener));
     tasks.spawn(belong(state.clone(), founders));
     tasks.spawn(promotion::run(state.clone()));
-    tasks.spawn(upkeep::tick(state.clone()));
-    tasks.spawn(upkeep::bound_the_log(state.clone()));
-    tasks.spawn(upkeep::watch_raft(state.clone()));
+    tasks.spawn(maintenance::tick(state.clone()));
+    tasks.spawn(maintenance::bound_the_log(state.clone()));
+    tasks.spawn(maintenance::watch_raft(state.clone()));
     tasks.spawn(warm::keep_warm(state.clone()));
     tasks.spawn(freshness::keep_proving(state.clone()));
     tasks.spawn(placement::keep(state.clone()));
@@ -358,9 +360,9 @@ async fn live(
 /// Gets this node into the cluster, by founding it or by joining it, and sees to it that it is a member.
 async fn belong(state: Arc<MemberState>, founders: BTreeMap<u64, Founder>) {
     if founders.contains_key(&state.home.node_id) {
-        formation::run(state.clone(), founders).await;
+        bootstrap::run(state.clone(), founders).await;
     }
-    joining::run(state).await;
+    join::run(state).await;
 }
 
 /// Opens everything on disk, rebuilds what has to be, and starts Raft on it.

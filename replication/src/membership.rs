@@ -5,8 +5,14 @@ use std::fmt;
 use crate::options::Founder;
 
 pub(crate) mod admission;
+pub(crate) mod bootstrap;
 pub(crate) mod change;
 pub(crate) mod execute;
+pub(crate) mod join;
+pub(crate) mod leadership;
+pub(crate) mod placement;
+pub(crate) mod promotion;
+pub(crate) mod repair;
 pub(crate) mod roster;
 pub(crate) mod rules;
 

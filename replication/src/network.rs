@@ -19,7 +19,6 @@ pub(crate) mod service;
 pub(crate) mod snapshot;
 pub(crate) mod tls;
 pub(crate) mod warm;
-pub(crate) mod wire;
 
 /// One message between peers. Append batches are cut at 2 MB, but one entry may be larger: a document of up to
 /// 4,190,000 bytes that does not compress. Beyond this a peer is wrong.

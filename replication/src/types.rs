@@ -23,8 +23,8 @@ pub(crate) type LogId = openraft::alias::LogIdOf<TypeConfig>;
 pub(crate) type Membership = openraft::Membership<u64, Member>;
 pub(crate) type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
 pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
-pub(crate) type Snapshot = openraft::alias::SnapshotOf<TypeConfig, crate::machine::SnapshotFile>;
-pub(crate) type Raft = openraft::Raft<TypeConfig, crate::machine::Machine>;
+pub(crate) type Snapshot = openraft::alias::SnapshotOf<TypeConfig, crate::state::machine::SnapshotFile>;
+pub(crate) type Raft = openraft::Raft<TypeConfig, crate::state::machine::Machine>;
 pub(crate) type Vote = openraft::alias::VoteOf<TypeConfig>;
 
 /// An encoded `Command` of `meridian.raft.v1`.

@@ -10,7 +10,7 @@ use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
 
 use meridian_model::EnvironmentRef;
-use meridian_replication::recovery::{
+use meridian_replication::offline::recovery::{
     Inspection, Refusal, Restore, Stopped, Verdict, judge, restore, verify,
 };
 use meridian_replication::{Founder, ReadError, Readiness};

@@ -4,9 +4,9 @@ use std::fs;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
+use meridian::commands::dev::Regions;
+use meridian::commands::{cert, init};
 use meridian::config::{self, Config, Sources};
-use meridian::dev::Regions;
-use meridian::{cert, init};
 use meridian_client::Endpoint;
 use tempfile::TempDir;
 

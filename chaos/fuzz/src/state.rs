@@ -5,7 +5,7 @@ use std::fs;
 use bytes::Bytes;
 use meridian_model::row::RowKey;
 use meridian_model::{State, audit, wire};
-use meridian_replication::recovery;
+use meridian_replication::offline::recovery;
 use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
 

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use meridian::demand::Demand;
 use meridian::events::batch::{BATCH_BYTES, Batch, Encoding};
 use meridian::events::{Events, Metrics};
 use meridian::http::config::poll::Poll;
 use meridian::http::negotiation::Holdings;
+use meridian::reads::consistency::Demand;
 use meridian_model::{Digest, EnvironmentRef};
 use meridian_proto::raft::ActivityRequest;
 use meridian_proto::{config, statsig};

@@ -9,7 +9,7 @@ use anyhow::Context as _;
 
 use crate::soak;
 
-/// What nodes and clients look for: see `replication/src/planted.rs`.
+/// What nodes and clients look for: see `replication/src/failpoint.rs`.
 const VARIABLE: &str = "MERIDIAN_PLANTED";
 
 /// Each bug with what it does.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use meridian::config::{self, Sources};
-use meridian::serve::{self, Listeners};
+use meridian::server::{self, Listeners};
 use sha2::{Digest as _, Sha256};
 use turmoil::net::TcpListener;
 
@@ -81,6 +81,6 @@ pub(crate) async fn run(file: PathBuf) -> turmoil::Result {
         http: bind(HTTP).await?,
         admin: bind(ADMIN).await?,
     };
-    serve::run(loaded.config, listeners, std::future::pending()).await?;
+    server::run(loaded.config, listeners, std::future::pending()).await?;
     Err("the node stopped, and nobody had asked for it".into())
 }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
-use meridian::telemetry::with_causes;
+use meridian::observability::telemetry::with_causes;
 use meridian_chaos::check;
 use meridian_chaos::recording::{Breakdown, End, Event, Recording};
 use turmoil::Sim;

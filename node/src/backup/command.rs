@@ -7,7 +7,7 @@ use anyhow::{Context as _, ensure};
 use clap::{Args, Subcommand};
 use futures::future::BoxFuture;
 use meridian_ctl::Global;
-use meridian_replication::recovery::Archive;
+use meridian_replication::offline::recovery::Archive;
 use serde_json::json;
 use tempfile::NamedTempFile;
 

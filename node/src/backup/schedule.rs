@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use super::kept::Kept;
 use super::{Target, keep, verified};
 use crate::config;
-use crate::telemetry::with_causes;
+use crate::observability::telemetry::with_causes;
 
 /// How often it is looked whether a backup is due, at most: nodes that lead alternately must not each wait a whole
 /// interval.

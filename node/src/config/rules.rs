@@ -8,7 +8,7 @@ use meridian_replication::Timing;
 
 use super::reader::Reader;
 use super::{Config, Founder, Listen};
-use crate::bundle::Signing;
+use crate::commands::bundle::Signing;
 
 pub(super) fn identity(reader: &mut Reader, node_id: Option<u64>, data_dir: Option<&PathBuf>) {
     if node_id == Some(0) {

@@ -20,7 +20,7 @@ use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use meridian_model::EnvironmentRef;
-use meridian_replication::host;
+use meridian_replication::platform;
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use reqwest::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use reqwest::{Client, RequestBuilder, StatusCode};
@@ -114,7 +114,7 @@ pub fn spawn(
         metrics,
     };
     let (ended, end) = oneshot::channel();
-    host::spawn_apart("events", async move {
+    platform::spawn_apart("events", async move {
         forwarder.run().await;
         // Nobody listens any more when the whole process is ending.
         let _ = ended.send(());
@@ -361,7 +361,7 @@ async fn answer(sending: &mut Option<Sending>) -> Answer {
 async fn deliver(request: RequestBuilder, packed: Bytes) -> Answer {
     match request.header(CONTENT_ENCODING, "gzip").body(packed).send().await {
         Ok(response) => judge(response.status()),
-        Err(error) => Answer::Failed(crate::telemetry::with_causes(&error.without_url())),
+        Err(error) => Answer::Failed(crate::observability::telemetry::with_causes(&error.without_url())),
     }
 }
 

@@ -7,7 +7,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
 
-use crate::metrics::show;
+use crate::observability::metrics::show;
 
 /// Counters of one node. Cheap to clone.
 #[derive(Clone, Debug, Default)]

@@ -8,11 +8,11 @@ use meridian_replication::Readiness;
 use tonic::{Code, Status};
 
 use super::{lookup, status};
-pub(super) use crate::access::{Access, Reader};
 use crate::auth::{self, Denied, Holder, Known, Reason};
-use crate::demand::Demand;
-use crate::slo::Asker;
-use crate::telemetry::Answering;
+use crate::observability::slo::Asker;
+use crate::observability::telemetry::Answering;
+pub(super) use crate::reads::access::{Access, Reader};
+use crate::reads::consistency::Demand;
 
 /// Who calls, as far as the head of the request tells.
 pub(super) struct Caller<'a> {

@@ -31,7 +31,7 @@ use super::{deadline, flagd, sdk, web};
 use crate::admission::Class;
 use crate::auth::{self, Holder, Known};
 use crate::listener::{Answers, Asked, Origin};
-use crate::slo::Asker;
+use crate::observability::slo::Asker;
 
 /// Answers every call. Cheap to clone.
 #[derive(Clone)]

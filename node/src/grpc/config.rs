@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::http::{HeaderName, HeaderValue, Response};
 use bytes::Bytes;
 use meridian_proto::config::{GetConfigRequest, GetConfigResponse, WatchConfigRequest, WatchConfigResponse};
-use meridian_replication::catalog::{Served, View};
+use meridian_replication::reads::catalog::{Served, View};
 use prost::Message as _;
 use tonic::Status;
 
@@ -16,9 +16,9 @@ use super::replies::{ENCODING, Messages, Reply, Tail};
 use super::watch::{self, Feed};
 use super::{canary, status, wire};
 use crate::admission::Held;
-use crate::demand::Demand;
-use crate::stamp::Stamp;
-use crate::watch::{Position, Step};
+use crate::reads::consistency::Demand;
+use crate::reads::freshness::Stamp;
+use crate::reads::watch::{Position, Step};
 
 /// Serves published bytes as they are.
 pub(super) struct Config<'a>(pub(super) &'a Arc<Access>);

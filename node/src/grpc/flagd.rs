@@ -15,7 +15,7 @@ use axum::http::{HeaderMap, Response};
 use bytes::Bytes;
 use meridian_model::{EnvironmentRef, Format};
 use meridian_proto::flagd::{FetchAllFlagsRequest, GetMetadataResponse, SyncFlagsRequest, SyncFlagsResponse};
-use meridian_replication::catalog::{Served, View};
+use meridian_replication::reads::catalog::{Served, View};
 use tonic::Status;
 
 use super::access::{Access, Call, Caller, Reader};
@@ -24,11 +24,11 @@ use super::status;
 use super::watch::{self, Feed};
 use crate::admission::Held;
 use crate::auth;
-use crate::demand::Demand;
-use crate::render::cache::Renderings;
-use crate::render::flagd;
-use crate::stamp::Stamp;
-use crate::watch::{Position, Step};
+use crate::reads::consistency::Demand;
+use crate::reads::freshness::Stamp;
+use crate::reads::render::cache::Renderings;
+use crate::reads::render::flagd;
+use crate::reads::watch::{Position, Step};
 
 /// Providers take a second and more to come back after they lost a stream. A node that misses nothing older has all that
 /// they were sent elsewhere.

@@ -13,8 +13,8 @@ use tonic::Code;
 
 use super::methods::Method;
 use crate::admission::Class;
-use crate::metrics::show;
-use crate::slo::{self, Asker, Tally};
+use crate::observability::metrics::show;
+use crate::observability::slo::{self, Asker, Tally};
 
 /// Counters of one listener. Cheap to clone.
 #[derive(Clone, Debug)]

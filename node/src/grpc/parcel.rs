@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use axum::http::{HeaderMap, HeaderName};
 use meridian_model::{EnvironmentRef, Version};
-use meridian_replication::catalog::{Served, View};
-use meridian_replication::planted::planted;
+use meridian_replication::failpoint::planted;
+use meridian_replication::reads::catalog::{Served, View};
 use tonic::Status;
 
 use super::access::Access;
 use super::replies::Tail;
 use super::status;
-use crate::render::cache::Renderings;
+use crate::reads::render::cache::Renderings;
 
 /// Numbers of `document` and `patch` in `GetConfigResponse` and `WatchConfigResponse`.
 const DOCUMENT_FIELD: u32 = 4;

@@ -1,7 +1,7 @@
 //! `meridian.relay.v1.RelayService`: what edges follow, to serve what this node serves.
 //!
 //! One stream for each edge, however many environments there are; what goes over it is decided in
-//! [`meridian_replication::relay`]. It takes an operator token with the role of an edge, and tells of its projects. Of keys and
+//! [`meridian_replication::edge`]. It takes an operator token with the role of an edge, and tells of its projects. Of keys and
 //! tokens only hashes are told.
 
 use std::collections::HashSet;
@@ -13,18 +13,18 @@ use futures::stream::BoxStream;
 use meridian_model::{Digest, KeyHash, Role};
 use meridian_proto::relay::relay_service_server::RelayService;
 use meridian_proto::relay::{FollowRequest, FollowResponse, ProveRequest, ProveResponse};
-use meridian_replication::relay::{Scope, Supply, SupplyError};
+use meridian_replication::edge::{Scope, Supply, SupplyError};
 use tokio::time::{Instant, sleep_until};
 use tonic::{Extensions, Request, Response, Status};
 
 use super::access::{Access, Call};
 use super::streams::Open;
 use super::{State, lookup, status};
-use crate::access::Ended;
 use crate::auth::{self, Operator, Reason};
-use crate::service::Departure;
-use crate::stamp::millis;
-use crate::telemetry;
+use crate::lifecycle::serving_state::Departure;
+use crate::observability::telemetry;
+use crate::reads::access::Ended;
+use crate::reads::freshness::millis;
 
 /// For the leader to confirm that it leads. Edges ask with the patience of their readers, which is no longer.
 const CONFIRMATION: Duration = Duration::from_millis(1_500);

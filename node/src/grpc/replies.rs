@@ -25,7 +25,7 @@ use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 use tonic::Status;
 
 use crate::admission::Held;
-use crate::watch::Payload;
+use crate::reads::watch::Payload;
 
 /// What all who are sent the same share of a message: fields that were encoded before, and the last one, of type `bytes` or
 /// `string`. The message has neither.

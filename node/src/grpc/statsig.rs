@@ -15,18 +15,18 @@ use bytes::Bytes;
 use meridian_model::{EnvironmentRef, Format};
 use meridian_proto::statsig::config_spec_request::ApiVersion;
 use meridian_proto::statsig::{ConfigSpecRequest, ConfigSpecResponse};
-use meridian_replication::catalog::{Served, View};
+use meridian_replication::reads::catalog::{Served, View};
 use tonic::Status;
 
 use super::access::{Access, Call, Caller, Reader};
 use super::replies::{Messages, Reply, Tail};
 use super::status;
 use super::watch::{self, Feed};
-use crate::demand::Demand;
-use crate::render::cache::Renderings;
-use crate::render::coding::Coding;
-use crate::render::statsig::{EMPTY, EMPTY_TIME_MS, NO_UPDATES};
-use crate::stamp::Stamp;
+use crate::reads::consistency::Demand;
+use crate::reads::freshness::Stamp;
+use crate::reads::render::cache::Renderings;
+use crate::reads::render::coding::Coding;
+use crate::reads::render::statsig::{EMPTY, EMPTY_TIME_MS, NO_UPDATES};
 
 /// Silence after which a stream says that there is nothing new: proxies on the way close what looks dead.
 const SILENCE: Duration = Duration::from_secs(30);

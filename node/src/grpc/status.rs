@@ -6,7 +6,7 @@ use meridian_model::validate::{Finding, Severity};
 use meridian_model::{Refusal, RequestId};
 use meridian_proto::admin;
 use meridian_ratelimit::grpc::RETRY_PUSHBACK;
-use meridian_replication::drill::DrillError;
+use meridian_replication::cluster::drill::DrillError;
 use meridian_replication::{
     BarrierError, ChangeError, Leader, NotReady, ProposeError, ReadError, TransferError,
 };
@@ -16,11 +16,11 @@ use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
 use super::{reason, wire};
-use crate::access::Ended;
 use crate::auth::{Denied, Lack};
-use crate::demand::{Malformed, Unproved};
-use crate::render::cache;
-use crate::service::Away;
+use crate::lifecycle::serving_state::Away;
+use crate::reads::access::Ended;
+use crate::reads::consistency::{Malformed, Unproved};
+use crate::reads::render::cache;
 
 /// Metadata in which a node that does not lead names the one that does.
 const LEADER: &str = "meridian-leader";

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use axum::http::Response;
 use futures::StreamExt as _;
 use meridian_model::EnvironmentRef;
-use meridian_replication::catalog::View;
+use meridian_replication::reads::catalog::View;
 use prost::Message;
 use tonic::Status;
 
 use super::access::{Access, Caller, Reader};
 use super::replies::{Messages, Reply, Tail};
-use crate::demand::Demand;
-use crate::stamp::Stamp;
-pub(super) use crate::watch::Feed;
-use crate::watch::{self, Sent, Watch};
+use crate::reads::consistency::Demand;
+use crate::reads::freshness::Stamp;
+pub(super) use crate::reads::watch::Feed;
+use crate::reads::watch::{self, Sent, Watch};
 
 /// Follows an environment for as long as the reader may. Ends with an error only, never with OK.
 pub(super) async fn follow<F: Feed<Document = Tail, Error = Status, Message: Message>>(

@@ -11,16 +11,17 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
 use axum::{Json, Router};
-use meridian_replication::host;
+use meridian_replication::platform;
 use serde_json::json;
 use tokio::runtime;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use super::console;
-use crate::health::{Health, Unfit};
-use crate::metrics::{Format, Metrics};
-use crate::{listener, slo};
+use crate::lifecycle::health::{Health, Unfit};
+use crate::listener;
+use crate::observability::metrics::{Format, Metrics};
+use crate::observability::slo;
 
 /// Connections that there is room for: probes, scrapers and a few people. It has its own, so that SDKs take none.
 pub const CONNECTIONS: usize = 64;
@@ -53,7 +54,7 @@ pub enum Error {
 
 /// Starts the thread. What it returns ends with the listener.
 pub fn spawn(
-    listener: host::Bound,
+    listener: platform::Bound,
     health: Health,
     metrics: Arc<Metrics>,
     console: console::Source,
@@ -62,9 +63,9 @@ pub fn spawn(
 ) -> Result<impl Future<Output = Result<(), Error>> + Send + 'static, io::Error> {
     let (ended, end) = oneshot::channel();
     let node = Node { health, metrics, runtime: runtime::Handle::current() };
-    host::spawn_apart("admin", async move {
+    platform::spawn_apart("admin", async move {
         let served = async {
-            let listener = host::adopt(listener)?;
+            let listener = platform::adopt(listener)?;
             let Ok(()) = listener::serve(listener, router(node, console), options, stopping).await;
             io::Result::Ok(())
         };

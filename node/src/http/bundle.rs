@@ -21,11 +21,11 @@ use meridian_proto::config::Freshness;
 use tower::ServiceExt as _;
 
 use super::refusal::Refusal;
-use crate::access::Access;
 use crate::admission::Carried;
-use crate::bundle::Signing;
+use crate::commands::bundle::Signing;
 use crate::grpc::wire;
 use crate::listener::Origin;
+use crate::reads::access::Access;
 use crate::tls::Wrong;
 
 /// What bundles are made from.

@@ -27,17 +27,17 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use bytes::Bytes;
 use meridian_model::{Document, EnvironmentRef, Release, Version};
-use meridian_replication::catalog::View;
+use meridian_replication::reads::catalog::View;
 
 use super::negotiation::{Holdings, tag};
 use super::refusal::Refusal;
-use crate::access::{Access, Reader};
 use crate::admission::{Carried, Class, Held};
 use crate::auth::{self, Denied, Known, Reason};
-use crate::demand::Demand;
-use crate::render::coding::Coding;
-use crate::slo::Asker;
-use crate::telemetry::Answering;
+use crate::observability::slo::Asker;
+use crate::observability::telemetry::Answering;
+use crate::reads::access::{Access, Reader};
+use crate::reads::consistency::Demand;
+use crate::reads::render::coding::Coding;
 
 mod caching;
 mod follow;
@@ -280,7 +280,7 @@ impl Source {
             Due::NotModified(_) | Due::NothingNewer => Held::default(),
         };
         let mut headers = HeaderMap::from_iter([(CACHE_CONTROL, self.caching.version.clone())]);
-        crate::stamp::name(release, &mut headers);
+        crate::reads::freshness::name(release, &mut headers);
         let load = async {
             if version == served.release.version {
                 return Ok(served.document.clone());

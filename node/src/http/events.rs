@@ -20,16 +20,16 @@ use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use meridian_model::{EnvironmentRef, Name};
 use meridian_ratelimit::clock::MonotonicClock;
 use meridian_ratelimit::{ByteBudget, Comeback, budget};
-use meridian_replication::host::offload;
+use meridian_replication::platform::offload;
 use serde_json::json;
 use tokio::sync::Semaphore;
 
 use super::refusal::Refusal;
-use crate::access::Access;
 use crate::auth::{self, Known, Reason};
 use crate::events::Metrics;
 use crate::events::batch::{self, BATCH_BYTES, Batch, Encoding};
 use crate::events::forward::Outbox;
+use crate::reads::access::Access;
 
 /// Bodies of batches that are on their way in, or wait to be read.
 const RECEIVED_BYTES: u64 = 32 << 20;

@@ -10,11 +10,11 @@ use meridian_proto::config;
 use meridian_ratelimit::Refused;
 use serde_json::json;
 
-use crate::access::Ended;
 use crate::auth::{Denied, Reason};
-use crate::demand::Unproved;
-use crate::health::Unfit;
-use crate::render::cache;
+use crate::lifecycle::health::Unfit;
+use crate::reads::access::Ended;
+use crate::reads::consistency::Unproved;
+use crate::reads::render::cache;
 
 /// An answer that is a refusal. It is made where the reason is found.
 #[derive(Debug)]

@@ -24,20 +24,20 @@ use axum::routing::{any, get};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use meridian_model::{EnvironmentRef, Format};
-use meridian_replication::catalog::{Served, View};
+use meridian_replication::reads::catalog::{Served, View};
 use serde::Deserialize;
 
 use super::config::Metrics;
 use super::negotiation::Accepted;
 use super::refusal::Refusal;
-use crate::access::Access;
 use crate::admission::Carried;
 use crate::auth::{self, Holder, Known, Reason};
-use crate::render::coding::Coding;
-use crate::render::statsig::{EMPTY, EMPTY_TIME_MS, NO_UPDATES};
-use crate::slo::Asker;
-use crate::stamp::Stamp;
-use crate::telemetry::Answering;
+use crate::observability::slo::Asker;
+use crate::observability::telemetry::Answering;
+use crate::reads::access::Access;
+use crate::reads::freshness::Stamp;
+use crate::reads::render::coding::Coding;
+use crate::reads::render::statsig::{EMPTY, EMPTY_TIME_MS, NO_UPDATES};
 
 /// What is read of a body: SDKs send `sinceTime` in it, and a few lines about themselves.
 const BODY_BYTES: usize = 16 << 10;

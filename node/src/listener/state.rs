@@ -13,7 +13,7 @@ use super::metrics::{Counts, Reason};
 use super::streams::Stream;
 use super::wire::Wire;
 use super::{Options, Origin};
-use crate::service::Service;
+use crate::lifecycle::serving_state::Service;
 
 /// Clients that send one request after the other may lose one if the connection is closed in between (hyper's does not send it
 /// again). So it is closed when nothing came for so long, and after so many pauses in any case.

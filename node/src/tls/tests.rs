@@ -33,8 +33,8 @@ use super::material::provider;
 use super::testing::{Authority, ClientAuth, ServerAuth, Signed, Wanted, write, year};
 use super::*;
 use crate::config::{Clients, Door};
+use crate::lifecycle::serving_state::Service;
 use crate::listener::{self, Places};
-use crate::service::Service;
 
 const DEADLINE: Duration = Duration::from_secs(20);
 

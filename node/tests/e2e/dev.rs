@@ -109,7 +109,7 @@ fn what_it_cannot_do_it_says() {
     meridian(&["dev", "--base-port", "0", "--data-dir", file.to_str().unwrap()])
         .fails(1, &[file.to_str().unwrap(), "another --data-dir"]);
 
-    let ports = meridian::dev::Ports::free(3).unwrap();
+    let ports = meridian::commands::dev::Ports::free(3).unwrap();
     let taken = ports.of_region(2).http;
     let _held = TcpListener::bind(taken).unwrap();
     meridian(&["dev", "--base-port", &ports.base().to_string()])

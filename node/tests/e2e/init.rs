@@ -1,6 +1,6 @@
 //! `meridian init` writes a cluster that starts, and that only those enter who have its certificates.
 
-use meridian::dev::Ports;
+use meridian::commands::dev::Ports;
 use serde_json::Value;
 
 use crate::support::{Process, Ran, SOON, eventually, http_get, meridian, meridian_with};

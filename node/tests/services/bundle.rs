@@ -1,7 +1,7 @@
 //! Signed configs: who gets one, and that it is what was published.
 
 use bytes::Bytes;
-use meridian::bundle::{self, Command};
+use meridian::commands::bundle::{self, Command};
 use meridian_client::bundle::{Bundle, PublicKey};
 use meridian_proto::config::Format;
 

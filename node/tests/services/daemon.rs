@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use meridian::config::{self, Config, Listen, Sources};
-use meridian::serve::{self, Listeners, Stop};
+use meridian::server::{self, Listeners, Stop};
 use meridian_proto::admin::admin_service_client::AdminServiceClient;
 use meridian_proto::admin::{
     ClusterStatusRequest, ClusterStatusResponse, CreateEnvironmentRequest, CreateKeyRequest,
@@ -167,7 +167,7 @@ impl Daemon {
             }
             Stop::ForNow
         };
-        let ended = tokio::spawn(serve::run(self.config.clone(), listeners, asked));
+        let ended = tokio::spawn(server::run(self.config.clone(), listeners, asked));
         self.running = Some(Running { stop, ended });
     }
 

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::Either;
-use meridian::access::Access;
 use meridian::config::{Limits, Listen};
 use meridian::grpc::State;
 use meridian::http::console;
-use meridian::metrics::{self, Metrics};
-use meridian::serve::{Front, Listeners};
-use meridian::supervisor::Supervisor;
+use meridian::lifecycle::supervisor::Supervisor;
+use meridian::observability::metrics::{self, Metrics};
+use meridian::reads::access::Access;
+use meridian::server::{Front, Listeners};
 use meridian_proto::admin::admin_service_client::AdminServiceClient;
 use meridian_proto::admin::{
     CreateEnvironmentRequest, CreateKeyRequest, CreateProjectRequest, PublishRequest,

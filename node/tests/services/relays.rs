@@ -4,7 +4,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use meridian::config::{self, Listen, Sources};
-use meridian::serve::{self, Stop, edge::Listeners};
+use meridian::server::edge::Listeners;
+use meridian::server::{self, Stop};
 use meridian_proto::admin::admin_service_client::AdminServiceClient;
 use meridian_proto::admin::{
     CreateKeyRequest, CreateOperatorRequest, ListProjectsRequest, RevokeKeyRequest, Role,
@@ -78,7 +79,7 @@ impl Edge {
             }
             Stop::ForNow
         };
-        let ended = tokio::spawn(serve::edge::run(self.config.clone(), listeners, asked));
+        let ended = tokio::spawn(server::edge::run(self.config.clone(), listeners, asked));
         self.running = Some(Running { stop, ended });
     }
 

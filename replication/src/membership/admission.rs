@@ -19,14 +19,14 @@ use super::Member;
 use super::change::{ChangeError, ListedMember, MembersChanged, MembershipChange};
 use super::execute::{self, Asked, By, CLUSTER, Step, Turn};
 use super::roster::Roster;
-use crate::leadership;
 use crate::member::MemberState;
+use crate::membership::leadership;
 use crate::network::meeting::{Unmet, meet};
 use crate::network::passport::Caller;
-use crate::network::wire::Wire as _;
-use crate::state_rows::encode_membership;
+use crate::state::rows::encode_membership;
 use crate::storage::store::MAX_MEMBERSHIP_BYTES;
 use crate::types::{Membership, StoredMembership};
+use crate::wire::Wire as _;
 
 /// For writing a newcomer down. It asks again.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);

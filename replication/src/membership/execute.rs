@@ -20,8 +20,8 @@ use super::change::{ChangeError, ListedMember, MembersChanged, MembershipChange}
 use super::roster::Roster;
 use super::rules::{self, Broken, Goal};
 use super::{Member, admission};
-use crate::leadership;
 use crate::member::{MemberState, now_ms};
+use crate::membership::leadership;
 use crate::types::{EncodedCommand, TypeConfig};
 
 /// How often it is looked whether the membership has settled: about a round trip.

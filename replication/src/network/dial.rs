@@ -96,7 +96,7 @@ fn plain(endpoint: &Endpoint) -> Channel {
 fn plain(endpoint: &Endpoint) -> Channel {
     endpoint.connect_with_connector_lazy(service_fn(async |uri: Uri| {
         let address = (uri.host().unwrap_or_default(), uri.port_u16().unwrap_or_default());
-        crate::host::TcpStream::connect(address).await.map(TokioIo::new)
+        crate::platform::TcpStream::connect(address).await.map(TokioIo::new)
     }))
 }
 

@@ -21,8 +21,8 @@ use tonic::transport::server::Connected;
 
 use super::certificate::Certificate;
 use super::tls::PeerTls;
-use crate::host::{TcpListener, TcpStream};
 use crate::options::Admits;
+use crate::platform::{TcpListener, TcpStream};
 
 /// Handshakes under way. While there are as many, nobody else is accepted.
 const HANDSHAKES_MAX: usize = 64;

@@ -6,7 +6,7 @@ use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
 use super::door::Arrival;
-use crate::drill::Way;
+use crate::cluster::drill::Way;
 use crate::trace::{self, TRACEPARENT};
 
 const CLUSTER: &str = "meridian-cluster-bin";

@@ -32,12 +32,12 @@ use super::piggyback::piggyback_commits;
 use super::search::{Granted, Search};
 use super::snapshot::{self, Sending};
 use super::tls::PeerTls;
-use super::wire::{Malformed, Wire};
-use crate::drill::{self, Drills};
-use crate::machine::SnapshotFile;
+use crate::cluster::drill::{self, Drills};
+use crate::failpoint::planted;
 use crate::membership::Member;
-use crate::planted::planted;
+use crate::state::machine::SnapshotFile;
 use crate::types::{Snapshot, TypeConfig, Vote};
+use crate::wire::{Malformed, Wire};
 
 pub(crate) type Client = PeerServiceClient<InterceptedService<Channel, Stamp>>;
 

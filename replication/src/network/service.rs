@@ -15,15 +15,15 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::passport::{Caller, Control};
-use super::wire::{Malformed, Wire};
 use super::{MAX_MESSAGE_BYTES, snapshot};
 use crate::error::Fatal;
-use crate::joining;
 use crate::member::MemberState;
 use crate::membership::admission;
-use crate::read_index;
+use crate::membership::join;
+use crate::reads::read_index;
 use crate::trace::Step;
 use crate::types::TypeConfig;
+use crate::wire::{Malformed, Wire};
 
 /// The service with its check in front.
 pub(crate) type Guarded = InterceptedService<PeerServiceServer<Service>, Control>;
@@ -134,7 +134,7 @@ impl PeerService for Service {
             incarnation: home.incarnation.to_vec().into(),
             initialized: !members.is_empty(),
             members,
-            self_: Some((home.node_id, joining::own(&self.state)).into_message()),
+            self_: Some((home.node_id, join::own(&self.state)).into_message()),
             caller_removed_at_ms: self.state.retired_at_ms(caller.node_id).map_or(0, |at_ms| at_ms.max(1)),
             leader_peer_address,
         }))

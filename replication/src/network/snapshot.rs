@@ -19,12 +19,12 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::peer::Client;
-use super::wire::{Wire, check_snapshot_sender};
-use crate::host::offload;
-use crate::machine::SnapshotFile;
-use crate::state_rows;
+use crate::platform::offload;
+use crate::state::machine::SnapshotFile;
+use crate::state::rows;
 use crate::storage::snapshot::{Durable, Incoming, Snapshots};
 use crate::types::{Snapshot, SnapshotMeta, Vote};
+use crate::wire::{Wire, check_snapshot_sender};
 
 /// One chunk. Small enough to acknowledge often, large enough to cost little.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -156,7 +156,7 @@ pub(crate) async fn receive(
     parts: &mut Streaming<proto::SnapshotPart>,
     progress: &mpsc::Sender<Result<proto::SnapshotProgress, Status>>,
 ) -> Result<Received, Status> {
-    let malformed = |error: super::wire::Malformed| Status::invalid_argument(error.to_string());
+    let malformed = |error: crate::wire::Malformed| Status::invalid_argument(error.to_string());
     let first = next(parts).await?.and_then(|part| part.part);
     let Some(proto::snapshot_part::Part::Header(header)) = first else {
         return Err(Status::invalid_argument("a snapshot transfer begins with a header"));
@@ -221,7 +221,7 @@ async fn saying_so<T>(
 
 /// openraft believes the header, readers get the file: they have to speak of the same place in the log.
 fn check_header(announced: &SnapshotMeta, file: &Durable) -> Result<(), Status> {
-    match state_rows::snapshot_meta(file) {
+    match rows::snapshot_meta(file) {
         Ok(held) if held == *announced => Ok(()),
         Ok(held) => Err(Status::invalid_argument(format!("the file holds snapshot {held}, not {announced}"))),
         Err(error) => Err(Status::invalid_argument(format!("the file's membership is malformed: {error}"))),
@@ -255,7 +255,7 @@ mod tests {
     use super::*;
     use crate::network::passport::Home;
     use crate::network::peer::Peers;
-    use crate::state_rows::Located;
+    use crate::state::rows::Located;
     use crate::storage::snapshot::Meta;
     use crate::types::{LeaderId, LogId};
 
@@ -285,8 +285,7 @@ mod tests {
         // Nobody has port 1.
         let client = Peers::new(home, None).stranger(2, "127.0.0.1:1");
         let vote = Vote { leader_id: LeaderId { term: 3, node_id: 1 }, committed: true };
-        let snapshot =
-            Snapshot { meta: state_rows::snapshot_meta(&file).unwrap(), snapshot: SnapshotFile(file) };
+        let snapshot = Snapshot { meta: rows::snapshot_meta(&file).unwrap(), snapshot: SnapshotFile(file) };
         let sending = Sending::default();
         send(client, vote, snapshot, &sending).await.unwrap_err();
         assert_eq!(sending.index(), None);

@@ -42,7 +42,7 @@ use self::group_commit::Gathered;
 use self::simulated::RaftLog;
 use self::usage::Extent;
 use super::{Error, files};
-use crate::planted::planted;
+use crate::failpoint::planted;
 use crate::trace::Step;
 use crate::types::{Entry, EntryPayload, LogId, TypeConfig, Vote};
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use meridian_model::credential::Role;
 use meridian_model::{KeyHash, KeyId, Name};
-use meridian_replication::catalog::View;
+use meridian_replication::reads::catalog::View;
 use meridian_replication::{Handle, Leader};
 use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
@@ -20,7 +20,7 @@ use super::permission::{Asks, Need};
 use super::{Admin, Shared, publish};
 use crate::auth::{self, Lack, Operator, Reason};
 use crate::grpc::{deadline, lookup, status};
-use crate::telemetry;
+use crate::observability::telemetry;
 
 /// How long a change may take when the caller does not say: several elections.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);

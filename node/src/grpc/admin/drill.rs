@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use meridian_model::Mutation;
 use meridian_proto::admin::{self, HoldDrillRequest, HoldDrillResponse};
-use meridian_replication::drill::{Drill, DrillStatus};
+use meridian_replication::cluster::drill::{Drill, DrillStatus};
 use tonic::{Code, Status};
 use uuid::Uuid;
 
@@ -73,6 +73,6 @@ pub(super) fn shown(status: &DrillStatus) -> admin::Drill {
         purpose: drill.purpose.clone(),
         operator: drill.operator.clone(),
         cut_from: drill.cut_from.iter().copied().collect(),
-        ends_in_ms: crate::stamp::millis(*ends_in),
+        ends_in_ms: crate::reads::freshness::millis(*ends_in),
     }
 }

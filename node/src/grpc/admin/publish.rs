@@ -7,7 +7,7 @@ use meridian_model::{
 };
 use meridian_proto::admin::{self, PublishRequest, PublishResponse, RollbackRequest, RollbackResponse};
 use meridian_replication::Committed;
-use meridian_replication::host::offload;
+use meridian_replication::platform::offload;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 

@@ -11,7 +11,7 @@ use tonic::Status;
 
 use super::caller::Caller;
 use crate::grpc::{lookup, status, wire};
-use crate::render::cache;
+use crate::reads::render::cache;
 
 /// Releases of one page, where the caller does not say.
 const DEFAULT_PAGE: usize = 50;

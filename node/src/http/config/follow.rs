@@ -17,18 +17,18 @@ use futures::{StreamExt as _, future, stream};
 use http_body::Frame;
 use http_body_util::{BodyStream, StreamBody};
 use meridian_model::{EnvironmentRef, Version};
-use meridian_replication::catalog::View;
+use meridian_replication::reads::catalog::View;
 use serde_json::json;
 
 use super::caching::NEVER;
 use super::{Asked, Refusal, Source, wrong_header};
-use crate::access::{Ended, Reader};
 use crate::admission::Carried;
-use crate::demand::Demand;
 use crate::grpc::Open;
-use crate::render::cache::Renderings;
-use crate::stamp::Stamp;
-use crate::watch::{self, Feed, Position, Sent, Step, Watch};
+use crate::reads::access::{Ended, Reader};
+use crate::reads::consistency::Demand;
+use crate::reads::freshness::Stamp;
+use crate::reads::render::cache::Renderings;
+use crate::reads::watch::{self, Feed, Position, Sent, Step, Watch};
 
 /// Proxies take a connection that is silent for a minute for dead.
 const KEEP_ALIVE: Duration = Duration::from_secs(25);

@@ -9,7 +9,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
 
-use crate::slo::{Asker, Tally};
+use crate::observability::slo::{Asker, Tally};
 
 /// Counters of one listener. Cheap to clone.
 #[derive(Clone, Debug)]

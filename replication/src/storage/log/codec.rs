@@ -14,8 +14,8 @@ use prost::Message;
 
 use super::MAX_ENTRY_BYTES;
 use super::group_commit::Synced;
-use crate::network::wire::{Malformed, Wire};
 use crate::types::{EntryPayload, LogId, Vote};
+use crate::wire::{Malformed, Wire};
 
 /// A log id or a vote is three numbers; a frame that claims more is damaged.
 const MAX_SMALL_BYTES: usize = 64;

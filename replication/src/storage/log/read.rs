@@ -19,8 +19,8 @@ use raft_log::Types as _;
 
 use super::codec::{CACHED_ENTRY_OVERHEAD_BYTES, Stored, Types, payload_bytes};
 use super::{CACHE_ENTRIES, LogStore};
-use crate::host::offload;
-use crate::planted::planted;
+use crate::failpoint::planted;
+use crate::platform::offload;
 use crate::types::{Entry, TypeConfig, Vote};
 
 /// One append to a follower, one step of applying. It takes one entry even if that is larger.

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use meridian_proto::admin::Diagnosis;
 use meridian_replication::{NodeReport, NodeStatus, Readiness, ServiceState};
 
-use crate::diagnosis::{Subject, ill_or, list};
-use crate::vitals::judge::{Told, judge};
+use crate::observability::diagnosis::{Subject, ill_or, list};
+use crate::observability::host_status::judge::{Told, judge};
 
 /// For each subject what is ill, or else one line that it is well.
 pub(super) fn diagnoses(reports: &[NodeReport], now_ms: u64) -> Vec<Diagnosis> {

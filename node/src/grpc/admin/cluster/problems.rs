@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use meridian_model::checksum::Checksum;
 use meridian_proto::admin::Diagnosis;
-use meridian_replication::drill::DrillStatus;
+use meridian_replication::cluster::drill::DrillStatus;
 use meridian_replication::{NodeReport, NodeStatus};
 
-use crate::diagnosis::{Subject, ill_or, list};
+use crate::observability::diagnosis::{Subject, ill_or, list};
 
 /// A leader whose majority is silent for so long commits nothing. More than any election timeout that makes sense.
 const QUORUM_AGE_MAX: Duration = Duration::from_secs(2);
@@ -204,7 +204,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use meridian_proto::admin::diagnosis::Severity;
     use meridian_replication::Member;
-    use meridian_replication::drill::Drill;
+    use meridian_replication::cluster::drill::Drill;
 
     use super::super::tests::answered;
     use super::*;

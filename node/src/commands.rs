@@ -1,0 +1,13 @@
+//! The subcommands of `meridian` that need the code of a node. Those that only call a cluster are in `meridian-ctl`.
+
+pub mod audit;
+pub mod bench;
+pub mod bundle;
+pub mod cert;
+pub(crate) mod config_template;
+pub mod dev;
+pub mod doctor;
+pub mod init;
+pub mod interface;
+pub mod recover;
+pub mod restore;

@@ -1,0 +1,119 @@
+//! `meridian audit`: reads the record of who did what, and checks that nobody changed it.
+//!
+//! Most of it is asked of the cluster, like every operator's command; a stopped node's directory is read here, which is
+//! why it is not with them.
+
+mod tail;
+mod verify;
+
+use std::io::{self, Write as _};
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::{Args, Subcommand};
+use futures::future::BoxFuture;
+use meridian_client::Error;
+use meridian_ctl::{Global, OutputFormat, exit};
+use meridian_replication::offline::{audit, recovery};
+
+/// `meridian audit`.
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Show the newest records, oldest first
+    Tail(Tail),
+    /// Check that the records are as they were written, on the disk of every node
+    ///
+    /// Each node reads its records from its disk again and checks their chain of hashes; the chains must be the same on all
+    /// nodes. Exits with 10 if a record was changed, and with 7 if a node could not be asked.
+    Verify(Verify),
+}
+
+/// `meridian audit tail`.
+#[derive(Debug, Args)]
+pub struct Tail {
+    /// How many
+    #[arg(long, default_value_t = 20, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    limit: u32,
+
+    /// Go on with what comes, until interrupted
+    #[arg(long, short)]
+    follow: bool,
+
+    /// Only what concerns this project
+    #[arg(long, value_name = "PROJECT")]
+    project: Option<String>,
+}
+
+/// `meridian audit verify`.
+#[derive(Debug, Args)]
+pub struct Verify {
+    /// Check the data directory of a stopped node instead: its catalog and its newest snapshot. Needs room for a copy of
+    /// the catalog
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+}
+
+/// Why a command ended other than with its result.
+enum End {
+    /// What the cluster says.
+    Cluster(Error),
+    /// Nobody reads the result any more, or it cannot be written.
+    Output(io::Error),
+}
+
+impl From<Error> for End {
+    fn from(error: Error) -> Self {
+        Self::Cluster(error)
+    }
+}
+
+impl From<io::Error> for End {
+    fn from(error: io::Error) -> Self {
+        Self::Output(error)
+    }
+}
+
+/// Runs it and prints what it brings. The answer is one of [`meridian_ctl::exit`].
+///
+/// # Errors
+/// If results cannot be written.
+pub fn run(global: Global, command: Command) -> BoxFuture<'static, io::Result<ExitCode>> {
+    Box::pin(execute(global, command))
+}
+
+async fn execute(global: Global, command: Command) -> io::Result<ExitCode> {
+    let format = global.output;
+    let ended = match command {
+        Command::Tail(tail) => tail::run(&global, tail).await.map(|()| exit::OK),
+        Command::Verify(Verify { data_dir: None }) => verify::run(&global).await,
+        Command::Verify(Verify { data_dir: Some(data_dir) }) => return verify_stopped(&data_dir, format),
+    };
+    match ended {
+        Ok(code) => Ok(code.into()),
+        Err(End::Cluster(error)) => Ok(meridian_ctl::tell(error, format)),
+        // Who reads only the beginning has read enough.
+        Err(End::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(ExitCode::SUCCESS),
+        Err(End::Output(error)) => Err(error),
+    }
+}
+
+fn verify_stopped(data_dir: &std::path::Path, format: OutputFormat) -> io::Result<ExitCode> {
+    let report = match tokio::task::block_in_place(|| audit::verify_stopped(data_dir)) {
+        Ok(report) => report,
+        Err(error) => return refused(&error),
+    };
+    let (text, holds) = verify::stopped(&report, format);
+    show(&text)?;
+    Ok(if holds { exit::OK } else { exit::UNHEALTHY }.into())
+}
+
+fn refused(error: &recovery::Error) -> io::Result<ExitCode> {
+    writeln!(io::stderr(), "error: {error}")?;
+    Ok(exit::FAILED.into())
+}
+
+fn show(text: &str) -> io::Result<()> {
+    let mut stdout = io::stdout().lock();
+    writeln!(stdout, "{text}")?;
+    stdout.flush()
+}

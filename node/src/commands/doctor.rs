@@ -1,0 +1,59 @@
+//! `meridian doctor --config`: why a node would not start on this machine, or not do well.
+//!
+//! Loads the configuration as the node would, binds its addresses for a moment, and looks at the machine. How a running
+//! cluster is, its nodes say themselves: `meridian doctor` only asks them.
+
+use std::net::TcpListener;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use meridian_proto::admin::Diagnosis;
+
+use crate::config::{self, Config, Loaded, Sources};
+use crate::observability::diagnosis::{Subject, by_urgency};
+use crate::observability::host_status;
+use crate::observability::host_status::judge::{Told, judge};
+use crate::reads::freshness::millis;
+use crate::server;
+
+/// The most pressing first. Of a configuration that cannot be used, its problems only.
+pub fn examine(sources: Sources) -> Vec<Diagnosis> {
+    let Loaded { config, warnings, .. } = match config::load(sources) {
+        Ok(loaded) => loaded,
+        Err(invalid) => {
+            let problems = invalid.problems.iter();
+            let told = |problem: &config::Problem| {
+                Subject::Configuration
+                    .needs_human(problem.to_string(), "correct it: no node starts with this configuration")
+            };
+            return problems.map(told).collect();
+        }
+    };
+    let mut vitals = host_status::before_start(&config);
+    // Certificates that expire are judged below, by how soon.
+    let is_judged = |warning: &String| vitals.certificates.iter().any(|it| warning.starts_with(&it.setting));
+    let warnings = warnings.into_iter().filter(|warning| !is_judged(warning)).collect();
+    // How the node gets into its cluster still matters.
+    vitals.configuration_warnings = warnings;
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let mut diagnoses = vec![listeners(&config)];
+    let told = Told { who: "this machine".to_owned(), votes: false, vitals: &vitals };
+    diagnoses.extend(judge(&[told], millis(now)));
+    by_urgency(&mut diagnoses);
+    diagnoses
+}
+
+/// Each is bound and let go of at once.
+fn listeners(config: &Config) -> Diagnosis {
+    let taken = config.listen.by_key().into_iter().filter_map(|(key, address)| {
+        let error = TcpListener::bind(address).err()?;
+        Some(format!("{:#}", server::cannot_listen(key, address, error)))
+    });
+    let taken: Vec<String> = taken.collect();
+    match taken.as_slice() {
+        [] => Subject::Listeners.well("all addresses are free"),
+        some => Subject::Listeners.needs_human(
+            some.join("; "),
+            "if it is this node itself that holds them, it runs: ask `meridian doctor` without --config",
+        ),
+    }
+}

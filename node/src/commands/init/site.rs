@@ -1,0 +1,155 @@
+//! Where a founder stands and how it is reached, as it is written on the command line.
+
+use std::fmt;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::str::FromStr;
+
+use anyhow::{Context as _, anyhow, bail};
+use meridian_model::Name;
+use rustls::pki_types::ServerName;
+
+use crate::commands::config_template;
+
+/// The four listeners of a node have the ports from its base port on.
+const PORTS: u16 = 4;
+
+const DEFAULT_BASE_PORT: u16 = 7400;
+
+const SHAPE: &str =
+    "write ID=REGION/ZONE@HOST, for example 1=us-east/a@10.0.0.1 or 1=us-east/a@10.0.0.1:7500";
+
+/// Written `1=us-east/a@10.0.0.1`, with `:PORT` behind it where 7400 and the three ports after it are taken.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Site {
+    pub(super) id: u64,
+    pub(super) region: Name,
+    pub(super) zone: Name,
+    pub(super) host: Host,
+    pub(super) base_port: u16,
+}
+
+/// How the other nodes and clients reach a machine.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Host {
+    Address(IpAddr),
+    Name(String),
+}
+
+impl FromStr for Site {
+    type Err = anyhow::Error;
+
+    fn from_str(text: &str) -> anyhow::Result<Self> {
+        let (id, rest) = text.split_once('=').context(SHAPE)?;
+        let (place, reached) = rest.split_once('@').context(SHAPE)?;
+        let (region, zone) = place.split_once('/').context(SHAPE)?;
+        let (host, port) = host_and_port(reached);
+        let base_port = match port {
+            None => DEFAULT_BASE_PORT,
+            Some(port) => match port.parse() {
+                Ok(first) if first > 0 && first <= u16::MAX - (PORTS - 1) => first,
+                _ => bail!(
+                    "{port:?} is no base port: write a number from 1 to 65532, as the three ports after it are used too"
+                ),
+            },
+        };
+        let parsed = id.parse().ok().filter(|id| *id > 0);
+        Ok(Self {
+            id: parsed.with_context(|| format!("{id:?} is no node id: write a number from 1"))?,
+            region: region.parse()?,
+            zone: zone.parse()?,
+            host: host.parse()?,
+            base_port,
+        })
+    }
+}
+
+/// Colons within brackets are part of the host.
+fn host_and_port(text: &str) -> (&str, Option<&str>) {
+    match text.rsplit_once(':') {
+        Some((host, port)) if !port.contains(']') => (host, Some(port)),
+        _ => (text, None),
+    }
+}
+
+impl FromStr for Host {
+    type Err = anyhow::Error;
+
+    fn from_str(text: &str) -> anyhow::Result<Self> {
+        let refused = || {
+            anyhow!(
+                "{text:?} is neither a host name nor an IP address that others can dial; IPv6 addresses stand in brackets"
+            )
+        };
+        if let Some(v6) = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+            let address: Ipv6Addr = v6.parse().map_err(|_| refused())?;
+            return if address.is_unspecified() { Err(refused()) } else { Ok(Self::Address(address.into())) };
+        }
+        match text.parse::<Ipv4Addr>() {
+            Ok(address) if address.is_unspecified() => Err(refused()),
+            Ok(address) => Ok(Self::Address(address.into())),
+            Err(_) => match ServerName::try_from(text) {
+                Ok(ServerName::DnsName(_)) => Ok(Self::Name(text.to_ascii_lowercase())),
+                _ => Err(refused()),
+            },
+        }
+    }
+}
+
+/// As it stands before a port.
+impl fmt::Display for Host {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Address(IpAddr::V6(address)) => write!(f, "[{address}]"),
+            Self::Address(address) => address.fmt(f),
+            Self::Name(name) => f.write_str(name),
+        }
+    }
+}
+
+impl Host {
+    pub(super) fn is_loopback(&self) -> bool {
+        match self {
+            Self::Address(address) => address.is_loopback(),
+            Self::Name(name) => name == "localhost",
+        }
+    }
+
+    /// As a certificate has it.
+    pub(super) fn server_name(&self) -> ServerName<'static> {
+        match self {
+            Self::Address(address) => ServerName::IpAddress((*address).into()),
+            Self::Name(name) => ServerName::try_from(name.clone()).expect("it was parsed as one"),
+        }
+    }
+
+    /// On loopback just there, elsewhere on all addresses of the machine.
+    fn listen(&self) -> IpAddr {
+        match self {
+            Self::Address(address) if address.is_loopback() => *address,
+            Self::Address(IpAddr::V6(_)) => Ipv6Addr::UNSPECIFIED.into(),
+            Self::Name(_) if self.is_loopback() => Ipv4Addr::LOCALHOST.into(),
+            _ => Ipv4Addr::UNSPECIFIED.into(),
+        }
+    }
+}
+
+impl Site {
+    pub(super) fn grpc(&self) -> String {
+        format!("{}:{}", self.host, self.base_port)
+    }
+
+    pub(super) fn peer(&self) -> String {
+        format!("{}:{}", self.host, self.base_port + 1)
+    }
+
+    pub(super) fn listen(&self) -> config_template::Listen {
+        let at = |offset| SocketAddr::new(self.host.listen(), self.base_port + offset);
+        config_template::Listen { grpc: at(0), peer: at(1), http: at(2), admin: at(3) }
+    }
+
+    /// Whether both want one port of one machine.
+    pub(super) fn collides_with(&self, other: &Self) -> bool {
+        let same_machine = self.host == other.host || (self.host.is_loopback() && other.host.is_loopback());
+        same_machine && self.base_port.abs_diff(other.base_port) < PORTS
+    }
+}

@@ -1,0 +1,132 @@
+//! What is said of a new cluster: its secrets, once, and what to do next.
+
+use std::fmt::Write as _;
+
+use serde_json::json;
+
+use super::{Cluster, NODE_FILE, Site};
+use crate::commands::cert::folder::Folder;
+
+/// For programs: one line.
+pub(super) fn json(cluster: &Cluster) -> String {
+    let folder = Folder::at(&cluster.directory);
+    let node = |site: &Site| {
+        json!({
+            "node_id": site.id,
+            "region": site.region.as_str(),
+            "zone": site.zone.as_str(),
+            "grpc": site.grpc(),
+            "config": folder.node_directory(site.id).join(NODE_FILE).display().to_string(),
+        })
+    };
+    let made = cluster.made_certificates();
+    let shown = |path: std::path::PathBuf| made.then(|| path.display().to_string());
+    json!({
+        "cluster_id": cluster.args.cluster_id.as_str(),
+        "operator_token": cluster.operator_token,
+        "join_token": cluster.join_token,
+        "endpoints": cluster.endpoints(),
+        "ca_file": shown(folder.authority().certificate),
+        "client_certificate_file": shown(folder.client().certificate),
+        "client_key_file": shown(folder.client().key),
+        "nodes": cluster.args.nodes.iter().map(node).collect::<Vec<_>>(),
+        "warnings": cluster.warnings,
+    })
+    .to_string()
+}
+
+/// For people: what to type next.
+pub(super) fn text(cluster: &Cluster) -> String {
+    let folder = Folder::at(&cluster.directory);
+    let mut text = String::new();
+    for warning in &cluster.warnings {
+        let _ = writeln!(text, "warning: {warning}");
+    }
+    let _ = writeln!(text, "operator token   {}", cluster.operator_token);
+    if let Some(token) = &cluster.join_token {
+        let _ = writeln!(text, "join token       {token}");
+    }
+    let _ = writeln!(text, "Keep what stands above: only hashes were written, and it is not shown again.\n");
+    if cluster.args.own_certificates {
+        let _ = writeln!(
+            text,
+            "Put into each node's directory:
+  public.pem, public-key.pem   certificate and key for its clients
+  peer.pem, peer-key.pem       certificate and key for its peers, with the name node-ID.{}.meridian
+  ca.pem                       whom it trusts
+",
+            cluster.args.cluster_id
+        );
+    }
+    let on_one_machine = cluster.args.nodes.iter().any(|site| site.host.is_loopback());
+    let _ = writeln!(
+        text,
+        "Then start each node{}:",
+        if on_one_machine { "" } else { ", its directory copied to its machine" }
+    );
+    for site in &cluster.args.nodes {
+        let directory = folder.node_directory(site.id);
+        if on_one_machine {
+            let _ = writeln!(text, "  meridian serve --config {}", directory.join(NODE_FILE).display());
+        } else {
+            let _ = writeln!(
+                text,
+                "  {} on {}: meridian serve --config {NODE_FILE}",
+                directory.display(),
+                site.host
+            );
+        }
+    }
+    let _ = write!(
+        text,
+        "and ask it:
+  export MERIDIAN_ENDPOINTS={}
+  export MERIDIAN_TOKEN=…   # the operator token
+",
+        cluster.endpoints().join(",")
+    );
+    if cluster.made_certificates() {
+        let _ = writeln!(text, "  export MERIDIAN_CA={}", folder.authority().certificate.display());
+        if cluster.asks_clients() {
+            let client = folder.client();
+            let _ = writeln!(text, "  export MERIDIAN_CLIENT_CERTIFICATE={}", client.certificate.display());
+            let _ = writeln!(text, "  export MERIDIAN_CLIENT_KEY={}", client.key.display());
+        }
+    }
+    text.push_str("  meridian status");
+    if cluster.made_certificates() {
+        let order = cluster.order();
+        let _ = write!(
+            text,
+            "
+
+{} signs for any node: keep it off the nodes.
+Certificates are valid for {} days. New ones, for the same places (a node more has its own --node, too):
+  meridian cert dev --dir {} --cluster-id {} --days {} --renew",
+            folder.authority().key.display(),
+            order.days,
+            cluster.directory.display(),
+            order.cluster_id,
+            order.days,
+        );
+        for node in &order.nodes {
+            let _ = write!(text, " --node {node}");
+        }
+    }
+    text
+}
+
+impl Cluster {
+    fn made_certificates(&self) -> bool {
+        !self.args.no_tls && !self.args.own_certificates
+    }
+
+    fn asks_clients(&self) -> bool {
+        self.args.client_certificates == crate::commands::config_template::ClientCertificates::Required
+    }
+
+    fn endpoints(&self) -> Vec<String> {
+        let scheme = if self.args.no_tls { "http" } else { "https" };
+        self.args.nodes.iter().map(|site| format!("{scheme}://{}", site.grpc())).collect()
+    }
+}

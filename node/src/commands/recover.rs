@@ -1,0 +1,95 @@
+//! `meridian recover`: brings a cluster back that lost a majority of its voters, from the survivor that holds most.
+//!
+//! Works on the data of stopped nodes and speaks to nobody. Without the phrase that names what cannot be taken back it
+//! changes nothing.
+
+use std::fs;
+use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, bail, ensure};
+use clap::{Args, Subcommand};
+use meridian_replication::offline::recovery::{Inspection, Recovered, Stopped, Verdict, judge};
+
+mod text;
+
+/// `meridian recover`.
+#[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+pub struct Recover {
+    #[command(subcommand)]
+    inspect: Option<RecoverCommand>,
+
+    /// Data directory of the stopped node to go on from
+    #[arg(long, value_name = "DIR", required = true)]
+    data_dir: Option<PathBuf>,
+
+    /// What `meridian recover inspect --output json` said of another survivor; once for each
+    #[arg(long, value_name = "FILE")]
+    survivor: Vec<PathBuf>,
+
+    /// The phrase that agrees, where nobody can be asked to type it
+    #[arg(long, value_name = "PHRASE")]
+    confirm: Option<String>,
+}
+
+#[derive(Debug, Subcommand)]
+enum RecoverCommand {
+    /// Say what a stopped node knows: its members, how far its log reaches, what changed last
+    Inspect {
+        /// Its data directory
+        #[arg(long, value_name = "DIR")]
+        data_dir: PathBuf,
+    },
+}
+
+/// Runs it; the answer is what to print. Call it outside of any async runtime.
+pub fn run(command: Recover, as_json: bool) -> anyhow::Result<String> {
+    if let Some(RecoverCommand::Inspect { data_dir }) = command.inspect {
+        let stopped = Stopped::open(&data_dir)?;
+        return Ok(match as_json {
+            true => serde_json::to_string(stopped.inspection()).expect("numbers and texts have a JSON form"),
+            false => text::inspection(stopped.inspection()),
+        });
+    }
+    let stopped = Stopped::open(&command.data_dir.unwrap_or_default())?;
+    let survivors = command.survivor.iter().map(|path| read(path)).collect::<Result<Vec<_>, _>>()?;
+    let verdict = judge(stopped.inspection(), &survivors)?;
+    let warning = text::warning(stopped.inspection(), &verdict);
+    agree(&verdict, &warning, command.confirm.as_deref())?;
+    let Recovered { node_id, at } = stopped.recover(&verdict)?;
+    Ok(match as_json {
+        true => serde_json::json!({ "node_id": node_id, "term": at.term, "index": at.index }).to_string(),
+        false => text::recovered(&verdict),
+    })
+}
+
+fn read(path: &Path) -> anyhow::Result<Inspection> {
+    let read = fs::read(path).map_err(anyhow::Error::from);
+    read.and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)).with_context(|| {
+        format!("{} is no inspection: make it with `meridian recover inspect --output json`", path.display())
+    })
+}
+
+fn agree(verdict: &Verdict, warning: &str, confirmed: Option<&str>) -> anyhow::Result<()> {
+    let phrase = verdict.phrase();
+    // If stderr is closed, the phrase still has to be known.
+    let _ = writeln!(io::stderr(), "{warning}");
+    let typed = match confirmed {
+        Some(typed) => typed.to_owned(),
+        None if !io::stdin().is_terminal() => {
+            bail!("nothing was changed: stdin is not a terminal. pass --confirm \"{phrase}\" to agree");
+        }
+        None => {
+            let _ = write!(io::stderr(), "To agree, type: {phrase}\n> ");
+            let mut typed = String::new();
+            io::stdin()
+                .lock()
+                .read_line(&mut typed)
+                .context("nothing was changed: cannot read the answer")?;
+            typed
+        }
+    };
+    ensure!(typed.trim() == phrase, "nothing was changed: {:?} is not {phrase:?}", typed.trim());
+    Ok(())
+}

@@ -1,0 +1,8 @@
+//! Metrics, traces, logs, service levels and diagnoses of a node.
+
+pub(crate) mod diagnosis;
+pub(crate) mod host_status;
+pub mod metrics;
+pub(crate) mod peer_activity;
+pub mod slo;
+pub mod telemetry;

@@ -1,0 +1,158 @@
+//! How this node's machine is: what is left of its disk, of descriptors and of places, and when certificates expire.
+//!
+//! Told to whoever asks for the status of the cluster, and judged there ([`judge`]). Nothing in a node goes by it.
+
+use std::convert::Infallible;
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use meridian_proto::admin::Vitals;
+use meridian_replication::Handle;
+use meridian_replication::platform::offload;
+use rustix::fs::statvfs;
+use rustix::process::{Resource, getrlimit};
+use tokio::time::MissedTickBehavior;
+use tokio_util::sync::CancellationToken;
+
+use crate::config::Config;
+use crate::listener::Places;
+use crate::observability::metrics::process::Process;
+use crate::tls;
+
+pub(crate) mod judge;
+
+/// How old the answer may be. A look lists the data directory, which has some tens of files.
+const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Where the vitals of a running node are read.
+pub(crate) struct Source {
+    data_dir: PathBuf,
+    /// Of the public listeners.
+    places: Places,
+    certificates: tls::Metrics,
+    /// What does not change while it runs.
+    lasting: Vitals,
+}
+
+impl Source {
+    pub(crate) fn new(config: &Config, places: Places, certificates: tls::Metrics) -> Self {
+        Self { data_dir: config.data_dir.clone(), places, certificates, lasting: lasting(config) }
+    }
+
+    /// Blocks for a few system calls.
+    fn look(&self) -> Vitals {
+        // In a simulation a run must be like the one before, and the machine under it is not.
+        if cfg!(feature = "simulation") {
+            return self.lasting.clone();
+        }
+        Vitals {
+            open_descriptors: Process::read().map_or(0, |process| process.open_descriptors),
+            descriptors_max: getrlimit(Resource::Nofile).current,
+            connections: self.places.taken() as u64,
+            connections_max: self.places.count() as u64,
+            certificates: self.certificates.certificates(),
+            ..with_disk(self.lasting.clone(), &self.data_dir)
+        }
+    }
+}
+
+/// Tells the others, until cancelled.
+pub(crate) async fn keep(
+    source: Source,
+    handle: Handle,
+    stopping: CancellationToken,
+) -> Result<(), Infallible> {
+    let source = Arc::new(source);
+    let mut ticks = tokio::time::interval(LOOK_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    while stopping.run_until_cancelled(ticks.tick()).await.is_some() {
+        let looked = source.clone();
+        if let Ok(vitals) = offload(move || looked.look()).await {
+            handle.report_vitals(vitals);
+        }
+    }
+    Ok(())
+}
+
+/// Of a node that does not run, on the machine that it would run on.
+pub(crate) fn before_start(config: &Config) -> Vitals {
+    // What a node raises its own limit to.
+    let descriptors = getrlimit(Resource::Nofile).maximum;
+    let limits = &config.limits;
+    let places = Places::within(descriptors, limits.connections, limits.connections_per_peer);
+    Vitals {
+        descriptors_max: descriptors,
+        connections_max: places.count() as u64,
+        certificates: tls::certificates(config),
+        ..with_disk(lasting(config), &config.data_dir)
+    }
+}
+
+fn lasting(config: &Config) -> Vitals {
+    Vitals {
+        connections_configured: config.limits.connections as u64,
+        heartbeat_interval_ms: config.timing.heartbeat_interval_ms,
+        election_timeout_max_ms: config.timing.election_timeout_max_ms,
+        configuration_warnings: config.warnings(),
+        ..Vitals::default()
+    }
+}
+
+/// What cannot be asked stays unknown.
+fn with_disk(vitals: Vitals, data_dir: &Path) -> Vitals {
+    // A node makes its directory when it starts for the first time.
+    let existing =
+        data_dir.ancestors().map(|path| if path.as_os_str().is_empty() { Path::new(".") } else { path });
+    let Some(disk) = existing.filter(|path| path.exists()).find_map(|path| statvfs(path).ok()) else {
+        return vitals;
+    };
+    Vitals {
+        disk_free_bytes: disk.f_bavail.saturating_mul(disk.f_frsize),
+        disk_total_bytes: disk.f_blocks.saturating_mul(disk.f_frsize),
+        data_bytes: taken_by(data_dir),
+        ..vitals
+    }
+}
+
+/// What the files of a directory take on the disk. Leaves out what vanishes meanwhile.
+fn taken_by(directory: &Path) -> u64 {
+    /// Of a `stat` block, whatever those of the file system are.
+    const BLOCK_BYTES: u64 = 512;
+    let (mut bytes, mut directories) = (0, vec![directory.to_owned()]);
+    while let Some(directory) = directories.pop() {
+        for entry in fs::read_dir(&directory).into_iter().flatten().flatten() {
+            match entry.metadata() {
+                Ok(found) if found.is_dir() => directories.push(entry.path()),
+                Ok(found) => bytes += found.blocks() * BLOCK_BYTES,
+                Err(_) => {}
+            }
+        }
+    }
+    bytes
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn the_disk_is_known_before_the_data_directory_is_there() {
+        let temp = tempfile::tempdir().unwrap();
+        let data_dir = temp.path().join("not/yet");
+        let before = with_disk(Vitals::default(), &data_dir);
+        assert!(before.disk_total_bytes > 0 && before.disk_free_bytes <= before.disk_total_bytes);
+        assert_eq!(before.data_bytes, 0);
+
+        fs::create_dir_all(data_dir.join("log")).unwrap();
+        fs::write(data_dir.join("log/1"), vec![1; 100_000]).unwrap();
+        fs::write(data_dir.join("identity"), vec![1; 100_000]).unwrap();
+        // Some file systems decide later how much a file takes.
+        fs::File::open(data_dir.join("log/1")).unwrap().sync_all().unwrap();
+        fs::File::open(data_dir.join("identity")).unwrap().sync_all().unwrap();
+        assert!(with_disk(Vitals::default(), &data_dir).data_bytes >= 200_000);
+    }
+}

@@ -1,0 +1,219 @@
+//! What the vitals of some nodes mean. Pure: facts in, verdicts out.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use meridian_proto::admin::diagnosis::Severity;
+use meridian_proto::admin::{Certificate, Diagnosis, Vitals};
+
+use crate::observability::diagnosis::{Subject, ill_or};
+use crate::tls::validity::{SOON, about};
+
+/// With less room than this beyond once more what it has, a node may fill its disk before anybody looks: it writes the next
+/// snapshot beside those that are there, and the log grows by 128 MB meanwhile. A write that finds no room ends the node.
+const ROOM_MIN_BYTES: u64 = 512 << 20;
+
+/// While a snapshot is sent to a node that was away, the log grows by up to 1 GB; and a damaged catalog stays beside the one
+/// that is made anew.
+const ROOM_BYTES: u64 = 2 << 30;
+
+/// A certificate that is not renewed by then will not be by itself: a weekend, and a day to do it.
+const EXPIRES_NEXT: Duration = Duration::from_secs(3 * 86_400);
+
+/// Percent of descriptors or connections that are taken on a busy day. From the second on the next herd of clients waits
+/// outside, or the log cannot open its next file.
+const TAKEN: [u64; 2] = [80, 95];
+
+/// Percent of the heartbeat interval that the way to a voter and back may take: then a heartbeat is answered in time also
+/// when a machine stumbles. Every profile leaves as much for the distance it is made for.
+const OF_HEARTBEAT: u64 = 75;
+
+/// A node, and what it says of itself.
+pub(crate) struct Told<'a> {
+    /// As people are to read it.
+    pub(crate) who: String,
+    /// A learner is waited for by nobody.
+    pub(crate) votes: bool,
+    pub(crate) vitals: &'a Vitals,
+}
+
+/// Everything that vitals can tell; for each subject what is ill, or else one line that it is well.
+pub(crate) fn judge(nodes: &[Told<'_>], now_ms: u64) -> Vec<Diagnosis> {
+    [configuration(nodes), certificates(nodes, now_ms), disk(nodes), latency(nodes), limits(nodes)].concat()
+}
+
+fn configuration(nodes: &[Told<'_>]) -> Vec<Diagnosis> {
+    let mut clocks: BTreeMap<(u64, u64), Vec<&str>> = BTreeMap::new();
+    let mut warnings: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for Told { who, vitals, .. } in nodes {
+        if vitals.heartbeat_interval_ms > 0 {
+            let clock = (vitals.heartbeat_interval_ms, vitals.election_timeout_max_ms);
+            clocks.entry(clock).or_default().push(who);
+        }
+        for warning in &vitals.configuration_warnings {
+            warnings.entry(warning).or_default().push(who);
+        }
+    }
+    let mut ill = Vec::new();
+    if clocks.len() > 1 {
+        let groups = clocks
+            .iter()
+            .map(|((heartbeat, timeout), who)| format!("{heartbeat} and {timeout} ms on {}", who.join(", ")));
+        ill.push(Subject::Configuration.needs_human(
+            format!(
+                "heartbeat_interval_ms and election_timeout_max_ms differ: {}",
+                groups.collect::<Vec<_>>().join("; ")
+            ),
+            "set raft.profile, and whatever else there is in [raft], the same on every node, and restart them one right \
+             after the other: leases rest on it",
+        ));
+    }
+    ill.extend(warnings.into_iter().map(|(warning, who)| {
+        let seen = format!("{}: {warning}", who.join(", "));
+        Subject::Configuration.warning(seen, "correct it, or leave it if it is meant")
+    }));
+    ill_or(ill, || {
+        let known = !clocks.is_empty();
+        known.then(|| {
+            Subject::Configuration.well("nothing in it that is seldom meant, and Raft's clocks agree")
+        })
+    })
+}
+
+fn certificates(nodes: &[Told<'_>], now_ms: u64) -> Vec<Diagnosis> {
+    let all = nodes.iter().flat_map(|node| node.vitals.certificates.iter().map(|it| (node.who.as_str(), it)));
+    let mut all: Vec<(&str, &Certificate)> = all.collect();
+    all.sort_by_key(|(_, certificate)| certificate.expires_at_ms);
+    let ill = all.iter().filter_map(|(who, Certificate { setting, expires_at_ms })| {
+        let left = Duration::from_millis(expires_at_ms.saturating_sub(now_ms));
+        let severity = match left {
+            _ if left < EXPIRES_NEXT => Severity::NeedsHuman,
+            _ if left < SOON => Severity::Warning,
+            _ => return None,
+        };
+        let seen = match now_ms.checked_sub(*expires_at_ms) {
+            Some(since) => format!(
+                "{who}: the certificate in {setting} expired {} ago, so others refuse it",
+                about(since / 1_000)
+            ),
+            None => format!("{who}: the certificate in {setting} expires in {}", about(left.as_secs())),
+        };
+        let advice =
+            "put a new one in its place; a running node takes it up within seconds, without a restart";
+        Some(Subject::Certificates.judged(severity, seen, advice))
+    });
+    ill_or(ill.collect(), || {
+        let (who, Certificate { setting, expires_at_ms }) = all.first()?;
+        let left = about(expires_at_ms.saturating_sub(now_ms) / 1_000);
+        Some(Subject::Certificates.well(format!("the first to expire does so in {left}: {setting} of {who}")))
+    })
+}
+
+fn disk(nodes: &[Told<'_>]) -> Vec<Diagnosis> {
+    let known: Vec<&Told<'_>> = nodes.iter().filter(|node| node.vitals.disk_total_bytes > 0).collect();
+    let room = |Told { who, vitals, .. }: &Told<'_>| {
+        let Vitals { disk_free_bytes, disk_total_bytes, data_bytes, .. } = vitals;
+        let (free, total, data) = (size(*disk_free_bytes), size(*disk_total_bytes), size(*data_bytes));
+        format!("{who}: {free} of {total} are free on the disk with data_dir, which takes {data}")
+    };
+    let ill = known.iter().filter_map(|node| {
+        let Vitals { disk_free_bytes: free, data_bytes: data, .. } = *node.vitals;
+        let severity = match free {
+            _ if free < data.saturating_add(ROOM_MIN_BYTES) => Severity::NeedsHuman,
+            _ if free < data.saturating_mul(2).saturating_add(ROOM_BYTES) => Severity::Warning,
+            _ => return None,
+        };
+        let advice = "make room or a larger disk: a node that cannot write stops. Remove nothing in data_dir by hand but \
+                      directories named damaged-…";
+        Some(Subject::Disk.judged(severity, room(node), advice))
+    });
+    ill_or(ill.collect(), || {
+        let least = known.iter().min_by_key(|node| node.vitals.disk_free_bytes)?;
+        Some(Subject::Disk.well(room(least)))
+    })
+}
+
+fn latency(nodes: &[Told<'_>]) -> Vec<Diagnosis> {
+    let voters = nodes.iter().filter(|node| node.votes);
+    let trips = voters.flat_map(|node| node.vitals.round_trips.iter().map(move |trip| (node, trip)));
+    let Some((node, trip)) = trips.max_by_key(|(_, trip)| trip.micros) else { return Vec::new() };
+    let heartbeat_ms = node.vitals.heartbeat_interval_ms;
+    let took_ms = trip.micros as f64 / 1_000.0;
+    let seen = format!(
+        "the longest way between two voters is that from {} to node {} and back: {took_ms:.1} ms, with a heartbeat every \
+         {heartbeat_ms} ms",
+        node.who, trip.node
+    );
+    let percent =
+        trip.micros.saturating_mul(100).checked_div(heartbeat_ms.saturating_mul(1_000)).unwrap_or(0);
+    let advice = "set raft.profile to one that is made for this distance, on every node, or give the votes to nodes that \
+                  are nearer to each other";
+    vec![match percent {
+        100.. => Subject::Latency.needs_human(format!("{seen}: it is answered too late to count"), advice),
+        OF_HEARTBEAT.. => Subject::Latency.warning(seen, advice),
+        _ => Subject::Latency.well(seen),
+    }]
+}
+
+fn limits(nodes: &[Told<'_>]) -> Vec<Diagnosis> {
+    let mut ill = Vec::new();
+    let mut most = None;
+    // Machines of one cluster are mostly alike.
+    let mut narrowed: BTreeMap<(u64, u64, u64), Vec<&str>> = BTreeMap::new();
+    for Told { who, vitals, .. } in nodes {
+        let Vitals { connections, connections_max, connections_configured, open_descriptors, .. } = **vitals;
+        let descriptors = (
+            "descriptors",
+            open_descriptors,
+            vitals.descriptors_max.unwrap_or(0),
+            "let the process open more files (LimitNOFILE= of systemd, `ulimit -Hn`), or look for what opens them",
+        );
+        let places = (
+            "connections",
+            connections,
+            connections_max,
+            "raise limits.connections, or add nodes for readers; at the limit the next clients wait outside",
+        );
+        for (what, taken, all, advice) in [descriptors, places] {
+            let Some(percent) = taken.saturating_mul(100).checked_div(all) else { continue };
+            most = most.max(Some((percent, what, who)));
+            let severity = match percent {
+                _ if percent >= TAKEN[1] => Severity::NeedsHuman,
+                _ if percent >= TAKEN[0] => Severity::Warning,
+                _ => continue,
+            };
+            let seen = format!("{who}: {taken} of {all} {what} are taken");
+            ill.push(Subject::Limits.judged(severity, seen, advice));
+        }
+        if connections_max < connections_configured {
+            let allowed = (connections_configured, vitals.descriptors_max.unwrap_or(0), connections_max);
+            narrowed.entry(allowed).or_default().push(who);
+        }
+    }
+    ill.extend(narrowed.into_iter().map(|((configured, descriptors, connections), who)| {
+        let seen = format!(
+            "{}: limits.connections allows {configured}, and the process may open {descriptors} files, so that it takes \
+             {connections} connections",
+            who.join(", ")
+        );
+        let advice =
+            "let the process open more files (LimitNOFILE= of systemd, `ulimit -Hn`), or lower limits.connections";
+        Subject::Limits.warning(seen, advice)
+    }));
+    ill_or(ill, || {
+        let (percent, what, who) = most?;
+        Some(Subject::Limits.well(format!("at most {percent} % are taken: {what} of {who}")))
+    })
+}
+
+/// A size for people.
+fn size(bytes: u64) -> String {
+    match bytes {
+        0..1_000_000_000 => format!("{} MB", bytes / 1_000_000),
+        _ => format!("{:.1} GB", bytes as f64 / 1e9),
+    }
+}
+
+#[cfg(test)]
+#[path = "judge_test.rs"]
+mod tests;

@@ -1,0 +1,204 @@
+//! Metrics on their way to a collector, over OTLP: all of them, once in an interval, and a last time when the node stops.
+//!
+//! Nobody waits for it. A reading that the collector does not take is counted and forgotten: counters only rise, so that the
+//! next one says the same and more.
+
+use std::convert::Infallible;
+use std::error::Error;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use anyhow::Context as _;
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use meridian_replication::platform::offload;
+use opentelemetry_proto::tonic::collector::metrics::v1::metrics_service_client::MetricsServiceClient;
+use opentelemetry_proto::tonic::collector::metrics::v1::{
+    ExportMetricsServiceRequest, ExportMetricsServiceResponse,
+};
+use opentelemetry_proto::tonic::common::v1::InstrumentationScope;
+use opentelemetry_proto::tonic::metrics::v1::{ResourceMetrics, ScopeMetrics};
+use opentelemetry_proto::tonic::resource::v1::Resource;
+use percent_encoding::percent_decode_str;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::registry::Registry;
+use prost::Message as _;
+use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio_util::sync::CancellationToken;
+use tonic::metadata::MetadataMap;
+use tonic::transport::{Channel, Endpoint};
+
+use super::otlp::{self, Period};
+use super::{Format, Metrics};
+use crate::config::{Collector, MetricsPush, Protocol};
+use crate::observability::telemetry::with_causes;
+
+/// A collector that has not taken a reading by then hangs.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The same for the last one, for which the node waits.
+const LAST_ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What the collector wants to be shown: `name=value,…`, the values percent-encoded. The first one that is set.
+const HEADERS: [&str; 2] = ["OTEL_EXPORTER_OTLP_METRICS_HEADERS", "OTEL_EXPORTER_OTLP_HEADERS"];
+
+/// What became of the readings. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Pushes {
+    taken: Counter,
+    lost: Counter,
+}
+
+impl Pushes {
+    /// Makes the counters and shows them in `registry`.
+    pub(crate) fn register(registry: &mut Registry) -> Self {
+        let pushes = Self::default();
+        let registry = registry.sub_registry_with_prefix("meridian_telemetry");
+        let taken = "Readings of all metrics that the collector took";
+        registry.register("metrics_pushed", taken, pushes.taken.clone());
+        let lost = "Readings of all metrics that it did not take";
+        registry.register("metrics_lost", lost, pushes.lost.clone());
+        pushes
+    }
+}
+
+/// The way to the collector.
+enum Way {
+    Grpc(MetricsServiceClient<Channel>),
+    Http(reqwest::Client, String),
+}
+
+/// Sends the metrics of one node.
+pub(crate) struct Pusher {
+    way: Way,
+    headers: HeaderMap,
+    interval: Duration,
+    metrics: Arc<Metrics>,
+    resource: Resource,
+    pushes: Pushes,
+    /// The last reading was not taken, which was told.
+    is_refused: bool,
+}
+
+impl Pusher {
+    /// Connects to nobody yet. `resource` is what the node says of itself.
+    pub(crate) fn new(
+        push: &MetricsPush,
+        metrics: Arc<Metrics>,
+        resource: Resource,
+        pushes: Pushes,
+    ) -> anyhow::Result<Self> {
+        let MetricsPush { collector: Collector { url, protocol }, interval } = push.clone();
+        let way = match protocol {
+            Protocol::Grpc => Way::Grpc(MetricsServiceClient::new(
+                Endpoint::from_shared(url).context("cannot send metrics to metrics.otlp_url")?.connect_lazy(),
+            )),
+            // What the collector is shown is for nobody else.
+            Protocol::Http => {
+                let client = reqwest::Client::builder().redirect(reqwest::redirect::Policy::none());
+                Way::Http(client.build().context("cannot speak to the collector of metrics")?, url)
+            }
+        };
+        let given = HEADERS.iter().find_map(|name| std::env::var(name).ok()).unwrap_or_default();
+        let headers = headers(&given).collect();
+        Ok(Self { way, headers, interval, metrics, resource, pushes, is_refused: false })
+    }
+
+    /// Until cancelled, and once more then.
+    pub(crate) async fn run(mut self, stopping: CancellationToken) -> Result<(), Infallible> {
+        let began_ns = now_ns();
+        let mut ticks = interval(self.interval);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // The first one comes at once, when there is nothing to tell yet.
+        ticks.tick().await;
+        while stopping.run_until_cancelled(ticks.tick()).await.is_some() {
+            // A node that stops does not wait for this one: what it would have said is in the last one too.
+            let sent = timeout(ANSWER_TIMEOUT, self.send(began_ns));
+            if let Some(sent) = stopping.run_until_cancelled(sent).await {
+                self.note(sent.unwrap_or_else(|late| Err(late.into())));
+            }
+        }
+        let last = timeout(LAST_ANSWER_TIMEOUT, self.send(began_ns)).await;
+        self.note(last.unwrap_or_else(|late| Err(late.into())));
+        Ok(())
+    }
+
+    fn note(&mut self, sent: Result<(), Box<dyn Error + Send + Sync>>) {
+        let Err(error) = sent else {
+            self.pushes.taken.inc();
+            self.is_refused = false;
+            return;
+        };
+        self.pushes.lost.inc();
+        if !std::mem::replace(&mut self.is_refused, true) {
+            let error = with_causes(&*error);
+            tracing::warn!(error, "the collector takes no metrics: it misses them until it does");
+        }
+    }
+
+    async fn send(&self, began_ns: u64) -> Result<(), Box<dyn Error + Send + Sync>> {
+        let metrics = self.metrics.clone();
+        // Some milliseconds of work, with many projects.
+        let read = offload(move || {
+            otlp::read(&metrics.text(Format::OpenMetrics), Period { began_ns, read_ns: now_ns() })
+        });
+        let scope = InstrumentationScope { name: "meridian".to_owned(), ..Default::default() };
+        let of_node = ScopeMetrics { scope: Some(scope), metrics: read.await?, schema_url: String::new() };
+        let resource_metrics = vec![ResourceMetrics {
+            resource: Some(self.resource.clone()),
+            scope_metrics: vec![of_node],
+            schema_url: String::new(),
+        }];
+        let message = ExportMetricsServiceRequest { resource_metrics };
+        let answer = match &self.way {
+            Way::Grpc(client) => {
+                let shown = MetadataMap::from_headers(self.headers.clone());
+                let request = tonic::Request::from_parts(shown, Default::default(), message);
+                client.clone().export(request).await?.into_inner()
+            }
+            Way::Http(client, url) => {
+                let request = client.post(url).headers(self.headers.clone());
+                let request = request.header(CONTENT_TYPE, "application/x-protobuf");
+                let answer = request.body(message.encode_to_vec()).send().await?.error_for_status()?;
+                ExportMetricsServiceResponse::decode(answer.bytes().await?)?
+            }
+        };
+        match answer.partial_success {
+            Some(part) if part.rejected_data_points > 0 => Err(format!(
+                "{} of its numbers are refused: {}",
+                part.rejected_data_points, part.error_message
+            )
+            .into()),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// `name=value,…`; what cannot be a header is left out.
+fn headers(given: &str) -> impl Iterator<Item = (HeaderName, HeaderValue)> {
+    given.split(',').filter_map(|pair| {
+        let (name, value) = pair.split_once('=')?;
+        let value = percent_decode_str(value.trim()).decode_utf8().ok()?;
+        let mut value = HeaderValue::try_from(&*value).ok()?;
+        value.set_sensitive(true);
+        Some((name.trim().parse().ok()?, value))
+    })
+}
+
+fn now_ns() -> u64 {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    now.as_nanos().try_into().unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn headers_are_read_as_collectors_describe_them() {
+        let given = "authorization=Basic%20YWRhOng=, x-scope = a%2Cb,nonsense,bad name=1,";
+        let read: Vec<_> = headers(given).collect();
+        let read: Vec<_> = read.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
+        assert_eq!(read, [("authorization", &b"Basic YWRhOng="[..]), ("x-scope", b"a,b")]);
+    }
+}

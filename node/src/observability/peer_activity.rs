@@ -1,0 +1,58 @@
+//! What this node tells the others when they ask what happens on it.
+
+use std::sync::Arc;
+
+use futures::FutureExt as _;
+use meridian_model::Name;
+use meridian_proto::raft::{ActivityRequest, ActivityResponse, ServedVersion};
+use meridian_replication::reads::catalog::View;
+use meridian_replication::{Catalog, Handle};
+use tokio::runtime;
+
+use crate::admission::Admission;
+use crate::events::Events;
+
+/// Environments of a project that are told of: more than anybody looks at.
+pub(crate) const ENVIRONMENTS: usize = 100;
+
+#[derive(Clone)]
+struct Witness {
+    events: Events,
+    admission: Admission,
+    catalog: Arc<Catalog>,
+}
+
+/// Answers them from now on, on this runtime: Raft's thread has other things to do.
+pub(crate) fn answer_others(handle: &Handle, events: Events, admission: Admission) {
+    let runtime = runtime::Handle::current();
+    // Not the handle itself, which would hold on to itself.
+    let witness = Witness { events, admission, catalog: handle.catalog().clone() };
+    handle.witness(Box::new(move |asked| {
+        let witness = witness.clone();
+        let answer = runtime.spawn(async move { witness.answer(&asked) });
+        // It only fails when the runtime ends, and the node with it.
+        answer.map(Result::unwrap_or_default).boxed()
+    }));
+}
+
+impl Witness {
+    fn answer(&self, asked: &ActivityRequest) -> ActivityResponse {
+        let project = asked.project.parse().ok().filter(|_| asked.with_served);
+        let served = project.map(|project| served(&self.catalog.view(), &project));
+        let refused = asked.with_refused.then(|| self.admission.refused_most());
+        ActivityResponse {
+            served: served.unwrap_or_default(),
+            refused: refused.unwrap_or_default(),
+            ..self.events.answer(asked)
+        }
+    }
+}
+
+fn served(view: &View, project: &Name) -> Vec<ServedVersion> {
+    let environments = view.directory.environments_of(project).take(ENVIRONMENTS);
+    let served = environments.map(|(at, _)| ServedVersion {
+        environment: at.environment.to_string(),
+        version: view.served(at).map_or(0, |served| served.release.version),
+    });
+    served.collect()
+}

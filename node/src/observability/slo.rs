@@ -1,0 +1,182 @@
+//! What readers and operators were promised, and how well this node keeps it: service level objectives, counted here.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `tally` | answers, counted where they are given |
+//! | `propagation` | how long releases take to readers here |
+//! | `probe`, `canary` | whether other regions answer, seen from outside |
+//! | `series`, `projects`, `book` | all of it over thirty days, in bounded memory |
+//! | `levels` | what all nodes counted, held against what was promised |
+//! | `metrics` | the same for Prometheus |
+//!
+//! Nothing is counted for a node that is out of service or not ready: it says so beforehand, and clients go elsewhere. A
+//! stream counts once, when it begins: every stream ends some day. Time is the stopwatch's, never the clock's.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use meridian_replication::{Answers, Handle};
+use parking_lot::{Mutex, MutexGuard};
+use tokio::time::{Instant, MissedTickBehavior};
+use tokio_util::sync::CancellationToken;
+
+use crate::admission::Admission;
+use crate::config::{Objectives, Slo};
+use crate::lifecycle::serving_state::Service;
+use crate::{grpc, http};
+
+mod book;
+mod canary;
+mod levels;
+mod metrics;
+mod probe;
+mod projects;
+mod propagation;
+mod series;
+mod tally;
+
+use book::Book;
+pub use canary::Canaries;
+pub(crate) use levels::of_cluster;
+pub(crate) use probe::Prober;
+use propagation::Propagation;
+use series::Counts;
+pub use tally::Tally;
+pub(crate) use tally::{Asker, is_good};
+
+/// How often the counts are taken: how far beside the end of a drain an answer may be counted.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The leader commits its clock once a second, and an election takes less than that: with nothing committed for so long,
+/// nobody could have changed anything.
+const COMMITTED_WITHIN: Duration = Duration::from_secs(3);
+
+/// Between two looks: then the process stood still, or its stopwatch leapt.
+const LEAP: Duration = Duration::from_secs(30);
+
+/// What this node has counted. Cheap to clone; all clones are one.
+#[derive(Clone, Debug)]
+pub(crate) struct Levels {
+    book: Arc<Mutex<Book>>,
+    metrics: metrics::Metrics,
+}
+
+impl Levels {
+    /// Of a node in this region; nothing yet.
+    pub(crate) fn new(region: String, objectives: Objectives) -> Self {
+        let book = Book::new(region, objectives);
+        Self { book: Arc::new(Mutex::new(book)), metrics: metrics::Metrics::default() }
+    }
+
+    /// How another region answered.
+    fn reached(&self, region: String, counts: Counts) {
+        self.book().reached(region, counts);
+    }
+
+    fn keep_regions(&self, is_there: impl Fn(&str) -> bool) {
+        self.book().keep_regions(is_there);
+    }
+
+    fn book(&self) -> MutexGuard<'_, Book> {
+        self.book.lock()
+    }
+}
+
+/// Everybody who answers readers, or turns them away.
+pub(crate) struct Sources {
+    pub(crate) grpc: grpc::Metrics,
+    pub(crate) http: http::config::Metrics,
+    pub(crate) admission: Admission,
+}
+
+impl Sources {
+    fn tallies(&self) -> [&Tally; 2] {
+        [self.grpc.readers(), self.http.readers()]
+    }
+
+    /// Since the process started.
+    fn without_room(&self) -> u64 {
+        self.admission.refused_by_node() + self.grpc.streams_without_room()
+    }
+}
+
+/// Keeps the book, and tells the others what is in it.
+pub(crate) struct Keeper {
+    pub(crate) levels: Levels,
+    pub(crate) sources: Sources,
+    pub(crate) handle: Handle,
+    pub(crate) service: Service,
+    /// A node that may have missed something for longer is stale.
+    pub(crate) stale_after: Duration,
+}
+
+/// What is remembered from one look to the next.
+#[derive(Default)]
+struct Before {
+    served: bool,
+    without_room: u64,
+    age: Duration,
+    /// The newest tick, and when it was first seen.
+    tick: (u64, Duration),
+    propagation: Propagation,
+}
+
+impl Keeper {
+    /// Until cancelled.
+    pub(crate) async fn run(self, stopping: CancellationToken) -> Result<(), Infallible> {
+        let objectives = *self.levels.book().objectives();
+        self.sources.tallies().iter().for_each(|tally| tally.promise(objectives.latency));
+        let (began, mut before) = (Instant::now(), Before::default());
+        let mut ticks = tokio::time::interval(LOOK_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        while stopping.run_until_cancelled(ticks.tick()).await.is_some() {
+            self.look(began.elapsed(), &mut before);
+        }
+        Ok(())
+    }
+
+    fn look(&self, age: Duration, before: &mut Before) {
+        let status = self.handle.status();
+        let serves = self.service.ready().is_ok() && status.readiness.is_ready();
+        let counts = std::mem::replace(&mut before.served, serves) && serves;
+        if age.saturating_sub(std::mem::replace(&mut before.age, age)) >= LEAP {
+            self.metrics().leapt();
+        }
+        if before.tick.0 != status.tally_index {
+            before.tick = (status.tally_index, age);
+        }
+        let without_room = self.sources.without_room();
+        let refused = without_room.saturating_sub(std::mem::replace(&mut before.without_room, without_room));
+        // Taken also when it does not count, so that it does not count later.
+        let taken = self.sources.tallies().map(Tally::take);
+        let arrivals = self.handle.catalog().take_arrivals();
+        let judged = before.propagation.look(arrivals, self.handle.leader_clock());
+        if judged.jumped {
+            self.metrics().leapt();
+        }
+        let mut book = self.levels.book();
+        book.turn_to(age);
+        if counts {
+            for (taken, refused) in taken.into_iter().zip([refused, 0]) {
+                book.add(Slo::Changes, taken.operators);
+                book.add_reads(taken, refused);
+            }
+            let is_fresh = status.staleness.is_some_and(|staleness| staleness <= self.stale_after);
+            book.add(Slo::Freshness, Counts::one(is_fresh));
+            book.add(Slo::Changes, Counts::one(age.saturating_sub(before.tick.1) <= COMMITTED_WITHIN));
+            let promised = book.objectives().propagation;
+            for took in judged.took {
+                self.metrics().arrived(took);
+                book.add(Slo::Propagation, Counts::one(took <= promised));
+            }
+        }
+        let (reads, window) = book.reads();
+        self.handle.report_answers(Answers { good: reads.good, failed: reads.bad, window });
+        self.handle.report_service_levels(book.told());
+    }
+
+    fn metrics(&self) -> &metrics::Metrics {
+        &self.levels.metrics
+    }
+}

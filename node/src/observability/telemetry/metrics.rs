@@ -1,0 +1,114 @@
+//! What is counted of requests that are followed, and of their spans.
+
+use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue};
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
+
+use crate::observability::metrics::show;
+
+/// Counters of one node. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Metrics {
+    followed: Family<Followed, Counter>,
+    withheld: Counter,
+    pub(super) exported: Counter,
+    dropped: Family<Dropped, Counter>,
+    /// Spans that wait for the collector, those under way included.
+    pub(super) queued: Gauge,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct Followed {
+    why: Why,
+}
+
+/// Why a request is followed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelValue)]
+pub(super) enum Why {
+    /// It is one of the first of its kind in this quarter hour.
+    First,
+    /// It stands for the others.
+    Chance,
+    /// Its caller follows it.
+    Asked,
+    /// It failed.
+    Failed,
+    /// It took long.
+    Slow,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct Dropped {
+    reason: Reason,
+}
+
+/// Why a span did not get to the collector.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelValue)]
+pub(super) enum Reason {
+    /// Too many were waiting.
+    Queue,
+    /// It did not take them.
+    Collector,
+}
+
+impl Reason {
+    const ALL: [Self; 2] = [Self::Queue, Self::Collector];
+}
+
+impl Why {
+    const ALL: [Self; 5] = [Self::First, Self::Chance, Self::Asked, Self::Failed, Self::Slow];
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::First => "first",
+            Self::Chance => "chance",
+            Self::Asked => "asked",
+            Self::Failed => "failed",
+            Self::Slow => "slow",
+        }
+    }
+}
+
+impl Metrics {
+    /// Makes the counters and shows them in `registry`.
+    pub fn register(registry: &mut Registry) -> Self {
+        let metrics = Self {
+            followed: Family::default(),
+            withheld: Counter::default(),
+            exported: Counter::default(),
+            dropped: Family::default(),
+            queued: Gauge::default(),
+        };
+        show(&metrics.followed, Why::ALL.map(|why| Followed { why }));
+        show(&metrics.dropped, Reason::ALL.map(|reason| Dropped { reason }));
+        let registry = registry.sub_registry_with_prefix("meridian_telemetry");
+        registry.register("requests", "Requests that were followed, by reason", metrics.followed.clone());
+        registry.register(
+            "requests_withheld",
+            "Requests that would have been followed for what happened to them, but for too many others",
+            metrics.withheld.clone(),
+        );
+        registry.register("spans_exported", "Spans that the collector took", metrics.exported.clone());
+        registry.register(
+            "spans_dropped",
+            "Spans that did not get to the collector, by reason",
+            metrics.dropped.clone(),
+        );
+        registry.register("spans_queued", "Spans that wait for the collector", metrics.queued.clone());
+        metrics
+    }
+
+    pub(super) fn followed(&self, why: Why) {
+        self.followed.get_or_create(&Followed { why }).inc();
+    }
+
+    pub(super) fn withheld(&self) {
+        self.withheld.inc();
+    }
+
+    pub(super) fn dropped(&self, reason: Reason, spans: u64) {
+        self.dropped.get_or_create(&Dropped { reason }).inc_by(spans);
+    }
+}

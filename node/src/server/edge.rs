@@ -1,0 +1,115 @@
+//! An edge from start to end: a node's front over a copy of the state that somebody else tells.
+//!
+//! Up: listeners are bound, health and metrics answer, the copy on disk is read and served, then somebody is followed. Down: not
+//! ready any more, streams are ended with `UNAVAILABLE` one by one and reads still answered, listeners closed.
+
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use futures::FutureExt as _;
+use meridian_client::Client;
+use meridian_replication::platform;
+use tokio_util::sync::CancellationToken;
+
+use super::front::Front;
+#[cfg(not(feature = "simulation"))]
+use super::{Process, asked_to_stop};
+use super::{STREAMS_END, Stop, TASKS_END, let_go, raise_descriptor_limit, unless_stopping};
+use crate::config::Edge;
+use crate::lifecycle::supervisor::{Policy, Supervisor};
+use crate::server::edge_upstream::{self, Place};
+use crate::server::systemd;
+use crate::{grpc, http};
+
+/// The three listeners of an edge, bound.
+#[cfg_attr(not(feature = "simulation"), derive(Debug))]
+pub struct Listeners {
+    /// SDKs, proxies and further edges.
+    pub grpc: platform::Bound,
+    /// Config over HTTP.
+    pub http: platform::Bound,
+    /// Health and metrics.
+    pub admin: platform::Bound,
+}
+
+#[cfg(not(feature = "simulation"))]
+impl Listeners {
+    /// Binds all of them, or none.
+    pub fn bind(listen: &crate::config::Listen) -> anyhow::Result<Self> {
+        Ok(Self {
+            grpc: super::bind("grpc", listen.grpc)?,
+            http: super::bind("http", listen.http)?,
+            admin: super::bind("admin", listen.admin)?,
+        })
+    }
+}
+
+/// Runs an edge as a process of its own, as [`super::process`] runs a node.
+#[cfg(not(feature = "simulation"))]
+pub fn process(edge: Edge, until_stdin_closes: bool) -> Process {
+    Box::pin(async move {
+        let stop = asked_to_stop(until_stdin_closes)?;
+        let listeners = Listeners::bind(&edge.common.listen)?;
+        run(edge, listeners, stop).await
+    })
+}
+
+/// Runs an edge until `stop`, or until it cannot go on. Needs a runtime with several threads.
+pub async fn run(
+    Edge { common: config, upstream }: Edge,
+    listeners: Listeners,
+    stop: impl Future<Output = Stop>,
+) -> anyhow::Result<()> {
+    let (front, mut metrics) = Front::new(&config, raise_descriptor_limit())?;
+    let edge_metrics = edge_upstream::Metrics::register(metrics.registry());
+    let console = http::console::Source::default();
+    let admin_stopping = CancellationToken::new();
+    let _stops_admin = admin_stopping.clone().drop_guard();
+    let metrics = Arc::new(metrics);
+    let admin =
+        front.answer_probes(&config, listeners.admin, metrics.clone(), console.clone(), admin_stopping)?;
+
+    let upstream = Client::new(upstream).context("cannot follow the upstream")?.upstream();
+    let followed = upstream.witness();
+    let place = Place {
+        data_dir: config.data_dir.clone(),
+        cluster_id: config.cluster_id.clone(),
+        region: config.region.clone(),
+    };
+    let stale_after = config.freshness.degraded_after;
+    let (relay, follower) = edge_upstream::open(place, upstream, stale_after, edge_metrics).await?;
+    let state = grpc::State::Edge(relay.clone(), followed);
+    let health = front.health.clone();
+    let access = front.access(&config, &state);
+    health.running(&state, access.stamper.clone());
+
+    let tasks = Supervisor::default();
+    let stopping = tasks.stopping();
+    tasks.spawn("admin listener", Policy::Essential, unless_stopping(stopping.clone(), admin));
+    front.let_in(&config, state, &access, (listeners.grpc, listeners.http), &console, &tasks)?;
+    front.push_metrics(&config, metrics, &tasks)?;
+    tasks.spawn("follower", Policy::Essential, follower.run(stopping.clone()));
+    let proving = async move { relay.keep_proving().await };
+    let proving = unless_stopping::<std::convert::Infallible>(stopping.clone(), proving.map(Ok));
+    tasks.spawn("freshness", Policy::Essential, proving);
+    if systemd::listens() {
+        let told = systemd::keep_told(health.clone(), async || (), stopping.clone());
+        tasks.spawn("systemd", Policy::Essential, told);
+    }
+
+    tokio::select! {
+        _ = stop => tracing::info!("stopping"),
+        failure = tasks.failed() => health.failed(failure.to_string()),
+    }
+    systemd::stopping();
+    health.service().stop(STREAMS_END);
+    let_go(&front.grpc_metrics).await;
+    tasks.stop(TASKS_END).await;
+    if let Some(export) = front.export {
+        export.finish().await;
+    }
+    match tasks.failed().now_or_never() {
+        Some(failure) => Err(failure.into()),
+        None => Ok(()),
+    }
+}

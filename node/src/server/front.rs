@@ -1,0 +1,238 @@
+//! What readers and operators meet, whoever keeps the state behind it: the public listeners and the admin one, with all that
+//! is counted, bounded and proved on them.
+
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use meridian_replication::platform;
+use tokio_util::sync::CancellationToken;
+use tonic_health::server::HealthReporter;
+
+use super::adopted;
+use crate::admission::{self, Admission, overrides};
+use crate::auth::{Auth, Denials};
+use crate::commands::bundle::Signing;
+use crate::config::{Config, Door};
+use crate::events::{self, Events};
+use crate::grpc::{self, State};
+use crate::http;
+use crate::lifecycle::health::Health;
+use crate::lifecycle::serving_state::Service;
+use crate::lifecycle::supervisor::{Policy, Supervisor};
+use crate::listener::{self, Places, Protocol};
+use crate::observability::metrics::{Metrics, Pusher, Pushes};
+use crate::observability::telemetry::{self, Export, Requests};
+use crate::reads::access::Access;
+use crate::reads::consistency::{self, Prover};
+use crate::reads::freshness::Stamper;
+use crate::reads::render::cache::{DEFAULT_CAPACITY_BYTES, Renderings};
+use crate::tls::{self, ServerTls, Tls};
+
+/// All of it that is there before there is a state.
+pub struct Front {
+    pub(super) health: Health,
+    pub(super) admission: Admission,
+    pub(super) requests: Requests,
+    /// Of the public listeners.
+    pub(super) places: Places,
+    pub(super) tls: Tls,
+    pub(super) tls_metrics: tls::Metrics,
+    pub(super) grpc_metrics: grpc::Metrics,
+    pub(super) http_metrics: http::config::Metrics,
+    pub(super) event_metrics: events::Metrics,
+    pub(super) export: Option<Export>,
+    pushes: Pushes,
+    demand_metrics: consistency::Metrics,
+    listener_metrics: listener::Metrics,
+    denials: Denials,
+    renderings: Renderings,
+}
+
+impl Front {
+    /// Reads certificates, and sets up what counts and bounds. `descriptors`: files that the process may open.
+    pub fn new(config: &Config, descriptors: Option<u64>) -> anyhow::Result<(Self, Metrics)> {
+        let tls = tls::open(config)?;
+        let health = Health::default();
+        let renderings = Renderings::new(DEFAULT_CAPACITY_BYTES);
+        let mut metrics = Metrics::new(config, health.clone(), renderings.clone());
+        let registry = metrics.registry();
+        let admission = Admission::new(&config.limits);
+        admission.register(registry);
+        let telemetry_metrics = telemetry::Metrics::register(registry);
+        let requests = Requests::new(&config.telemetry, telemetry_metrics.clone());
+        let collector = config.telemetry.collector.as_ref();
+        let limits = &config.limits;
+        let front = Self {
+            health,
+            admission,
+            requests,
+            places: Places::within(descriptors, limits.connections, limits.connections_per_peer),
+            tls_metrics: tls::Metrics::register(registry, tls.peers()),
+            tls,
+            grpc_metrics: grpc::Metrics::register(registry).counting_requests(config.counts_requests),
+            http_metrics: http::config::Metrics::register(registry).counting_requests(config.counts_requests),
+            event_metrics: events::Metrics::register(registry),
+            pushes: Pushes::register(registry),
+            demand_metrics: consistency::Metrics::register(registry),
+            listener_metrics: listener::Metrics::register(registry),
+            denials: Denials::register(registry),
+            renderings,
+            export: collector
+                .map(|collector| Export::start(config, collector, telemetry_metrics))
+                .transpose()?,
+        };
+        Ok((front, metrics))
+    }
+
+    /// Starts the admin listener, which has a thread of its own. First of all and last of all: it must answer while a large
+    /// catalog is read, and while the node drains.
+    pub(super) fn answer_probes(
+        &self,
+        config: &Config,
+        listener: platform::Bound,
+        metrics: Arc<Metrics>,
+        console: http::console::Source,
+        stopping: CancellationToken,
+    ) -> anyhow::Result<impl Future<Output = Result<(), http::admin::Error>> + Send + 'static> {
+        let places = Places::new(http::admin::CONNECTIONS, http::admin::CONNECTIONS);
+        let (door, tls) = (&config.network.admin, self.tls.admin());
+        let options = listener::Options {
+            // Probes and operators are served while the node drains.
+            service: Service::default(),
+            ..self.options(config, "admin", http::PROTOCOL, door, places, tls)
+        };
+        http::admin::spawn(listener, self.health.clone(), metrics, console, options, stopping)
+            .context("cannot start the admin thread")
+    }
+
+    /// Sends metrics where the configuration says, if it does.
+    pub(super) fn push_metrics(
+        &self,
+        config: &Config,
+        metrics: Arc<Metrics>,
+        tasks: &Supervisor,
+    ) -> anyhow::Result<()> {
+        if let Some(push) = &config.metrics_push {
+            let pusher = Pusher::new(push, metrics, telemetry::resource(config), self.pushes.clone())?;
+            tasks.spawn("metrics push", Policy::Dispensable, pusher.run(tasks.stopping().clone()));
+        }
+        Ok(())
+    }
+
+    /// What readers are served from, now that there is a state.
+    pub fn access(&self, config: &Config, state: &State) -> Arc<Access> {
+        let replica = state.replica();
+        let stamper = Stamper::new(replica.clone(), config.freshness);
+        let hashes = config.operator_token_hashes.iter().copied();
+        let auth = Auth::new(hashes, replica.catalog().clone(), self.denials.clone());
+        Arc::new(Access {
+            auth: if config.console_is_open { auth.with_onlookers() } else { auth },
+            health: self.health.clone(),
+            prover: Prover::new(replica.clone(), stamper.clone(), self.demand_metrics.clone()),
+            stamper,
+            admission: self.admission.clone(),
+            events: Events::new(replica.node_id(), self.event_metrics.clone()),
+            renderings: self.renderings.clone(),
+            streams: grpc::Streams::new(self.admission.clone(), self.grpc_metrics.clone()),
+            requests: self.requests.clone(),
+            replica,
+        })
+    }
+
+    /// Lets readers and operators in, with tasks of `tasks`.
+    pub fn let_in(
+        &self,
+        config: &Config,
+        state: State,
+        access: &Arc<Access>,
+        (grpc_listener, http_listener): (platform::Bound, platform::Bound),
+        console: &http::console::Source,
+        tasks: &Supervisor,
+    ) -> anyhow::Result<()> {
+        let (health, admission, stopping) = (&self.health, &self.admission, tasks.stopping());
+        let reporter = HealthReporter::new();
+        let services = grpc::Services {
+            state,
+            access: access.clone(),
+            health: reporter.clone(),
+            metrics: self.grpc_metrics.clone(),
+            stopping: stopping.clone(),
+        };
+        if let Some(answering) = services.console() {
+            console.open(answering);
+        }
+        let (door, tls) = (&config.network.grpc, self.tls.grpc());
+        let options = self.options(config, "grpc", grpc::PROTOCOL, door, self.places.clone(), tls);
+        let service = grpc::service(services).context("cannot serve grpc")?;
+        let serving = listener::serve(adopted(grpc_listener)?, service, options, stopping.clone());
+        tasks.spawn("grpc listener", Policy::Essential, serving);
+
+        let outbox = match config.event_sink.clone() {
+            None => None,
+            Some(sink) => {
+                let directory = config.data_dir.join("events");
+                let (outbox, forwarder) = events::forward::spawn(
+                    sink,
+                    telemetry::resource(config),
+                    &directory,
+                    self.event_metrics.clone(),
+                )?;
+                tasks.spawn("event forwarder", Policy::Dispensable, forwarder);
+                Some(outbox)
+            }
+        };
+        let metrics = self.http_metrics.clone();
+        let polled = http::statsig::Source { access: access.clone(), metrics: metrics.clone() };
+        let caching = http::config::Caching::new(&config.caching);
+        let configs = http::config::router(http::config::Source { access: access.clone(), caching, metrics });
+        let signed = http::bundle::Source {
+            configs: configs.clone(),
+            access: access.clone(),
+            signing: Signing::new(config.bundle_key_file.clone()),
+            cluster_id: config.cluster_id.to_string(),
+        };
+        let metrics = self.event_metrics.clone();
+        let sent = http::events::Source { access: access.clone(), outbox, metrics };
+        let router = configs
+            .merge(http::bundle::router(signed))
+            .merge(http::statsig::router(polled))
+            .merge(http::events::router(sent))
+            .layer(admission.http_layer());
+        let (door, tls) = (&config.network.http, self.tls.http());
+        let options = self.options(config, "http", http::PROTOCOL, door, self.places.clone(), tls);
+        let serving = listener::serve(adopted(http_listener)?, router, options, stopping.clone());
+        tasks.spawn("http listener", Policy::Essential, serving);
+
+        let quotas = overrides::follow(admission.clone(), access.replica.catalog().clone(), stopping.clone());
+        tasks.spawn("quotas", Policy::Essential, quotas);
+        let pressure = admission::watch_pressure(admission.clone(), stopping.clone());
+        tasks.spawn("pressure", Policy::Essential, pressure);
+        tasks.spawn("health report", Policy::Essential, health.clone().report(reporter, stopping.clone()));
+        let certificates = self.tls.clone().watch(self.tls_metrics.clone(), stopping.clone());
+        tasks.spawn("certificates", Policy::Dispensable, certificates);
+        Ok(())
+    }
+
+    fn options(
+        &self,
+        config: &Config,
+        name: &'static str,
+        protocol: Protocol,
+        door: &Door,
+        places: Places,
+        tls: Option<ServerTls>,
+    ) -> listener::Options {
+        listener::Options {
+            protocol,
+            door: door.clone(),
+            places,
+            tls: tls.map(|tls| Arc::new(move || tls.current()) as listener::TlsSource),
+            handshake_timeout: config.network.handshake_timeout,
+            header_timeout: config.network.header_timeout,
+            floor: config.limits.floor,
+            service: self.health.service().clone(),
+            age: self.admission.connection_age(),
+            counts: self.listener_metrics.of(name),
+        }
+    }
+}

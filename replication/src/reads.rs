@@ -1,0 +1,8 @@
+//! The view that clients read, and the proofs of its freshness.
+
+pub(crate) mod barrier;
+pub mod catalog;
+pub(crate) mod freshness;
+pub(crate) mod leader_clock;
+pub(crate) mod read_index;
+pub(crate) mod replica;

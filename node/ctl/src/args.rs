@@ -1,30 +1,27 @@
 //! The command line. Values are parsed here, once; the rest of the crate takes them as they are.
 
-mod access;
-mod cluster;
-mod documents;
-mod drill;
-mod events;
-mod gitops;
-mod global;
-mod slo;
-mod value;
+pub(crate) mod access;
+pub(crate) mod cluster;
+pub(crate) mod documents;
+pub(crate) mod events;
+pub(crate) mod gitops;
+pub(crate) mod slo;
 
 use clap::Subcommand;
 
+pub(crate) use crate::commands::drill::args::{DrillCommand, Manner};
 pub(crate) use access::{Import, KeyCommand, LimitCommand, OperatorCommand, Target, Validity, ms};
 pub(crate) use cluster::{
     Caution, LeaderCommand, MemberCommand, Named, Outcome, PlacementCommand, ServiceChange, SetPlacement,
     Status,
 };
 pub(crate) use documents::{DocumentFormat, EnvCommand, Get, ProjectCommand, Publish, Rollback, Watch};
-pub(crate) use drill::{DrillCommand, Manner};
 pub(crate) use events::EventsCommand;
 pub(crate) use gitops::{Apply, Configs, Plan};
 pub(crate) use slo::{Slo, SloCommand};
 
-pub use global::{Global, OutputFormat};
-pub use value::{up_to_an_hour, up_to_ten_years};
+pub use crate::flags::{up_to_an_hour, up_to_ten_years};
+pub use crate::global::{Global, OutputFormat};
 
 use crate::exit::exit_codes;
 use crate::names::EnvironmentName;

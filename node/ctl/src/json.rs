@@ -4,7 +4,7 @@ use meridian_client::proto::admin::{ClusterStatusResponse, Diagnosis, LiveEvent}
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::problem::Kind;
+use crate::error::Kind;
 use crate::view;
 
 /// As `meridian status`.

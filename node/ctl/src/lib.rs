@@ -10,21 +10,24 @@
 
 #![forbid(unsafe_code)]
 
-mod args;
-mod directory;
+pub(crate) mod args;
+pub(crate) mod commands;
+pub(crate) mod error;
 pub mod exit;
+pub(crate) mod flags;
+pub(crate) mod global;
+pub(crate) mod input;
 pub mod json;
-mod names;
-mod output;
-mod parsed;
-mod problem;
-mod run;
+pub(crate) mod names;
+pub(crate) mod output;
+pub(crate) mod parsed;
+pub(crate) mod run;
 pub mod secret;
-mod source;
-mod trace;
-mod view;
+pub(crate) mod table;
+pub(crate) mod trace;
+pub(crate) mod view;
 
 pub use args::{Command, Global, OutputFormat, up_to_an_hour, up_to_ten_years};
 pub use run::{diagnosed, doctor, run, tell};
+pub use table::Table;
 pub use view::service_levels;
-pub use view::table::Table;

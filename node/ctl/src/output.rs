@@ -12,8 +12,8 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
 use crate::args::OutputFormat;
+use crate::error::Problem;
 use crate::exit;
-use crate::problem::Problem;
 use crate::view::View;
 
 /// Where results go.

@@ -1,13 +1,11 @@
 //! Runs a command: asks the cluster, shows the answer, tells what went wrong.
 
-mod access;
-mod cluster;
-mod doctor;
-mod documents;
-mod drill;
-mod events;
-mod gitops;
-mod slo;
+pub(crate) mod access;
+pub(crate) mod cluster;
+pub(crate) mod doctor;
+pub(crate) mod documents;
+pub(crate) mod events;
+pub(crate) mod slo;
 
 use std::pin::Pin;
 use std::process::ExitCode;
@@ -19,9 +17,9 @@ use uuid::Uuid;
 pub use doctor::{diagnosed, doctor};
 
 use crate::args::{Command, EnvCommand, Global, OutputFormat, ProjectCommand};
+use crate::error::Problem;
 use crate::names::EnvironmentName;
 use crate::output::{Closed, Output};
-use crate::problem::Problem;
 use crate::view::{CreatedEnvironment, CreatedProject, Goal, History, Projects, WhoAmI};
 
 /// Runs a command to its end, printing results to stdout and problems to stderr. Needs a tokio runtime with time and
@@ -47,7 +45,7 @@ pub fn tell(error: Error, format: OutputFormat) -> ExitCode {
 }
 
 /// Why a command ended other than with success.
-enum End {
+pub(crate) enum End {
     Problem(Problem),
     Closed(Closed),
     /// The result that was shown says it all, and this is its number.
@@ -106,9 +104,9 @@ async fn execute(global: Global, command: Command, output: Output) -> Result<(),
             documents::diff(&client, &environment, from, to, output).await?;
         }
         Command::Rollback(rollback) => documents::rollback(&client, rollback, output).await?,
-        Command::Plan(plan) => gitops::plan(&client, plan, output).await?,
-        Command::Apply(apply) => gitops::apply(&client, apply, output).await?,
-        Command::Drift(configs) => gitops::drift(&client, configs, output).await?,
+        Command::Plan(plan) => crate::commands::gitops::plan(&client, plan, output).await?,
+        Command::Apply(apply) => crate::commands::gitops::apply(&client, apply, output).await?,
+        Command::Drift(configs) => crate::commands::gitops::drift(&client, configs, output).await?,
         Command::Outcome(outcome) => cluster::outcome(&client, outcome, output).await?,
         Command::Status(status) => cluster::status(&client, status, output).await?,
         Command::Slo(slo) => slo::slo(&client, slo, output).await?,
@@ -121,7 +119,7 @@ async fn execute(global: Global, command: Command, output: Output) -> Result<(),
         Command::Undrain(change) => {
             cluster::service(&client, change, Goal::Serving, false, output).await?;
         }
-        Command::Drill(command) => drill::drill(&global, &client, command, output).await?,
+        Command::Drill(command) => crate::commands::drill::drill(&global, &client, command, output).await?,
         Command::Events(events) => events::events(&client, events, output).await?,
         Command::Journal { limit } => cluster::journal(&client, limit, output).await?,
     }

@@ -2,27 +2,8 @@
 //!
 //! Field names of the JSON are a contract with scripts: they may be added, never changed.
 
-mod diagnoses;
-mod drill;
-mod embed;
-mod events;
 #[cfg(test)]
-mod golden;
-mod journal;
-mod keys;
-mod limits;
-mod members;
-mod operators;
-mod outcome;
-mod placement;
-mod plan;
-mod projects;
-mod release;
-mod rules;
-mod service;
-mod slo;
-mod status;
-pub(crate) mod table;
+pub(crate) mod golden;
 
 use std::borrow::Cow;
 use std::io::{self, Write};
@@ -31,23 +12,27 @@ use meridian_client::proto::admin::GetServiceLevelsResponse;
 use meridian_client::proto::config::Format;
 use serde::Serialize;
 
-pub(crate) use diagnoses::Diagnoses;
-pub(crate) use drill::{DrillReport, Ending, Observed, Publishes, Reads};
-pub(crate) use events::{EventCounts, LiveEvent};
-pub(crate) use journal::Journal;
-pub(crate) use keys::{CreatedKey, Keys, RevokedKey, RotatedKey};
-pub(crate) use limits::{Limits, OwnLimit, Quota};
-pub(crate) use members::ChangedMembers;
-pub(crate) use operators::{CreatedOperator, Operators, RevokedOperator, RotatedOperator, WhoAmI};
-pub(crate) use outcome::Outcome;
-pub(crate) use placement::{Leader, Placement};
-pub(crate) use plan::{ChangedLimit, Drift, Drifted, Plan, PlannedRelease, Readers};
-pub(crate) use projects::{CreatedEnvironment, CreatedProject, Projects};
-pub(crate) use release::{Change, ChangeKind, Diff, Document, History, Watched, unified};
-pub(crate) use rules::Rules;
-pub(crate) use service::{Goal, InService};
-pub(crate) use slo::ServiceLevels;
-pub(crate) use status::{Members, Status};
+pub(crate) use crate::commands::doctor::Diagnoses;
+pub(crate) use crate::commands::drain::{Goal, InService};
+pub(crate) use crate::commands::drill::report::{DrillReport, Ending, Observed, Publishes, Reads};
+pub(crate) use crate::commands::events::{EventCounts, LiveEvent};
+pub(crate) use crate::commands::get::{Change, ChangeKind, Diff, Document, History, Watched, unified};
+pub(crate) use crate::commands::gitops::report::{
+    ChangedLimit, Drift, Drifted, Plan, PlannedRelease, Readers,
+};
+pub(crate) use crate::commands::journal::Journal;
+pub(crate) use crate::commands::keys::{CreatedKey, Keys, RevokedKey, RotatedKey};
+pub(crate) use crate::commands::members::ChangedMembers;
+pub(crate) use crate::commands::operators::{
+    CreatedOperator, Operators, RevokedOperator, RotatedOperator, WhoAmI,
+};
+pub(crate) use crate::commands::outcome::Outcome;
+pub(crate) use crate::commands::placement::{Leader, Placement};
+pub(crate) use crate::commands::projects::{CreatedEnvironment, CreatedProject, Projects};
+pub(crate) use crate::commands::quota::{Limits, OwnLimit, Quota};
+pub(crate) use crate::commands::slo::ServiceLevels;
+pub(crate) use crate::commands::slo::alert_rules::Rules;
+pub(crate) use crate::commands::status::{Members, Status};
 
 /// A result. `Serialize` is its JSON form.
 pub(crate) trait View: Serialize {
@@ -70,7 +55,7 @@ pub(crate) fn clean(text: &str) -> Cow<'_, str> {
 }
 
 /// How long ago, in one unit; `-` for never. The clocks of two machines differ a little: the future is now.
-fn age(now_ms: u64, then_ms: u64) -> String {
+pub(crate) fn age(now_ms: u64, then_ms: u64) -> String {
     if then_ms == 0 {
         return "-".to_owned();
     }
@@ -86,7 +71,7 @@ fn age(now_ms: u64, then_ms: u64) -> String {
 
 /// How long until then, in one unit; `-` for never. What is past by the clock of this machine is over as soon as the
 /// cluster's clock says so too.
-fn until(now_ms: u64, then_ms: Option<u64>) -> String {
+pub(crate) fn until(now_ms: u64, then_ms: Option<u64>) -> String {
     let Some(then_ms) = then_ms else { return "-".to_owned() };
     let ms = match then_ms.saturating_sub(now_ms) {
         0 => return "now".to_owned(),
@@ -114,7 +99,7 @@ pub(crate) fn span(ms: u64) -> String {
 }
 
 /// A size with three digits at most.
-fn size(bytes: u64) -> String {
+pub(crate) fn size(bytes: u64) -> String {
     match bytes {
         0..1_000 => format!("{bytes} B"),
         1_000..1_000_000 => format!("{} KB", bytes / 1_000),
@@ -123,7 +108,7 @@ fn size(bytes: u64) -> String {
 }
 
 /// The beginning of a digest: enough to tell two apart.
-fn short(digest: &str) -> &str {
+pub(crate) fn short(digest: &str) -> &str {
     digest.get(..12).unwrap_or(digest)
 }
 

@@ -9,8 +9,8 @@ use uuid::Uuid;
 
 use super::documents::Repeat;
 use super::examples;
-use super::value::{overlap, rate, secret, up_to_ten_years};
 use crate::exit::exit_codes;
+use crate::flags::{overlap, rate, secret, up_to_ten_years};
 use crate::names::{EnvironmentName, Name};
 
 /// `meridian key …`

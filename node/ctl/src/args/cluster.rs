@@ -7,8 +7,8 @@ use uuid::Uuid;
 
 use super::documents::Repeat;
 use super::examples;
-use super::value::{up_to_a_day, up_to_an_hour};
 use crate::exit::exit_codes;
+use crate::flags::{up_to_a_day, up_to_an_hour};
 use crate::names::Name;
 
 /// `meridian member …`
@@ -205,7 +205,7 @@ pub struct Outcome {
     pub settle: bool,
 }
 
-pub(super) fn node_id() -> clap::builder::RangedU64ValueParser {
+pub(crate) fn node_id() -> clap::builder::RangedU64ValueParser {
     clap::value_parser!(u64).range(1..)
 }
 

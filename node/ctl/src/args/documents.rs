@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::examples;
-use super::value::up_to_a_day;
 use crate::exit::exit_codes;
+use crate::flags::up_to_a_day;
 use crate::names::{EnvironmentName, Name};
 
 /// `meridian project …`

@@ -13,17 +13,17 @@ use uuid::Uuid;
 
 use super::{End, text_of};
 use crate::args::{Import, KeyCommand, LimitCommand, OperatorCommand, Target, Validity, ms};
+use crate::error::Problem;
+use crate::input;
 use crate::names::{EnvironmentName, Name};
 use crate::output::Output;
-use crate::problem::Problem;
 use crate::secret::{Kind, generate};
-use crate::source;
 use crate::view::{
     CreatedKey, CreatedOperator, Keys, Limits, Operators, OwnLimit, RevokedKey, RevokedOperator, RotatedKey,
     RotatedOperator, clean,
 };
 
-pub(super) async fn key(client: &Client, command: KeyCommand, output: Output) -> Result<(), End> {
+pub(crate) async fn key(client: &Client, command: KeyCommand, output: Output) -> Result<(), End> {
     match command {
         KeyCommand::Create { environment, label, validity, import } => {
             create_key(client, environment, label, validity, import, output).await?;
@@ -57,7 +57,7 @@ impl Given {
     fn by(import: Import) -> Result<Self, Problem> {
         let Import { import, request_id } = import;
         let (secret, is_new) = match import {
-            Some(given) => (source::secret(&given)?, false),
+            Some(given) => (input::secret(&given)?, false),
             None => (made(Kind::SdkKey)?, true),
         };
         Ok(Self { secret, is_new, request_id })
@@ -149,7 +149,7 @@ async fn rotate_key(
     Ok(())
 }
 
-pub(super) async fn operator(client: &Client, command: OperatorCommand, output: Output) -> Result<(), End> {
+pub(crate) async fn operator(client: &Client, command: OperatorCommand, output: Output) -> Result<(), End> {
     match command {
         OperatorCommand::Create { name, role, projects, validity } => {
             let token = made(Kind::OperatorToken)?;
@@ -202,7 +202,7 @@ pub(super) async fn operator(client: &Client, command: OperatorCommand, output: 
     Ok(())
 }
 
-pub(super) async fn limit(client: &Client, command: LimitCommand, output: Output) -> Result<(), End> {
+pub(crate) async fn limit(client: &Client, command: LimitCommand, output: Output) -> Result<(), End> {
     let (target, quota, repeat) = match command {
         LimitCommand::Show { project } => {
             let limits = client.list_limits().await?;

@@ -14,15 +14,15 @@ use crate::args::{
     Caution, LeaderCommand, MemberCommand, Named, Outcome, PlacementCommand, ServiceChange, SetPlacement,
     Status,
 };
+use crate::error::Problem;
 use crate::exit;
 use crate::output::Output;
-use crate::problem::Problem;
 use crate::view::{self, ChangedMembers, Goal, InService, Journal, Leader, Members, Placement};
 
 /// Between two looks at a cluster that is changing. A look asks every node for its status.
 const PAUSE: Duration = Duration::from_millis(300);
 
-pub(super) async fn status(client: &Client, status: Status, output: Output) -> Result<(), End> {
+pub(crate) async fn status(client: &Client, status: Status, output: Output) -> Result<(), End> {
     let Status { check, wait, timeout } = status;
     let deadline = Instant::now() + timeout;
     let (seen, is_well) = loop {
@@ -47,7 +47,7 @@ fn may_pass<T>(seen: &Result<T, Error>) -> bool {
     seen.as_ref().err().is_none_or(Error::is_retryable)
 }
 
-pub(super) fn not_even_status(error: Error) -> Problem {
+pub(crate) fn not_even_status(error: Error) -> Problem {
     match error {
         Error::Unavailable { .. } => Problem::from(error).hint(
             "none of these endpoints answers as a node; each node's own log says how it is, and `curl ADMIN/readyz` asks \
@@ -57,7 +57,7 @@ pub(super) fn not_even_status(error: Error) -> Problem {
     }
 }
 
-pub(super) async fn member(client: &Client, command: MemberCommand, output: Output) -> Result<(), End> {
+pub(crate) async fn member(client: &Client, command: MemberCommand, output: Output) -> Result<(), End> {
     let (change, done, can, Caution { force, dry_run }) = match command {
         MemberCommand::List => {
             output.show(&Members::from(client.cluster_status().await?.nodes))?;
@@ -100,7 +100,7 @@ pub(super) async fn member(client: &Client, command: MemberCommand, output: Outp
     Ok(())
 }
 
-pub(super) async fn leader(client: &Client, command: LeaderCommand, output: Output) -> Result<(), End> {
+pub(crate) async fn leader(client: &Client, command: LeaderCommand, output: Output) -> Result<(), End> {
     if let LeaderCommand::Transfer { to } = command {
         let leader = client.transfer_leader(to.unwrap_or_default()).await?;
         output.note(&format!("node {leader} leads now"));
@@ -114,7 +114,7 @@ pub(super) async fn leader(client: &Client, command: LeaderCommand, output: Outp
     Ok(())
 }
 
-pub(super) async fn placement(client: &Client, command: PlacementCommand, output: Output) -> Result<(), End> {
+pub(crate) async fn placement(client: &Client, command: PlacementCommand, output: Output) -> Result<(), End> {
     let placement = match command {
         PlacementCommand::Show => client.placement().await?,
         PlacementCommand::Set(set) => set_placement(client, set).await?,
@@ -158,7 +158,7 @@ async fn set_placement(client: &Client, set: SetPlacement) -> Result<admin::Plac
 }
 
 /// Asks for it, and waits until each node meant has come so far.
-pub(super) async fn service(
+pub(crate) async fn service(
     client: &Client,
     change: ServiceChange,
     goal: Goal,
@@ -211,7 +211,7 @@ async fn wait_for(
     }
 }
 
-pub(super) async fn outcome(client: &Client, outcome: Outcome, output: Output) -> Result<(), End> {
+pub(crate) async fn outcome(client: &Client, outcome: Outcome, output: Output) -> Result<(), End> {
     let Outcome { request_id, settle } = outcome;
     let answer = client.outcome(&request_id.to_string(), settle).await?;
     let outcome = view::Outcome::new(request_id, answer);
@@ -222,7 +222,7 @@ pub(super) async fn outcome(client: &Client, outcome: Outcome, output: Output) -
     }
 }
 
-pub(super) async fn journal(client: &Client, limit: u32, output: Output) -> Result<(), End> {
+pub(crate) async fn journal(client: &Client, limit: u32, output: Output) -> Result<(), End> {
     output.show(&Journal::from(client.events(limit).await?))?;
     Ok(())
 }

@@ -7,9 +7,9 @@ use meridian_client::proto::admin::{ClusterStatusResponse, Diagnosis};
 
 use super::cluster::not_even_status;
 use crate::args::{Global, OutputFormat};
+use crate::error::Problem;
 use crate::exit;
 use crate::output::Output;
-use crate::problem::Problem;
 use crate::view::Diagnoses;
 
 /// Asks whichever node answers how all of them are, and shows it. Needs a tokio runtime with time and I/O. The answer is

@@ -11,16 +11,16 @@ use meridian_client::{Client, Error, Event, Fetched, Options, StoredRelease};
 
 use super::{End, text_of};
 use crate::args::{Get, Global, Publish, Rollback, Watch};
+use crate::input;
 use crate::names::EnvironmentName;
 use crate::output::Output;
-use crate::source;
 use crate::trace::Trace;
 use crate::view::{Change, ChangeKind, Diff, Document, Watched, clean};
 
 /// Most releases that one page may hold.
 const PAGE: u32 = 1_000;
 
-pub(super) async fn publish(global: &Global, publish: Publish, output: Output) -> Result<(), End> {
+pub(crate) async fn publish(global: &Global, publish: Publish, output: Output) -> Result<(), End> {
     let Publish {
         environment, file, format, expect_version, message, accepted, validate_only, repeat, ..
     } = publish;
@@ -30,7 +30,7 @@ pub(super) async fn publish(global: &Global, publish: Publish, output: Output) -
         project: environment.project.to_string(),
         environment: environment.environment.to_string(),
         format: Format::from(format).into(),
-        document: source::document(&file)?,
+        document: input::document(&file)?,
         expect_version,
         message,
         validate_only,
@@ -46,7 +46,7 @@ pub(super) async fn publish(global: &Global, publish: Publish, output: Output) -
     Ok(())
 }
 
-pub(super) async fn rollback(client: &Client, rollback: Rollback, output: Output) -> Result<(), End> {
+pub(crate) async fn rollback(client: &Client, rollback: Rollback, output: Output) -> Result<(), End> {
     let Rollback { environment, to, expect_version, message, repeat } = rollback;
     let message = RollbackRequest {
         project: environment.project.to_string(),
@@ -60,7 +60,7 @@ pub(super) async fn rollback(client: &Client, rollback: Rollback, output: Output
     Ok(())
 }
 
-pub(super) async fn get(client: &Client, get: Get, output: Output) -> Result<(), End> {
+pub(crate) async fn get(client: &Client, get: Get, output: Output) -> Result<(), End> {
     let Get { environment, version, proof } = get;
     let document = match version {
         Some(version) => Document::from(release(client, &environment, version).await?),
@@ -85,7 +85,7 @@ pub(super) async fn get(client: &Client, get: Get, output: Output) -> Result<(),
     Ok(())
 }
 
-pub(super) async fn release(
+pub(crate) async fn release(
     client: &Client,
     environment: &EnvironmentName,
     version: u64,
@@ -98,7 +98,7 @@ pub(super) async fn release(
     client.release(message).await
 }
 
-pub(super) async fn diff(
+pub(crate) async fn diff(
     client: &Client,
     environment: &EnvironmentName,
     from: u64,
@@ -114,7 +114,7 @@ pub(super) async fn diff(
     Ok(())
 }
 
-pub(super) async fn history(
+pub(crate) async fn history(
     client: &Client,
     environment: &EnvironmentName,
     limit: u32,
@@ -141,7 +141,7 @@ pub(super) async fn history(
 
 /// Follows until Ctrl-C, or for so many versions as were asked for. Whether anybody is there must show within the
 /// deadline; after that lost nodes are waited for.
-pub(super) async fn watch(
+pub(crate) async fn watch(
     client: &Client,
     watch: Watch,
     deadline: Duration,

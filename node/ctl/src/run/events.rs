@@ -14,7 +14,7 @@ use crate::view::{EventCounts, LiveEvent};
 /// Before the next attempt while no node answers.
 const PAUSE: Duration = Duration::from_secs(1);
 
-pub(super) async fn events(client: &Client, command: EventsCommand, output: Output) -> Result<(), End> {
+pub(crate) async fn events(client: &Client, command: EventsCommand, output: Output) -> Result<(), End> {
     match command {
         EventsCommand::Tail { project, follow } => tail(client, project.as_str(), follow, output).await,
         EventsCommand::Count { project } => {

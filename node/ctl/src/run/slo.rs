@@ -7,7 +7,7 @@ use crate::args::{Slo, SloCommand};
 use crate::output::Output;
 use crate::view::{Rules, ServiceLevels};
 
-pub(super) async fn slo(client: &Client, slo: Slo, output: Output) -> Result<(), End> {
+pub(crate) async fn slo(client: &Client, slo: Slo, output: Output) -> Result<(), End> {
     let told = client.service_levels().await?;
     match slo.command {
         None => output.show(&ServiceLevels::new(told, slo.projects))?,

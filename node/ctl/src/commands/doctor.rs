@@ -1,0 +1,139 @@
+//! What a doctor says.
+
+use std::io::{self, Write};
+
+use meridian_client::proto::admin::diagnosis::Severity;
+use meridian_client::proto::admin::{ClusterStatusResponse, Diagnosis as Message};
+use serde::Serialize;
+
+use crate::view::{View, clean};
+
+/// `doctor`
+#[derive(Serialize)]
+pub(crate) struct Diagnoses {
+    /// How many of them need one.
+    need_a_human: usize,
+    warnings: usize,
+    /// The most pressing first.
+    diagnoses: Vec<Diagnosis>,
+}
+
+#[derive(Serialize)]
+struct Diagnosis {
+    subject: String,
+    /// `needs_human`, `warning` or `ok`.
+    severity: &'static str,
+    seen: String,
+    /// Empty where nothing is to be done.
+    advice: String,
+    /// Below `docs/operations`; may be empty.
+    runbook: String,
+}
+
+impl From<Vec<Message>> for Diagnoses {
+    fn from(diagnoses: Vec<Message>) -> Self {
+        let count = |severity| diagnoses.iter().filter(|it| it.severity() == severity).count();
+        Self {
+            need_a_human: count(Severity::NeedsHuman),
+            warnings: count(Severity::Warning),
+            diagnoses: diagnoses.into_iter().map(Diagnosis::from).collect(),
+        }
+    }
+}
+
+impl From<ClusterStatusResponse> for Diagnoses {
+    /// A node that is older than this command says what is wrong, and no more.
+    fn from(status: ClusterStatusResponse) -> Self {
+        if !status.diagnoses.is_empty() {
+            return status.diagnoses.into();
+        }
+        let told = |severity: Severity, seen: String, advice: &str| Message {
+            subject: "cluster".to_owned(),
+            severity: severity.into(),
+            seen,
+            advice: advice.to_owned(),
+            runbook: String::new(),
+        };
+        let problems = status.problems.into_iter();
+        let problems = problems.map(|seen| told(Severity::NeedsHuman, seen, "see `meridian status`"));
+        let seen = format!("node {} is older than this command: it tells no more", status.answered_by);
+        let older = told(Severity::Warning, seen, "upgrade it, or ask another one with --endpoints");
+        problems.chain([older]).collect::<Vec<_>>().into()
+    }
+}
+
+impl From<Message> for Diagnosis {
+    fn from(diagnosis: Message) -> Self {
+        let severity = match diagnosis.severity() {
+            Severity::NeedsHuman => "needs_human",
+            Severity::Warning => "warning",
+            Severity::Ok | Severity::Unspecified => "ok",
+        };
+        let Message { subject, severity: _, seen, advice, runbook } = diagnosis;
+        Self { subject, severity, seen, advice, runbook }
+    }
+}
+
+impl Diagnoses {
+    /// Whether something gets worse, or stays broken, unless somebody does something.
+    pub(crate) fn need_a_human(&self) -> bool {
+        self.need_a_human > 0
+    }
+}
+
+impl View for Diagnoses {
+    fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+        for Diagnosis { subject, severity, seen, advice, runbook } in &self.diagnoses {
+            let mark = if *severity == "needs_human" { "NEEDS A HUMAN" } else { severity };
+            writeln!(to, "{mark:<13}  {}: {}", clean(subject), clean(seen))?;
+            if !advice.is_empty() {
+                writeln!(to, "{:<13}  do: {}", "", clean(advice))?;
+            }
+            if !runbook.is_empty() {
+                writeln!(to, "{:<13}  see: docs/operations/{}", "", clean(runbook))?;
+            }
+        }
+        let ok = self.diagnoses.len() - self.need_a_human - self.warnings;
+        writeln!(to, "needs a human: {}, warnings: {}, ok: {ok}", self.need_a_human, self.warnings)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::view::golden::check;
+
+    fn message(severity: Severity, subject: &str, seen: &str, advice: &str, runbook: &str) -> Message {
+        let [subject, seen, advice, runbook] = [subject, seen, advice, runbook].map(str::to_owned);
+        Message { subject, severity: severity.into(), seen, advice, runbook }
+    }
+
+    #[test]
+    fn what_to_do_stands_below_what_was_seen() {
+        let found = vec![
+            message(Severity::NeedsHuman, "disk", "node 2: 1 MB free", "make room", "doctor.md#disk"),
+            message(Severity::Warning, "votes", "2 voters", "promote one", ""),
+            message(Severity::Ok, "leader", "node 1 leads in term 3", "", ""),
+        ];
+        check(
+            &Diagnoses::from(found),
+            "NEEDS A HUMAN  disk: node 2: 1 MB free\n\
+             \x20              do: make room\n\
+             \x20              see: docs/operations/doctor.md#disk\n\
+             warning        votes: 2 voters\n\
+             \x20              do: promote one\n\
+             ok             leader: node 1 leads in term 3\n\
+             needs a human: 1, warnings: 1, ok: 1\n",
+            r#"{"need_a_human":1,"warnings":1,"diagnoses":[{"subject":"disk","severity":"needs_human","seen":"node 2: 1 MB free","advice":"make room","runbook":"doctor.md#disk"},{"subject":"votes","severity":"warning","seen":"2 voters","advice":"promote one","runbook":""},{"subject":"leader","severity":"ok","seen":"node 1 leads in term 3","advice":"","runbook":""}]}"#,
+        );
+    }
+
+    #[test]
+    fn an_older_node_is_understood() {
+        let problems = vec!["no node leads".to_owned()];
+        let older = Diagnoses::from(ClusterStatusResponse { answered_by: 2, problems, ..Default::default() });
+        assert_eq!((older.need_a_human, older.warnings, older.need_a_human()), (1, 1, true));
+        let well = Diagnoses::from(ClusterStatusResponse::default());
+        assert_eq!((well.need_a_human, well.warnings, well.need_a_human()), (0, 1, false));
+    }
+}

@@ -1,0 +1,357 @@
+//! `meridian drill`: makes a fault on a live cluster, watches what becomes of readers and publishes, and undoes it.
+//!
+//! In this order: may it be done now (`plan`, `budget`); does somebody agree; applications in each region begin (`probes`);
+//! each node takes part for a few seconds at a time (`leases`); the fault; its end; the wait until all is well; the report.
+//!
+//! From the first lease on there is one way out, past [`heal`]: after the time that was asked for, after Ctrl-C, when
+//! applications fail, when a node is lost. If this process is gone, the leases run out, and nodes undo it by themselves.
+
+pub(crate) mod args;
+pub(crate) mod budget;
+pub(crate) mod leases;
+pub(crate) mod plan;
+pub(crate) mod probes;
+pub(crate) mod report;
+
+use std::io::{self, IsTerminal as _, Write as _};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use meridian_client::proto::admin::{ClusterStatusResponse, DrainRequest, ListReleasesRequest, Node};
+use meridian_client::proto::config::Format;
+use meridian_client::{Client, Error};
+use tokio::time::{Instant, sleep, sleep_until};
+use uuid::Uuid;
+
+use crate::args::{DrillCommand, Global, Manner};
+use crate::error::Problem;
+use crate::exit;
+use crate::names::EnvironmentName;
+use crate::output::Output;
+use crate::run::End;
+use crate::view::{DrillReport, Ending, Goal, span};
+use budget::Budget;
+use leases::Leases;
+use plan::{Fault, Plan};
+use probes::{Phase, Probes};
+
+/// How long applications run before the fault: what fails already then does not fail because of it.
+const BEFORE: Duration = Duration::from_secs(2);
+
+/// How long they run after leadership was handed over, which takes well below a second.
+const AFTER_TRANSFER: Duration = Duration::from_secs(3);
+
+/// For a region to let go of its streams: its window, ten seconds unless configured, and what is stuck.
+const DRAINED_WITHIN: Duration = Duration::from_secs(120);
+
+/// For undoing it. Past that the operator is told how.
+const HEALED_WITHIN: Duration = Duration::from_secs(60);
+
+/// For the cluster to be well afterwards.
+const WELL_WITHIN: Duration = Duration::from_secs(120);
+
+/// Between two looks at the cluster.
+const PAUSE: Duration = Duration::from_millis(300);
+
+/// How often it is told how applications fare.
+const TOLD_EVERY: Duration = Duration::from_secs(10);
+
+/// The beginning of the messages of releases that drills publish, by which the next one knows them.
+const CANARY: &str = "drill ";
+
+pub(crate) async fn drill(
+    global: &Global,
+    client: &Client,
+    command: DrillCommand,
+    output: Output,
+) -> Result<(), End> {
+    let (fault, lasts, manner) = match command {
+        DrillCommand::LeaderTransfer { to, manner } => (Fault::LeaderTransfer { to }, AFTER_TRANSFER, manner),
+        DrillCommand::RegionDrain { region, lasts, manner } => {
+            (Fault::RegionDrain { region: region.to_string() }, lasts, manner)
+        }
+        DrillCommand::PeerCut { node, from, lasts, manner } => {
+            let from = from.iter().map(ToString::to_string).collect();
+            (Fault::PeerCut { node, from }, lasts, manner)
+        }
+    };
+    let status = client.cluster_status().await?;
+    let plan = Plan::new(fault, &status).map_err(|why| refused(&why, false))?;
+    let budget = Budget::of(&status.nodes);
+    let overridden = may_go_on(&status, &budget, manner.force)?;
+    let read = environments(client, &manner).await?;
+    agree(&plan, lasts, &budget, manner.yes, output)?;
+
+    let began_at_ms = now_ms();
+    let drill = Uuid::new_v4();
+    if let Some(canary) = &manner.publish {
+        let published = publish_everywhere(client, canary, drill);
+        let late = |_| Problem::local(format!("a release of {canary} did not reach every node in time"));
+        tokio::time::timeout(WELL_WITHIN, published).await.map_err(late)??;
+    }
+    let options = global.options()?;
+    let leases = Leases::new(&options, drill, &plan, &status)?;
+    let probes = Probes::start(&options, &status, read, manner.publish.clone(), drill)?;
+    let run = Run { client, plan: &plan, lasts, output };
+    let interrupted = tokio::signal::ctrl_c();
+    let ending = tokio::select! {
+        ending = run.fault(&leases, &probes) => ending,
+        why = probes.trouble() => Ending::Aborted(why),
+        why = leases.lost() => Ending::Aborted(why),
+        // Where the system gives no notice of Ctrl-C, there is none.
+        Ok(()) = interrupted => Ending::Aborted("interrupted".to_owned()),
+    };
+    probes.enter(Phase::After);
+    if let Ending::Aborted(why) = &ending {
+        output.note(&format!("stopping early: {why}"));
+    }
+    let healed_at = Instant::now();
+    let unhealed = run.heal(&leases, &ending).await.err();
+    let after = match &unhealed {
+        None => run.until_well(&status).await,
+        Some(_) => Err("it is not undone".to_owned()),
+    };
+    let observed = probes.end().await;
+
+    let report = DrillReport {
+        drill: drill.to_string(),
+        fault: plan.fault.name(),
+        purpose: plan.purpose.clone(),
+        began_at_ms,
+        ended_at_ms: now_ms(),
+        ending,
+        leader_before: plan.leader,
+        leader_after: after.as_ref().ok().copied(),
+        well_after_ms: after.is_ok().then(|| millis(healed_at.elapsed())),
+        not_well: after.err(),
+        budget: budget.text(),
+        overridden,
+        broken: Vec::new(),
+        observed,
+    };
+    let report = report.judged();
+    if let Some(path) = &manner.report {
+        let json = serde_json::to_vec_pretty(&report).expect("numbers and texts have a JSON form");
+        let written = std::fs::write(path, json);
+        written.map_err(|error| Problem::local(format!("cannot write {}: {error}", path.display())))?;
+    }
+    output.show(&report)?;
+    match unhealed {
+        Some(problem) => Err(problem.into()),
+        None if report.is_kept() => Ok(()),
+        None => Err(End::Told(exit::FAILED)),
+    }
+}
+
+/// What speaks against a drill now but can be overridden. Answers with what was.
+fn may_go_on(status: &ClusterStatusResponse, budget: &Budget, force: bool) -> Result<Vec<String>, Problem> {
+    let mut against = status.problems.clone();
+    against.extend(budget.is_low().then(|| budget.text()));
+    match against.as_slice() {
+        [_, ..] if !force => Err(refused(&against.join("; "), true)),
+        _ => Ok(against),
+    }
+}
+
+fn refused(why: &str, can_be_forced: bool) -> Problem {
+    let problem = Problem::local(format!("no drill now: {why}"));
+    match can_be_forced {
+        true => problem.hint(
+            "nothing was done; solve this first, or wait until readers have fared better for a while. `--force` drills all \
+             the same, and the report says so",
+        ),
+        false => problem.hint("nothing was done; `meridian status` shows how the nodes are"),
+    }
+}
+
+/// The environment to read. Makes sure that nobody but drills publishes where this one will.
+async fn environments(client: &Client, manner: &Manner) -> Result<EnvironmentName, Problem> {
+    if let Some(canary) = &manner.publish {
+        let message = ListReleasesRequest {
+            project: canary.project.to_string(),
+            environment: canary.environment.to_string(),
+            limit: 1,
+            before_version: 0,
+        };
+        let newest = client.releases(message).await?.releases.into_iter().next();
+        if newest.is_some_and(|newest| !newest.message.starts_with(CANARY)) {
+            return Err(Problem::local(format!("{canary} has a release that no drill published")).hint(
+                "a drill publishes to an environment of its own: make one with `meridian env create`, and name it",
+            ));
+        }
+    }
+    if let Some(read) = manner.read.as_ref().or(manner.publish.as_ref()) {
+        return Ok(read.clone());
+    }
+    for project in client.projects().await? {
+        let published = project.environments.iter().find(|environment| environment.version > 0);
+        if let Some(environment) = published {
+            let name = format!("{}/{}", project.name, environment.name);
+            return name.parse().map_err(|error| Problem::local(format!("{name:?}: {error}")));
+        }
+    }
+    Err(Problem::local("nothing is published, so there is nothing to read while it is drilled")
+        .hint("make an environment for drills, and name it with --publish"))
+}
+
+/// In each region there must be something to read from the first moment on.
+async fn publish_everywhere(client: &Client, canary: &EnvironmentName, drill: Uuid) -> Result<(), Error> {
+    let revision = client.publish(probes::canary(canary, &drill.to_string(), 0)).await?.revision;
+    let lacks_it = |node: &Node| node.healthy && node.applied_index < revision;
+    while client.cluster_status().await?.nodes.iter().any(lacks_it) {
+        sleep(PAUSE).await;
+    }
+    Ok(())
+}
+
+/// Asks whoever sits there, before anything is done.
+fn agree(plan: &Plan, lasts: Duration, budget: &Budget, agreed: bool, output: Output) -> Result<(), Problem> {
+    let lasting = match plan.fault {
+        Fault::LeaderTransfer { .. } => String::new(),
+        Fault::RegionDrain { .. } | Fault::PeerCut { .. } => format!(", for {}", span(millis(lasts))),
+    };
+    output.note(&format!("{}{lasting}", plan.purpose));
+    output.note(&budget.text());
+    if agreed {
+        return Ok(());
+    }
+    if !io::stdin().is_terminal() {
+        return Err(Problem::local("nothing was done: there is nobody to ask").hint("`--yes` begins at once"));
+    }
+    let _ = write!(io::stderr(), "This is done to the live cluster. Begin? [y/N] ");
+    let mut answer = String::new();
+    let read = io::stdin().read_line(&mut answer);
+    match read.is_ok() && matches!(answer.trim(), "y" | "Y" | "yes") {
+        true => Ok(()),
+        false => Err(Problem::local("nothing was done: you did not agree")),
+    }
+}
+
+/// One drill, from its first lease on.
+struct Run<'a> {
+    client: &'a Client,
+    plan: &'a Plan,
+    lasts: Duration,
+    output: Output,
+}
+
+impl Run<'_> {
+    /// Makes the fault and lets it last.
+    async fn fault(&self, leases: &Leases, probes: &Probes) -> Ending {
+        sleep(BEFORE).await;
+        probes.enter(Phase::During);
+        match self.make(leases).await {
+            Ok(()) => {
+                let until = Instant::now() + self.lasts;
+                while Instant::now() + TOLD_EVERY < until {
+                    sleep(TOLD_EVERY).await;
+                    let left = span(millis(until.saturating_duration_since(Instant::now())));
+                    self.note(&format!("{}; {left} left", probes.so_far()));
+                }
+                sleep_until(until).await;
+                Ending::AsPlanned
+            }
+            Err(error) => Ending::Aborted(error.to_string()),
+        }
+    }
+
+    async fn make(&self, leases: &Leases) -> Result<(), Error> {
+        leases.begin().await?;
+        match &self.plan.fault {
+            Fault::LeaderTransfer { to } => {
+                let began = Instant::now();
+                let leader = self.client.transfer_leader(to.unwrap_or_default()).await?;
+                self.note(&format!("node {leader} leads, {} after it was asked for", since(began)));
+            }
+            Fault::RegionDrain { region } => {
+                let message = DrainRequest { region: region.clone(), ..DrainRequest::default() };
+                let nodes = self.client.drain(message).await?.nodes;
+                self.note(&format!("{region} leaves service"));
+                self.until_drained(&nodes).await?;
+                self.note(&format!("{region} serves nobody"));
+            }
+            Fault::PeerCut { node, .. } => {
+                leases.cut().await?;
+                self.note(&format!("node {node} is cut off"));
+            }
+        }
+        Ok(())
+    }
+
+    async fn until_drained(&self, nodes: &[u64]) -> Result<(), Error> {
+        let deadline = Instant::now() + DRAINED_WITHIN;
+        loop {
+            let missing = match self.client.cluster_status().await {
+                Ok(status) => Goal::Drained.missing(nodes, &status.nodes),
+                Err(error) if error.is_retryable() => vec![error.to_string()],
+                Err(error) => return Err(error),
+            };
+            match missing.as_slice() {
+                [] => return Ok(()),
+                missing if Instant::now() > deadline => {
+                    return Err(Error::Unavailable { message: missing.join("; ") });
+                }
+                _ => sleep(PAUSE).await,
+            }
+        }
+    }
+
+    /// Undoes it, whatever had come of it. Only who has undone it ends the leases: otherwise they run out, and the nodes
+    /// undo it themselves.
+    async fn heal(&self, leases: &Leases, ending: &Ending) -> Result<(), Problem> {
+        if let Fault::RegionDrain { region } = &self.plan.fault {
+            let deadline = Instant::now() + HEALED_WITHIN;
+            let undrain =
+                || DrainRequest { region: region.clone(), undrain: true, ..DrainRequest::default() };
+            while let Err(error) = self.client.drain(undrain()).await {
+                if Instant::now() > deadline {
+                    return Err(Problem::from(error).hint(format!(
+                        "the cluster puts {region} back by itself as soon as it can; `meridian status` shows whether it has, \
+                         and `meridian undrain --region {region}` does it"
+                    )));
+                }
+                self.note(&format!("{region} is not back yet, trying again: {error}"));
+                sleep(PAUSE).await;
+            }
+        }
+        leases.end(ending).await;
+        self.note("undone; waiting until all is well");
+        Ok(())
+    }
+
+    /// Waits until every node is as well as before. Answers who leads then.
+    async fn until_well(&self, before: &ClusterStatusResponse) -> Result<u64, String> {
+        let deadline = Instant::now() + WELL_WITHIN;
+        loop {
+            let missing = match self.client.cluster_status().await {
+                Ok(now) => match plan::is_well(before, &now) {
+                    Ok(leader) => return Ok(leader),
+                    Err(missing) => missing,
+                },
+                Err(error) => error.to_string(),
+            };
+            if Instant::now() > deadline {
+                return Err(missing);
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    fn note(&self, text: &str) {
+        self.output.note(text);
+    }
+}
+
+fn since(began: Instant) -> String {
+    span(millis(began.elapsed()))
+}
+
+fn millis(time: Duration) -> u64 {
+    time.as_millis().try_into().unwrap_or(u64::MAX)
+}
+
+fn now_ms() -> u64 {
+    millis(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
+}
+
+/// What drills publish.
+const FORMAT: Format = Format::Json;

@@ -1,0 +1,147 @@
+//! The part of each node in a drill, renewed for as long as this process lives.
+//!
+//! Each node is asked itself, at the address that it tells its clients. One that refuses, or is not reached for as long as
+//! a lease lasts, ends the drill: nobody would know what becomes of it there.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use meridian_client::proto::admin::{ClusterStatusResponse, HoldDrillRequest, Node};
+use meridian_client::{Client, Endpoint, Error, Options};
+use tokio::sync::Mutex;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+use uuid::Uuid;
+
+use super::plan::Plan;
+use crate::error::Problem;
+use crate::view::Ending;
+
+/// What a node does for a drill ends so long after it last heard of it.
+const LEASE: Duration = Duration::from_secs(6);
+
+/// Three tries in a lease, each with time to answer.
+const RENEWED_EVERY: Duration = Duration::from_millis(1_500);
+
+/// For one node to answer.
+const DEADLINE: Duration = Duration::from_secs(2);
+
+/// All nodes that take part.
+pub(crate) struct Leases {
+    clients: BTreeMap<u64, Client>,
+    message: HoldDrillRequest,
+    cut: Option<(u64, Vec<u64>)>,
+    /// Held while nodes are asked, so that no renewal overtakes a change.
+    stage: Mutex<Stage>,
+}
+
+/// What nodes were asked for last.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Nothing,
+    TakePart,
+    Cut,
+}
+
+impl Leases {
+    /// Asks nobody yet.
+    pub(crate) fn new(
+        options: &Options,
+        drill: Uuid,
+        plan: &Plan,
+        status: &ClusterStatusResponse,
+    ) -> Result<Self, Problem> {
+        let mut clients = BTreeMap::new();
+        for node in status.nodes.iter().filter(|node| plan.nodes.contains(&node.id)) {
+            let alone = Options {
+                endpoints: vec![endpoint(options, node)?],
+                deadline: DEADLINE,
+                attempt_timeout: DEADLINE,
+                ..options.clone()
+            };
+            clients.insert(node.id, Client::new(alone)?);
+        }
+        let message = HoldDrillRequest {
+            drill: drill.to_string(),
+            purpose: plan.purpose.clone(),
+            lease_ms: super::millis(LEASE),
+            undrain: plan.drained.clone(),
+            ..HoldDrillRequest::default()
+        };
+        // Only a cut names one node that is hurt.
+        let cut = match &plan.fault {
+            super::Fault::PeerCut { node, .. } => Some((*node, plan.cut_from.clone())),
+            _ => None,
+        };
+        Ok(Self { clients, message, cut, stage: Mutex::new(Stage::Nothing) })
+    }
+
+    /// Lets all nodes take part. The leader writes down who drills what.
+    pub(crate) async fn begin(&self) -> Result<(), Error> {
+        self.enter(Stage::TakePart).await
+    }
+
+    /// Cuts off whom the plan cuts off.
+    pub(crate) async fn cut(&self) -> Result<(), Error> {
+        self.enter(Stage::Cut).await
+    }
+
+    async fn enter(&self, next: Stage) -> Result<(), Error> {
+        let mut stage = self.stage.lock().await;
+        // Also if somebody refuses: then there is something to end.
+        *stage = next;
+        self.ask(next, &self.message).await.into_values().collect()
+    }
+
+    /// Renews them until one is lost: says which, and why.
+    pub(crate) async fn lost(&self) -> String {
+        let mut renewed: BTreeMap<u64, Instant> = BTreeMap::new();
+        loop {
+            sleep(RENEWED_EVERY).await;
+            let stage = self.stage.lock().await;
+            if *stage == Stage::Nothing {
+                continue;
+            }
+            for (node, answer) in self.ask(*stage, &self.message).await {
+                let last = renewed.entry(node).or_insert_with(Instant::now);
+                match answer {
+                    Ok(()) => *last = Instant::now(),
+                    Err(error) if error.is_retryable() && last.elapsed() < LEASE => {}
+                    Err(error) => return format!("node {node} takes part no more: {error}"),
+                }
+            }
+        }
+    }
+
+    /// Ends the part of every node that can be reached; that of others ends by itself.
+    pub(crate) async fn end(&self, ending: &Ending) {
+        let stage = self.stage.lock().await;
+        if *stage != Stage::Nothing {
+            let purpose = format!("{}: {ending}", self.message.purpose);
+            let message = HoldDrillRequest { purpose, lease_ms: 0, ..self.message.clone() };
+            self.ask(Stage::TakePart, &message).await;
+        }
+    }
+
+    async fn ask(&self, stage: Stage, message: &HoldDrillRequest) -> BTreeMap<u64, Result<(), Error>> {
+        let mut asked = JoinSet::new();
+        for (node, client) in &self.clients {
+            let (node, client) = (*node, client.clone());
+            let cut_from = match &self.cut {
+                Some((cut, from)) if stage == Stage::Cut && *cut == node => from.clone(),
+                _ => Vec::new(),
+            };
+            let message = HoldDrillRequest { node, cut_from, ..message.clone() };
+            asked.spawn(async move { (node, client.hold_drill(message).await) });
+        }
+        asked.join_all().await.into_iter().collect()
+    }
+}
+
+/// Where clients reach a node, in its region. TLS is spoken there as this command was told to speak it.
+pub(crate) fn endpoint(options: &Options, node: &Node) -> Result<Endpoint, Problem> {
+    let Node { region, grpc_address, .. } = node;
+    let wrong = |error| Problem::local(format!("node {} is at no address: {error}", node.id));
+    let endpoint = format!("{region}={grpc_address}").parse().map_err(wrong)?;
+    Ok(options.with_scheme(endpoint))
+}

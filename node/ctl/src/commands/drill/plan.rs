@@ -1,0 +1,259 @@
+//! What a drill does to whom, and whether the cluster can bear it now. Pure: decided on one look at the cluster.
+
+use std::collections::BTreeSet;
+
+use meridian_client::proto::admin::node::Service;
+use meridian_client::proto::admin::{ClusterStatusResponse, Node};
+
+use crate::view::clean;
+
+/// The fault, as it was asked for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Fault {
+    LeaderTransfer { to: Option<u64> },
+    RegionDrain { region: String },
+    PeerCut { node: u64, from: Vec<String> },
+}
+
+impl Fault {
+    pub(crate) fn name(&self) -> &'static str {
+        match self {
+            Self::LeaderTransfer { .. } => "leader-transfer",
+            Self::RegionDrain { .. } => "region-drain",
+            Self::PeerCut { .. } => "peer-cut",
+        }
+    }
+}
+
+/// A fault that the cluster can bear.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Plan {
+    pub(crate) fault: Fault,
+    /// One sentence, also for the journal.
+    pub(crate) purpose: String,
+    pub(crate) leader: u64,
+    /// Nodes that are out of service meanwhile.
+    pub(crate) drained: Vec<u64>,
+    /// Members that one node is cut off from meanwhile.
+    pub(crate) cut_from: Vec<u64>,
+    /// Who has to take part: all voters, and whoever is hurt.
+    pub(crate) nodes: Vec<u64>,
+}
+
+impl Plan {
+    /// The error says what stands against it, which nothing overrides.
+    pub(crate) fn new(fault: Fault, status: &ClusterStatusResponse) -> Result<Self, String> {
+        let nodes = status.nodes.as_slice();
+        let leader = leader(nodes).ok_or("nobody leads")?;
+        let (purpose, hurt, cut_from) = match &fault {
+            Fault::LeaderTransfer { to: Some(to) } if *to == leader => {
+                return Err(format!("node {to} leads already: name another one"));
+            }
+            Fault::LeaderTransfer { to } => {
+                let to = to.map_or_else(|| "another voter".to_owned(), |to| format!("node {to}"));
+                (format!("leader-transfer: node {leader} hands over to {to}"), vec![leader], vec![])
+            }
+            Fault::RegionDrain { region } => {
+                let hurt = in_region(nodes, region)?;
+                (format!("region-drain: {region} (node {}) out of service", list(&hurt)), hurt, vec![])
+            }
+            Fault::PeerCut { node, from } => {
+                let cut_from = peers(nodes, *node, from)?;
+                let purpose = format!("peer-cut: node {node} cut off from node {}", list(&cut_from));
+                (purpose, vec![*node], cut_from)
+            }
+        };
+        let takes_part = |node: &&Node| is_voter(node) || hurt.contains(&node.id);
+        for node in nodes.iter().filter(takes_part) {
+            is_fit(node)?;
+        }
+        let voters = nodes.iter().filter(|node| is_voter(node)).count();
+        let left = nodes.iter().filter(|node| is_voter(node) && !hurt.contains(&node.id)).count();
+        let majority = voters / 2 + 1;
+        if left < majority {
+            return Err(format!(
+                "without node {} there would be {left} of {voters} voters, and {majority} are needed to publish",
+                list(&hurt)
+            ));
+        }
+        let drained = if matches!(fault, Fault::RegionDrain { .. }) { hurt.clone() } else { vec![] };
+        let nodes = nodes.iter().filter(takes_part).map(|node| node.id).collect();
+        Ok(Self { fault, purpose, leader, drained, cut_from, nodes })
+    }
+}
+
+/// Whether all is as well as it was: every node that was, and no problem that was not there before. Answers who leads; the
+/// error says what is missing.
+pub(crate) fn is_well(before: &ClusterStatusResponse, now: &ClusterStatusResponse) -> Result<u64, String> {
+    let was_fit: BTreeSet<u64> =
+        before.nodes.iter().filter(|node| is_fit(node).is_ok()).map(|node| node.id).collect();
+    for node in now.nodes.iter().filter(|node| was_fit.contains(&node.id)) {
+        is_fit(node)?;
+    }
+    match now.problems.iter().find(|problem| !before.problems.contains(problem)) {
+        Some(problem) => Err(clean(problem).into_owned()),
+        None => leader(&now.nodes).ok_or_else(|| "nobody leads".to_owned()),
+    }
+}
+
+/// In service, well, and not in another drill.
+fn is_fit(node: &Node) -> Result<(), String> {
+    let id = node.id;
+    match (node.service(), &node.drill) {
+        (_, Some(drill)) => Err(format!(
+            "node {id} takes part in a drill of {}: {}",
+            clean(&drill.operator),
+            clean(&drill.purpose)
+        )),
+        (Service::Draining | Service::Drained, None) => {
+            Err(format!("node {id} is out of service: `meridian undrain {id}` puts it back"))
+        }
+        (_, None) if !node.healthy => Err(format!("node {id} is not well: {}", clean(&node.problem))),
+        (_, None) => Ok(()),
+    }
+}
+
+fn is_voter(node: &Node) -> bool {
+    node.role == "voter"
+}
+
+/// One that was cut off may still say that it leads: the higher term is the one that holds.
+fn leader(nodes: &[Node]) -> Option<u64> {
+    nodes.iter().filter(|node| node.is_leader).max_by_key(|node| node.term).map(|node| node.id)
+}
+
+fn in_region(nodes: &[Node], region: &str) -> Result<Vec<u64>, String> {
+    let found: Vec<u64> = nodes.iter().filter(|node| node.region == region).map(|node| node.id).collect();
+    if !found.is_empty() {
+        return Ok(found);
+    }
+    let known: BTreeSet<&str> = nodes.iter().map(|node| node.region.as_str()).collect();
+    let known: Vec<&str> = known.into_iter().collect();
+    Err(format!("no node is in region {region:?}; there are {}", known.join(", ")))
+}
+
+/// Whom these names mean: ids, or regions; everybody else where there are none.
+fn peers(nodes: &[Node], node: u64, from: &[String]) -> Result<Vec<u64>, String> {
+    let is_member = |id: u64| nodes.iter().any(|node| node.id == id);
+    if !is_member(node) {
+        return Err(format!("node {node} is no member"));
+    }
+    let mut meant = BTreeSet::new();
+    for name in from {
+        match name.parse() {
+            Ok(id) if is_member(id) => drop(meant.insert(id)),
+            Ok(id) => return Err(format!("node {id} is no member")),
+            Err(_) => meant.extend(in_region(nodes, name)?),
+        }
+    }
+    if from.is_empty() {
+        meant.extend(nodes.iter().map(|node| node.id));
+    }
+    meant.remove(&node);
+    match meant.is_empty() {
+        true => Err(format!("node {node} has nobody to be cut off from")),
+        false => Ok(meant.into_iter().collect()),
+    }
+}
+
+fn list(nodes: &[u64]) -> String {
+    nodes.iter().map(u64::to_string).collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use meridian_client::proto::admin::Drill;
+
+    use super::*;
+
+    /// Voters 1 to 5 in regions a, a, b, b, c, of which 1 leads; learner 6 in d.
+    fn cluster() -> ClusterStatusResponse {
+        let node = |(id, region): (u64, &str)| Node {
+            id,
+            region: region.into(),
+            role: if id == 6 { "learner" } else { "voter" }.into(),
+            is_leader: id == 1,
+            term: 3,
+            healthy: true,
+            service: Service::Serving.into(),
+            ..Node::default()
+        };
+        let nodes = [(1, "a"), (2, "a"), (3, "b"), (4, "b"), (5, "c"), (6, "d")].into_iter().map(node);
+        ClusterStatusResponse { nodes: nodes.collect(), ..ClusterStatusResponse::default() }
+    }
+
+    fn drain(region: &str) -> Fault {
+        Fault::RegionDrain { region: region.into() }
+    }
+
+    fn cut(node: u64, from: &[&str]) -> Fault {
+        Fault::PeerCut { node, from: from.iter().map(|name| (*name).to_owned()).collect() }
+    }
+
+    #[test]
+    fn a_fault_hurts_whom_it_names() {
+        for (fault, drained, cut_from, nodes) in [
+            (Fault::LeaderTransfer { to: None }, &[][..], &[][..], &[1, 2, 3, 4, 5][..]),
+            (drain("a"), &[1, 2], &[], &[1, 2, 3, 4, 5]),
+            (drain("d"), &[6], &[], &[1, 2, 3, 4, 5, 6]),
+            (cut(1, &[]), &[], &[2, 3, 4, 5, 6], &[1, 2, 3, 4, 5]),
+            (cut(1, &["b", "5"]), &[], &[3, 4, 5], &[1, 2, 3, 4, 5]),
+            (cut(6, &["a"]), &[], &[1, 2], &[1, 2, 3, 4, 5, 6]),
+        ] {
+            let plan = Plan::new(fault, &cluster()).unwrap();
+            let found = (plan.drained.as_slice(), plan.cut_from.as_slice(), plan.nodes.as_slice());
+            assert_eq!(found, (drained, cut_from, nodes), "{}", plan.purpose);
+        }
+    }
+
+    #[test]
+    fn what_the_cluster_cannot_bear_is_refused() {
+        let check = |fault: Fault, change: fn(&mut Vec<Node>), says: &str| {
+            let mut status = cluster();
+            change(&mut status.nodes);
+            let refused = Plan::new(fault, &status).unwrap_err();
+            assert!(refused.contains(says), "{refused:?} should contain {says:?}");
+        };
+        let transfer = || Fault::LeaderTransfer { to: None };
+        check(transfer(), |nodes| nodes[0].is_leader = false, "nobody leads");
+        check(transfer(), |nodes| nodes[3].healthy = false, "node 4 is not well");
+        check(transfer(), |nodes| nodes[3].service = Service::Drained.into(), "`meridian undrain 4`");
+        check(transfer(), |nodes| nodes[3].drill = Some(Drill::default()), "node 4 takes part in a drill");
+        check(transfer(), |nodes| nodes.truncate(2), "1 of 2 voters");
+        check(transfer(), |nodes| nodes.truncate(1), "0 of 1 voters, and 1 are needed");
+        check(Fault::LeaderTransfer { to: Some(1) }, |_| {}, "node 1 leads already");
+        check(drain("a"), |nodes| nodes.truncate(3), "without node 1, 2 there would be 1 of 3 voters");
+        check(drain("x"), |_| {}, "there are a, b, c, d");
+        check(drain("d"), |nodes| nodes[5].healthy = false, "node 6 is not well");
+        check(cut(7, &[]), |_| {}, "node 7 is no member");
+        check(cut(1, &["9"]), |_| {}, "node 9 is no member");
+        check(cut(1, &["x"]), |_| {}, "no node is in region \"x\"");
+        check(cut(5, &["c"]), |_| {}, "nobody to be cut off from");
+        // A learner that nobody touches may be ill.
+        let mut status = cluster();
+        status.nodes[5].healthy = false;
+        assert!(Plan::new(transfer(), &status).is_ok());
+    }
+
+    #[test]
+    fn well_is_as_well_as_before() {
+        let check = |change: fn(&mut ClusterStatusResponse), expected: Result<u64, &str>| {
+            let mut before = cluster();
+            before.problems = vec!["old".into()];
+            before.nodes[5].healthy = false;
+            let mut now = before.clone();
+            change(&mut now);
+            match (is_well(&before, &now), expected) {
+                (Ok(leader), Ok(expected)) => assert_eq!(leader, expected),
+                (Err(why), Err(expected)) => assert!(why.contains(expected), "{why}"),
+                (found, expected) => panic!("{found:?} instead of {expected:?}"),
+            }
+        };
+        check(|_| {}, Ok(1));
+        check(|now| now.problems.push("new".into()), Err("new"));
+        check(|now| now.nodes[1].healthy = false, Err("node 2"));
+        check(|now| now.nodes[1].service = Service::Draining.into(), Err("node 2 is out of service"));
+        check(|now| now.nodes[0].is_leader = false, Err("nobody leads"));
+    }
+}

@@ -1,0 +1,242 @@
+//! Applications while it is drilled: one in each region that reads, and one that publishes, through the client that
+//! everybody uses. What fails here is what somebody would have noticed.
+//!
+//! Reads begin at fixed times, whatever became of those before. Publishes follow one another, so that the longest time
+//! without one is known.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use meridian_client::proto::admin::{ClusterStatusResponse, PublishRequest};
+use meridian_client::{Client, Endpoint, Error, Options, Reader};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
+use uuid::Uuid;
+
+use super::{CANARY, FORMAT, leases, millis};
+use crate::error::Problem;
+use crate::names::EnvironmentName;
+use crate::view::{Observed, Publishes, Reads};
+
+/// Of each region, and between two publishes.
+const EVERY: Duration = Duration::from_millis(200);
+
+/// An application does not wait longer for a config; that also bounds how many reads are under way.
+const READ_DEADLINE: Duration = Duration::from_secs(2);
+
+/// Several elections.
+const PUBLISH_DEADLINE: Duration = Duration::from_secs(10);
+
+/// So many failed reads end a drill: one may be chance, and each is one too many.
+const FAILED_READS_MAX: u64 = 3;
+
+/// Where the drill is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Phase {
+    Before,
+    During,
+    After,
+    Over,
+}
+
+/// The applications. Dropping it ends them at once.
+pub(crate) struct Probes {
+    phase: watch::Sender<Phase>,
+    seen: Arc<Seen>,
+    tasks: JoinSet<()>,
+}
+
+/// What they saw.
+struct Seen {
+    counts: Mutex<Counts>,
+    trouble: watch::Sender<Option<String>>,
+}
+
+#[derive(Default)]
+struct Counts {
+    reads: BTreeMap<(String, Phase), Reads>,
+    failed_reads: u64,
+    publishes: Option<Publishes>,
+    published_at: Option<Instant>,
+}
+
+impl Probes {
+    /// Begins to read in every region, and to publish if there is an environment for it.
+    pub(crate) fn start(
+        options: &Options,
+        status: &ClusterStatusResponse,
+        read: EnvironmentName,
+        publish: Option<EnvironmentName>,
+        drill: Uuid,
+    ) -> Result<Self, Problem> {
+        let endpoints = status.nodes.iter().map(|node| leases::endpoint(options, node));
+        let endpoints: Vec<Endpoint> = endpoints.collect::<Result<_, _>>()?;
+        let client = |region: Option<&str>, deadline| {
+            let (endpoints, region) = (endpoints.clone(), region.map(str::to_owned));
+            Client::new(Options { endpoints, region, deadline, ..options.clone() })
+        };
+        let publishes = publish.as_ref().map(|environment| Publishes::new(environment.to_string()));
+        let counts = Mutex::new(Counts { publishes, ..Counts::default() });
+        let seen = Arc::new(Seen { counts, trouble: watch::Sender::new(None) });
+        let (phase, mut tasks) = (watch::Sender::new(Phase::Before), JoinSet::new());
+        let regions: BTreeSet<&str> = status.nodes.iter().map(|node| node.region.as_str()).collect();
+        for region in regions {
+            let client = client(Some(region), READ_DEADLINE)?;
+            let reader = client.reader(read.project.as_str(), read.environment.as_str());
+            tasks.spawn(keep_reading(reader, region.to_owned(), phase.subscribe(), seen.clone()));
+        }
+        if let Some(environment) = publish {
+            let client = client(None, PUBLISH_DEADLINE)?;
+            tasks.spawn(keep_publishing(client, environment, drill, phase.subscribe(), seen.clone()));
+        }
+        Ok(Self { phase, seen, tasks })
+    }
+
+    /// What begins from here on belongs to this phase.
+    pub(crate) fn enter(&self, phase: Phase) {
+        self.phase.send_replace(phase);
+    }
+
+    /// Waits until applications fail more than can be borne.
+    pub(crate) async fn trouble(&self) -> String {
+        let mut trouble = self.seen.trouble.subscribe();
+        match trouble.wait_for(Option::is_some).await.map(|trouble| trouble.clone()) {
+            Ok(Some(why)) => why,
+            // They have ended: nothing fails any more.
+            _ => std::future::pending().await,
+        }
+    }
+
+    /// For whoever looks on.
+    pub(crate) fn so_far(&self) -> String {
+        let counts = self.seen.counts();
+        let reads: u64 = counts.reads.values().map(|reads| reads.good + reads.failed).sum();
+        let reads = format!("{reads} reads, {} failed", counts.failed_reads);
+        match &counts.publishes {
+            None => reads,
+            Some(Publishes { good, failed, .. }) => {
+                format!("{reads}; {} publishes, {failed} failed", good + failed)
+            }
+        }
+    }
+
+    /// Lets them finish what they have begun. Answers with what they saw.
+    pub(crate) async fn end(self) -> Observed {
+        self.enter(Phase::Over);
+        self.tasks.join_all().await;
+        let mut counts = self.seen.counts();
+        let reads = std::mem::take(&mut counts.reads).into_iter();
+        Observed {
+            reads: reads
+                .map(|((region, phase), reads)| Reads { region, phase: phase.name(), ..reads })
+                .collect(),
+            publishes: counts.publishes.take(),
+        }
+    }
+}
+
+impl Phase {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Before => "before",
+            Self::During => "during",
+            Self::After | Self::Over => "after",
+        }
+    }
+}
+
+impl Seen {
+    fn counts(&self) -> MutexGuard<'_, Counts> {
+        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn read(&self, region: &str, phase: Phase, took: Duration, error: Option<&Error>) {
+        let mut counts = self.counts();
+        let reads = counts.reads.entry((region.to_owned(), phase)).or_default();
+        let Some(error) = error else {
+            reads.good += 1;
+            reads.slowest_ms = reads.slowest_ms.max(millis(took));
+            return;
+        };
+        reads.failed += 1;
+        reads.last_failure = Some(error.to_string());
+        counts.failed_reads += 1;
+        if counts.failed_reads >= FAILED_READS_MAX {
+            let text = format!("{} reads failed, the last one in {region}: {error}", counts.failed_reads);
+            self.trouble.send_replace(Some(text));
+        }
+    }
+
+    fn published(&self, began: Instant, error: Option<&Error>) {
+        let mut counts = self.counts();
+        let Counts { publishes: Some(publishes), published_at, .. } = &mut *counts else { return };
+        match error {
+            None => {
+                let now = Instant::now();
+                publishes.good += 1;
+                publishes.slowest_ms = publishes.slowest_ms.max(millis(now - began));
+                let gap = now - published_at.replace(now).unwrap_or(began);
+                publishes.longest_gap_ms = publishes.longest_gap_ms.max(millis(gap));
+            }
+            Some(error) => {
+                publishes.failed += 1;
+                publishes.last_failure = Some(error.to_string());
+                self.trouble.send_replace(Some(format!("a publish failed: {error}")));
+            }
+        }
+    }
+}
+
+async fn keep_reading(reader: Reader, region: String, phase: watch::Receiver<Phase>, seen: Arc<Seen>) {
+    let mut ticks = interval(EVERY);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    let mut under_way = JoinSet::new();
+    loop {
+        ticks.tick().await;
+        let now = *phase.borrow();
+        if now == Phase::Over {
+            break;
+        }
+        let (reader, region, seen) = (reader.clone(), region.clone(), seen.clone());
+        under_way.spawn(async move {
+            let began = Instant::now();
+            let answer = reader.read().await;
+            seen.read(&region, now, began.elapsed(), answer.err().as_ref());
+        });
+        while under_way.try_join_next().is_some() {}
+    }
+    under_way.join_all().await;
+}
+
+async fn keep_publishing(
+    client: Client,
+    environment: EnvironmentName,
+    drill: Uuid,
+    phase: watch::Receiver<Phase>,
+    seen: Arc<Seen>,
+) {
+    let drill = drill.to_string();
+    let mut number = 0;
+    while *phase.borrow() != Phase::Over {
+        number += 1;
+        let began = Instant::now();
+        let answer = client.publish(canary(&environment, &drill, number)).await;
+        seen.published(began, answer.err().as_ref());
+        sleep(EVERY).await;
+    }
+}
+
+/// What a drill publishes, which the next one knows by its message.
+pub(crate) fn canary(environment: &EnvironmentName, drill: &str, number: u64) -> PublishRequest {
+    let document = serde_json::json!({ "drill": drill, "publish": number }).to_string();
+    PublishRequest {
+        project: environment.project.to_string(),
+        environment: environment.environment.to_string(),
+        format: FORMAT.into(),
+        document: document.into(),
+        message: format!("{CANARY}{drill}"),
+        ..PublishRequest::default()
+    }
+}

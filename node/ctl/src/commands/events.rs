@@ -1,0 +1,182 @@
+//! What happened in a project, and how often.
+
+use std::io::{self, Write};
+
+use meridian_client::proto::admin;
+use meridian_client::proto::admin::live_event::Kind;
+use serde::Serialize;
+
+use crate::table::Table;
+use crate::view::{View, age, clean};
+
+/// A line of `events tail`
+#[derive(Serialize)]
+pub(crate) struct LiveEvent {
+    time_ms: u64,
+    /// The node that saw it; null for a change, which all nodes agree on.
+    node: Option<u64>,
+    kind: &'static str,
+    environment: String,
+    name: String,
+    who: String,
+    detail: String,
+}
+
+impl From<admin::LiveEvent> for LiveEvent {
+    fn from(event: admin::LiveEvent) -> Self {
+        let kind = match event.kind() {
+            Kind::Unspecified => "unknown",
+            Kind::Change => "change",
+            Kind::Connect => "connect",
+            Kind::Reject => "reject",
+            Kind::Exposure => "exposure",
+            Kind::Custom => "event",
+        };
+        let admin::LiveEvent { time_ms, node, environment, name, who, detail, .. } = event;
+        Self { time_ms, node: Some(node).filter(|node| *node > 0), kind, environment, name, who, detail }
+    }
+}
+
+impl View for LiveEvent {
+    /// In columns that hold what is common; what is longer moves the rest of its line.
+    fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+        let when = moment(now_ms, self.time_ms);
+        let node = self.node.map_or_else(|| "-".to_owned(), |node| format!("node {node}"));
+        let environment = if self.environment.is_empty() { "-" } else { &self.environment };
+        let Self { kind, name, who, detail, .. } = self;
+        let line =
+            format!("{when:<8}  {node:<6}  {kind:<8}  {environment:<12}  {name:<20}  {who:<16}  {detail}");
+        writeln!(to, "{}", clean(line.trim_end()))
+    }
+}
+
+/// The time of day, UTC; of what is older than a day, its age.
+fn moment(now_ms: u64, then_ms: u64) -> String {
+    const DAY_MS: u64 = 86_400_000;
+    if now_ms.saturating_sub(then_ms) >= DAY_MS {
+        return age(now_ms, then_ms);
+    }
+    let second = then_ms % DAY_MS / 1_000;
+    format!("{:02}:{:02}:{:02}", second / 3_600, second / 60 % 60, second % 60)
+}
+
+/// `events count`
+#[derive(Serialize)]
+pub(crate) struct EventCounts {
+    /// Most frequent first.
+    events: Vec<EventCount>,
+    /// Events with further names.
+    others: u64,
+    users: u64,
+    sdk_instances: u64,
+    /// Null if no SDK has sent an event.
+    since_ms: Option<u64>,
+    /// Nodes that did not answer.
+    missing_nodes: Vec<u64>,
+}
+
+#[derive(Serialize)]
+struct EventCount {
+    name: String,
+    count: u64,
+}
+
+impl From<admin::EventCounts> for EventCounts {
+    fn from(counts: admin::EventCounts) -> Self {
+        let event = |event: admin::EventCount| EventCount { name: event.name, count: event.count };
+        let admin::EventCounts { names, others, sdk_instances, users, since_ms, missing_nodes } = counts;
+        let since_ms = Some(since_ms).filter(|since_ms| *since_ms > 0);
+        let events = names.into_iter().map(event).collect();
+        Self { events, others, users, sdk_instances, since_ms, missing_nodes }
+    }
+}
+
+impl View for EventCounts {
+    fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+        match self.since_ms {
+            None => writeln!(to, "no sdk has sent an event")?,
+            Some(since_ms) => {
+                let mut table = Table::new(["EVENT", "COUNT"]);
+                for EventCount { name, count } in &self.events {
+                    table.row([name.clone(), count.to_string()]);
+                }
+                if self.others > 0 {
+                    table.row(["(other names)".to_owned(), self.others.to_string()]);
+                }
+                table.write(to)?;
+                let Self { users, sdk_instances, .. } = self;
+                let began = age(now_ms, since_ms);
+                writeln!(to, "\nusers: about {users}; sdks: about {sdk_instances}; counting began {began}")?;
+            }
+        }
+        for node in &self.missing_nodes {
+            writeln!(to, "node {node} does not answer: what it counted is missing")?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::view::golden::{NOW_MS, check};
+
+    #[test]
+    fn an_event_is_one_line() {
+        let event = admin::LiveEvent {
+            time_ms: NOW_MS - 1_000,
+            node: 2,
+            kind: Kind::Exposure.into(),
+            environment: "live".into(),
+            name: "checkout".into(),
+            who: "ada\n".into(),
+            detail: "gate, true".into(),
+        };
+        check(
+            &LiveEvent::from(event),
+            "23:59:59  node 2  exposure  live          checkout              ada\\n              gate, true\n",
+            r#"{"time_ms":1727999999000,"node":2,"kind":"exposure","environment":"live","name":"checkout","who":"ada\n","detail":"gate, true"}"#,
+        );
+        let change = admin::LiveEvent {
+            time_ms: NOW_MS - 3 * 86_400_000,
+            kind: Kind::Change.into(),
+            name: "create-project".into(),
+            who: "ops".into(),
+            ..Default::default()
+        };
+        check(
+            &LiveEvent::from(change),
+            "3d ago    -       change    -             create-project        ops\n",
+            r#"{"time_ms":1727740800000,"node":null,"kind":"change","environment":"","name":"create-project","who":"ops","detail":""}"#,
+        );
+    }
+
+    #[test]
+    fn counts() {
+        let event = |name: &str, count| admin::EventCount { name: name.into(), count };
+        let counts = admin::EventCounts {
+            names: vec![event("bought", 1_200), event("left", 3)],
+            others: 7,
+            sdk_instances: 2,
+            users: 800,
+            since_ms: NOW_MS - 600_000,
+            missing_nodes: vec![3],
+        };
+        check(
+            &EventCounts::from(counts),
+            "EVENT          COUNT\n\
+             bought         1200\n\
+             left           3\n\
+             (other names)  7\n\
+             \n\
+             users: about 800; sdks: about 2; counting began 10m ago\n\
+             node 3 does not answer: what it counted is missing\n",
+            r#"{"events":[{"name":"bought","count":1200},{"name":"left","count":3}],"others":7,"users":800,"sdk_instances":2,"since_ms":1727999400000,"missing_nodes":[3]}"#,
+        );
+        check(
+            &EventCounts::from(admin::EventCounts::default()),
+            "no sdk has sent an event\n",
+            r#"{"events":[],"others":0,"users":0,"sdk_instances":0,"since_ms":null,"missing_nodes":[]}"#,
+        );
+    }
+}

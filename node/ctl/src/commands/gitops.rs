@@ -1,0 +1,348 @@
+//! A cluster brought to what a directory of configs says: planned without leaving a trace, and applied only to the cluster
+//! that was planned for.
+
+pub(crate) mod directory;
+pub(crate) mod report;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use bytes::Bytes;
+use meridian_client::proto::admin::limit::Target;
+use meridian_client::proto::admin::{
+    CreateEnvironmentRequest, CreateProjectRequest, Environment, ListKeysRequest, PublishRequest,
+    SetLimitRequest, set_limit_request,
+};
+use meridian_client::proto::config::Format;
+use meridian_client::{Accept, Client, Error};
+use sha2::{Digest as _, Sha256};
+use uuid::Uuid;
+
+use crate::args::{Apply, Configs, DocumentFormat, Plan as Asked};
+use crate::commands::gitops::directory::{ConfigFile, Directory};
+use crate::error::{FindingView, Problem};
+use crate::exit;
+use crate::input;
+use crate::names::EnvironmentName;
+use crate::output::Output;
+use crate::run::{End, documents};
+use crate::view::{
+    Change, ChangeKind, ChangedLimit, Drift, Drifted, OwnLimit, Plan, PlannedRelease, Quota, Readers,
+    format_name, unified,
+};
+
+/// Releases that an environment keeps, in which what the directory has is looked for.
+const KEPT: u32 = 1_000;
+
+pub(crate) async fn plan(client: &Client, asked: Asked, output: Output) -> Result<(), End> {
+    let plan = make_plan(client, &asked.configs.directory, asked.message, output).await?;
+    output.show(&plan)?;
+    if plan.is_empty() { Ok(()) } else { Err(End::Told(exit::DIFFERENT)) }
+}
+
+pub(crate) async fn drift(
+    client: &Client,
+    Configs { directory }: Configs,
+    output: Output,
+) -> Result<(), End> {
+    let Directory { configs, limits } = directory::read(&directory)?;
+    let state = State::of(client).await?;
+    let (mut drifted, mut unchanged) = (Vec::new(), 0);
+    for file in configs {
+        let digest = digest(&input::document(&file.path.to_string_lossy())?);
+        let head = state.head(&file.environment);
+        if head.digest == digest && head.format() == Format::from(file.format) {
+            unchanged += 1;
+            continue;
+        }
+        let history = match documents::history(client, &file.environment, KEPT).await {
+            Err(Error::NotFound { .. }) => Vec::new(),
+            history => history?,
+        };
+        drifted.push(Drifted::new(&file.environment, &digest, file.format, history));
+    }
+    let (limits, kept) = state.changed_limits(limits);
+    let drift = Drift { environments: drifted, limits, unchanged: unchanged + kept };
+    output.show(&drift)?;
+    if drift.is_empty() { Ok(()) } else { Err(End::Told(exit::DIFFERENT)) }
+}
+
+pub(crate) async fn apply(client: &Client, asked: Apply, output: Output) -> Result<(), End> {
+    let plan = match (asked.plan, asked.directory) {
+        (Some(file), _) => input::plan(&file)?,
+        (None, Some(directory)) => make_plan(client, &directory, asked.message, output).await?,
+        (None, None) => return Err(Problem::local("neither a directory nor a plan was given").into()),
+    };
+    let state = State::of(client).await?;
+    state.must_be_as_planned(&plan)?;
+    let Plan { message, mut changes, mut limits, .. } = plan;
+    // What an earlier attempt has done is left as it is.
+    changes.retain(|change| !state.has(change));
+    let accepted = asked.accepted.accept;
+    if !accepted.contains(&Accept::Format) {
+        must_keep_formats(&state, &mut changes)?;
+    }
+    limits.retain(|limit| state.limits.get(&limit.project) != Some(&limit.directory));
+    if changes.is_empty() && limits.is_empty() {
+        output.note("nothing to do: the cluster is as it should be");
+    }
+    for change in changes {
+        publish(client, &state, change, &message, &accepted, output).await?;
+    }
+    for ChangedLimit { project, directory, .. } in limits {
+        let target = Some(set_limit_request::Target::Project(project));
+        let quota = Some(directory.into());
+        let message = SetLimitRequest { target, quota, request_id: String::new() };
+        output.show(&OwnLimit::from(client.set_limit(message).await.map_err(again)?))?;
+    }
+    Ok(())
+}
+
+/// Refuses before anything is published, as the cluster would refuse one environment after the other.
+fn must_keep_formats(state: &State, changes: &mut [PlannedRelease]) -> Result<(), Problem> {
+    let changed = changes.iter_mut().filter_map(|change| {
+        change.format_now = state.other_format(&change.name(), change.format);
+        Some(format!("{}: {}", change.name(), change.format_change()?))
+    });
+    let changed: Vec<String> = changed.collect();
+    if changed.is_empty() { Ok(()) } else { Err(Problem::format_change(&changed)) }
+}
+
+/// What there is in the cluster.
+struct State {
+    cluster_id: String,
+    /// Where nodes are.
+    regions: Vec<String>,
+    projects: BTreeSet<String>,
+    /// By `project/environment`.
+    environments: BTreeMap<String, Environment>,
+    /// Of projects that have one of their own.
+    limits: BTreeMap<String, Quota>,
+}
+
+impl State {
+    async fn of(client: &Client) -> Result<Self, Problem> {
+        let status = client.cluster_status().await?;
+        let regions: BTreeSet<String> = status.nodes.into_iter().map(|node| node.region).collect();
+        let (mut projects, mut environments) = (BTreeSet::new(), BTreeMap::new());
+        for project in client.projects().await? {
+            let named = project.environments.into_iter();
+            environments.extend(
+                named.map(|environment| (format!("{}/{}", project.name, environment.name), environment)),
+            );
+            projects.insert(project.name);
+        }
+        if environments.values().any(|head| head.version > 0 && head.digest.is_empty()) {
+            return Err(Problem::local("the node that answered is too old to tell which documents it has")
+                .hint("upgrade it, or name another one with --endpoints"));
+        }
+        let limits = client.list_limits().await?.limits.into_iter();
+        let of_project = limits.filter_map(|limit| match limit.target {
+            Some(Target::Project(project)) => Some((project, limit.quota?.into())),
+            Some(Target::Key(_)) | None => None,
+        });
+        Ok(Self {
+            cluster_id: status.cluster_id,
+            regions: regions.into_iter().collect(),
+            projects,
+            environments,
+            limits: of_project.collect(),
+        })
+    }
+
+    /// What an environment has now; version 0 where there is nothing yet.
+    fn head(&self, name: &EnvironmentName) -> Environment {
+        self.environments.get(&name.to_string()).cloned().unwrap_or_default()
+    }
+
+    /// Those that are not as the directory says, and how many are.
+    fn changed_limits(&self, limits: Vec<(String, Quota)>) -> (Vec<ChangedLimit>, usize) {
+        let count = limits.len();
+        let changed = limits.into_iter().filter_map(|(project, directory)| {
+            let now = self.limits.get(&project).copied();
+            (now != Some(directory)).then_some(ChangedLimit { project, now, directory })
+        });
+        let changed: Vec<_> = changed.collect();
+        let kept = count - changed.len();
+        (changed, kept)
+    }
+
+    /// Whether an environment is as it shall be.
+    fn has(&self, change: &PlannedRelease) -> bool {
+        let head = self.environments.get(&change.name());
+        head.is_some_and(|head| head.digest == change.digest && head.format() == change.format.into())
+    }
+
+    /// The format of the newest version, where it is another one.
+    fn other_format(&self, name: &str, format: DocumentFormat) -> Option<String> {
+        let head = self.environments.get(name).filter(|head| head.version > 0)?;
+        (head.format() != format.into()).then(|| format_name(head.format).to_owned())
+    }
+
+    /// Each thing is as it was planned for, or already as it shall be: then a plan is applied again.
+    fn must_be_as_planned(&self, plan: &Plan) -> Result<(), Problem> {
+        if self.cluster_id != plan.cluster_id {
+            let message =
+                format!("the plan is for cluster {}, and this is {}", plan.cluster_id, self.cluster_id);
+            return Err(Problem::local(message).hint("name nodes of the other cluster with --endpoints"));
+        }
+        let releases = plan.changes.iter().filter_map(|change| {
+            let (name, expected) = (change.name(), change.expect_version);
+            let version = self.environments.get(&name).map_or(0, |head| head.version);
+            let moved = version != expected && !self.has(change);
+            moved.then(|| format!("{name} is at version {version}, no longer at {expected}"))
+        });
+        let limits = plan.limits.iter().filter_map(|ChangedLimit { project, now: before, directory }| {
+            let now = self.limits.get(project);
+            let moved = now != before.as_ref() && now != Some(directory);
+            moved.then(|| format!("the limit of {project} was changed"))
+        });
+        let moved: Vec<String> = releases.chain(limits).collect();
+        if moved.is_empty() { Ok(()) } else { Err(Problem::moved(&moved)) }
+    }
+}
+
+/// Looks at everything, and tells of every document that would be refused.
+async fn make_plan(client: &Client, directory: &Path, message: String, output: Output) -> Result<Plan, End> {
+    let Directory { configs, limits } = directory::read(directory)?;
+    let state = State::of(client).await?;
+    let (mut changes, mut refused, mut unchanged) = (Vec::new(), None, 0);
+    for file in configs {
+        let document = input::document(&file.path.to_string_lossy())?;
+        let head = state.head(&file.environment);
+        if head.digest == digest(&document) && head.format() == Format::from(file.format) {
+            unchanged += 1;
+            continue;
+        }
+        match plan_release(client, &state, file, document, &head).await {
+            Ok(change) => changes.push(change),
+            Err(problem) => {
+                if let Some(earlier) = refused.replace(problem) {
+                    output.problem(&earlier);
+                }
+            }
+        }
+    }
+    if let Some(problem) = refused {
+        return Err(problem.into());
+    }
+    let (limits, kept) = state.changed_limits(limits);
+    Ok(Plan { cluster_id: state.cluster_id, message, changes, limits, unchanged: unchanged + kept })
+}
+
+async fn plan_release(
+    client: &Client,
+    state: &State,
+    ConfigFile { environment, format, path }: ConfigFile,
+    document: Bytes,
+    head: &Environment,
+) -> Result<PlannedRelease, Problem> {
+    let path = path.display().to_string();
+    let about = |error: Error| Problem::from(error).about(&path);
+    let project = environment.project.to_string();
+    let name = environment.environment.to_string();
+    let dry_run = PublishRequest {
+        project: project.clone(),
+        environment: name.clone(),
+        format: Format::from(format).into(),
+        document: document.clone(),
+        expect_version: Some(head.version),
+        validate_only: true,
+        ..PublishRequest::default()
+    };
+    let is_there = state.environments.contains_key(&environment.to_string());
+    // The plan tells of a change of format.
+    let warnings = match client.publish_accepting(dry_run, &[Accept::Format]).await {
+        Ok(published) => published.warnings.iter().map(|finding| FindingView::from(finding).text()).collect(),
+        // Documents are looked at first: this one is good, and its place will be made.
+        Err(Error::NotFound { .. }) if !is_there => Vec::new(),
+        Err(error) => return Err(about(error)),
+    };
+    let keys = match is_there {
+        true => {
+            let message = ListKeysRequest { project: project.clone(), environment: name.clone() };
+            client.keys(message).await.map_err(about)?.len()
+        }
+        false => 0,
+    };
+    let before = match head.version {
+        0 => Bytes::new(),
+        version => documents::release(client, &environment, version).await.map_err(about)?.document,
+    };
+    let shown = format!("{environment} version {}", head.version);
+    let diff = unified((&shown, &before), (&path, &document));
+    let digest = digest(&document);
+    let document = String::from_utf8(document.into())
+        .map_err(|_| Problem::local("is not UTF-8, which JSON has to be").about(&path))?;
+    Ok(PlannedRelease {
+        project,
+        environment: name,
+        expect_version: head.version,
+        format,
+        format_now: state.other_format(&environment.to_string(), format),
+        digest,
+        document,
+        request_id: Uuid::new_v4().to_string(),
+        readers: Readers { regions: state.regions.clone(), sdk_keys: keys },
+        diff,
+        warnings,
+    })
+}
+
+/// Publishes one environment, and makes it first if need be.
+async fn publish(
+    client: &Client,
+    state: &State,
+    change: PlannedRelease,
+    message: &str,
+    accepted: &[Accept],
+    output: Output,
+) -> Result<(), End> {
+    let name: EnvironmentName =
+        change.name().parse().map_err(|error| Problem::local(format!("the plan is damaged: {error}")))?;
+    let PlannedRelease { project, environment, expect_version, format, document, request_id, .. } = change;
+    if !state.projects.contains(&project) {
+        let message = CreateProjectRequest { project: project.clone(), request_id: String::new() };
+        made(client.create_project(message).await)?;
+    }
+    if !state.environments.contains_key(&name.to_string()) {
+        let (project, environment) = (project.clone(), environment.clone());
+        let message = CreateEnvironmentRequest { project, environment, request_id: String::new() };
+        made(client.create_environment(message).await)?;
+    }
+    let message = PublishRequest {
+        project,
+        environment,
+        format: Format::from(format).into(),
+        document: document.into(),
+        expect_version: Some(expect_version),
+        message: message.to_owned(),
+        validate_only: false,
+        request_id,
+    };
+    let published = client.publish_accepting(message, accepted).await.map_err(again)?;
+    output.show(&Change::new(ChangeKind::Publish, &name, published))?;
+    Ok(())
+}
+
+/// Whoever made it: it is there. Another change of the same plan may have been first.
+fn made<T>(answer: Result<T, Error>) -> Result<(), Problem> {
+    match answer {
+        Err(Error::Refused { reason, .. }) if reason == "exists" => Ok(()),
+        answer => answer.map(drop).map_err(again),
+    }
+}
+
+/// What to do after a change that may have been made.
+fn again(error: Error) -> Problem {
+    let is_unknown = matches!(error, Error::Unknown { .. });
+    let problem = Problem::from(error);
+    match is_unknown {
+        true => problem.hint("it may have been made: apply the same again, and nothing is published twice"),
+        false => problem,
+    }
+}
+
+fn digest(document: &[u8]) -> String {
+    hex::encode(Sha256::digest(document))
+}

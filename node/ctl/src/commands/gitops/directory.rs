@@ -1,0 +1,186 @@
+//! A directory of configs, as it is kept in git.
+//!
+//! ```text
+//! configs/shop/production.json            any JSON, for environment production of project shop
+//! configs/shop/staging.statsig.json       a Statsig project
+//! configs/blog/production.flagd.json      a flagd flag set
+//! configs/shop/project.toml               what the project may ask for
+//! ```
+//!
+//! Files beside the projects, names that begin with a dot, and Markdown are left alone. Anything else is refused: a name
+//! that is misspelt would be a config that never arrives.
+
+use std::fs::{self, DirEntry};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use serde::Deserialize;
+
+use crate::args::DocumentFormat;
+use crate::error::Problem;
+use crate::names::{EnvironmentName, NameError};
+use crate::view::Quota;
+
+/// All that a directory says, by name; something at least.
+#[derive(Debug)]
+pub(crate) struct Directory {
+    pub(crate) configs: Vec<ConfigFile>,
+    /// By project.
+    pub(crate) limits: Vec<(String, Quota)>,
+}
+
+/// What an environment is to serve, and where that stands.
+#[derive(Debug)]
+pub(crate) struct ConfigFile {
+    pub(crate) environment: EnvironmentName,
+    pub(crate) format: DocumentFormat,
+    pub(crate) path: PathBuf,
+}
+
+/// Longer ends come first.
+const ENDS: [(&str, DocumentFormat); 3] = [
+    (".statsig.json", DocumentFormat::Statsig),
+    (".flagd.json", DocumentFormat::Flagd),
+    (".json", DocumentFormat::Json),
+];
+
+/// `project.toml`
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Project {
+    limit: Quota,
+}
+
+const PROJECT: &str = "project.toml";
+
+/// Reads names and limits; the configs themselves are left where they are.
+pub(crate) fn read(directory: &Path) -> Result<Directory, Problem> {
+    let (mut configs, mut limits) = (Vec::new(), Vec::new());
+    for project in entries(directory)?.into_iter().filter(|entry| entry.path().is_dir()) {
+        for file in entries(&project.path())? {
+            if file.file_name() == PROJECT {
+                limits.push((name(&project), limit(&file.path())?));
+            } else if file.path().extension().is_none_or(|extension| extension != "md") {
+                configs.push(config(&project, &file)?);
+            }
+        }
+    }
+    if configs.is_empty() && limits.is_empty() {
+        return Err(Problem::local(format!("{} holds no configs", directory.display()))
+            .hint("write PROJECT/ENVIRONMENT.json in it, for example shop/production.json"));
+    }
+    configs.sort_by_cached_key(|file: &ConfigFile| file.environment.to_string());
+    limits.sort_by(|(one, _), (other, _)| one.cmp(other));
+    if let Some(twice) = configs.windows(2).find(|pair| pair[0].environment == pair[1].environment) {
+        let [first, second] = [&twice[0], &twice[1]].map(|file| file.path.display());
+        return Err(Problem::local(format!("{first} and {second} are for the same environment"))
+            .hint("remove one of them"));
+    }
+    Ok(Directory { configs, limits })
+}
+
+fn limit(path: &Path) -> Result<Quota, Problem> {
+    let wrong = |why: String| {
+        Problem::local(format!("{}: {}", path.display(), why.trim_end()))
+            .hint("write limit = { requests_per_second = 500, burst = 1000 }")
+    };
+    let text = fs::read_to_string(path).map_err(|error| wrong(error.to_string()))?;
+    let Project { limit } = toml::from_str(&text).map_err(|error| wrong(error.to_string()))?;
+    Ok(limit)
+}
+
+fn name(entry: &DirEntry) -> String {
+    entry.file_name().to_string_lossy().into_owned()
+}
+
+fn config(project: &DirEntry, file: &DirEntry) -> Result<ConfigFile, Problem> {
+    let path = file.path();
+    let wrong = |why: String| Problem::local(format!("{}: {why}", path.display()));
+    let (project, file) = (name(project), name(file));
+    let found = ENDS.iter().find_map(|(end, format)| Some((file.strip_suffix(end)?, *format)));
+    let Some((environment, format)) = found else {
+        return Err(wrong("is no config".to_owned()).hint(
+            "name it ENVIRONMENT.json, .statsig.json or .flagd.json, or let its name begin with a dot",
+        ));
+    };
+    let environment =
+        format!("{project}/{environment}").parse().map_err(|error: NameError| wrong(error.to_string()))?;
+    Ok(ConfigFile { environment, format, path })
+}
+
+fn entries(directory: &Path) -> Result<Vec<DirEntry>, Problem> {
+    let read = fs::read_dir(directory).and_then(Iterator::collect::<io::Result<Vec<_>>>);
+    let entries = read.map_err(|error| {
+        Problem::local(format!("cannot read {}: {error}", directory.display()))
+            .hint("name a directory that holds PROJECT/ENVIRONMENT.json")
+    })?;
+    Ok(entries.into_iter().filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b".")).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    /// What is found where these files are.
+    fn found(files: &[&str]) -> Result<Vec<String>, String> {
+        let directory = tempfile::tempdir().unwrap();
+        for file in files {
+            let path = directory.path().join(file);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, "{}").unwrap();
+        }
+        let Directory { configs, limits } = read(directory.path()).map_err(|problem| problem.text())?;
+        assert!(limits.is_empty());
+        Ok(configs.iter().map(|file| format!("{} {:?}", file.environment, file.format)).collect())
+    }
+
+    #[test]
+    fn a_path_says_where_a_config_belongs() {
+        let files = [
+            "shop/production.json",
+            "shop/eu.west.statsig.json",
+            "blog/live.flagd.json",
+            "shop/README.md",
+            "shop/.gitkeep",
+            ".git/config",
+            "README.md",
+            "plan.json",
+        ];
+        let expected = ["blog/live Flagd", "shop/eu.west Statsig", "shop/production Json"];
+        assert_eq!(found(&files).unwrap(), expected);
+    }
+
+    #[test]
+    fn what_would_never_arrive_is_refused() {
+        for (files, told) in [
+            (&["shop/production.jsn"][..], "name it ENVIRONMENT.json"),
+            (&["shop/production.yaml"], "is no config"),
+            (&["shop/live/eu.json"], "live: is no config"),
+            (&["shop/.json", "shop/a b.json"], "spaces, slashes"),
+            (&["shop/live.json", "shop/live.flagd.json"], "for the same environment"),
+            (&["README.md"], "holds no configs"),
+        ] {
+            let problem = found(files).unwrap_err();
+            assert!(problem.contains(told), "{files:?}: {problem}");
+        }
+        let absent = read(Path::new("/no/such/directory")).unwrap_err().text();
+        assert!(absent.contains("cannot read /no/such/directory"), "{absent}");
+    }
+
+    #[test]
+    fn a_project_may_have_a_limit() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("shop").join(PROJECT);
+        fs::create_dir(directory.path().join("shop")).unwrap();
+        fs::write(&file, "limit = { requests_per_second = 500, burst = 1000 }").unwrap();
+        let Directory { configs, limits } = read(directory.path()).unwrap();
+        assert!(configs.is_empty());
+        let [(project, limit)] = limits.as_slice() else { panic!("{limits:?}") };
+        let shown = "500 requests a second, 1000 at once, on each node";
+        assert_eq!((project.as_str(), limit.to_string().as_str()), ("shop", shown));
+        fs::write(&file, "limit = { rate = 500 }").unwrap();
+        let problem = read(directory.path()).unwrap_err().text();
+        assert!(problem.contains("shop/project.toml") && problem.contains("unknown field"), "{problem}");
+    }
+}

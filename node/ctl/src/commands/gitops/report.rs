@@ -1,0 +1,298 @@
+//! What a directory of configs would change, and what was changed without it.
+
+use std::io::{self, Write};
+
+use meridian_client::proto::config::{self, Format};
+use serde::{Deserialize, Serialize};
+
+use crate::args::DocumentFormat;
+use crate::commands::get::Release;
+use crate::commands::quota::Quota;
+use crate::names::EnvironmentName;
+use crate::view::{View, clean, format_name};
+
+/// `plan`; its JSON form is also what `apply --plan` reads, with all that it will publish.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Plan {
+    pub(crate) cluster_id: String,
+    /// Why, for the history of each environment.
+    pub(crate) message: String,
+    pub(crate) changes: Vec<PlannedRelease>,
+    pub(crate) limits: Vec<ChangedLimit>,
+    /// Environments and limits that are as the directory says.
+    pub(crate) unchanged: usize,
+}
+
+/// One environment that is not as the directory says.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct PlannedRelease {
+    pub(crate) project: String,
+    pub(crate) environment: String,
+    /// The newest version when the plan was made, 0 before the first. Nothing is published on top of another.
+    pub(crate) expect_version: u64,
+    pub(crate) format: DocumentFormat,
+    /// That of the newest version, where it is another one. Plans of earlier versions do not say it.
+    #[serde(default)]
+    pub(crate) format_now: Option<String>,
+    /// SHA-256 of the document.
+    pub(crate) digest: String,
+    pub(crate) document: String,
+    /// Under which it is published, however often the plan is applied.
+    pub(crate) request_id: String,
+    pub(crate) readers: Readers,
+    /// Unified; empty where only the layout or the order of keys differ, or nothing but the format.
+    pub(crate) diff: String,
+    pub(crate) warnings: Vec<String>,
+}
+
+/// A project whose limit is not as the directory says.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ChangedLimit {
+    pub(crate) project: String,
+    /// In the cluster. Null: the common limit counts.
+    pub(crate) now: Option<Quota>,
+    pub(crate) directory: Quota,
+}
+
+impl ChangedLimit {
+    fn text(&self) -> String {
+        let Self { project, now, directory } = self;
+        let now = now.map_or_else(|| "the common one".to_owned(), |quota| quota.to_string());
+        format!("limit of {project}: {directory}; now {now}")
+    }
+}
+
+/// Who gets a release at once.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Readers {
+    pub(crate) regions: Vec<String>,
+    pub(crate) sdk_keys: usize,
+}
+
+impl PlannedRelease {
+    /// `PROJECT/ENV`
+    pub(crate) fn name(&self) -> String {
+        format!("{}/{}", self.project, self.environment)
+    }
+
+    /// What happens to the format, if it changes.
+    pub(crate) fn format_change(&self) -> Option<String> {
+        let format = format_name(Format::from(self.format).into());
+        self.format_now.as_ref().map(|now| format!("format: {now}, becomes {format}"))
+    }
+}
+
+impl Plan {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.changes.is_empty() && self.limits.is_empty()
+    }
+}
+
+impl View for Plan {
+    fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+        for change in &self.changes {
+            let PlannedRelease { expect_version, readers: Readers { regions, sdk_keys }, .. } = change;
+            let name = change.name();
+            match expect_version {
+                0 => writeln!(to, "{name}: the first version")?,
+                version => writeln!(to, "{name}: version {}, after {version}", version + 1)?,
+            }
+            let keys = if *sdk_keys == 1 { "key" } else { "keys" };
+            writeln!(to, "read with {sdk_keys} SDK {keys} in {}", clean(&regions.join(", ")))?;
+            for warning in &change.warnings {
+                writeln!(to, "{warning}")?;
+            }
+            let format_change = change.format_change();
+            if let Some(format_change) = &format_change {
+                writeln!(to, "{} (apply it with --accept format)", clean(format_change))?;
+            }
+            match change.diff.as_str() {
+                "" if format_change.is_some() => {}
+                "" => writeln!(to, "(only layout or order of keys differ)")?,
+                diff => to.write_all(diff.as_bytes())?,
+            }
+            writeln!(to)?;
+        }
+        for limit in &self.limits {
+            writeln!(to, "{}", limit.text())?;
+        }
+        let count = self.changes.len() + self.limits.len();
+        writeln!(to, "{count} to change, {} as they should be", self.unchanged)
+    }
+}
+
+/// `drift`
+#[derive(Serialize)]
+pub(crate) struct Drift {
+    /// Environments that are not as the directory says.
+    pub(crate) environments: Vec<Drifted>,
+    pub(crate) limits: Vec<ChangedLimit>,
+    pub(crate) unchanged: usize,
+}
+
+#[derive(Serialize)]
+pub(crate) struct Drifted {
+    project: String,
+    environment: String,
+    /// The newest version that is what the directory says; null if none is.
+    directory_version: Option<u64>,
+    /// What was published since, newest first.
+    since: Vec<Release>,
+}
+
+impl Drift {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.environments.is_empty() && self.limits.is_empty()
+    }
+}
+
+impl Drifted {
+    /// Holds the history of an environment, newest first, against what the directory has.
+    pub(crate) fn new(
+        named: &EnvironmentName,
+        digest: &str,
+        format: DocumentFormat,
+        history: Vec<config::Release>,
+    ) -> Self {
+        let place = history
+            .iter()
+            .position(|release| release.digest == digest && release.format() == Format::from(format));
+        let directory_version = place.map(|place| history[place].version);
+        let since = history.into_iter().take(place.unwrap_or(0)).map(Release::from).collect();
+        let EnvironmentName { project, environment } = named;
+        Self { project: project.to_string(), environment: environment.to_string(), directory_version, since }
+    }
+}
+
+impl View for Drift {
+    fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+        for Drifted { project, environment, directory_version, since } in &self.environments {
+            match directory_version {
+                None => writeln!(to, "{project}/{environment}: what the directory has was never published")?,
+                Some(version) => {
+                    writeln!(to, "{project}/{environment}: the directory has version {version}; since then")?;
+                }
+            }
+            for release in since {
+                writeln!(to, "  {}", release.line(now_ms))?;
+            }
+        }
+        for limit in &self.limits {
+            writeln!(to, "{}", limit.text())?;
+        }
+        let count = self.environments.len() + self.limits.len();
+        writeln!(to, "{count} changed, {} as they should be", self.unchanged)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use crate::view::golden::{NOW_MS, check};
+
+    fn quota(requests_per_second: u32) -> Quota {
+        serde_json::from_str(&format!(r#"{{"requests_per_second":{requests_per_second},"burst":9}}"#))
+            .unwrap()
+    }
+
+    fn limit(now: Option<Quota>) -> ChangedLimit {
+        ChangedLimit { project: "shop".into(), now, directory: quota(5) }
+    }
+
+    #[test]
+    fn a_plan_is_for_people_and_for_apply() {
+        let change =
+            |environment: &str, expect_version, format_now: Option<&str>, diff: &str| PlannedRelease {
+                project: "shop".into(),
+                environment: environment.into(),
+                expect_version,
+                format: DocumentFormat::Json,
+                format_now: format_now.map(str::to_owned),
+                digest: "9f86".into(),
+                document: "[ ]".into(),
+                request_id: "r".into(),
+                readers: Readers { regions: vec!["a".into(), "b".into()], sdk_keys: 1 },
+                diff: diff.into(),
+                warnings: vec!["warning: $: odd".into()],
+            };
+        let plan = Plan {
+            cluster_id: "acme".into(),
+            message: "why".into(),
+            changes: vec![
+                change("live", 41, None, ""),
+                change("next", 7, Some("statsig"), ""),
+                change("test", 0, None, "--- a\n+++ b\n"),
+            ],
+            limits: vec![limit(None)],
+            unchanged: 7,
+        };
+        let json = concat!(
+            r#"{"cluster_id":"acme","message":"why","changes":["#,
+            r#"{"project":"shop","environment":"live","expect_version":41,"format":"json","format_now":null,"digest":"9f86","document":"[ ]","request_id":"r","readers":{"regions":["a","b"],"sdk_keys":1},"diff":"","warnings":["warning: $: odd"]},"#,
+            r#"{"project":"shop","environment":"next","expect_version":7,"format":"json","format_now":"statsig","digest":"9f86","document":"[ ]","request_id":"r","readers":{"regions":["a","b"],"sdk_keys":1},"diff":"","warnings":["warning: $: odd"]},"#,
+            r#"{"project":"shop","environment":"test","expect_version":0,"format":"json","format_now":null,"digest":"9f86","document":"[ ]","request_id":"r","readers":{"regions":["a","b"],"sdk_keys":1},"diff":"--- a\n+++ b\n","warnings":["warning: $: odd"]}],"#,
+            r#""limits":[{"project":"shop","now":null,"directory":{"requests_per_second":5.0,"burst":9}}],"unchanged":7}"#,
+        );
+        check(
+            &plan,
+            "shop/live: version 42, after 41\n\
+             read with 1 SDK key in a, b\n\
+             warning: $: odd\n\
+             (only layout or order of keys differ)\n\
+             \n\
+             shop/next: version 8, after 7\n\
+             read with 1 SDK key in a, b\n\
+             warning: $: odd\n\
+             format: statsig, becomes json (apply it with --accept format)\n\
+             \n\
+             shop/test: the first version\n\
+             read with 1 SDK key in a, b\n\
+             warning: $: odd\n\
+             --- a\n\
+             +++ b\n\
+             \n\
+             limit of shop: 5 requests a second, 9 at once, on each node; now the common one\n\
+             4 to change, 7 as they should be\n",
+            json,
+        );
+        let read: Plan = serde_json::from_str(json).unwrap();
+        assert_eq!(serde_json::to_string(&read).unwrap(), json);
+        let earlier = json.replace(r#""format_now":null,"#, "");
+        assert!(serde_json::from_str::<Plan>(&earlier).is_ok(), "a plan of an earlier version");
+    }
+
+    #[test]
+    fn drift_is_what_came_after_the_directory() {
+        let release = |version, digest: &str| config::Release {
+            version,
+            digest: digest.into(),
+            format: config::Format::Json.into(),
+            size_bytes: 2,
+            author: "ann".into(),
+            message: "by hand".into(),
+            time_ms: NOW_MS - 5_000,
+            rollback_of: 0,
+        };
+        let history = || vec![release(3, "cc"), release(2, "bb"), release(1, "aa"), release(0, "bb")];
+        let drifted =
+            |name: &str, digest, format| Drifted::new(&name.parse().unwrap(), digest, format, history());
+        let drift = Drift {
+            environments: vec![
+                drifted("shop/live", "bb", DocumentFormat::Json),
+                drifted("shop/test", "cc", DocumentFormat::Flagd),
+            ],
+            limits: vec![limit(Some(quota(6)))],
+            unchanged: 1,
+        };
+        check(
+            &drift,
+            "shop/live: the directory has version 2; since then\n  \
+               version 3 (json, 2 B, cc), published 5s ago by ann: by hand\n\
+             shop/test: what the directory has was never published\n\
+             limit of shop: 5 requests a second, 9 at once, on each node; now 6 requests a second, 9 at once, on each node\n\
+             3 changed, 1 as they should be\n",
+            r#"{"environments":[{"project":"shop","environment":"live","directory_version":2,"since":[{"version":3,"digest":"cc","format":"json","size_bytes":2,"author":"ann","message":"by hand","time_ms":1727999995000,"rollback_of":0}]},{"project":"shop","environment":"test","directory_version":null,"since":[]}],"limits":[{"project":"shop","now":{"requests_per_second":6.0,"burst":9},"directory":{"requests_per_second":5.0,"burst":9}}],"unchanged":1}"#,
+        );
+    }
+}

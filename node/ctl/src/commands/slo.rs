@@ -1,0 +1,224 @@
+//! How well promises are kept. Nodes answer `GET /slo` with the same JSON.
+
+pub(crate) mod alert_rules;
+
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+
+use meridian_client::proto::admin::{self, GetServiceLevelsResponse};
+use serde::Serialize;
+
+use crate::table::Table;
+use crate::view::View;
+
+/// `slo`
+#[derive(Serialize)]
+pub(crate) struct ServiceLevels {
+    cluster_id: String,
+    answered_by: u64,
+    /// Did not answer: what they counted is not in here.
+    missing_nodes: Vec<u64>,
+    objectives: Vec<Objective>,
+    levels: Vec<Level>,
+    #[serde(skip)]
+    with_projects: bool,
+}
+
+#[derive(Serialize)]
+struct Objective {
+    slo: String,
+    plane: String,
+    /// Share that must be good.
+    target: f64,
+    within_ms: Option<u64>,
+    /// What counts as good, for people.
+    good: String,
+}
+
+#[derive(Serialize)]
+struct Level {
+    slo: String,
+    plane: String,
+    /// Absent: all regions.
+    region: Option<String>,
+    /// Absent: all projects.
+    project: Option<String>,
+    good: u64,
+    bad: u64,
+    /// Absent where nothing was counted.
+    good_ratio: Option<f64>,
+    budget_left: f64,
+    /// By window, the shortest first.
+    #[serde(serialize_with = "in_order")]
+    burn_rates: Vec<(String, f64)>,
+    /// `page` or `ticket`.
+    alert: Option<String>,
+}
+
+fn in_order<S: serde::Serializer>(rates: &[(String, f64)], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_map(rates.iter().map(|(window, rate)| (window, rate)))
+}
+
+impl ServiceLevels {
+    pub(crate) fn new(told: GetServiceLevelsResponse, with_projects: bool) -> Self {
+        let GetServiceLevelsResponse { cluster_id, answered_by, missing_nodes, objectives, levels } = told;
+        let planes: BTreeMap<_, _> = objectives.iter().map(|it| (it.slo.clone(), it.plane.clone())).collect();
+        let plane = |slo: &str| planes.get(slo).cloned().unwrap_or_default();
+        Self {
+            cluster_id,
+            answered_by,
+            missing_nodes,
+            levels: levels.into_iter().map(|level| Level::new(plane(&level.slo), level)).collect(),
+            objectives: objectives.into_iter().map(Objective::from).collect(),
+            with_projects,
+        }
+    }
+}
+
+impl From<admin::Objective> for Objective {
+    fn from(objective: admin::Objective) -> Self {
+        let admin::Objective { slo, plane, good, allowed_per_million, within_ms } = objective;
+        let target = f64::from(1_000_000_u32.saturating_sub(allowed_per_million)) / 1e6;
+        Self { slo, plane, target, within_ms, good }
+    }
+}
+
+impl Level {
+    fn new(plane: String, level: admin::ServiceLevel) -> Self {
+        let admin::ServiceLevel { slo, region, project, good, bad, budget_left, burn_rates, alert } = level;
+        let some = |text: String| Some(text).filter(|text| !text.is_empty());
+        let all = good.saturating_add(bad);
+        Self {
+            slo,
+            plane,
+            region: some(region),
+            project: some(project),
+            good,
+            bad,
+            good_ratio: (all > 0).then(|| good as f64 / all as f64),
+            budget_left,
+            burn_rates: burn_rates.into_iter().map(|it| (it.window, it.rate)).collect(),
+            alert: some(alert),
+        }
+    }
+
+    fn burn_rate(&self, window: &str) -> String {
+        let found = self.burn_rates.iter().find(|(name, _)| name == window);
+        found.map_or_else(|| "-".to_owned(), |(_, rate)| format!("{rate:.1}"))
+    }
+}
+
+/// Rounded down, so that only what is whole is called so.
+fn percent(ratio: f64) -> String {
+    const PARTS: f64 = 1_000.0;
+    // What is 99.99 must not become 99.989 on the way through a binary fraction.
+    let percent = ((ratio * 100.0 + 1e-9) * PARTS).floor() / PARTS;
+    format!("{percent} %")
+}
+
+impl View for ServiceLevels {
+    fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+        let mut table = Table::new([
+            "SLO",
+            "REGION",
+            "PROJECT",
+            "TARGET",
+            "GOOD",
+            "BUDGET LEFT",
+            "BURN 1H",
+            "6H",
+            "3D",
+            "ALERT",
+        ]);
+        for level in self.levels.iter().filter(|level| self.with_projects || level.project.is_none()) {
+            let objective = self.objectives.iter().find(|objective| objective.slo == level.slo);
+            table.row([
+                level.slo.clone(),
+                level.region.clone().unwrap_or_else(|| "all".to_owned()),
+                level.project.clone().unwrap_or_else(|| "all".to_owned()),
+                objective.map_or_else(String::new, |objective| percent(objective.target)),
+                level.good_ratio.map_or_else(|| "-".to_owned(), percent),
+                format!("{:.0} %", level.budget_left * 100.0),
+                level.burn_rate("1h"),
+                level.burn_rate("6h"),
+                level.burn_rate("3d"),
+                level.alert.clone().unwrap_or_default(),
+            ]);
+        }
+        table.write(to)?;
+        match &*self.missing_nodes {
+            [] => Ok(()),
+            missing => {
+                let named: Vec<String> = missing.iter().map(u64::to_string).collect();
+                writeln!(to, "without what node {} counted, which did not answer", named.join(", "))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use meridian_client::proto::admin::{BurnRate, ServiceLevel};
+
+    use super::*;
+    use crate::view::golden::check;
+
+    fn told() -> GetServiceLevelsResponse {
+        let objective = admin::Objective {
+            slo: "reads".into(),
+            plane: "data".into(),
+            good: "answers".into(),
+            allowed_per_million: 100,
+            within_ms: None,
+        };
+        let level = |region: &str, project: &str, good, bad| ServiceLevel {
+            slo: "reads".into(),
+            region: region.into(),
+            project: project.into(),
+            good,
+            bad,
+            budget_left: 0.25,
+            burn_rates: vec![
+                BurnRate { window: "5m".into(), rate: 20.0 },
+                BurnRate { window: "1h".into(), rate: 14.4 },
+            ],
+            alert: if bad > 0 { "page".into() } else { String::new() },
+        };
+        GetServiceLevelsResponse {
+            cluster_id: "acme".into(),
+            answered_by: 1,
+            missing_nodes: vec![2, 3],
+            objectives: vec![objective],
+            levels: vec![level("", "", 0, 0), level("a", "", 99_999, 1), level("a", "shop", 7, 0)],
+        }
+    }
+
+    #[test]
+    fn regions_stand_below_each_other() {
+        check(
+            &ServiceLevels::new(told(), false),
+            "SLO    REGION  PROJECT  TARGET   GOOD      BUDGET LEFT  BURN 1H  6H  3D  ALERT\n\
+             reads  all     all      99.99 %  -         25 %         14.4     -   -\n\
+             reads  a       all      99.99 %  99.999 %  25 %         14.4     -   -   page\n\
+             without what node 2, 3 counted, which did not answer\n",
+            concat!(
+                r#"{"cluster_id":"acme","answered_by":1,"missing_nodes":[2,3],"#,
+                r#""objectives":[{"slo":"reads","plane":"data","target":0.9999,"within_ms":null,"good":"answers"}],"#,
+                r#""levels":[{"slo":"reads","plane":"data","region":null,"project":null,"good":0,"bad":0,"#,
+                r#""good_ratio":null,"budget_left":0.25,"burn_rates":{"5m":20.0,"1h":14.4},"alert":null},"#,
+                r#"{"slo":"reads","plane":"data","region":"a","project":null,"good":99999,"bad":1,"#,
+                r#""good_ratio":0.99999,"budget_left":0.25,"burn_rates":{"5m":20.0,"1h":14.4},"alert":"page"},"#,
+                r#"{"slo":"reads","plane":"data","region":"a","project":"shop","good":7,"bad":0,"#,
+                r#""good_ratio":1.0,"budget_left":0.25,"burn_rates":{"5m":20.0,"1h":14.4},"alert":null}]}"#,
+            ),
+        );
+    }
+
+    #[test]
+    fn almost_all_is_not_all() {
+        for (ratio, expected) in [(1.0, "100 %"), (0.999_999, "99.999 %"), (0.9999, "99.99 %"), (0.0, "0 %")]
+        {
+            assert_eq!(percent(ratio), expected);
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! Values of flags that are no names.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use meridian_client::Secret;
+
+const HOUR_MS: u64 = 3_600_000;
+const DAY_MS: u64 = 24 * HOUR_MS;
+
+/// Longest overlap, as the cluster has it.
+const OVERLAP_DAYS: u64 = 90;
+
+/// Longest time for which a credential is made: what shall live for longer is made without an end.
+const VALIDITY_DAYS: u64 = 3_650;
+
+#[allow(clippy::unnecessary_wraps)] // the shape of a value parser
+pub(crate) fn secret(text: &str) -> Result<Secret, Infallible> {
+    Ok(text.into())
+}
+
+/// Parses a time with its unit, between 1 ms and 1 h: `10s`, `500ms`, `2m`. For flags; the error says how to write one.
+pub fn up_to_an_hour(text: &str) -> Result<Duration, String> {
+    time(text, HOUR_MS)
+        .ok_or_else(|| "write a number and ms, s or m, at most one hour: 10s, 500ms, 2m".to_owned())
+}
+
+/// How long a drill lasts.
+pub(crate) fn up_to_five_minutes(text: &str) -> Result<Duration, String> {
+    time(text, HOUR_MS / 12)
+        .ok_or_else(|| "write a number and ms, s or m, at most five minutes: 30s, 2m".to_owned())
+}
+
+/// A time with its unit, between 1 ms and 24 h.
+pub(crate) fn up_to_a_day(text: &str) -> Result<Duration, String> {
+    time(text, DAY_MS)
+        .ok_or_else(|| "write a number and ms, s, m or h, at most one day: 5s, 500ms, 2m, 1h".to_owned())
+}
+
+/// Parses a time with its unit, from a minute to ten years: for how long a credential is good, or how old something may be.
+pub fn up_to_ten_years(text: &str) -> Result<Duration, String> {
+    lifetime(text, VALIDITY_DAYS)
+        .filter(|time| *time >= Duration::from_secs(60))
+        .ok_or_else(|| "write a number and m, h, d or w, from 1m to ten years: 90d, 10w, 24h, 30m".to_owned())
+}
+
+/// For how long two credentials are good beside each other.
+pub(crate) fn overlap(text: &str) -> Result<Duration, String> {
+    lifetime(text, OVERLAP_DAYS)
+        .ok_or_else(|| "write a number and s, m, h, d or w, at most 90 days: 24h, 7d, 2w, 30m".to_owned())
+}
+
+/// A limit's rate, which is never nothing: the way to stop a key is to revoke it.
+pub(crate) fn rate(text: &str) -> Result<f64, String> {
+    text.parse()
+        .ok()
+        .filter(|rate| (0.001..=1_000_000.0).contains(rate))
+        .ok_or_else(|| "write requests a second, 0.001 to 1000000".to_owned())
+}
+
+/// A time that names its unit: what is meant in days must not be taken for seconds.
+fn lifetime(text: &str, most_days: u64) -> Option<Duration> {
+    let has_unit = text.ends_with(|c: char| c.is_ascii_alphabetic());
+    time(text, most_days * DAY_MS).filter(|_| has_unit)
+}
+
+fn time(text: &str, most_ms: u64) -> Option<Duration> {
+    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
+    let (number, unit) = text.split_at(digits);
+    let factor_ms = match unit {
+        "ms" => 1,
+        "s" | "" => 1_000,
+        "m" => 60_000,
+        "h" => HOUR_MS,
+        "d" => DAY_MS,
+        "w" => 7 * DAY_MS,
+        _ => return None,
+    };
+    let ms = number.parse::<u64>().ok()?.checked_mul(factor_ms)?;
+    (1..=most_ms).contains(&ms).then(|| Duration::from_millis(ms))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_have_units() {
+        for (text, ms) in [("10s", 10_000), ("7", 7_000), ("250ms", 250), ("2m", 120_000), ("1h", HOUR_MS)] {
+            assert_eq!(up_to_an_hour(text), Ok(Duration::from_millis(ms)), "{text}");
+            assert_eq!(up_to_a_day(text), Ok(Duration::from_millis(ms)), "{text}");
+        }
+        assert_eq!(up_to_a_day("24h"), Ok(Duration::from_millis(DAY_MS)));
+        for (text, days) in [("90d", 90), ("10w", 70), ("3650d", 3_650), ("24h", 1)] {
+            assert_eq!(up_to_ten_years(text), Ok(Duration::from_millis(days * DAY_MS)), "{text}");
+        }
+        assert_eq!(overlap("12w"), Ok(Duration::from_millis(84 * DAY_MS)));
+    }
+
+    #[test]
+    fn no_time_at_all_and_too_much_of_it_are_refused() {
+        for text in ["0", "0ms", "61m", "2h", "-1s", "1d", "s", "", "99999999999999999999m"] {
+            assert!(up_to_an_hour(text).is_err(), "{text}");
+        }
+        assert!(up_to_a_day("25h").is_err());
+        for text in ["59s", "3651d", "-1d", "1.5d", "90", "d", "", "99999999999999999999w"] {
+            assert!(up_to_ten_years(text).is_err(), "{text}");
+        }
+        for text in ["0s", "91d", "13w", "24"] {
+            assert!(overlap(text).is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! What every command takes: whom to ask, how to be recognised, and how results are printed.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::builder::{OsStringValueParser, TypedValueParser};
+use clap::{Args, ValueEnum};
+use meridian_client::tls::{self, Identity};
+use meridian_client::{Client, Endpoint, Error, Options, Secret, Tls};
+
+use super::flags::{secret, up_to_an_hour};
+use crate::output::Output;
+use crate::parsed::Parsed;
+
+/// Keeps what every command takes apart from what one takes.
+const GLOBAL: &str = "Cluster and output";
+
+/// What every command takes.
+#[derive(Clone, Debug, Args)]
+pub struct Global {
+    /// Nodes to ask, in the order of preference, separated by commas: https://host:port, or http://host:port without TLS. If
+    /// neither is written, TLS is tried first, except on this machine
+    #[arg(
+        long,
+        global = true,
+        help_heading = GLOBAL,
+        env = "MERIDIAN_ENDPOINTS",
+        value_delimiter = ',',
+        value_parser = Parsed::<Endpoint>::new(),
+        value_name = "https://HOST:PORT,…",
+        default_value = "127.0.0.1:7400"
+    )]
+    pub endpoints: Vec<Endpoint>,
+
+    /// Operator token, or for reading an SDK key
+    #[arg(long, global = true, help_heading = GLOBAL, env = "MERIDIAN_TOKEN", hide_env_values = true, value_parser = secret)]
+    pub token: Option<Secret>,
+
+    /// How results are printed; json is one line per result
+    #[arg(long, global = true, help_heading = GLOBAL, env = "MERIDIAN_OUTPUT", value_enum, default_value_t)]
+    pub output: OutputFormat,
+
+    /// Time for one call, over all its attempts, e.g. 10s, 500ms, 2m
+    #[arg(long, global = true, help_heading = GLOBAL, env = "MERIDIAN_DEADLINE", default_value = "10s", value_name = "TIME", value_parser = up_to_an_hour)]
+    pub deadline: Duration,
+
+    /// Certificates of the authorities that nodes are trusted by, in PEM; without it, those of the system. Giving it
+    /// asks for TLS wherever an endpoint does not say http://
+    #[arg(long, global = true, help_heading = GLOBAL, env = "MERIDIAN_CA", value_name = "FILE", value_parser = file())]
+    pub ca: Option<PathBuf>,
+
+    /// Certificate to show to nodes that ask for one, in PEM
+    #[arg(long, global = true, help_heading = GLOBAL, env = "MERIDIAN_CLIENT_CERTIFICATE", value_name = "FILE", value_parser = file())]
+    pub client_certificate: Option<PathBuf>,
+
+    /// Its private key, in PEM
+    #[arg(long, global = true, help_heading = GLOBAL, env = "MERIDIAN_CLIENT_KEY", value_name = "FILE", value_parser = file())]
+    pub client_key: Option<PathBuf>,
+
+    /// Name that the certificates of the nodes must be for, where it is not the host of the endpoint
+    #[arg(long, global = true, help_heading = GLOBAL, env = "MERIDIAN_SERVER_NAME", value_name = "NAME")]
+    pub server_name: Option<String>,
+}
+
+/// How results are printed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum OutputFormat {
+    /// For people.
+    #[default]
+    Text,
+    /// For programs: one line of JSON per result; errors too, on stderr.
+    Json,
+}
+
+impl Global {
+    /// A client as the flags say. Reads the files that they name.
+    pub fn client(&self) -> Result<Client, Error> {
+        Client::new(self.options()?)
+    }
+
+    /// As [`Global::client`], for those who change something of it. From then on stderr shows what clients warn of.
+    pub fn options(&self) -> Result<Options, Error> {
+        Output::new(self.output).show_warnings();
+        // A variable that is set to nothing means the same as one that is not set.
+        let token = self.token.clone().filter(|token| !token.expose().is_empty());
+        let options = Options::new(self.endpoints.iter().cloned());
+        Ok(Options { token, deadline: self.deadline, tls: self.tls()?, ..options })
+    }
+
+    /// `None` if no flag is about TLS: then the endpoints say whether it is spoken.
+    fn tls(&self) -> Result<Option<Tls>, Error> {
+        fn given(path: &Option<PathBuf>) -> Option<&Path> {
+            path.as_deref().filter(|path| !path.as_os_str().is_empty())
+        }
+        let ca_pem = given(&self.ca).map(|path| read("CA certificate", path)).transpose()?;
+        let identity = match (given(&self.client_certificate), given(&self.client_key)) {
+            (None, None) => None,
+            (Some(certificate), Some(key)) => Some(Identity {
+                certificate_pem: read("client certificate", certificate)?,
+                key_pem: read("client key", key)?,
+            }),
+            (Some(_), None) => {
+                return Err(Error::Options("a client certificate takes its key: --client-key"));
+            }
+            (None, Some(_)) => {
+                return Err(Error::Options("a client key takes its certificate: --client-certificate"));
+            }
+        };
+        let server_name = self.server_name.clone().filter(|name| !name.is_empty());
+        let tls = Tls { ca_pem, identity, server_name };
+        let is_asked = tls.ca_pem.is_some() || tls.identity.is_some() || tls.server_name.is_some();
+        Ok(is_asked.then_some(tls))
+    }
+}
+
+/// Takes an empty path, which clap's own parser does not: a variable may be set to nothing.
+fn file() -> impl TypedValueParser<Value = PathBuf> {
+    OsStringValueParser::new().map(PathBuf::from)
+}
+
+fn read(what: &'static str, path: &Path) -> Result<Vec<u8>, tls::Error> {
+    std::fs::read(path)
+        .map_err(|error| tls::Error::Pem { what, why: format!("cannot read {}: {error}", path.display()) })
+}

@@ -1,4 +1,4 @@
-//! One module per subject.
+//! One module per subject: arguments, calls, output and golden tests.
 
 pub(crate) mod doctor;
 pub(crate) mod drain;
@@ -6,6 +6,7 @@ pub(crate) mod drill;
 pub(crate) mod events;
 pub(crate) mod get;
 pub(crate) mod gitops;
+pub(crate) mod history;
 pub(crate) mod journal;
 pub(crate) mod keys;
 pub(crate) mod members;
@@ -13,6 +14,7 @@ pub(crate) mod operators;
 pub(crate) mod outcome;
 pub(crate) mod placement;
 pub(crate) mod projects;
+pub(crate) mod publish;
 pub(crate) mod quota;
 pub(crate) mod slo;
 pub(crate) mod status;

@@ -1,28 +1,28 @@
 //! What went wrong, and what to do next.
 
 use std::fmt::Write as _;
-use std::time::Duration;
 
 use meridian_client::Error;
 use meridian_client::proto::admin::{Finding, finding::Severity};
 use serde::Serialize;
 
 use crate::exit;
-use crate::view::{Goal, clean, span};
+use crate::text::{clean, millis, span};
 
 /// Findings told in text; JSON has all of them.
 const FINDINGS_SHOWN: usize = 30;
 
 /// A failed command. As JSON, `{"error": {…}}`.
-#[derive(Debug)]
+#[derive(Debug, Serialize)]
 pub(crate) struct Problem {
-    kind: Kind,
+    code: Kind,
     reason: Box<str>,
     message: String,
     hint: String,
-    findings: Box<[Finding]>,
+    findings: Box<[FindingView]>,
     request_id: Option<Box<str>>,
-    retry_after: Option<Duration>,
+    /// With `busy`: when to come back, where that was said.
+    retry_after_ms: Option<u64>,
 }
 
 /// One for each exit code.
@@ -77,44 +77,26 @@ impl Kind {
     }
 }
 
-#[derive(Serialize)]
-struct Json<'a> {
-    error: Body<'a>,
-}
-
-#[derive(Serialize)]
-struct Body<'a> {
-    code: Kind,
-    reason: &'a str,
-    message: &'a str,
-    hint: &'a str,
-    findings: Vec<FindingView<'a>>,
-    request_id: Option<&'a str>,
-    /// With `busy`: when to come back, where that was said.
-    retry_after_ms: Option<u64>,
-}
-
 /// A remark of a document check.
-#[derive(Serialize)]
-pub(crate) struct FindingView<'a> {
+#[derive(Debug, Serialize)]
+pub(crate) struct FindingView {
     severity: &'static str,
-    path: &'a str,
-    rule: &'a str,
-    message: &'a str,
+    path: String,
+    rule: String,
+    message: String,
 }
 
-impl<'a> From<&'a Finding> for FindingView<'a> {
-    fn from(finding: &'a Finding) -> Self {
+impl From<Finding> for FindingView {
+    fn from(finding: Finding) -> Self {
         let severity = match finding.severity() {
             Severity::Warning => "warning",
             Severity::Error | Severity::Unspecified => "error",
         };
-        Self { severity, path: &finding.path, rule: &finding.rule, message: &finding.message }
+        Self { severity, path: finding.path, rule: finding.rule, message: finding.message }
     }
 }
 
-impl FindingView<'_> {
-    /// One line.
+impl FindingView {
     pub(crate) fn text(&self) -> String {
         let Self { severity, path, rule, message } = self;
         clean(&format!("{severity}: {path}: {message} ({rule})")).into_owned()
@@ -122,15 +104,15 @@ impl FindingView<'_> {
 }
 
 impl Problem {
-    fn new(kind: Kind, message: impl Into<String>) -> Self {
+    pub(crate) fn new(code: Kind, message: impl Into<String>) -> Self {
         Self {
-            kind,
+            code,
             reason: Box::default(),
             message: message.into(),
             hint: String::new(),
             findings: Box::default(),
             request_id: None,
-            retry_after: None,
+            retry_after_ms: None,
         }
     }
 
@@ -139,43 +121,16 @@ impl Problem {
         Self::new(Kind::Failed, message)
     }
 
-    /// A document that no SDK could take.
-    pub(crate) fn document_too_large(path: &str, limit: u64) -> Self {
-        let message = format!("{path:?} holds more than {limit} bytes, which is the limit of a document");
-        Self { reason: "invalid-document".into(), ..Self::new(Kind::DocumentRefused, message) }
-            .hint("split it over several projects or environments")
+    /// Converts a failed change, with a hint of its own for the case that the outcome is unknown.
+    pub(crate) fn hint_if_unknown(error: Error, hint: &str) -> Self {
+        match error {
+            Error::Unknown { .. } => Self::from(error).hint(hint),
+            error => error.into(),
+        }
     }
 
-    /// No node says of itself that it leads.
-    pub(crate) fn nobody_leads() -> Self {
-        Self::new(Kind::Unhealthy, "nobody leads, as far as the node that answered knows")
-            .hint("`meridian status` says which voters answer; reads go on meanwhile, changes wait")
-    }
-
-    /// Nodes that were asked to leave service, or to come back, have not yet. What was asked stays in force.
-    pub(crate) fn not_in_time(goal: Goal, missing: &[String]) -> Self {
-        let (what, still) = match goal {
-            Goal::Drained => ("safe to stop", "the nodes go on draining"),
-            Goal::Serving => ("back in service", "the nodes go on coming back"),
-        };
-        let message = format!("not {what} in time: {}", missing.join("; "));
-        Self::new(Kind::NotInTime, message)
-            .hint(format!("{still}: wait for them with the same command, or look with `meridian status`"))
-    }
-
-    /// The cluster is not as it was when a plan was made.
-    pub(crate) fn moved(since: &[String]) -> Self {
-        let message = format!("nothing was changed, for the plan is out of date: {}", since.join("; "));
-        Self::new(Kind::VersionConflict, message).hint("look at it with `meridian drift`, then plan again")
-    }
-
-    /// Documents in another format than their environments have.
-    pub(crate) fn format_change(changes: &[String]) -> Self {
-        let message = format!("nothing was changed, because a format would be: {}", changes.join("; "));
-        Self { reason: "format-change".into(), ..Self::new(Kind::Failed, message) }.hint(
-            "let the name of the file end as its format says, such as production.statsig.json; or accept the change with \
-             `--accept format`",
-        )
+    pub(crate) fn reason(self, reason: &str) -> Self {
+        Self { reason: reason.into(), ..self }
     }
 
     /// Says what it is about.
@@ -188,13 +143,8 @@ impl Problem {
         Self { hint: hint.into(), ..self }
     }
 
-    #[cfg(test)]
-    pub(crate) fn message(&self) -> &str {
-        &self.message
-    }
-
     pub(crate) fn exit_code(&self) -> u8 {
-        self.kind.exit_code()
+        self.code.exit_code()
     }
 
     /// For people, without a line end.
@@ -203,7 +153,7 @@ impl Problem {
         // What is not about a document stands in the message already.
         let findings = || self.findings.iter().filter(|finding| !finding.path.is_empty());
         for finding in findings().take(FINDINGS_SHOWN) {
-            let _ = write!(text, "\n  {}", FindingView::from(finding).text());
+            let _ = write!(text, "\n  {}", finding.text());
         }
         if let Some(more @ 1..) = findings().count().checked_sub(FINDINGS_SHOWN) {
             let _ = write!(text, "\n  and {more} more: --output json lists them all");
@@ -216,22 +166,9 @@ impl Problem {
 
     /// For programs, one line without its end.
     pub(crate) fn json(&self) -> String {
-        let body = Body {
-            code: self.kind,
-            reason: &self.reason,
-            message: &self.message,
-            hint: &self.hint,
-            findings: self.findings.iter().map(FindingView::from).collect(),
-            request_id: self.request_id.as_deref(),
-            retry_after_ms: self.retry_after.map(up_ms),
-        };
-        serde_json::to_string(&Json { error: body }).expect("strings and numbers are always JSON")
+        let body = serde_json::to_string(self).expect("strings and numbers are always JSON");
+        format!(r#"{{"error":{body}}}"#)
     }
-}
-
-/// Not less than was told.
-fn up_ms(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX).saturating_add(1)
 }
 
 impl From<Error> for Problem {
@@ -267,7 +204,8 @@ impl From<Error> for Problem {
                     }
                     _ => (Kind::Failed, String::new()),
                 };
-                Self { reason: reason.into(), findings: findings.into(), ..Self::new(kind, message) }.hint(hint)
+                let findings = findings.into_iter().map(FindingView::from).collect();
+                Self { findings, ..Self::new(kind, message) }.reason(&reason).hint(hint)
             }
             Error::NotFound { reason, .. } => {
                 let hint = match reason.as_str() {
@@ -277,22 +215,24 @@ impl From<Error> for Problem {
                     "unknown-version" => "`meridian history PROJECT/ENV` shows what there is",
                     _ => "`meridian project list` shows the projects, their environments and newest versions",
                 };
-                Self { reason: reason.into(), ..Self::new(Kind::NotFound, message) }.hint(hint)
+                Self::new(Kind::NotFound, message).reason(&reason).hint(hint)
             }
             Error::Invalid { .. } | Error::Malformed { .. } => Self::new(Kind::Failed, message),
             Error::Unauthenticated { .. } => Self::new(Kind::NotAllowed, message)
                 .hint("give the operator token with --token or MERIDIAN_TOKEN"),
             Error::PermissionDenied { .. } => Self::new(Kind::NotAllowed, message).hint(
-                "`meridian whoami` shows whose token this is, and its role; who has the role that is missing can give it \
+                "`meridian whoami` shows whose token this is, and its role; an admin can grant the missing role \
                  with `meridian operator create`. An SDK key only reads its own environment",
             ),
             Error::Busy { retry_after, .. } => {
-                let when = match retry_after {
-                    Some(wait) => format!("come back in {}", span(up_ms(wait))),
+                // Rounded up, so that a script never retries too early.
+                let retry_after_ms = retry_after.map(|wait| millis(wait).saturating_add(1));
+                let when = match retry_after_ms {
+                    Some(ms) => format!("come back in {}", span(ms)),
                     None => "wait a moment and repeat".to_owned(),
                 };
                 let hint = format!("nothing was changed; {when}. `meridian limit show` says how much may be asked for");
-                Self { retry_after, ..Self::new(Kind::Busy, message) }.hint(hint)
+                Self { retry_after_ms, ..Self::new(Kind::Busy, message) }.hint(hint)
             }
             Error::Handshake { .. } => Self::new(Kind::Unavailable, message).hint(
                 "nothing was changed; see --ca, --client-certificate and --server-name, and write https:// or http:// \
@@ -328,6 +268,8 @@ impl From<Error> for Problem {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use meridian_client::proto::config::Freshness;
     use meridian_client::tls;
 
@@ -436,19 +378,6 @@ mod tests {
         let problem = Problem::from(refused("invalid-document", vec![finding("$", Severity::Error); 100]));
         assert_eq!(problem.text().lines().count(), 1 + FINDINGS_SHOWN + 1 + 1);
         assert!(problem.text().contains("and 70 more"));
-    }
-
-    #[test]
-    fn a_wait_that_ran_out_says_what_is_missing() {
-        let problem = Problem::not_in_time(Goal::Drained, &["node 1 has 2 streams left".into()]);
-        assert_eq!(problem.exit_code(), exit::NOT_IN_TIME);
-        assert_eq!(
-            problem.text(),
-            "error: not safe to stop in time: node 1 has 2 streams left\n\
-             hint: the nodes go on draining: wait for them with the same command, or look with `meridian status`"
-        );
-        assert!(problem.json().contains(r#""code":"not_in_time""#), "{}", problem.json());
-        assert_eq!(Problem::nobody_leads().exit_code(), exit::UNHEALTHY);
     }
 
     #[test]

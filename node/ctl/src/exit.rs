@@ -30,11 +30,16 @@ pub const NOT_IN_TIME: u8 = 11;
 /// A limit of the cluster, the project or the key; nothing was changed. Stderr says when to come back.
 pub const BUSY: u8 = 12;
 
-/// The numbers, for `--help`. A macro, because it is joined to each command's example.
-macro_rules! exit_codes {
-    () => {
-        "Exit codes: 0 done, 1 refused or failed, 2 usage, 3 not found, 4 version conflict, 5 document refused, \
-         6 not allowed, 7 no node answered, 8 outcome unknown, 9 not fresh enough, 10 not healthy, 11 not in time, 12 busy"
+/// Builds the end of a command's help: its examples and the exit codes.
+macro_rules! examples {
+    ($($line:literal),+) => {
+        concat!(
+            "Example:\n",
+            $("  ", $line, "\n",)+
+            "\nExit codes: 0 done, 1 refused or failed, 2 usage, 3 not found, 4 version conflict, \
+             5 document refused, 6 not allowed, 7 no node answered, 8 outcome unknown, 9 not fresh enough, \
+             10 not healthy, 11 not in time, 12 busy"
+        )
     };
 }
-pub(crate) use exit_codes;
+pub(crate) use examples;

@@ -1,9 +1,13 @@
-//! Values of flags that are no names.
+//! Flags that several commands share, and parsers for their values.
 
 use std::convert::Infallible;
 use std::time::Duration;
 
+use clap::Args;
 use meridian_client::Secret;
+use uuid::Uuid;
+
+use crate::text::millis;
 
 const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
@@ -13,6 +17,42 @@ const OVERLAP_DAYS: u64 = 90;
 
 /// Longest time for which a credential is made: what shall live for longer is made without an end.
 const VALIDITY_DAYS: u64 = 3_650;
+
+#[derive(Clone, Debug, Default, Args)]
+pub struct Repeat {
+    /// Repeat a change whose outcome stayed unknown: give the id that was told, and the same arguments
+    #[arg(long, value_name = "UUID")]
+    pub request_id: Option<Uuid>,
+}
+
+impl Repeat {
+    /// The request id; empty for a new request.
+    pub(crate) fn id(&self) -> String {
+        or_empty(self.request_id)
+    }
+}
+
+#[derive(Clone, Copy, Debug, Args)]
+pub struct Validity {
+    /// How long it is good for, e.g. 90d, 10w; without it, until it is revoked
+    #[arg(long, value_name = "TIME", value_parser = up_to_ten_years)]
+    pub expires: Option<Duration>,
+}
+
+impl Validity {
+    pub(crate) fn valid_for_ms(self) -> Option<u64> {
+        self.expires.map(millis)
+    }
+}
+
+/// Converts an optional flag to a protobuf string, where empty means unset.
+pub(crate) fn or_empty(value: Option<impl ToString>) -> String {
+    value.map(|value| value.to_string()).unwrap_or_default()
+}
+
+pub(crate) fn node_id() -> clap::builder::RangedU64ValueParser {
+    clap::value_parser!(u64).range(1..)
+}
 
 #[allow(clippy::unnecessary_wraps)] // the shape of a value parser
 pub(crate) fn secret(text: &str) -> Result<Secret, Infallible> {

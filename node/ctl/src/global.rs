@@ -3,14 +3,15 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser};
-use clap::{Args, ValueEnum};
 use meridian_client::tls::{self, Identity};
 use meridian_client::{Client, Endpoint, Error, Options, Secret, Tls};
 
-use super::flags::{secret, up_to_an_hour};
+use crate::flags::{secret, up_to_an_hour};
+use crate::names::Parsed;
 use crate::output::Output;
-use crate::parsed::Parsed;
+use crate::view::OutputFormat;
 
 /// Keeps what every command takes apart from what one takes.
 const GLOBAL: &str = "Cluster and output";
@@ -60,16 +61,6 @@ pub struct Global {
     /// Name that the certificates of the nodes must be for, where it is not the host of the endpoint
     #[arg(long, global = true, help_heading = GLOBAL, env = "MERIDIAN_SERVER_NAME", value_name = "NAME")]
     pub server_name: Option<String>,
-}
-
-/// How results are printed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub enum OutputFormat {
-    /// For people.
-    #[default]
-    Text,
-    /// For programs: one line of JSON per result; errors too, on stderr.
-    Json,
 }
 
 impl Global {

@@ -6,8 +6,7 @@ use std::io::{self, Read};
 use bytes::Bytes;
 use meridian_client::Secret;
 
-use crate::error::Problem;
-use crate::view::Plan;
+use crate::error::{Kind, Problem};
 
 /// The largest document that SDKs take. The cluster refuses it too; here it is refused before it is sent.
 const DOCUMENT_BYTES: u64 = 4_190_000;
@@ -21,15 +20,20 @@ const PLAN_BYTES: u64 = 256 << 20;
 /// The document in this file, or on stdin for `-`.
 pub(crate) fn document(path: &str) -> Result<Bytes, Problem> {
     let document = file(path, DOCUMENT_BYTES)?;
-    document.map(Bytes::from).ok_or_else(|| Problem::document_too_large(path, DOCUMENT_BYTES))
+    document.map(Bytes::from).ok_or_else(|| {
+        let message =
+            format!("{path:?} holds more than {DOCUMENT_BYTES} bytes, which is the limit of a document");
+        let error = Problem::new(Kind::DocumentRefused, message).reason("invalid-document");
+        error.hint("split it over several projects or environments")
+    })
 }
 
 /// What `plan --output json` printed, in this file, or on stdin for `-`.
-pub(crate) fn plan(path: &str) -> Result<Plan, Problem> {
+pub(crate) fn plan<T: serde::de::DeserializeOwned>(path: &str) -> Result<T, Problem> {
     let text = file(path, PLAN_BYTES)?
         .ok_or_else(|| Problem::local(format!("{path:?} is over {PLAN_BYTES} bytes: is it a plan?")))?;
     serde_json::from_slice(&text).map_err(|error| {
-        Problem::local(format!("{path:?} is no plan: {error}")).hint(
+        Problem::local(format!("{path:?} is not a plan: {error}")).hint(
             "make one with `meridian plan DIR --output json`; it says nothing when the command line is wrong",
         )
     })
@@ -56,7 +60,7 @@ pub(crate) fn secret(given: &Secret) -> Result<Secret, Problem> {
         .map_err(|error| Problem::local(format!("cannot read the secret from stdin: {error}")))?;
     let text = read.and_then(|bytes| String::from_utf8(bytes).ok());
     let text =
-        text.ok_or_else(|| Problem::local("what stdin holds is not a secret: it is too long, or not text"))?;
+        text.ok_or_else(|| Problem::local("the input is not a secret: it is too long, or not text"))?;
     Ok(text.trim_end_matches(['\r', '\n']).into())
 }
 
@@ -95,7 +99,7 @@ mod tests {
             let path = path.to_str().unwrap();
             let problem = document(path).unwrap_err();
             assert_eq!(problem.exit_code(), exit::FAILED);
-            assert!(problem.message().contains(path), "{}", problem.message());
+            assert!(problem.text().contains(path), "{}", problem.text());
         }
     }
 }

@@ -1,25 +1,30 @@
 //! Answers of a cluster in the JSON form that the commands print with `--output json`, for whoever shows them elsewhere.
 
-use meridian_client::proto::admin::{ClusterStatusResponse, Diagnosis, LiveEvent};
+use meridian_client::proto::admin::{ClusterStatusResponse, Diagnosis, GetServiceLevelsResponse, LiveEvent};
 use serde::Serialize;
 use serde_json::Value;
 
+use crate::commands::{doctor, events, slo, status};
 use crate::error::Kind;
-use crate::view;
 
 /// As `meridian status`.
 pub fn status(answer: ClusterStatusResponse) -> Value {
-    value(&view::Status::from(answer))
+    value(&status::Status::from(answer))
 }
 
 /// As `meridian doctor`.
 pub fn diagnoses(diagnoses: Vec<Diagnosis>) -> Value {
-    value(&view::Diagnoses::from(diagnoses))
+    value(&doctor::Diagnoses::from(diagnoses))
 }
 
 /// As a line of `meridian events tail`.
 pub fn event(event: LiveEvent) -> Value {
-    value(&view::LiveEvent::from(event))
+    value(&events::LiveEvent::from(event))
+}
+
+/// How well promises are kept, as JSON: what nodes answer to `GET /slo`.
+pub fn service_levels(levels: GetServiceLevelsResponse) -> String {
+    serde_json::to_string(&slo::ServiceLevels::new(levels, true)).expect("it has no keys but texts")
 }
 
 /// The `code` of each error, and the exit code that goes with it.

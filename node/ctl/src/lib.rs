@@ -1,33 +1,35 @@
-//! The operator's subcommands of `meridian`: publish, look, roll back.
+//! The operator's subcommands of `meridian`.
 //!
-//! A command is one or a few calls of `meridian-client`. What it brings becomes a *view*, which knows its two
-//! forms: text for people, one line of JSON for programs. What goes wrong becomes a *problem*, which knows what to do
-//! next and how to [`exit`].
+//! `cli` lists the commands. Each file in `commands` holds one subject: its arguments, its calls of
+//! `meridian-client`, and its output. A result is a `View`, with a text form and a JSON form. A failure is a
+//! `CommandError`, with a hint and an [`exit`] code.
 //!
-//! Stdout carries results only, so that it can be piped; notes and errors go to stderr.
-//!
-//! Left to others: reaching the cluster (`meridian-client`), and what is right in a document (the cluster checks).
+//! Stdout carries only results, so that it can be piped. Notes and errors go to stderr.
 
 #![forbid(unsafe_code)]
 
-pub(crate) mod args;
-pub(crate) mod commands;
-pub(crate) mod error;
+mod cli;
+mod commands;
+mod error;
 pub mod exit;
-pub(crate) mod flags;
-pub(crate) mod global;
-pub(crate) mod input;
+mod flags;
+mod format;
+mod global;
+mod input;
 pub mod json;
-pub(crate) mod names;
-pub(crate) mod output;
-pub(crate) mod parsed;
-pub(crate) mod run;
+mod names;
+mod output;
 pub mod secret;
-pub(crate) mod table;
-pub(crate) mod trace;
-pub(crate) mod view;
+mod table;
+mod text;
+mod trace;
+mod view;
 
-pub use args::{Command, Global, OutputFormat, up_to_an_hour, up_to_ten_years};
-pub use run::{diagnosed, doctor, run, tell};
+pub use cli::{Command, run};
+pub use commands::doctor::{diagnosed, doctor};
+pub use flags::{up_to_an_hour, up_to_ten_years};
+pub use global::Global;
+pub use json::service_levels;
+pub use output::tell;
 pub use table::Table;
-pub use view::service_levels;
+pub use view::OutputFormat;

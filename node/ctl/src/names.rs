@@ -1,7 +1,12 @@
 //! Names as they stand on the command line. Only their shape is checked here: which names are good, the cluster says.
 
+use std::ffi::OsStr;
 use std::fmt;
+use std::marker::PhantomData;
 use std::str::FromStr;
+
+use clap::builder::{TypedValueParser, ValueParserFactory};
+use clap::error::ErrorKind;
 
 /// The name of a project, or the id of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,6 +60,13 @@ impl Name {
     }
 }
 
+impl EnvironmentName {
+    /// The project and the environment, as requests carry them.
+    pub(crate) fn parts(&self) -> (String, String) {
+        (self.project.to_string(), self.environment.to_string())
+    }
+}
+
 impl FromStr for Name {
     type Err = NameError;
 
@@ -93,6 +105,55 @@ impl fmt::Display for Name {
 impl fmt::Display for EnvironmentName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.project, self.environment)
+    }
+}
+
+/// Parses a `T` by [`FromStr`]; the error is that of `T`, which quotes with measure.
+#[derive(Clone)]
+pub struct Parsed<T>(PhantomData<fn() -> T>);
+
+impl<T> Parsed<T> {
+    pub(crate) fn new() -> Self {
+        Self(PhantomData)
+    }
+}
+
+impl<T> TypedValueParser for Parsed<T>
+where
+    T: FromStr<Err: fmt::Display> + Clone + Send + Sync + 'static,
+{
+    type Value = T;
+
+    fn parse_ref(
+        &self,
+        command: &clap::Command,
+        arg: Option<&clap::Arg>,
+        value: &OsStr,
+    ) -> Result<T, clap::Error> {
+        let parsed = match value.to_str() {
+            Some(text) => text.parse().map_err(|error: T::Err| error.to_string()),
+            None => Err("it is not UTF-8".to_owned()),
+        };
+        parsed.map_err(|why| {
+            let arg = arg.map(|arg| format!("{arg}: ")).unwrap_or_default();
+            clap::Error::raw(ErrorKind::ValueValidation, format!("{arg}{why}\n")).with_cmd(command)
+        })
+    }
+}
+
+impl ValueParserFactory for Name {
+    type Parser = Parsed<Self>;
+
+    fn value_parser() -> Self::Parser {
+        Parsed::new()
+    }
+}
+
+impl ValueParserFactory for EnvironmentName {
+    type Parser = Parsed<Self>;
+
+    fn value_parser() -> Self::Parser {
+        Parsed::new()
     }
 }
 

@@ -1,33 +1,41 @@
-//! The only way out: results to stdout, notes and problems to stderr.
-//!
-//! A reader that closes the pipe has had enough: that is [`Closed`], which ends a command and is no failure.
+//! Writes results to stdout, and notes and errors to stderr.
 
 use std::fmt;
 use std::io::{self, ErrorKind, Write};
+use std::process::ExitCode;
 use std::sync::{Mutex, PoisonError};
-use std::time::SystemTime;
 
+use meridian_client::Error;
 use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
-use crate::args::OutputFormat;
 use crate::error::Problem;
 use crate::exit;
-use crate::view::View;
+use crate::text::now_ms;
+use crate::view::{OutputFormat, View, write_view};
 
-/// Where results go.
+/// Ends a command early.
+pub(crate) enum End {
+    Error(Problem),
+    /// The command prints nothing more and exits with this code.
+    Told(u8),
+}
+
+impl<E: Into<Problem>> From<E> for End {
+    fn from(error: E) -> Self {
+        Self::Error(error.into())
+    }
+}
+
+/// Tells of a failed call as the commands here do. The answer is one of [`crate::exit`].
+pub fn tell(error: Error, format: OutputFormat) -> ExitCode {
+    Output::new(format).problem(&error.into()).into()
+}
+
 #[derive(Clone, Copy)]
 pub(crate) struct Output {
     format: OutputFormat,
-}
-
-/// Why nothing more can be written.
-pub(crate) enum Closed {
-    /// The reader went away.
-    ByReader,
-    /// The disk is full, or the like.
-    ByError(io::Error),
 }
 
 impl Output {
@@ -35,10 +43,14 @@ impl Output {
         Self { format }
     }
 
-    /// One result, in the form that was asked for.
-    pub(crate) fn show(self, view: &impl View) -> Result<(), Closed> {
+    /// Prints one result. A closed pipe ends the command with success, as in `meridian get … | head`.
+    pub(crate) fn show(self, view: &impl View) -> Result<(), End> {
         let mut stdout = io::stdout().lock();
-        write_view(view, self.format, now_ms(), &mut stdout).and_then(|()| stdout.flush())?;
+        let written = write_view(view, self.format, now_ms(), &mut stdout).and_then(|()| stdout.flush());
+        written.map_err(|error| match error.kind() {
+            ErrorKind::BrokenPipe => End::Told(exit::OK),
+            _ => Problem::local(format!("cannot write the result: {error}")).into(),
+        })?;
         for message in WARNINGS.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
             let warning = serde_json::json!({ "warning": { "message": message } });
             let _ = writeln!(io::stderr().lock(), "{warning}");
@@ -69,14 +81,13 @@ impl Output {
         problem.exit_code()
     }
 
-    /// The exit code when results can no longer be written.
-    pub(crate) fn closed(self, closed: Closed) -> u8 {
-        match closed {
-            Closed::ByReader => exit::OK,
-            Closed::ByError(error) => {
-                self.problem(&Problem::local(format!("cannot write the result: {error}")))
-            }
-        }
+    /// Prints the error of a command, if any, and returns its exit code.
+    pub(crate) fn finish(self, result: Result<(), End>) -> ExitCode {
+        ExitCode::from(match result {
+            Ok(()) => exit::OK,
+            Err(End::Error(error)) => self.problem(&error),
+            Err(End::Told(code)) => code,
+        })
     }
 }
 
@@ -114,33 +125,6 @@ impl Subscriber for Warnings {
     fn record_follows_from(&self, _: &Id, _: &Id) {}
     fn enter(&self, _: &Id) {}
     fn exit(&self, _: &Id) {}
-}
-
-impl From<io::Error> for Closed {
-    fn from(error: io::Error) -> Self {
-        if error.kind() == ErrorKind::BrokenPipe { Self::ByReader } else { Self::ByError(error) }
-    }
-}
-
-/// Writes a view in one of its forms.
-pub(crate) fn write_view(
-    view: &impl View,
-    format: OutputFormat,
-    now_ms: u64,
-    to: &mut impl Write,
-) -> io::Result<()> {
-    match format {
-        OutputFormat::Text => view.text(now_ms, to),
-        OutputFormat::Json => {
-            serde_json::to_writer(&mut *to, view)?;
-            to.write_all(b"\n")
-        }
-    }
-}
-
-fn now_ms() -> u64 {
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(now.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

@@ -1,30 +1,45 @@
-//! Columns, aligned.
+//! Aligned text tables.
 
 use std::io::{self, Write};
 
-use super::view::clean;
+use crate::text::clean;
 
-/// Rows under a heading; cells are cleaned.
-pub struct Table<const COLUMNS: usize> {
-    rows: Vec<[String; COLUMNS]>,
+/// A heading, and the function that makes a cell from a row and the current Unix time in milliseconds.
+pub(crate) type Column<T> = (&'static str, fn(&T, u64) -> String);
+
+pub(crate) fn write_table<T>(
+    columns: &[Column<T>],
+    rows: &[T],
+    now_ms: u64,
+    to: &mut dyn Write,
+) -> io::Result<()> {
+    let mut table = Table::new(columns.iter().map(|(heading, _)| *heading));
+    for row in rows {
+        table.row(columns.iter().map(|(_, cell)| cell(row, now_ms)));
+    }
+    table.write(to)
 }
 
-impl<const COLUMNS: usize> Table<COLUMNS> {
-    pub fn new(heading: [&str; COLUMNS]) -> Self {
-        Self { rows: vec![heading.map(str::to_owned)] }
+/// Rows under a heading. Control characters in cells are escaped.
+pub struct Table {
+    rows: Vec<Vec<String>>,
+}
+
+impl Table {
+    pub fn new<'a>(heading: impl IntoIterator<Item = &'a str>) -> Self {
+        Self { rows: vec![heading.into_iter().map(str::to_owned).collect()] }
     }
 
-    pub fn row(&mut self, cells: [String; COLUMNS]) {
-        self.rows.push(cells.map(|cell| clean(&cell).into_owned()));
+    pub fn row(&mut self, cells: impl IntoIterator<Item = String>) {
+        self.rows.push(cells.into_iter().map(|cell| clean(&cell).into_owned()).collect());
     }
 
-    /// Two spaces between columns, none at the end of a line.
     pub fn write(&self, to: &mut dyn Write) -> io::Result<()> {
-        let width =
-            |column: usize| self.rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
-        let widths: [usize; COLUMNS] = std::array::from_fn(width);
+        let cells = |column: usize| self.rows.iter().filter_map(move |row| row.get(column));
+        let width = |column| cells(column).map(|cell| cell.chars().count()).max().unwrap_or(0);
+        let widths: Vec<usize> = (0..self.rows[0].len()).map(width).collect();
         for row in &self.rows {
-            let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}"));
+            let cells = row.iter().zip(&widths).map(|(cell, &width)| format!("{cell:width$}"));
             writeln!(to, "{}", cells.collect::<Vec<_>>().join("  ").trim_end())?;
         }
         Ok(())

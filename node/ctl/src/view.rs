@@ -1,38 +1,24 @@
-//! The two forms of each result: text for people, JSON for programs. Pure: golden tests hold every form.
+//! The two forms of a result: text for people and JSON for programs. Golden tests pin both.
 //!
-//! Field names of the JSON are a contract with scripts: they may be added, never changed.
+//! JSON field names are a contract with scripts: fields may be added, but never changed.
 
-#[cfg(test)]
-pub(crate) mod golden;
-
-use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 
-use meridian_client::proto::admin::GetServiceLevelsResponse;
-use meridian_client::proto::config::Format;
+use clap::ValueEnum;
 use serde::Serialize;
 
-pub(crate) use crate::commands::doctor::Diagnoses;
-pub(crate) use crate::commands::drain::{Goal, InService};
-pub(crate) use crate::commands::drill::report::{DrillReport, Ending, Observed, Publishes, Reads};
-pub(crate) use crate::commands::events::{EventCounts, LiveEvent};
-pub(crate) use crate::commands::get::{Change, ChangeKind, Diff, Document, History, Watched, unified};
-pub(crate) use crate::commands::gitops::report::{
-    ChangedLimit, Drift, Drifted, Plan, PlannedRelease, Readers,
-};
-pub(crate) use crate::commands::journal::Journal;
-pub(crate) use crate::commands::keys::{CreatedKey, Keys, RevokedKey, RotatedKey};
-pub(crate) use crate::commands::members::ChangedMembers;
-pub(crate) use crate::commands::operators::{
-    CreatedOperator, Operators, RevokedOperator, RotatedOperator, WhoAmI,
-};
-pub(crate) use crate::commands::outcome::Outcome;
-pub(crate) use crate::commands::placement::{Leader, Placement};
-pub(crate) use crate::commands::projects::{CreatedEnvironment, CreatedProject, Projects};
-pub(crate) use crate::commands::quota::{Limits, OwnLimit, Quota};
-pub(crate) use crate::commands::slo::ServiceLevels;
-pub(crate) use crate::commands::slo::alert_rules::Rules;
-pub(crate) use crate::commands::status::{Members, Status};
+use crate::table::{Column, write_table};
+use crate::text::clean;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum OutputFormat {
+    /// For people.
+    #[default]
+    Text,
+    /// For programs: one line of JSON per result; errors too, on stderr.
+    Json,
+}
 
 /// A result. `Serialize` is its JSON form.
 pub(crate) trait View: Serialize {
@@ -40,152 +26,64 @@ pub(crate) trait View: Serialize {
     fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()>;
 }
 
-/// How well promises are kept, as JSON: what nodes answer to `GET /slo`.
-pub fn service_levels(told: GetServiceLevelsResponse) -> String {
-    serde_json::to_string(&ServiceLevels::new(told, true)).expect("it has no keys but texts")
-}
+/// A value with the function that writes its text form.
+#[derive(Serialize)]
+#[serde(transparent)]
+struct WithText<T, F>(T, #[serde(skip)] F);
 
-/// Text of others, with control characters made visible: a message in the history must not drive the terminal.
-pub(crate) fn clean(text: &str) -> Cow<'_, str> {
-    if !text.contains(char::is_control) {
-        return Cow::Borrowed(text);
-    }
-    let escaped = |c: char| if c.is_control() { c.escape_default().to_string() } else { c.to_string() };
-    Cow::Owned(text.chars().map(escaped).collect())
-}
-
-/// How long ago, in one unit; `-` for never. The clocks of two machines differ a little: the future is now.
-pub(crate) fn age(now_ms: u64, then_ms: u64) -> String {
-    if then_ms == 0 {
-        return "-".to_owned();
-    }
-    let seconds = now_ms.saturating_sub(then_ms) / 1_000;
-    match seconds {
-        0 => "now".to_owned(),
-        1..120 => format!("{seconds}s ago"),
-        120..7_200 => format!("{}m ago", seconds / 60),
-        7_200..172_800 => format!("{}h ago", seconds / 3_600),
-        _ => format!("{}d ago", seconds / 86_400),
+impl<T: Serialize, F: Fn(&T, u64, &mut dyn Write) -> io::Result<()>> View for WithText<T, F> {
+    fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+        self.1(&self.0, now_ms, to)
     }
 }
 
-/// How long until then, in one unit; `-` for never. What is past by the clock of this machine is over as soon as the
-/// cluster's clock says so too.
-pub(crate) fn until(now_ms: u64, then_ms: Option<u64>) -> String {
-    let Some(then_ms) = then_ms else { return "-".to_owned() };
-    let ms = match then_ms.saturating_sub(now_ms) {
-        0 => return "now".to_owned(),
-        ms => ms,
+/// A view whose text form is one line, made from the value and the current time. Escapes control characters.
+pub(crate) fn line<T: Serialize>(value: T, text: impl Fn(&T, u64) -> String) -> impl View {
+    WithText(value, move |value: &T, now_ms: u64, to: &mut dyn Write| {
+        writeln!(to, "{}", clean(&text(value, now_ms)))
+    })
+}
+
+/// A view that is a table in text, and `{name: rows}` in JSON.
+pub(crate) fn list<T: Serialize>(name: &'static str, rows: Vec<T>, columns: &[Column<T>]) -> impl View {
+    let text = move |json: &BTreeMap<&'static str, Vec<T>>, now_ms: u64, to: &mut dyn Write| {
+        write_table(columns, &json[name], now_ms, to)
     };
-    let unit = match ms {
-        0..120_000 => 1_000,
-        120_000..7_200_000 => 60_000,
-        7_200_000..172_800_000 => 3_600_000,
-        _ => 86_400_000,
-    };
-    // To the nearest: what was made for 90 days a second ago ends in 90 days, not in 89.
-    format!("in {}", span(ms.saturating_add(unit / 2) / unit * unit))
+    WithText(BTreeMap::from([(name, rows)]), text)
 }
 
-/// A length of time in one unit, with a decimal where it is short.
-pub(crate) fn span(ms: u64) -> String {
-    match ms {
-        0..10_000 => format!("{}.{}s", ms / 1_000, ms / 100 % 10),
-        10_000..120_000 => format!("{}s", ms / 1_000),
-        120_000..7_200_000 => format!("{}m", ms / 60_000),
-        7_200_000..172_800_000 => format!("{}h", ms / 3_600_000),
-        _ => format!("{}d", ms / 86_400_000),
-    }
-}
-
-/// A size with three digits at most.
-pub(crate) fn size(bytes: u64) -> String {
-    match bytes {
-        0..1_000 => format!("{bytes} B"),
-        1_000..1_000_000 => format!("{} KB", bytes / 1_000),
-        _ => format!("{}.{} MB", bytes / 1_000_000, bytes / 100_000 % 10),
-    }
-}
-
-/// The beginning of a digest: enough to tell two apart.
-pub(crate) fn short(digest: &str) -> &str {
-    digest.get(..12).unwrap_or(digest)
-}
-
-pub(crate) fn format_name(format: i32) -> &'static str {
-    match Format::try_from(format) {
-        Ok(Format::Json) => "json",
-        Ok(Format::Statsig) => "statsig",
-        Ok(Format::Flagd) => "flagd",
-        Ok(Format::Unspecified) | Err(_) => "unknown",
+pub(crate) fn write_view(
+    view: &impl View,
+    format: OutputFormat,
+    now_ms: u64,
+    to: &mut impl Write,
+) -> io::Result<()> {
+    match format {
+        OutputFormat::Text => view.text(now_ms, to),
+        OutputFormat::Json => {
+            serde_json::to_writer(&mut *to, view)?;
+            to.write_all(b"\n")
+        }
     }
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod golden {
+    #![allow(clippy::unwrap_used)]
     use super::*;
 
-    #[test]
-    fn ages_have_one_unit() {
-        let now = 1_000_000_000_000;
-        for (ms_ago, shown) in [
-            (0, "now"),
-            (999, "now"),
-            (1_000, "1s ago"),
-            (119_999, "119s ago"),
-            (120_000, "2m ago"),
-            (7_200_000, "2h ago"),
-            (172_800_000, "2d ago"),
-        ] {
-            assert_eq!(age(now, now - ms_ago), shown);
-        }
-        assert_eq!(age(now, now + 5_000), "now", "a clock that is ahead");
-        assert_eq!(age(now, 0), "-");
+    pub(crate) const NOW_MS: u64 = 20_000 * 86_400_000;
+
+    pub(crate) fn written(view: &impl View, format: OutputFormat) -> String {
+        let mut bytes = Vec::new();
+        write_view(view, format, NOW_MS, &mut bytes).unwrap();
+        String::from_utf8(bytes).unwrap()
     }
 
-    #[test]
-    fn ends_have_one_unit() {
-        let now = 1_000_000_000_000;
-        for (ms, shown) in [
-            (0, "now"),
-            (1, "in 0.0s"),
-            (59_700, "in 60s"),
-            (119_999, "in 2m"),
-            (600_000 - 900, "in 10m"),
-            (7_200_000 - 1, "in 2h"),
-            (90 * 86_400_000 - 3_000, "in 90d"),
-            (u64::MAX - now, "in 213503970761d"),
-        ] {
-            assert_eq!(until(now, Some(now + ms)), shown, "{ms}");
-        }
-        assert_eq!(until(now, None), "-");
-        assert_eq!(until(now, Some(now - 1)), "now");
-    }
-
-    #[test]
-    fn spans_have_one_unit() {
-        for (ms, shown) in [
-            (0, "0.0s"),
-            (1_249, "1.2s"),
-            (10_000, "10s"),
-            (120_000, "2m"),
-            (7_200_000, "2h"),
-            (172_800_000, "2d"),
-        ] {
-            assert_eq!(span(ms), shown);
-        }
-    }
-
-    #[test]
-    fn sizes_are_short() {
-        for (bytes, shown) in [(0, "0 B"), (999, "999 B"), (430_123, "430 KB"), (4_190_000, "4.1 MB")] {
-            assert_eq!(size(bytes), shown);
-        }
-    }
-
-    #[test]
-    fn control_characters_are_shown_not_sent() {
-        assert_eq!(clean("plain ä"), "plain ä");
-        assert_eq!(clean("a\u{1b}[31mb\nc"), "a\\u{1b}[31mb\\nc");
+    /// Compares both forms byte for byte. `json` has no line end.
+    #[track_caller]
+    pub(crate) fn check(view: &impl View, text: &str, json: &str) {
+        assert_eq!(written(view, OutputFormat::Text), text);
+        assert_eq!(written(view, OutputFormat::Json), format!("{json}\n"));
     }
 }

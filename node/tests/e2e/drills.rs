@@ -106,7 +106,7 @@ fn a_drill_at_a_bad_moment_is_refused() {
     cluster.meridian(&["status", "--wait", "healthy"]).ok();
     cluster.meridian(&["drill", "leader-transfer"]).fails(1, &["nothing is published"]);
     cluster.with_a_release("1");
-    cluster.meridian(&["drill", "leader-transfer"]).fails(1, &["nobody to ask", "--yes"]);
+    cluster.meridian(&["drill", "leader-transfer"]).fails(1, &["no terminal", "--yes"]);
     let line = ["drill", "leader-transfer", "--yes", "--publish", "shop/live"];
     cluster.meridian(&line).fails(1, &["a release that no drill published", "env create"]);
 

@@ -129,5 +129,5 @@ fn a_plan_is_for_its_own_cluster() {
     let plan = file(r#"{"cluster_id":"other","message":"","changes":[],"limits":[],"unchanged":0}"#);
     let apply = |path: &str| cluster.meridian(&["apply", "--plan", path]);
     apply(plan.path().to_str().unwrap()).fails(1, &["the plan is for cluster other"]);
-    apply(file("error: 1").path().to_str().unwrap()).fails(1, &["is no plan"]);
+    apply(file("error: 1").path().to_str().unwrap()).fails(1, &["is not a plan"]);
 }

@@ -14,7 +14,7 @@ tests:
         exp_alerts: &nobody
           - exp_labels: {severity: page}
             exp_annotations:
-              summary: "nobody leads, or no node tells: nothing can be published"
+              summary: "no node reports that it leads: nothing can be published"
               runbook_url: docs/operations/alerts/MeridianNoLeader.md
 
   # Nobody tells anything.
@@ -104,5 +104,5 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, cluster_id: acme-test}
             exp_annotations:
-              summary: "nobody leads, or no node tells: nothing can be published"
+              summary: "no node reports that it leads: nothing can be published"
               runbook_url: docs/operations/alerts/MeridianNoLeader.md

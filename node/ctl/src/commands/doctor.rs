@@ -1,17 +1,45 @@
-//! What a doctor says.
+//! `meridian doctor`: diagnoses of a cluster or a host, with advice.
 
 use std::io::{self, Write};
+use std::pin::Pin;
+use std::process::ExitCode;
 
 use meridian_client::proto::admin::diagnosis::Severity;
 use meridian_client::proto::admin::{ClusterStatusResponse, Diagnosis as Message};
 use serde::Serialize;
 
-use crate::view::{View, clean};
+use super::status::not_even_status;
+use crate::exit;
+use crate::global::Global;
+use crate::output::{End, Output};
+use crate::text::clean;
+use crate::view::{OutputFormat, View};
 
-/// `doctor`
+/// Asks whichever node answers how all of them are, and shows it. Needs a tokio runtime with time and I/O. The answer is
+/// one of [`crate::exit`]: `UNHEALTHY` if something needs a human.
+pub fn doctor(global: Global) -> Pin<Box<dyn Future<Output = ExitCode> + Send>> {
+    let output = Output::new(global.output);
+    Box::pin(async move { output.finish(examine(&global, output).await) })
+}
+
+/// Shows what was found otherwise, in the same way.
+pub fn diagnosed(diagnoses: Vec<Message>, format: OutputFormat) -> ExitCode {
+    let output = Output::new(format);
+    output.finish(show(diagnoses.into(), output))
+}
+
+async fn examine(global: &Global, output: Output) -> Result<(), End> {
+    let client = global.client()?;
+    show(client.cluster_status().await.map_err(not_even_status)?.into(), output)
+}
+
+fn show(diagnoses: Diagnoses, output: Output) -> Result<(), End> {
+    output.show(&diagnoses)?;
+    if diagnoses.need_a_human > 0 { Err(End::Told(exit::UNHEALTHY)) } else { Ok(()) }
+}
+
 #[derive(Serialize)]
 pub(crate) struct Diagnoses {
-    /// How many of them need one.
     need_a_human: usize,
     warnings: usize,
     /// The most pressing first.
@@ -47,7 +75,7 @@ impl From<ClusterStatusResponse> for Diagnoses {
         if !status.diagnoses.is_empty() {
             return status.diagnoses.into();
         }
-        let told = |severity: Severity, seen: String, advice: &str| Message {
+        let diagnosis = |severity: Severity, seen: String, advice: &str| Message {
             subject: "cluster".to_owned(),
             severity: severity.into(),
             seen,
@@ -55,9 +83,9 @@ impl From<ClusterStatusResponse> for Diagnoses {
             runbook: String::new(),
         };
         let problems = status.problems.into_iter();
-        let problems = problems.map(|seen| told(Severity::NeedsHuman, seen, "see `meridian status`"));
+        let problems = problems.map(|seen| diagnosis(Severity::NeedsHuman, seen, "see `meridian status`"));
         let seen = format!("node {} is older than this command: it tells no more", status.answered_by);
-        let older = told(Severity::Warning, seen, "upgrade it, or ask another one with --endpoints");
+        let older = diagnosis(Severity::Warning, seen, "upgrade it, or ask another one with --endpoints");
         problems.chain([older]).collect::<Vec<_>>().into()
     }
 }
@@ -71,13 +99,6 @@ impl From<Message> for Diagnosis {
         };
         let Message { subject, severity: _, seen, advice, runbook } = diagnosis;
         Self { subject, severity, seen, advice, runbook }
-    }
-}
-
-impl Diagnoses {
-    /// Whether something gets worse, or stays broken, unless somebody does something.
-    pub(crate) fn need_a_human(&self) -> bool {
-        self.need_a_human > 0
     }
 }
 
@@ -132,8 +153,8 @@ mod tests {
     fn an_older_node_is_understood() {
         let problems = vec!["no node leads".to_owned()];
         let older = Diagnoses::from(ClusterStatusResponse { answered_by: 2, problems, ..Default::default() });
-        assert_eq!((older.need_a_human, older.warnings, older.need_a_human()), (1, 1, true));
+        assert_eq!((older.need_a_human, older.warnings), (1, 1));
         let well = Diagnoses::from(ClusterStatusResponse::default());
-        assert_eq!((well.need_a_human, well.warnings, well.need_a_human()), (0, 1, false));
+        assert_eq!((well.need_a_human, well.warnings), (0, 1));
     }
 }

@@ -1,12 +1,71 @@
-//! How far nodes are in leaving service, or in coming back.
+//! `meridian drain` and `meridian undrain`.
 
-use std::io::{self, Write};
+use std::time::Duration;
 
-use meridian_client::proto::admin;
+use clap::Args;
 use meridian_client::proto::admin::node::Service;
+use meridian_client::proto::admin::{self, DrainRequest};
+use meridian_client::{Client, Error};
 use serde::Serialize;
+use tokio::time::{Instant, sleep};
 
-use crate::view::{View, clean};
+use super::status::POLL_INTERVAL;
+use crate::error::{Kind, Problem};
+use crate::flags::{Repeat, node_id, or_empty, up_to_an_hour};
+use crate::names::Name;
+use crate::output::{End, Output};
+use crate::text::{clean, node_list};
+use crate::view::{View, line};
+
+#[derive(Clone, Debug, Args)]
+pub struct DrainArgs {
+    /// Which nodes, by id
+    #[arg(value_name = "NODE", required_unless_present = "region", value_parser = node_id())]
+    pub nodes: Vec<u64>,
+    /// All nodes of one region
+    #[arg(long, conflicts_with = "nodes")]
+    pub region: Option<Name>,
+    /// How long to wait until it has come so far
+    #[arg(
+        long,
+        value_name = "TIME",
+        default_value = "2m",
+        value_parser = up_to_an_hour,
+        conflicts_with = "no_wait"
+    )]
+    pub timeout: Duration,
+    /// End as soon as the cluster has agreed; `meridian status` shows how far it is
+    #[arg(long)]
+    pub no_wait: bool,
+    #[command(flatten)]
+    pub repeat: Repeat,
+}
+
+/// Asks for it, and waits until each node meant has come so far.
+pub(crate) async fn run(
+    client: &Client,
+    change: DrainArgs,
+    goal: Goal,
+    force: bool,
+    output: Output,
+) -> Result<(), End> {
+    let DrainArgs { nodes, region, timeout, no_wait, repeat } = change;
+    let message = DrainRequest {
+        nodes,
+        region: or_empty(region),
+        undrain: goal == Goal::Serving,
+        force,
+        request_id: repeat.id(),
+    };
+    let meant = client.drain(message).await?.nodes;
+    if !no_wait {
+        let missing = goal.wait(client, &meant, timeout, |progress| output.note(progress)).await?;
+        if !missing.is_empty() {
+            return Err(goal.not_in_time(&missing).into());
+        }
+    }
+    output.show(&progress(goal, meant, !no_wait))
+}
 
 /// Where nodes are to end up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -16,20 +75,46 @@ pub(crate) enum Goal {
     Serving,
 }
 
-/// `drain` and `undrain`
-#[derive(Serialize)]
-pub(crate) struct InService {
-    goal: Goal,
-    /// Those that were meant.
-    nodes: Vec<u64>,
-    /// Whether all of them have come so far; with `--no-wait` nobody looked.
-    reached: bool,
-}
-
 impl Goal {
+    /// Polls until the nodes reach this state or the timeout ends, and returns the steps still missing.
+    /// Reports each missing step when it first appears.
+    pub(super) async fn wait(
+        self,
+        client: &Client,
+        meant: &[u64],
+        timeout: Duration,
+        report: impl Fn(&str),
+    ) -> Result<Vec<String>, Error> {
+        let deadline = Instant::now() + timeout;
+        let mut reported = Vec::new();
+        loop {
+            let missing = match client.cluster_status().await {
+                Ok(status) => self.missing(meant, &status.nodes),
+                Err(error) if error.is_retryable() => vec![error.to_string()],
+                Err(error) => return Err(error),
+            };
+            missing.iter().filter(|step| !reported.contains(*step)).for_each(|step| report(step));
+            if missing.is_empty() || Instant::now() + POLL_INTERVAL >= deadline {
+                return Ok(missing);
+            }
+            reported = missing;
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    fn not_in_time(self, missing: &[String]) -> Problem {
+        let (what, still) = match self {
+            Goal::Drained => ("safe to stop", "the nodes go on draining"),
+            Goal::Serving => ("back in service", "the nodes go on coming back"),
+        };
+        let message = format!("not {what} in time: {}", missing.join("; "));
+        Problem::new(Kind::NotInTime, message)
+            .hint(format!("{still}: wait for them with the same command, or look with `meridian status`"))
+    }
+
     /// Which of these nodes are not there yet, each with what is missing. A node that does not answer is not known to
     /// be there.
-    pub(crate) fn missing(self, meant: &[u64], nodes: &[admin::Node]) -> Vec<String> {
+    fn missing(self, meant: &[u64], nodes: &[admin::Node]) -> Vec<String> {
         let missing = |id: &u64| {
             let Some(node) = nodes.iter().find(|node| node.id == *id) else {
                 return Some(format!("node {id} is not a member any more"));
@@ -60,31 +145,42 @@ impl Goal {
     }
 }
 
-impl InService {
-    pub(crate) fn new(goal: Goal, nodes: Vec<u64>, reached: bool) -> Self {
-        Self { goal, nodes, reached }
-    }
+#[derive(Serialize)]
+struct Progress {
+    goal: Goal,
+    nodes: Vec<u64>,
+    /// Whether all of them have come so far; with `--no-wait` nobody looked.
+    reached: bool,
 }
 
-impl View for InService {
-    fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        let nodes: Vec<_> = self.nodes.iter().map(ToString::to_string).collect();
-        let nodes = format!("node{} {}", if nodes.len() == 1 { "" } else { "s" }, nodes.join(", "));
-        match (self.goal, self.reached) {
-            (Goal::Drained, true) => writeln!(to, "{nodes} drained: safe to stop"),
-            (Goal::Drained, false) => {
-                writeln!(to, "{nodes} told to drain; not safe to stop until `meridian status` shows drained")
-            }
-            (Goal::Serving, true) => writeln!(to, "{nodes} back in service"),
-            (Goal::Serving, false) => writeln!(to, "{nodes} told to come back into service"),
-        }
-    }
+fn progress(goal: Goal, nodes: Vec<u64>, reached: bool) -> impl View {
+    let state = match (goal, reached) {
+        (Goal::Drained, true) => "drained: safe to stop",
+        (Goal::Drained, false) => "told to drain; not safe to stop until `meridian status` shows drained",
+        (Goal::Serving, true) => "back in service",
+        (Goal::Serving, false) => "told to come back into service",
+    };
+    line(Progress { goal, nodes, reached }, move |progress, _| {
+        format!("{} {state}", node_list(&progress.nodes))
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::view::golden::check;
+
+    #[test]
+    fn a_wait_that_ran_out_says_what_is_missing() {
+        let problem = Goal::Drained.not_in_time(&["node 1 has 2 streams left".into()]);
+        assert_eq!(problem.exit_code(), crate::exit::NOT_IN_TIME);
+        assert_eq!(
+            problem.text(),
+            "error: not safe to stop in time: node 1 has 2 streams left\n\
+             hint: the nodes go on draining: wait for them with the same command, or look with `meridian status`"
+        );
+        assert!(problem.json().contains(r#""code":"not_in_time""#), "{}", problem.json());
+    }
 
     #[test]
     fn what_is_missing_is_told_of_each_node() {
@@ -121,7 +217,7 @@ mod tests {
 
     #[test]
     fn ends() {
-        let end = |goal, nodes: &[u64], reached| InService::new(goal, nodes.to_vec(), reached);
+        let end = |goal, nodes: &[u64], reached| progress(goal, nodes.to_vec(), reached);
         check(
             &end(Goal::Drained, &[1, 4], true),
             "nodes 1, 4 drained: safe to stop\n",

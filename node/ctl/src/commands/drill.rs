@@ -6,33 +6,37 @@
 //! From the first lease on there is one way out, past [`heal`]: after the time that was asked for, after Ctrl-C, when
 //! applications fail, when a node is lost. If this process is gone, the leases run out, and nodes undo it by themselves.
 
-pub(crate) mod args;
-pub(crate) mod budget;
-pub(crate) mod leases;
-pub(crate) mod plan;
-pub(crate) mod probes;
-pub(crate) mod report;
+mod args;
+mod budget;
+mod leases;
+mod plan;
+mod probes;
+mod report;
 
 use std::io::{self, IsTerminal as _, Write as _};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
-use meridian_client::proto::admin::{ClusterStatusResponse, DrainRequest, ListReleasesRequest, Node};
-use meridian_client::proto::config::Format;
+use meridian_client::proto::admin::{ClusterStatusResponse, DrainRequest, Node};
 use meridian_client::{Client, Error};
 use tokio::time::{Instant, sleep, sleep_until};
 use uuid::Uuid;
 
-use crate::args::{DrillCommand, Global, Manner};
+use super::drain::Goal;
+use super::history;
+use super::status::POLL_INTERVAL;
 use crate::error::Problem;
 use crate::exit;
+use crate::global::Global;
 use crate::names::EnvironmentName;
-use crate::output::Output;
-use crate::run::End;
-use crate::view::{DrillReport, Ending, Goal, span};
+use crate::output::{End, Output};
+use crate::text::{millis, now_ms, span};
+pub(crate) use args::DrillCommand;
+use args::Manner;
 use budget::Budget;
 use leases::Leases;
 use plan::{Fault, Plan};
-use probes::{Phase, Probes};
+use probes::{CANARY, Phase, Probes};
+use report::{DrillReport, Ending};
 
 /// How long applications run before the fault: what fails already then does not fail because of it.
 const BEFORE: Duration = Duration::from_secs(2);
@@ -49,16 +53,10 @@ const HEALED_WITHIN: Duration = Duration::from_secs(60);
 /// For the cluster to be well afterwards.
 const WELL_WITHIN: Duration = Duration::from_secs(120);
 
-/// Between two looks at the cluster.
-const PAUSE: Duration = Duration::from_millis(300);
-
 /// How often it is told how applications fare.
 const TOLD_EVERY: Duration = Duration::from_secs(10);
 
-/// The beginning of the messages of releases that drills publish, by which the next one knows them.
-const CANARY: &str = "drill ";
-
-pub(crate) async fn drill(
+pub(crate) async fn run(
     global: &Global,
     client: &Client,
     command: DrillCommand,
@@ -75,7 +73,8 @@ pub(crate) async fn drill(
         }
     };
     let status = client.cluster_status().await?;
-    let plan = Plan::new(fault, &status).map_err(|why| refused(&why, false))?;
+    let hint = "nothing was done; `meridian status` shows how the nodes are";
+    let plan = Plan::new(fault, &status).map_err(|why| refused(&why).hint(hint))?;
     let budget = Budget::of(&status.nodes);
     let overridden = may_go_on(&status, &budget, manner.force)?;
     let read = environments(client, &manner).await?;
@@ -147,32 +146,22 @@ fn may_go_on(status: &ClusterStatusResponse, budget: &Budget, force: bool) -> Re
     let mut against = status.problems.clone();
     against.extend(budget.is_low().then(|| budget.text()));
     match against.as_slice() {
-        [_, ..] if !force => Err(refused(&against.join("; "), true)),
+        [_, ..] if !force => Err(refused(&against.join("; ")).hint(
+            "nothing was done; solve this first, or wait until the error budget has recovered. `--force` \
+             starts the drill anyway, and the report says so",
+        )),
         _ => Ok(against),
     }
 }
 
-fn refused(why: &str, can_be_forced: bool) -> Problem {
-    let problem = Problem::local(format!("no drill now: {why}"));
-    match can_be_forced {
-        true => problem.hint(
-            "nothing was done; solve this first, or wait until readers have fared better for a while. `--force` drills all \
-             the same, and the report says so",
-        ),
-        false => problem.hint("nothing was done; `meridian status` shows how the nodes are"),
-    }
+fn refused(why: &str) -> Problem {
+    Problem::local(format!("no drill now: {why}"))
 }
 
 /// The environment to read. Makes sure that nobody but drills publishes where this one will.
 async fn environments(client: &Client, manner: &Manner) -> Result<EnvironmentName, Problem> {
     if let Some(canary) = &manner.publish {
-        let message = ListReleasesRequest {
-            project: canary.project.to_string(),
-            environment: canary.environment.to_string(),
-            limit: 1,
-            before_version: 0,
-        };
-        let newest = client.releases(message).await?.releases.into_iter().next();
+        let newest = history::releases(client, canary, 1).await?.pop();
         if newest.is_some_and(|newest| !newest.message.starts_with(CANARY)) {
             return Err(Problem::local(format!("{canary} has a release that no drill published")).hint(
                 "a drill publishes to an environment of its own: make one with `meridian env create`, and name it",
@@ -198,7 +187,7 @@ async fn publish_everywhere(client: &Client, canary: &EnvironmentName, drill: Uu
     let revision = client.publish(probes::canary(canary, &drill.to_string(), 0)).await?.revision;
     let lacks_it = |node: &Node| node.healthy && node.applied_index < revision;
     while client.cluster_status().await?.nodes.iter().any(lacks_it) {
-        sleep(PAUSE).await;
+        sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
@@ -215,7 +204,8 @@ fn agree(plan: &Plan, lasts: Duration, budget: &Budget, agreed: bool, output: Ou
         return Ok(());
     }
     if !io::stdin().is_terminal() {
-        return Err(Problem::local("nothing was done: there is nobody to ask").hint("`--yes` begins at once"));
+        return Err(Problem::local("nothing was done: there is no terminal to confirm on")
+            .hint("`--yes` begins at once"));
     }
     let _ = write!(io::stderr(), "This is done to the live cluster. Begin? [y/N] ");
     let mut answer = String::new();
@@ -245,7 +235,7 @@ impl Run<'_> {
                 while Instant::now() + TOLD_EVERY < until {
                     sleep(TOLD_EVERY).await;
                     let left = span(millis(until.saturating_duration_since(Instant::now())));
-                    self.note(&format!("{}; {left} left", probes.so_far()));
+                    self.output.note(&format!("{}; {left} left", probes.so_far()));
                 }
                 sleep_until(until).await;
                 Ending::AsPlanned
@@ -260,39 +250,25 @@ impl Run<'_> {
             Fault::LeaderTransfer { to } => {
                 let began = Instant::now();
                 let leader = self.client.transfer_leader(to.unwrap_or_default()).await?;
-                self.note(&format!("node {leader} leads, {} after it was asked for", since(began)));
+                let took = span(millis(began.elapsed()));
+                self.output.note(&format!("node {leader} leads, {took} after it was asked for"));
             }
             Fault::RegionDrain { region } => {
                 let message = DrainRequest { region: region.clone(), ..DrainRequest::default() };
                 let nodes = self.client.drain(message).await?.nodes;
-                self.note(&format!("{region} leaves service"));
-                self.until_drained(&nodes).await?;
-                self.note(&format!("{region} serves nobody"));
+                self.output.note(&format!("{region} leaves service"));
+                let missing = Goal::Drained.wait(self.client, &nodes, DRAINED_WITHIN, |_| {}).await?;
+                if !missing.is_empty() {
+                    return Err(Error::Unavailable { message: missing.join("; ") });
+                }
+                self.output.note(&format!("{region} serves no clients"));
             }
             Fault::PeerCut { node, .. } => {
                 leases.cut().await?;
-                self.note(&format!("node {node} is cut off"));
+                self.output.note(&format!("node {node} is cut off"));
             }
         }
         Ok(())
-    }
-
-    async fn until_drained(&self, nodes: &[u64]) -> Result<(), Error> {
-        let deadline = Instant::now() + DRAINED_WITHIN;
-        loop {
-            let missing = match self.client.cluster_status().await {
-                Ok(status) => Goal::Drained.missing(nodes, &status.nodes),
-                Err(error) if error.is_retryable() => vec![error.to_string()],
-                Err(error) => return Err(error),
-            };
-            match missing.as_slice() {
-                [] => return Ok(()),
-                missing if Instant::now() > deadline => {
-                    return Err(Error::Unavailable { message: missing.join("; ") });
-                }
-                _ => sleep(PAUSE).await,
-            }
-        }
     }
 
     /// Undoes it, whatever had come of it. Only who has undone it ends the leases: otherwise they run out, and the nodes
@@ -309,12 +285,12 @@ impl Run<'_> {
                          and `meridian undrain --region {region}` does it"
                     )));
                 }
-                self.note(&format!("{region} is not back yet, trying again: {error}"));
-                sleep(PAUSE).await;
+                self.output.note(&format!("{region} is not back yet, trying again: {error}"));
+                sleep(POLL_INTERVAL).await;
             }
         }
         leases.end(ending).await;
-        self.note("undone; waiting until all is well");
+        self.output.note("undone; waiting until all is well");
         Ok(())
     }
 
@@ -332,26 +308,7 @@ impl Run<'_> {
             if Instant::now() > deadline {
                 return Err(missing);
             }
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
-
-    fn note(&self, text: &str) {
-        self.output.note(text);
-    }
 }
-
-fn since(began: Instant) -> String {
-    span(millis(began.elapsed()))
-}
-
-fn millis(time: Duration) -> u64 {
-    time.as_millis().try_into().unwrap_or(u64::MAX)
-}
-
-fn now_ms() -> u64 {
-    millis(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
-}
-
-/// What drills publish.
-const FORMAT: Format = Format::Json;

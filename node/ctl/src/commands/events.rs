@@ -1,15 +1,99 @@
-//! What happened in a project, and how often.
+//! `meridian events`: the live events of a project, and their counts.
 
 use std::io::{self, Write};
+use std::pin::pin;
+use std::time::Duration;
 
-use meridian_client::proto::admin;
+use clap::Subcommand;
+use meridian_client::Client;
 use meridian_client::proto::admin::live_event::Kind;
+use meridian_client::proto::admin::{self, EventCount, TailEventsResponse};
 use serde::Serialize;
 
-use crate::table::Table;
-use crate::view::{View, age, clean};
+use crate::exit::examples;
+use crate::names::Name;
+use crate::output::{End, Output};
+use crate::table::{Column, write_table};
+use crate::text::{age, clean};
+use crate::view::View;
 
-/// A line of `events tail`
+/// Before the next attempt while no node answers.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Debug, Subcommand)]
+pub enum EventsCommand {
+    /// Show the last 50 events of a project, oldest first
+    ///
+    /// Changes by operators, clients that connect or are turned away, gates and configs that SDKs showed to users, and the
+    /// application's own events, from all nodes. SDKs send theirs if their `log_event_url` is /v1/log_event of a node's HTTP
+    /// listener. What comes too fast to be shown is counted: see `meridian events count`.
+    #[command(after_help = examples!(
+        "meridian events tail shop",
+        "meridian events tail shop --follow",
+        "meridian events tail shop --follow --output json | jq 'select(.kind == \"exposure\")'"
+    ))]
+    Tail {
+        /// Which project
+        #[arg(value_name = "PROJECT")]
+        project: Name,
+        /// Go on with what comes, until interrupted
+        #[arg(long, short)]
+        follow: bool,
+    },
+    /// Count the events that SDKs sent, by name, and how many users and SDKs they came from
+    ///
+    /// Of all nodes together, each since it started. Users and SDKs are estimated, within 2 %.
+    #[command(after_help = examples!("meridian events count shop"))]
+    Count {
+        /// Which project
+        #[arg(value_name = "PROJECT")]
+        project: Name,
+    },
+}
+
+pub(crate) async fn run(client: &Client, command: EventsCommand, output: Output) -> Result<(), End> {
+    match command {
+        EventsCommand::Tail { project, follow } => tail(client, project.as_str(), follow, output).await,
+        EventsCommand::Count { project } => {
+            let counts = client.live_events(project.as_str()).next().await?.counts;
+            output.show(&EventCounts::from(counts.unwrap_or_default()))
+        }
+    }
+}
+
+async fn tail(client: &Client, project: &str, follow: bool, output: Output) -> Result<(), End> {
+    let mut events = client.live_events(project);
+    show(events.next().await?, output)?;
+    if !follow {
+        return Ok(());
+    }
+    let mut interrupted = pin!(tokio::signal::ctrl_c());
+    loop {
+        let next = tokio::select! {
+            Ok(()) = &mut interrupted => return Ok(()),
+            next = events.next() => next,
+        };
+        match next {
+            Ok(message) => show(message, output)?,
+            Err(error) if error.is_retryable() => {
+                output.note(&format!("no events for now: {error}"));
+                tokio::select! {
+                    Ok(()) = &mut interrupted => return Ok(()),
+                    () = tokio::time::sleep(RETRY_INTERVAL) => {}
+                }
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+}
+
+fn show(message: TailEventsResponse, output: Output) -> Result<(), End> {
+    if message.skipped > 0 {
+        output.note(&format!("{} more came at once and are only counted", message.skipped));
+    }
+    message.events.into_iter().try_for_each(|event| output.show(&LiveEvent::from(event)))
+}
+
 #[derive(Serialize)]
 pub(crate) struct LiveEvent {
     time_ms: u64,
@@ -60,7 +144,6 @@ fn moment(now_ms: u64, then_ms: u64) -> String {
     format!("{:02}:{:02}:{:02}", second / 3_600, second / 60 % 60, second % 60)
 }
 
-/// `events count`
 #[derive(Serialize)]
 pub(crate) struct EventCounts {
     /// Most frequent first.
@@ -75,19 +158,11 @@ pub(crate) struct EventCounts {
     missing_nodes: Vec<u64>,
 }
 
-#[derive(Serialize)]
-struct EventCount {
-    name: String,
-    count: u64,
-}
-
 impl From<admin::EventCounts> for EventCounts {
     fn from(counts: admin::EventCounts) -> Self {
-        let event = |event: admin::EventCount| EventCount { name: event.name, count: event.count };
         let admin::EventCounts { names, others, sdk_instances, users, since_ms, missing_nodes } = counts;
         let since_ms = Some(since_ms).filter(|since_ms| *since_ms > 0);
-        let events = names.into_iter().map(event).collect();
-        Self { events, others, users, sdk_instances, since_ms, missing_nodes }
+        Self { events: names, others, users, sdk_instances, since_ms, missing_nodes }
     }
 }
 
@@ -96,14 +171,13 @@ impl View for EventCounts {
         match self.since_ms {
             None => writeln!(to, "no sdk has sent an event")?,
             Some(since_ms) => {
-                let mut table = Table::new(["EVENT", "COUNT"]);
-                for EventCount { name, count } in &self.events {
-                    table.row([name.clone(), count.to_string()]);
-                }
+                const COLUMNS: &[Column<EventCount>] =
+                    &[("EVENT", |row, _| row.name.clone()), ("COUNT", |row, _| row.count.to_string())];
+                let mut rows = self.events.clone();
                 if self.others > 0 {
-                    table.row(["(other names)".to_owned(), self.others.to_string()]);
+                    rows.push(EventCount { name: "(other names)".into(), count: self.others });
                 }
-                table.write(to)?;
+                write_table(COLUMNS, &rows, now_ms, to)?;
                 let Self { users, sdk_instances, .. } = self;
                 let began = age(now_ms, since_ms);
                 writeln!(to, "\nusers: about {users}; sdks: about {sdk_instances}; counting began {began}")?;

@@ -1,16 +1,17 @@
 //! A cluster brought to what a directory of configs says: planned without leaving a trace, and applied only to the cluster
 //! that was planned for.
 
-pub(crate) mod directory;
-pub(crate) mod report;
+mod directory;
+mod report;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use clap::Args;
 use meridian_client::proto::admin::limit::Target;
 use meridian_client::proto::admin::{
-    CreateEnvironmentRequest, CreateProjectRequest, Environment, ListKeysRequest, PublishRequest,
+    CreateEnvironmentRequest, CreateProjectRequest, Environment, ListKeysRequest, PublishRequest, Quota,
     SetLimitRequest, set_limit_request,
 };
 use meridian_client::proto::config::Format;
@@ -18,34 +19,58 @@ use meridian_client::{Accept, Client, Error};
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
-use crate::args::{Apply, Configs, DocumentFormat, Plan as Asked};
-use crate::commands::gitops::directory::{ConfigFile, Directory};
-use crate::error::{FindingView, Problem};
-use crate::exit;
-use crate::input;
+use super::history::{self, unified};
+use super::publish::{Accepted, Change, ChangeKind};
+use super::quota::OwnLimit;
+use crate::error::{FindingView, Kind, Problem};
+use crate::format::{DocumentFormat, file_endings, format_name};
 use crate::names::EnvironmentName;
-use crate::output::Output;
-use crate::run::{End, documents};
-use crate::view::{
-    Change, ChangeKind, ChangedLimit, Drift, Drifted, OwnLimit, Plan, PlannedRelease, Quota, Readers,
-    format_name, unified,
-};
+use crate::output::{End, Output};
+use crate::{exit, input};
+use directory::{ConfigFile, Directory};
+use report::{ChangedLimit, Drift, Drifted, Plan, PlannedRelease, Readers};
 
 /// Releases that an environment keeps, in which what the directory has is looked for.
 const KEPT: u32 = 1_000;
 
-pub(crate) async fn plan(client: &Client, asked: Asked, output: Output) -> Result<(), End> {
-    let plan = make_plan(client, &asked.configs.directory, asked.message, output).await?;
+#[derive(Clone, Debug, Args)]
+pub struct PlanArgs {
+    #[command(flatten)]
+    pub configs: Configs,
+    /// Why, for the history of each environment
+    #[arg(long, default_value = "", hide_default_value = true)]
+    pub message: String,
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct Apply {
+    /// The directory: PROJECT/ENVIRONMENT.json and so on
+    #[arg(value_name = "DIR", required_unless_present = "plan")]
+    pub directory: Option<PathBuf>,
+    /// Do what was planned and nothing else: what `plan --output json` printed, or - for stdin
+    #[arg(long, value_name = "FILE|-", conflicts_with_all = ["directory", "message"])]
+    pub plan: Option<String>,
+    #[command(flatten)]
+    pub accepted: Accepted,
+    /// Why, for the history of each environment
+    #[arg(long, default_value = "", hide_default_value = true)]
+    pub message: String,
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct Configs {
+    #[arg(value_name = "DIR", help = format!("Directory with PROJECT/ENVIRONMENT{}", file_endings()))]
+    pub directory: PathBuf,
+}
+
+pub(crate) async fn plan(client: &Client, args: PlanArgs, output: Output) -> Result<(), End> {
+    let plan = make_plan(client, &args.configs.directory, args.message, output).await?;
     output.show(&plan)?;
     if plan.is_empty() { Ok(()) } else { Err(End::Told(exit::DIFFERENT)) }
 }
 
-pub(crate) async fn drift(
-    client: &Client,
-    Configs { directory }: Configs,
-    output: Output,
-) -> Result<(), End> {
-    let Directory { configs, limits } = directory::read(&directory)?;
+pub(crate) async fn drift(client: &Client, args: Configs, output: Output) -> Result<(), End> {
+    let Directory { configs, limits } = directory::read(&args.directory)?;
     let state = State::of(client).await?;
     let (mut drifted, mut unchanged) = (Vec::new(), 0);
     for file in configs {
@@ -55,7 +80,7 @@ pub(crate) async fn drift(
             unchanged += 1;
             continue;
         }
-        let history = match documents::history(client, &file.environment, KEPT).await {
+        let history = match history::releases(client, &file.environment, KEPT).await {
             Err(Error::NotFound { .. }) => Vec::new(),
             history => history?,
         };
@@ -67,10 +92,10 @@ pub(crate) async fn drift(
     if drift.is_empty() { Ok(()) } else { Err(End::Told(exit::DIFFERENT)) }
 }
 
-pub(crate) async fn apply(client: &Client, asked: Apply, output: Output) -> Result<(), End> {
-    let plan = match (asked.plan, asked.directory) {
+pub(crate) async fn apply(client: &Client, args: Apply, output: Output) -> Result<(), End> {
+    let plan = match (args.plan, args.directory) {
         (Some(file), _) => input::plan(&file)?,
-        (None, Some(directory)) => make_plan(client, &directory, asked.message, output).await?,
+        (None, Some(directory)) => make_plan(client, &directory, args.message, output).await?,
         (None, None) => return Err(Problem::local("neither a directory nor a plan was given").into()),
     };
     let state = State::of(client).await?;
@@ -78,7 +103,7 @@ pub(crate) async fn apply(client: &Client, asked: Apply, output: Output) -> Resu
     let Plan { message, mut changes, mut limits, .. } = plan;
     // What an earlier attempt has done is left as it is.
     changes.retain(|change| !state.has(change));
-    let accepted = asked.accepted.accept;
+    let accepted = args.accepted.accept;
     if !accepted.contains(&Accept::Format) {
         must_keep_formats(&state, &mut changes)?;
     }
@@ -91,8 +116,7 @@ pub(crate) async fn apply(client: &Client, asked: Apply, output: Output) -> Resu
     }
     for ChangedLimit { project, directory, .. } in limits {
         let target = Some(set_limit_request::Target::Project(project));
-        let quota = Some(directory.into());
-        let message = SetLimitRequest { target, quota, request_id: String::new() };
+        let message = SetLimitRequest { target, quota: Some(directory), request_id: String::new() };
         output.show(&OwnLimit::from(client.set_limit(message).await.map_err(again)?))?;
     }
     Ok(())
@@ -105,7 +129,14 @@ fn must_keep_formats(state: &State, changes: &mut [PlannedRelease]) -> Result<()
         Some(format!("{}: {}", change.name(), change.format_change()?))
     });
     let changed: Vec<String> = changed.collect();
-    if changed.is_empty() { Ok(()) } else { Err(Problem::format_change(&changed)) }
+    if changed.is_empty() {
+        return Ok(());
+    }
+    let message = format!("nothing was changed, because a format would be: {}", changed.join("; "));
+    Err(Problem::local(message).reason("format-change").hint(
+        "give the file the ending of its format, such as production.statsig.json; or accept the change with \
+         `--accept format`",
+    ))
 }
 
 /// What there is in the cluster.
@@ -138,7 +169,7 @@ impl State {
         }
         let limits = client.list_limits().await?.limits.into_iter();
         let of_project = limits.filter_map(|limit| match limit.target {
-            Some(Target::Project(project)) => Some((project, limit.quota?.into())),
+            Some(Target::Project(project)) => Some((project, limit.quota?)),
             Some(Target::Key(_)) | None => None,
         });
         Ok(Self {
@@ -198,7 +229,12 @@ impl State {
             moved.then(|| format!("the limit of {project} was changed"))
         });
         let moved: Vec<String> = releases.chain(limits).collect();
-        if moved.is_empty() { Ok(()) } else { Err(Problem::moved(&moved)) }
+        if moved.is_empty() {
+            return Ok(());
+        }
+        let message = format!("nothing was changed, for the plan is out of date: {}", moved.join("; "));
+        Err(Problem::new(Kind::VersionConflict, message)
+            .hint("look at it with `meridian drift`, then plan again"))
     }
 }
 
@@ -239,8 +275,7 @@ async fn plan_release(
 ) -> Result<PlannedRelease, Problem> {
     let path = path.display().to_string();
     let about = |error: Error| Problem::from(error).about(&path);
-    let project = environment.project.to_string();
-    let name = environment.environment.to_string();
+    let (project, name) = environment.parts();
     let dry_run = PublishRequest {
         project: project.clone(),
         environment: name.clone(),
@@ -253,7 +288,9 @@ async fn plan_release(
     let is_there = state.environments.contains_key(&environment.to_string());
     // The plan tells of a change of format.
     let warnings = match client.publish_accepting(dry_run, &[Accept::Format]).await {
-        Ok(published) => published.warnings.iter().map(|finding| FindingView::from(finding).text()).collect(),
+        Ok(published) => {
+            published.warnings.into_iter().map(|finding| FindingView::from(finding).text()).collect()
+        }
         // Documents are looked at first: this one is good, and its place will be made.
         Err(Error::NotFound { .. }) if !is_there => Vec::new(),
         Err(error) => return Err(about(error)),
@@ -267,7 +304,7 @@ async fn plan_release(
     };
     let before = match head.version {
         0 => Bytes::new(),
-        version => documents::release(client, &environment, version).await.map_err(about)?.document,
+        version => history::release(client, &environment, version).await.map_err(about)?.document,
     };
     let shown = format!("{environment} version {}", head.version);
     let diff = unified((&shown, &before), (&path, &document));
@@ -321,8 +358,7 @@ async fn publish(
         request_id,
     };
     let published = client.publish_accepting(message, accepted).await.map_err(again)?;
-    output.show(&Change::new(ChangeKind::Publish, &name, published))?;
-    Ok(())
+    output.show(&Change::new(ChangeKind::Publish, &name, published))
 }
 
 /// Whoever made it: it is there. Another change of the same plan may have been first.
@@ -333,14 +369,11 @@ fn made<T>(answer: Result<T, Error>) -> Result<(), Problem> {
     }
 }
 
-/// What to do after a change that may have been made.
 fn again(error: Error) -> Problem {
-    let is_unknown = matches!(error, Error::Unknown { .. });
-    let problem = Problem::from(error);
-    match is_unknown {
-        true => problem.hint("it may have been made: apply the same again, and nothing is published twice"),
-        false => problem,
-    }
+    Problem::hint_if_unknown(
+        error,
+        "it may have been made: apply the same again, and nothing is published twice",
+    )
 }
 
 fn digest(document: &[u8]) -> String {

@@ -1,47 +1,18 @@
-//! What was changed about the cluster itself.
-
-use std::io::{self, Write};
+//! `meridian journal`: changes to the cluster itself.
 
 use meridian_client::proto::admin;
-use serde::Serialize;
 
-use crate::table::Table;
-use crate::view::{View, age};
+use crate::table::Column;
+use crate::text::age;
+use crate::view::{View, list};
 
-/// `journal`
-#[derive(Serialize)]
-pub(crate) struct Journal {
-    /// Newest first.
-    events: Vec<Event>,
-}
-
-#[derive(Serialize)]
-struct Event {
-    /// Rises by one with each entry.
-    sequence: u64,
-    time_ms: u64,
-    actor: String,
-    text: String,
-}
-
-impl From<Vec<admin::Event>> for Journal {
-    fn from(events: Vec<admin::Event>) -> Self {
-        let event = |event: admin::Event| {
-            let admin::Event { sequence, time_ms, actor, text } = event;
-            Event { sequence, time_ms, actor, text }
-        };
-        Self { events: events.into_iter().map(event).collect() }
-    }
-}
-
-impl View for Journal {
-    fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        let mut table = Table::new(["WHEN", "WHO", "WHAT"]);
-        for event in &self.events {
-            table.row([age(now_ms, event.time_ms), event.actor.clone(), event.text.clone()]);
-        }
-        table.write(to)
-    }
+pub(crate) fn listed(events: Vec<admin::Event>) -> impl View {
+    const COLUMNS: &[Column<admin::Event>] = &[
+        ("WHEN", |event, now_ms| age(now_ms, event.time_ms)),
+        ("WHO", |event, _| event.actor.clone()),
+        ("WHAT", |event, _| event.text.clone()),
+    ];
+    list("events", events, COLUMNS)
 }
 
 #[cfg(test)]
@@ -62,7 +33,7 @@ mod tests {
             event(7, 400_000, "alice", "drained\n"),
         ];
         check(
-            &Journal::from(events),
+            &listed(events),
             "WHEN    WHO          WHAT\n\
              5s ago  self-repair  node 6 takes the vote of node 2\n\
              6m ago  alice        drained\\n\n",

@@ -1,143 +1,203 @@
-//! SDK keys. A secret is in a view only right after it was made.
+//! `meridian key`: SDK keys.
+//!
+//! The command generates the secret, so that a retry cannot lose it. The cluster stores only a hash.
 
-use std::io::{self, Write};
+use std::time::Duration;
 
-use meridian_client::Secret;
-use meridian_client::proto::admin;
-use serde::{Serialize, Serializer};
+use clap::{Args, Subcommand};
+use meridian_client::proto::admin::{
+    CreateKeyRequest, ListKeysRequest, RevokeKeyRequest, RotateKeyRequest, SdkKey,
+};
+use meridian_client::{Client, Error, Secret};
+use serde::Serialize;
+use uuid::Uuid;
 
-use crate::table::Table;
-use crate::view::{View, age, clean, until};
+use crate::error::Problem;
+use crate::exit::examples;
+use crate::flags::{Repeat, Validity, or_empty, overlap, secret};
+use crate::input;
+use crate::names::{EnvironmentName, Name};
+use crate::output::{End, Output};
+use crate::secret::{Kind, generate};
+use crate::table::Column;
+use crate::text::{age, clean, millis, until};
+use crate::view::{View, line, list};
 
-/// `key list`
-#[derive(Serialize)]
-pub(crate) struct Keys {
-    keys: Vec<Key>,
+#[derive(Clone, Debug, Subcommand)]
+pub enum KeyCommand {
+    /// Make a key. Its secret is printed once, alone on stdout: the cluster keeps only a hash
+    #[command(after_help = examples!(
+        "SDK_KEY=$(meridian key create shop/production --label web --expires 90d)",
+        "meridian key create shop/production --label ios --import - < statsig-server-secret"
+    ))]
+    Create {
+        /// The environment it reads
+        #[arg(value_name = "PROJECT/ENV")]
+        environment: EnvironmentName,
+        /// What you call it
+        #[arg(long, default_value = "", hide_default_value = true)]
+        label: String,
+        #[command(flatten)]
+        validity: Validity,
+        #[command(flatten)]
+        import: Import,
+    },
+    /// List keys, without their secrets
+    #[command(after_help = examples!("meridian key list shop/production"))]
+    List {
+        /// Only those of this environment
+        #[arg(value_name = "PROJECT/ENV")]
+        environment: Option<EnvironmentName>,
+    },
+    /// End a key: SDKs that hold it are refused from then on, and their streams end
+    #[command(after_help = examples!("meridian key revoke 9f86d081884c7d65"))]
+    Revoke {
+        /// Its id, as `key list` shows it
+        id: Name,
+        #[command(flatten)]
+        repeat: Repeat,
+    },
+    /// Make a new key in place of one, which stays valid for a while. Its secret is printed once, alone on stdout
+    #[command(after_help = examples!(
+        "SDK_KEY=$(meridian key rotate 9f86d081884c7d65 --overlap 24h)",
+        "meridian key rotate 9f86d081884c7d65 --overlap 2w --expires 90d --import - < new-secret"
+    ))]
+    Rotate {
+        /// Id of the key that goes, as `key list` shows it
+        id: Name,
+        /// How long the old one stays valid: give SDKs the new one meanwhile. At most 90d
+        #[arg(long, value_name = "TIME", default_value = "24h", value_parser = overlap)]
+        overlap: Duration,
+        #[command(flatten)]
+        validity: Validity,
+        #[command(flatten)]
+        import: Import,
+    },
 }
 
-/// `key create`: in text the secret alone, so that it can be taken into a variable.
-#[derive(Serialize)]
-pub(crate) struct CreatedKey {
-    #[serde(flatten)]
-    key: Key,
-    /// Absent for an imported one: whoever gave it has it.
-    #[serde(serialize_with = "exposed")]
-    secret: Option<Secret>,
+#[derive(Clone, Debug, Args)]
+pub struct Import {
+    /// Take this existing secret, or - to read it from stdin, where other users cannot see it
+    #[arg(long, value_name = "SECRET|-", value_parser = secret)]
+    pub import: Option<Secret>,
+    /// Repeat an import whose outcome stayed unknown: give the id that was told, and the same secret
+    #[arg(long, value_name = "UUID", requires = "import")]
+    pub request_id: Option<Uuid>,
 }
 
-/// `key rotate`: as `key create`.
-#[derive(Serialize)]
-pub(crate) struct RotatedKey {
-    #[serde(flatten)]
-    created: CreatedKey,
-    /// The one that goes, as it is from now on.
-    old: Key,
-}
+impl Import {
+    /// The imported secret, or a new one.
+    fn secret(&self) -> Result<Secret, Problem> {
+        self.import.as_ref().map_or_else(|| new_secret(Kind::SdkKey), input::secret)
+    }
 
-/// `key revoke`
-#[derive(Serialize)]
-#[serde(transparent)]
-pub(crate) struct RevokedKey(Key);
-
-#[derive(Serialize)]
-struct Key {
-    id: String,
-    prefix: String,
-    project: String,
-    environment: String,
-    label: String,
-    created_at_ms: u64,
-    /// Absent: until it is revoked.
-    expires_at_ms: Option<u64>,
-}
-
-impl From<Vec<admin::SdkKey>> for Keys {
-    fn from(keys: Vec<admin::SdkKey>) -> Self {
-        Self { keys: keys.into_iter().map(Key::from).collect() }
+    /// A generated secret is not printed when the outcome is unknown. The hint says how to recover.
+    fn failed(&self, error: Error, hint: &str) -> Problem {
+        if self.import.is_some() { error.into() } else { Problem::hint_if_unknown(error, hint) }
     }
 }
 
-impl From<admin::SdkKey> for RevokedKey {
-    fn from(key: admin::SdkKey) -> Self {
-        Self(key.into())
-    }
+pub(super) fn new_secret(kind: Kind) -> Result<Secret, Problem> {
+    generate(kind).map_err(|error| Problem::local(format!("cannot make a secret: {error}")))
 }
 
-impl From<admin::SdkKey> for Key {
-    fn from(key: admin::SdkKey) -> Self {
-        let admin::SdkKey { id, prefix, project, environment, label, created_at_ms, expires_at_ms } = key;
-        Self { id, prefix, project, environment, label, created_at_ms, expires_at_ms }
-    }
-}
-
-impl CreatedKey {
-    /// `secret` is the one made here, `None` for an imported one.
-    pub(crate) fn new(key: admin::SdkKey, secret: Option<Secret>) -> Self {
-        Self { key: key.into(), secret }
-    }
-}
-
-impl RotatedKey {
-    /// As [`CreatedKey::new`].
-    pub(crate) fn new(key: admin::SdkKey, old: admin::SdkKey, secret: Option<Secret>) -> Self {
-        Self { created: CreatedKey::new(key, secret), old: old.into() }
-    }
-}
-
-impl View for Keys {
-    fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        let mut table = Table::new(["ID", "PREFIX", "ENVIRONMENT", "LABEL", "CREATED", "EXPIRES"]);
-        for key in &self.keys {
-            table.row([
-                key.id.clone(),
-                format!("{}…", key.prefix),
-                format!("{}/{}", key.project, key.environment),
-                key.label.clone(),
-                age(now_ms, key.created_at_ms),
-                until(now_ms, key.expires_at_ms),
-            ]);
-        }
-        table.write(to)
-    }
-}
-
-impl View for CreatedKey {
-    fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        match &self.secret {
-            Some(secret) => writeln!(to, "{}", secret.expose()),
-            None => {
-                let Key { id, project, environment, .. } = &self.key;
-                writeln!(to, "imported key {} of {}/{}", clean(id), clean(project), clean(environment))
+pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) -> Result<(), End> {
+    match command {
+        KeyCommand::Create { environment, label, validity, import } => {
+            let secret = import.secret()?;
+            let message = CreateKeyRequest {
+                project: environment.project.to_string(),
+                environment: environment.environment.to_string(),
+                secret: secret.expose().to_owned(),
+                label,
+                request_id: or_empty(import.request_id),
+                valid_for_ms: validity.valid_for_ms(),
+            };
+            let hint = format!(
+                "the key may have been made, and its secret is lost: find it with `meridian key list {environment}`, \
+                 revoke it and create another"
+            );
+            let key = client.create_key(message).await.map_err(|error| import.failed(error, &hint))?;
+            if import.import.is_none() {
+                output
+                    .note(&format!("key {} of {environment}: its secret is shown this once", clean(&key.id)));
             }
+            output.show(&issued(key, import.import.is_none().then_some(secret), None))
+        }
+        KeyCommand::List { environment } => {
+            let (project, environment) = environment.map(|name| name.parts()).unwrap_or_default();
+            output.show(&listed(client.keys(ListKeysRequest { project, environment }).await?))
+        }
+        KeyCommand::Revoke { id, repeat } => {
+            let message = RevokeKeyRequest { id: id.to_string(), request_id: repeat.id() };
+            output.show(&revoked(client.revoke_key(message).await?))
+        }
+        KeyCommand::Rotate { id, overlap, validity, import } => {
+            let secret = import.secret()?;
+            let message = RotateKeyRequest {
+                id: id.to_string(),
+                secret: secret.expose().to_owned(),
+                overlap_ms: millis(overlap),
+                valid_for_ms: validity.valid_for_ms(),
+                request_id: or_empty(import.request_id),
+            };
+            let hint = format!(
+                "it may have been rotated, and the new secret is lost: `meridian key list` shows whether there is a new \
+                 key; if so, revoke that one and rotate again. If {id} is about to end then, create another key"
+            );
+            let (key, old) = client.rotate_key(message).await.map_err(|error| import.failed(error, &hint))?;
+            if import.import.is_none() {
+                let (new, old) = (clean(&key.id), clean(&old.id));
+                output.note(&format!("key {new} comes in place of {old}: its secret is shown this once"));
+            }
+            output.show(&issued(key, import.import.is_none().then_some(secret), Some(old)))
         }
     }
 }
 
-impl View for RotatedKey {
-    fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        self.created.text(now_ms, to)
-    }
+fn listed(keys: Vec<SdkKey>) -> impl View {
+    const COLUMNS: &[Column<SdkKey>] = &[
+        ("ID", |key, _| key.id.clone()),
+        ("PREFIX", |key, _| format!("{}…", key.prefix)),
+        ("ENVIRONMENT", |key, _| format!("{}/{}", key.project, key.environment)),
+        ("LABEL", |key, _| key.label.clone()),
+        ("CREATED", |key, now_ms| age(now_ms, key.created_at_ms)),
+        ("EXPIRES", |key, now_ms| until(now_ms, key.expires_at_ms)),
+    ];
+    list("keys", keys, COLUMNS)
 }
 
-impl View for RevokedKey {
-    fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        let Key { id, project, environment, .. } = &self.0;
-        writeln!(to, "revoked key {} of {}/{}", clean(id), clean(project), clean(environment))
-    }
+#[derive(Serialize)]
+struct IssuedKey {
+    #[serde(flatten)]
+    key: SdkKey,
+    /// `None` for an imported key, because the operator has its secret.
+    secret: Option<String>,
+    /// The key that a rotation replaces, with its new expiry.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    old: Option<SdkKey>,
 }
 
-fn exposed<S: Serializer>(secret: &Option<Secret>, serializer: S) -> Result<S::Ok, S::Error> {
-    secret.as_ref().map(Secret::expose).serialize(serializer)
+/// The text form is the bare secret, so that a shell can assign it to a variable.
+fn issued(key: SdkKey, secret: Option<Secret>, old: Option<SdkKey>) -> impl View {
+    let secret = secret.map(|secret| secret.expose().to_owned());
+    line(IssuedKey { key, secret, old }, |IssuedKey { key, secret, .. }, _| match secret {
+        Some(secret) => secret.clone(),
+        None => format!("imported key {} of {}/{}", key.id, key.project, key.environment),
+    })
+}
+
+fn revoked(key: SdkKey) -> impl View {
+    line(key, |key, _| format!("revoked key {} of {}/{}", key.id, key.project, key.environment))
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::view::golden::{NOW_MS, check};
 
-    fn key(expires_at_ms: Option<u64>) -> admin::SdkKey {
-        admin::SdkKey {
+    fn key(expires_at_ms: Option<u64>) -> SdkKey {
+        SdkKey {
             id: "9f86d081884c7d65".into(),
             prefix: "secret-A1".into(),
             project: "shop".into(),
@@ -153,7 +213,7 @@ mod tests {
     #[test]
     fn keys() {
         check(
-            &Keys::from(vec![key(None), key(Some(NOW_MS + 90 * 86_400_000))]),
+            &listed(vec![key(None), key(Some(NOW_MS + 90 * 86_400_000))]),
             "ID                PREFIX      ENVIRONMENT  LABEL  CREATED  EXPIRES\n\
              9f86d081884c7d65  secret-A1…  shop/live    web    60s ago  -\n\
              9f86d081884c7d65  secret-A1…  shop/live    web    60s ago  in 90d\n",
@@ -162,24 +222,24 @@ mod tests {
             ),
         );
         check(
-            &CreatedKey::new(key(None), Some("secret-A1b2C3".into())),
+            &issued(key(None), Some("secret-A1b2C3".into()), None),
             "secret-A1b2C3\n",
             &format!(r#"{{{FACTS},"expires_at_ms":null,"secret":"secret-A1b2C3"}}"#),
         );
         check(
-            &CreatedKey::new(key(None), None),
+            &issued(key(None), None, None),
             "imported key 9f86d081884c7d65 of shop/live\n",
             &format!(r#"{{{FACTS},"expires_at_ms":null,"secret":null}}"#),
         );
         check(
-            &RotatedKey::new(key(None), key(Some(NOW_MS)), Some("secret-A1b2C3".into())),
+            &issued(key(None), Some("secret-A1b2C3".into()), Some(key(Some(NOW_MS)))),
             "secret-A1b2C3\n",
             &format!(
                 r#"{{{FACTS},"expires_at_ms":null,"secret":"secret-A1b2C3","old":{{{FACTS},"expires_at_ms":1728000000000}}}}"#
             ),
         );
         check(
-            &RevokedKey::from(key(None)),
+            &revoked(key(None)),
             "revoked key 9f86d081884c7d65 of shop/live\n",
             &format!(r#"{{{FACTS},"expires_at_ms":null}}"#),
         );

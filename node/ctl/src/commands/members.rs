@@ -1,14 +1,136 @@
-//! What a change of members brought.
+//! `meridian member`: lists and changes the membership.
 
 use std::io::{self, Write};
 
-use meridian_client::proto::admin::ChangeMembersResponse;
+use clap::{Args, Subcommand};
+use meridian_client::Client;
+use meridian_client::proto::admin::change_members_request::Change;
+use meridian_client::proto::admin::{
+    AddMember, ChangeMembersRequest, ChangeMembersResponse, NodeSet, ReplaceMember,
+};
 use serde::Serialize;
 
-use super::status::{Node, members_table};
-use crate::view::{View, clean};
+use super::status::{MEMBER_COLUMNS, Node};
+use crate::exit::examples;
+use crate::flags::node_id;
+use crate::output::{End, Output};
+use crate::table::write_table;
+use crate::text::{clean, node_list};
+use crate::view::{View, list};
 
-/// `member add`, `promote`, `demote`, `remove` and `replace`
+#[derive(Clone, Debug, Subcommand)]
+pub enum MemberCommand {
+    /// List the members: who votes, who only learns, where each is reached
+    #[command(after_help = examples!("meridian member list"))]
+    List,
+
+    /// Let a node in as a learner, without a join token
+    ///
+    /// The node must be running and reachable at this peer address (`listen.peer` of its configuration). It tells which
+    /// node it is and where it stands; it gets the log, serves reads, and has no vote until it is promoted.
+    #[command(after_help = examples!("meridian member add 10.1.0.9:7401"))]
+    Add {
+        /// Where other nodes reach it: host:port of its peer listener
+        #[arg(value_name = "PEER_ADDRESS", value_parser = host_and_port)]
+        peer_address: String,
+        #[command(flatten)]
+        caution: Caution,
+    },
+
+    /// Give learners a vote; refused while one of them has not caught up
+    ///
+    /// Name two at once where one alone would make the number of voters even.
+    #[command(after_help = examples!("meridian member promote 4 5"))]
+    Promote(Named),
+
+    /// Take voters their vote; they stay as learners and go on serving
+    #[command(after_help = examples!("meridian member demote 4 5"))]
+    Demote(Named),
+
+    /// Take nodes out of the cluster for good
+    ///
+    /// A removed node stops by itself when it hears of it, and its id is not used again: to bring the machine back,
+    /// give it a new id and an empty data directory.
+    #[command(after_help = examples!("meridian member remove 6", "meridian member remove 4 5 --dry-run"))]
+    Remove(Named),
+
+    /// Give the vote of one node to a learner, in one step; the old one leaves the cluster for good
+    #[command(after_help = examples!("meridian member replace 2 6"))]
+    Replace {
+        /// The voter that leaves
+        #[arg(value_parser = node_id())]
+        old: u64,
+        /// The learner that takes its place; it must have caught up
+        #[arg(value_parser = node_id())]
+        new: u64,
+        #[command(flatten)]
+        caution: Caution,
+    },
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct Named {
+    /// Their ids, as `member list` shows them
+    #[arg(value_name = "NODE", required = true, value_parser = node_id())]
+    pub nodes: Vec<u64>,
+    #[command(flatten)]
+    pub caution: Caution,
+}
+
+#[derive(Clone, Copy, Debug, Default, Args)]
+pub struct Caution {
+    /// Do it although a rule speaks against it: an even number of voters, a region with the majority of them, a
+    /// majority that would not answer. What was overridden is told
+    #[arg(long)]
+    pub force: bool,
+    /// Check only, and change nothing
+    #[arg(long, alias = "validate-only")]
+    pub dry_run: bool,
+}
+
+/// Shape only: whether anybody answers there is found out by the cluster.
+fn host_and_port(text: &str) -> Result<String, String> {
+    let is_port = |port: &str| port.parse::<u16>().is_ok_and(|port| port > 0);
+    let is_host = |host: &str| {
+        !host.is_empty() && host.len() <= 255 && !host.contains(|c: char| c.is_whitespace() || c == '/')
+    };
+    match text.rsplit_once(':') {
+        Some((host, port)) if is_host(host) && is_port(port) => Ok(text.to_owned()),
+        _ => Err("write host:port of its peer listener, e.g. 10.1.0.9:7401".to_owned()),
+    }
+}
+
+pub(crate) async fn run(client: &Client, command: MemberCommand, output: Output) -> Result<(), End> {
+    let of_nodes = |change: fn(NodeSet) -> Change, verb, Named { nodes, caution }| {
+        let names = node_list(&nodes);
+        (change(NodeSet { nodes }), format!("{verb} {names}"), format!("{names} can be {verb}"), caution)
+    };
+    let (change, done, can, Caution { force, dry_run }) = match command {
+        MemberCommand::List => {
+            let members = client.cluster_status().await?.nodes.into_iter().map(Node::from).collect();
+            return output.show(&list("members", members, MEMBER_COLUMNS));
+        }
+        MemberCommand::Add { peer_address, caution } => (
+            Change::Add(AddMember { peer_address: peer_address.clone() }),
+            format!("the node at {peer_address} is a learner now"),
+            format!("the node at {peer_address} can be let in"),
+            caution,
+        ),
+        MemberCommand::Promote(args) => of_nodes(Change::Promote, "promoted", args),
+        MemberCommand::Demote(args) => of_nodes(Change::Demote, "demoted", args),
+        MemberCommand::Remove(args) => of_nodes(Change::Remove, "removed", args),
+        MemberCommand::Replace { old, new, caution } => (
+            Change::Replace(ReplaceMember { old, new }),
+            format!("node {new} votes in the place of node {old}, which has left"),
+            format!("node {new} can take the place of node {old}"),
+            caution,
+        ),
+    };
+    let message = ChangeMembersRequest { change: Some(change), force, validate_only: dry_run };
+    let answer = client.change_members(message).await?;
+    output.show(&ChangedMembers::new(if dry_run { can } else { done }, dry_run, answer))
+}
+
 #[derive(Serialize)]
 pub(crate) struct ChangedMembers {
     /// What was done, for people.
@@ -21,7 +143,6 @@ pub(crate) struct ChangedMembers {
 }
 
 impl ChangedMembers {
-    /// `done` says what was done, as a sentence without its end.
     pub(crate) fn new(done: String, validate_only: bool, answer: ChangeMembersResponse) -> Self {
         let ChangeMembersResponse { members, overridden } = answer;
         Self { done, validate_only, overridden, members: members.into_iter().map(Node::from).collect() }
@@ -29,7 +150,7 @@ impl ChangedMembers {
 }
 
 impl View for ChangedMembers {
-    fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+    fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         match self.validate_only {
             true => writeln!(to, "valid: {}; nothing was changed. The members would be:", self.done)?,
             false => writeln!(to, "{}", self.done)?,
@@ -37,7 +158,7 @@ impl View for ChangedMembers {
         for rule in &self.overridden {
             writeln!(to, "warning: overridden by --force: {}", clean(rule))?;
         }
-        members_table(&self.members, to)
+        write_table(MEMBER_COLUMNS, &self.members, now_ms, to)
     }
 }
 

@@ -1,47 +1,140 @@
-//! Operators. A token is in a view only right after it was made.
+//! `meridian operator` and `meridian whoami`: operator tokens.
 
-use std::io::{self, Write};
+use std::time::Duration;
 
-use meridian_client::Secret;
-use meridian_client::proto::admin;
-use serde::{Serialize, Serializer};
+use clap::{Subcommand, ValueEnum};
+use meridian_client::proto::admin::{
+    self, CreateOperatorRequest, RevokeOperatorRequest, RotateOperatorRequest,
+};
+use meridian_client::{Client, Secret};
+use serde::Serialize;
 
-use crate::table::Table;
-use crate::view::{View, age, clean, until};
+use super::keys::new_secret;
+use crate::error::Problem;
+use crate::exit::examples;
+use crate::flags::{Repeat, Validity, or_empty, overlap};
+use crate::names::Name;
+use crate::output::{End, Output};
+use crate::secret::Kind;
+use crate::table::Column;
+use crate::text::{age, clean, millis, until};
+use crate::view::{View, line, list};
 
-/// `operator list`
-#[derive(Serialize)]
-pub(crate) struct Operators {
-    operators: Vec<Operator>,
+#[derive(Clone, Debug, Subcommand)]
+pub enum OperatorCommand {
+    /// Give somebody a token of their own. It is printed once, alone on stdout: the cluster keeps only a hash
+    ///
+    /// Nobody can give more than they have: neither a higher role, nor other projects, nor a longer time.
+    #[command(after_help = examples!(
+        "meridian operator create ci --role publisher --project shop --expires 90d > token",
+        "meridian operator create alice --role admin"
+    ))]
+    Create {
+        /// Who it is for: the audit names them so
+        name: String,
+        /// What they may do
+        #[arg(long, value_enum)]
+        role: Role,
+        /// Only in these projects; without it, in all of them and with the cluster itself
+        #[arg(long = "project", value_name = "PROJECT,…", value_delimiter = ',')]
+        projects: Vec<Name>,
+        #[command(flatten)]
+        validity: Validity,
+    },
+    /// List operators, without their tokens
+    #[command(after_help = examples!("meridian operator list"))]
+    List,
+    /// End a token
+    #[command(after_help = examples!("meridian operator revoke 9f86d081884c7d65"))]
+    Revoke {
+        /// Its id, as `operator list` shows it
+        id: Name,
+        #[command(flatten)]
+        repeat: Repeat,
+    },
+    /// Make a new token in place of one, which stays valid for a while. It is printed once, alone on stdout
+    #[command(after_help = examples!(
+        "MERIDIAN_TOKEN=$(meridian operator rotate)",
+        "meridian operator rotate 9f86d081884c7d65 --overlap 10m --expires 90d > token"
+    ))]
+    Rotate {
+        /// Id of the token that goes, as `operator list` shows it; without it, the one that this command is given
+        id: Option<Name>,
+        /// How long the old one stays valid. At most 90d
+        #[arg(long, value_name = "TIME", default_value = "1h", value_parser = overlap)]
+        overlap: Duration,
+        #[command(flatten)]
+        validity: Validity,
+    },
 }
 
-/// `operator create`: in text the token alone, so that it can be taken into a variable.
-#[derive(Serialize)]
-pub(crate) struct CreatedOperator {
-    #[serde(flatten)]
-    operator: Operator,
-    #[serde(serialize_with = "exposed")]
-    token: Secret,
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Role {
+    /// Look: configs, releases, status
+    Reader,
+    /// And publish and roll back
+    Publisher,
+    /// And make environments, keys, limits and operators; without projects, run the cluster too
+    Admin,
+    /// Serve elsewhere what the cluster serves, and nothing else: for `meridian edge`
+    Edge,
 }
 
-/// `operator rotate`: as `operator create`.
-#[derive(Serialize)]
-pub(crate) struct RotatedOperator {
-    #[serde(flatten)]
-    created: CreatedOperator,
-    /// The one that goes, as it is from now on.
-    old: Operator,
+impl From<Role> for admin::Role {
+    fn from(role: Role) -> Self {
+        match role {
+            Role::Reader => Self::Reader,
+            Role::Publisher => Self::Publisher,
+            Role::Admin => Self::Admin,
+            Role::Edge => Self::Edge,
+        }
+    }
 }
 
-/// `operator revoke`
-#[derive(Serialize)]
-#[serde(transparent)]
-pub(crate) struct RevokedOperator(Operator);
-
-/// `whoami`
-#[derive(Serialize)]
-#[serde(transparent)]
-pub(crate) struct WhoAmI(Operator);
+pub(crate) async fn run(client: &Client, command: OperatorCommand, output: Output) -> Result<(), End> {
+    match command {
+        OperatorCommand::Create { name, role, projects, validity } => {
+            let token = new_secret(Kind::OperatorToken)?;
+            let message = CreateOperatorRequest {
+                name,
+                role: admin::Role::from(role).into(),
+                projects: projects.iter().map(Name::to_string).collect(),
+                token: token.expose().to_owned(),
+                valid_for_ms: validity.valid_for_ms(),
+                request_id: String::new(),
+            };
+            let hint = "the operator may have been made, and the token is lost: find it with \
+                        `meridian operator list`, revoke it and create another";
+            let created = client.create_operator(message).await;
+            let operator = created.map_err(|error| Problem::hint_if_unknown(error, hint))?;
+            let (name, id) = (clean(&operator.name), clean(&operator.id));
+            output.note(&format!("operator {name} with token {id}: it is shown this once"));
+            output.show(&issued(operator, token, None))
+        }
+        OperatorCommand::List => output.show(&listed(client.operators().await?)),
+        OperatorCommand::Revoke { id, repeat } => {
+            let message = RevokeOperatorRequest { id: id.to_string(), request_id: repeat.id() };
+            output.show(&revoked(client.revoke_operator(message).await?))
+        }
+        OperatorCommand::Rotate { id, overlap, validity } => {
+            let token = new_secret(Kind::OperatorToken)?;
+            let message = RotateOperatorRequest {
+                id: or_empty(id),
+                token: token.expose().to_owned(),
+                overlap_ms: millis(overlap),
+                valid_for_ms: validity.valid_for_ms(),
+                request_id: String::new(),
+            };
+            let hint = "it may have been rotated, and the new token is lost: if `meridian operator list` \
+                        shows a new one, revoke it and rotate again before the old one expires";
+            let rotated = client.rotate_operator(message).await;
+            let (operator, old) = rotated.map_err(|error| Problem::hint_if_unknown(error, hint))?;
+            let (new, old_id) = (clean(&operator.id), clean(&old.id));
+            output.note(&format!("token {new} comes in place of {old_id}: it is shown this once"));
+            output.show(&issued(operator, token, Some(old)))
+        }
+    }
+}
 
 #[derive(Serialize)]
 struct Operator {
@@ -79,102 +172,53 @@ impl From<admin::Operator> for Operator {
     }
 }
 
-impl From<Vec<admin::Operator>> for Operators {
-    fn from(operators: Vec<admin::Operator>) -> Self {
-        Self { operators: operators.into_iter().map(Operator::from).collect() }
-    }
+fn listed(operators: Vec<admin::Operator>) -> impl View {
+    const COLUMNS: &[Column<Operator>] = &[
+        ("ID", |row, _| row.id.clone()),
+        ("NAME", |row, _| row.name.clone()),
+        ("PREFIX", |row, _| if row.prefix.is_empty() { "-".into() } else { format!("{}…", row.prefix) }),
+        ("ROLE", |row, _| row.role.into()),
+        ("PROJECTS", |row, _| row.scope()),
+        ("CREATED", |row, now_ms| match row.configured {
+            true => "configured".into(),
+            false => age(now_ms, row.created_at_ms),
+        }),
+        ("EXPIRES", |row, now_ms| until(now_ms, row.expires_at_ms)),
+    ];
+    list("operators", operators.into_iter().map(Operator::from).collect(), COLUMNS)
 }
 
-impl From<admin::Operator> for RevokedOperator {
-    fn from(operator: admin::Operator) -> Self {
-        Self(operator.into())
-    }
+#[derive(Serialize)]
+struct IssuedToken {
+    #[serde(flatten)]
+    operator: Operator,
+    token: String,
+    /// The token that a rotation replaces, with its new expiry.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    old: Option<Operator>,
 }
 
-impl From<admin::Operator> for WhoAmI {
-    fn from(operator: admin::Operator) -> Self {
-        Self(operator.into())
-    }
+/// The text form is the bare token, so that a shell can assign it to a variable.
+fn issued(operator: admin::Operator, token: Secret, old: Option<admin::Operator>) -> impl View {
+    let (token, old) = (token.expose().to_owned(), old.map(Operator::from));
+    line(IssuedToken { operator: operator.into(), token, old }, |issued, _| issued.token.clone())
 }
 
-impl CreatedOperator {
-    pub(crate) fn new(operator: admin::Operator, token: Secret) -> Self {
-        Self { operator: operator.into(), token }
-    }
+fn revoked(operator: admin::Operator) -> impl View {
+    line(Operator::from(operator), |Operator { id, name, .. }, _| format!("revoked token {id} of {name}"))
 }
 
-impl RotatedOperator {
-    pub(crate) fn new(operator: admin::Operator, old: admin::Operator, token: Secret) -> Self {
-        Self { created: CreatedOperator::new(operator, token), old: old.into() }
-    }
-}
-
-impl View for Operators {
-    fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        let mut table = Table::new(["ID", "NAME", "PREFIX", "ROLE", "PROJECTS", "CREATED", "EXPIRES"]);
-        for operator in &self.operators {
-            let created = match operator.configured {
-                true => "configured".to_owned(),
-                false => age(now_ms, operator.created_at_ms),
-            };
-            let prefix = match operator.prefix.as_str() {
-                "" => "-".to_owned(),
-                prefix => format!("{prefix}…"),
-            };
-            table.row([
-                operator.id.clone(),
-                operator.name.clone(),
-                prefix,
-                operator.role.to_owned(),
-                operator.scope(),
-                created,
-                until(now_ms, operator.expires_at_ms),
-            ]);
-        }
-        table.write(to)
-    }
-}
-
-impl View for CreatedOperator {
-    fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        writeln!(to, "{}", self.token.expose())
-    }
-}
-
-impl View for RotatedOperator {
-    fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        self.created.text(now_ms, to)
-    }
-}
-
-impl View for RevokedOperator {
-    fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        let Operator { id, name, .. } = &self.0;
-        writeln!(to, "revoked token {} of {}", clean(id), clean(name))
-    }
-}
-
-impl View for WhoAmI {
-    fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        let Operator { id, name, role, expires_at_ms, configured, .. } = &self.0;
-        write!(to, "{} (token {}): {role} of {}", clean(name), clean(id), clean(&self.0.scope()))?;
-        if *configured {
-            write!(to, ", by the configuration of the node that answered")?;
-        }
-        if expires_at_ms.is_some() {
-            write!(to, ", expires {}", until(now_ms, *expires_at_ms))?;
-        }
-        writeln!(to)
-    }
-}
-
-fn exposed<S: Serializer>(token: &Secret, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_str(token.expose())
+pub(crate) fn identity(operator: admin::Operator) -> impl View {
+    line(Operator::from(operator), |operator, now_ms| {
+        let Operator { id, name, role, expires_at_ms, configured, .. } = operator;
+        let origin = if *configured { ", by the configuration of the node that answered" } else { "" };
+        let expiry = expires_at_ms.map(|at| format!(", expires {}", until(now_ms, Some(at))));
+        format!("{name} (token {id}): {role} of {}{origin}{}", operator.scope(), or_empty(expiry))
+    })
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::view::golden::{NOW_MS, check};
 
@@ -207,34 +251,34 @@ mod tests {
     #[test]
     fn operators() {
         check(
-            &Operators::from(vec![root(), ci()]),
+            &listed(vec![root(), ci()]),
             "ID                NAME        PREFIX     ROLE       PROJECTS    CREATED     EXPIRES\n\
              60303ae22b998861  root\\u{1b}  -          admin      everything  configured  -\n\
              9f86d081884c7d65  ci          op-A1b2C…  publisher  shop,web    60s ago     in 2h\n",
             &format!(r#"{{"operators":[{{{ROOT}}},{{{CI}}}]}}"#),
         );
         check(
-            &CreatedOperator::new(ci(), "op-A1b2C3".into()),
+            &issued(ci(), "op-A1b2C3".into(), None),
             "op-A1b2C3\n",
             &format!(r#"{{{CI},"token":"op-A1b2C3"}}"#),
         );
         check(
-            &RotatedOperator::new(ci(), ci(), "op-A1b2C3".into()),
+            &issued(ci(), "op-A1b2C3".into(), Some(ci())),
             "op-A1b2C3\n",
             &format!(r#"{{{CI},"token":"op-A1b2C3","old":{{{CI}}}}}"#),
         );
-        check(&RevokedOperator::from(ci()), "revoked token 9f86d081884c7d65 of ci\n", &format!("{{{CI}}}"));
+        check(&revoked(ci()), "revoked token 9f86d081884c7d65 of ci\n", &format!("{{{CI}}}"));
     }
 
     #[test]
     fn who_i_am() {
         check(
-            &WhoAmI::from(ci()),
+            &identity(ci()),
             "ci (token 9f86d081884c7d65): publisher of shop,web, expires in 2h\n",
             &format!("{{{CI}}}"),
         );
         check(
-            &WhoAmI::from(root()),
+            &identity(root()),
             "root\\u{1b} (token 60303ae22b998861): admin of everything, by the configuration of the node that answered\n",
             &format!("{{{ROOT}}}"),
         );

@@ -1,15 +1,37 @@
-//! What became of a change.
+//! `meridian outcome`: looks up a change by its request id.
 
 use std::io::{self, Write};
 
-use meridian_client::Outcome as Answer;
+use clap::Args;
+use meridian_client::{Client, Outcome as Answer};
 use serde::Serialize;
 use uuid::Uuid;
 
 use crate::exit;
-use crate::view::{View, age, clean};
+use crate::output::{End, Output};
+use crate::text::{age, clean};
+use crate::view::View;
 
-/// `outcome`
+#[derive(Clone, Copy, Debug, Args)]
+pub struct OutcomeArgs {
+    /// The id that was told with "the outcome is unknown"
+    #[arg(value_name = "REQUEST_ID")]
+    pub request_id: Uuid,
+    /// If nobody has decided it yet, decide now that it never will be done
+    #[arg(long)]
+    pub settle: bool,
+}
+
+pub(crate) async fn run(client: &Client, args: OutcomeArgs, output: Output) -> Result<(), End> {
+    let OutcomeArgs { request_id, settle } = args;
+    let outcome = Outcome::new(request_id, client.outcome(&request_id.to_string(), settle).await?);
+    output.show(&outcome)?;
+    match outcome.exit_code() {
+        exit::OK => Ok(()),
+        code => Err(End::Told(code)),
+    }
+}
+
 #[derive(Serialize)]
 pub(crate) struct Outcome {
     request_id: String,
@@ -20,19 +42,9 @@ pub(crate) struct Outcome {
 #[derive(Serialize)]
 #[serde(tag = "state", rename_all = "snake_case")]
 enum State {
-    Undecided {
-        /// Everything decided up to here was looked at.
-        revision: u64,
-    },
-    Done {
-        /// What a publish or rollback made; 0 for other changes.
-        version: u64,
-        time_ms: u64,
-    },
-    Refused {
-        reason: String,
-        message: String,
-    },
+    Undecided { revision: u64 },
+    Done { version: u64, time_ms: u64 },
+    Refused { reason: String, message: String },
     Abandoned,
 }
 

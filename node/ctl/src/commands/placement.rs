@@ -1,52 +1,155 @@
-//! Where the leader should be, and where it is.
+//! `meridian leader` and `meridian placement`: where the leader is, and where it should be.
 
 use std::io::{self, Write};
+use std::time::Duration;
 
-use meridian_client::proto::admin;
+use clap::{ArgGroup, Args, Subcommand};
+use meridian_client::proto::admin::{self, Placement, SetPlacementRequest};
+use meridian_client::{Client, Error};
 use serde::Serialize;
 
-use crate::view::{View, clean, span};
+use crate::error::{Kind, Problem};
+use crate::exit::examples;
+use crate::flags::{node_id, up_to_a_day};
+use crate::names::Name;
+use crate::output::{End, Output};
+use crate::text::{clean, millis, span};
+use crate::view::{View, line};
 
-/// `placement show` and `placement set`
-#[derive(Serialize)]
-pub(crate) struct Placement {
-    /// 0: never set.
-    version: u64,
-    /// Most preferred first.
-    regions: Vec<String>,
-    /// Absent: never.
-    repair_after_ms: Option<u64>,
+#[derive(Clone, Debug, Subcommand)]
+pub enum LeaderCommand {
+    /// Show who leads, since which term
+    #[command(after_help = examples!("meridian leader show"))]
+    Show,
+
+    /// Let another voter lead; ends when it does
+    ///
+    /// With a placement in force the leader goes back to a preferred region after a while: to keep a region free of
+    /// the leader, drain it, or change the placement.
+    #[command(after_help = examples!("meridian leader transfer", "meridian leader transfer --to 3"))]
+    Transfer {
+        /// Which voter [default: the one that the placement prefers]
+        #[arg(long, value_name = "NODE", value_parser = node_id())]
+        to: Option<u64>,
+    },
 }
 
-/// `leader show` and `leader transfer`
+#[derive(Clone, Debug, Subcommand)]
+pub enum PlacementCommand {
+    /// Show where the leader should be, and whether lost voters are replaced
+    #[command(after_help = examples!("meridian placement show"))]
+    Show,
+
+    /// Say where the leader should be, and whether lost voters are replaced
+    ///
+    /// What is not named stays as it is. If somebody else changes the placement meanwhile, yours is refused.
+    #[command(after_help = examples!(
+        "meridian placement set us-east,eu-west,ap-south",
+        "meridian placement set --repair-after 5m",
+        "meridian placement set --anywhere --no-repair"
+    ))]
+    Set(SetPlacement),
+}
+
+#[derive(Clone, Debug, Args)]
+#[group(skip)]
+#[command(group(
+    ArgGroup::new("what")
+        .required(true)
+        .multiple(true)
+        .args(["regions", "anywhere", "repair_after", "no_repair"])
+))]
+pub struct SetPlacement {
+    /// Regions for the leader, most preferred first
+    #[arg(value_name = "REGION,…", value_delimiter = ',', conflicts_with = "anywhere")]
+    pub regions: Vec<Name>,
+    /// No preference: whoever is elected leads on
+    #[arg(long)]
+    pub anywhere: bool,
+    /// Replace a voter by a caught-up learner when it was unreachable for so long, e.g. 5m
+    #[arg(long, value_name = "TIME", value_parser = up_to_a_day, conflicts_with = "no_repair")]
+    pub repair_after: Option<Duration>,
+    /// Leave lost voters alone, as it is from the start
+    #[arg(long)]
+    pub no_repair: bool,
+    /// Refuse unless the placement has this version; 0: unless it was never set [default: the one just read]
+    #[arg(long, value_name = "N")]
+    pub expect_version: Option<u64>,
+}
+
+pub(crate) async fn leader(client: &Client, command: LeaderCommand, output: Output) -> Result<(), End> {
+    if let LeaderCommand::Transfer { to } = command {
+        let leader = client.transfer_leader(to.unwrap_or_default()).await?;
+        output.note(&format!("node {leader} leads now"));
+    }
+    let nodes = client.cluster_status().await?.nodes;
+    let leader = find_leader(&nodes).ok_or_else(|| {
+        Problem::new(Kind::Unhealthy, "no node leads, as far as the node that answered knows")
+            .hint("`meridian status` says which voters answer; reads go on meanwhile, changes wait")
+    })?;
+    output.show(&leading(leader.clone()))
+}
+
+/// The highest term wins, because a partitioned node may still claim to lead.
+pub(super) fn find_leader(nodes: &[admin::Node]) -> Option<&admin::Node> {
+    nodes.iter().filter(|node| node.is_leader).max_by_key(|node| node.term)
+}
+
+pub(crate) async fn placement(client: &Client, command: PlacementCommand, output: Output) -> Result<(), End> {
+    match command {
+        PlacementCommand::Show => output.show(&client.placement().await?),
+        PlacementCommand::Set(set) => output.show(&set_placement(client, set).await?),
+    }
+}
+
+/// What is not named is taken from the placement in force, and the change is refused if that is no longer the one that
+/// was read.
+async fn set_placement(client: &Client, set: SetPlacement) -> Result<admin::Placement, Problem> {
+    let SetPlacement { regions, anywhere, repair_after, no_repair, expect_version } = set;
+    let current = client.placement().await?;
+    let regions = match (regions.is_empty(), anywhere) {
+        (false, _) => regions.iter().map(ToString::to_string).collect(),
+        (true, true) => Vec::new(),
+        (true, false) => current.regions,
+    };
+    let repair_after_ms = repair_after.map(millis).or(current.repair_after_ms.filter(|_| !no_repair));
+    let message = SetPlacementRequest {
+        regions,
+        repair_after_ms,
+        expect_version: Some(expect_version.unwrap_or(current.version)),
+        request_id: String::new(),
+    };
+    client.set_placement(message).await.map_err(|error| match &error {
+        Error::Unknown { request_id, .. } => {
+            let hint = format!(
+                "it may have been set: `meridian placement show` tells what is in force, `meridian outcome {request_id}` \
+                 what became of this request"
+            );
+            Problem::from(error).hint(hint)
+        }
+        _ => error.into(),
+    })
+}
+
 #[derive(Serialize)]
-pub(crate) struct Leader {
+struct Leader {
     leader: u64,
     region: String,
     term: u64,
     grpc_address: String,
 }
 
-impl From<admin::Placement> for Placement {
-    fn from(placement: admin::Placement) -> Self {
-        let admin::Placement { version, regions, repair_after_ms } = placement;
-        Self { version, regions, repair_after_ms }
-    }
+fn leading(admin::Node { id, region, term, grpc_address, .. }: admin::Node) -> impl View {
+    line(
+        Leader { leader: id, region, term, grpc_address },
+        |Leader { leader, region, term, grpc_address }, _| {
+            format!("node {leader} in {region} leads term {term}, at {grpc_address}")
+        },
+    )
 }
 
-impl From<admin::Node> for Leader {
-    fn from(node: admin::Node) -> Self {
-        Self { leader: node.id, region: node.region, term: node.term, grpc_address: node.grpc_address }
-    }
-}
-
-impl Placement {
-    pub(crate) fn is_set(&self) -> bool {
-        self.version > 0
-    }
-
-    /// One line without its end.
-    pub(crate) fn sentence(&self) -> String {
+impl View for Placement {
+    fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         let leader = match self.regions.as_slice() {
             [] => "the leader may be anywhere".to_owned(),
             regions => format!("the leader belongs in {}", regions.join(", else ")),
@@ -59,20 +162,7 @@ impl Placement {
             0 => "no placement was set".to_owned(),
             version => format!("placement {version}"),
         };
-        clean(&format!("{version}: {leader}; {repair}")).into_owned()
-    }
-}
-
-impl View for Placement {
-    fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        writeln!(to, "{}", self.sentence())
-    }
-}
-
-impl View for Leader {
-    fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        let Self { leader, region, term, grpc_address } = self;
-        writeln!(to, "node {leader} in {} leads term {term}, at {}", clean(region), clean(grpc_address))
+        writeln!(to, "{version}: {}; {repair}", clean(&leader))
     }
 }
 
@@ -84,13 +174,13 @@ mod tests {
     #[test]
     fn placements() {
         check(
-            &Placement::from(admin::Placement::default()),
+            &Placement::default(),
             "no placement was set: the leader may be anywhere; lost voters are not replaced\n",
             r#"{"version":0,"regions":[],"repair_after_ms":null}"#,
         );
         let regions = vec!["us-east".into(), "eu-west".into()];
         check(
-            &Placement::from(admin::Placement { version: 3, regions, repair_after_ms: Some(300_000) }),
+            &Placement { version: 3, regions, repair_after_ms: Some(300_000) },
             "placement 3: the leader belongs in us-east, else eu-west; voters lost for 5m are replaced\n",
             r#"{"version":3,"regions":["us-east","eu-west"],"repair_after_ms":300000}"#,
         );
@@ -106,7 +196,7 @@ mod tests {
             ..Default::default()
         };
         check(
-            &Leader::from(node),
+            &leading(node),
             "node 2 in eu-west leads term 7, at 10.0.0.2:7400\n",
             r#"{"leader":2,"region":"eu-west","term":7,"grpc_address":"10.0.0.2:7400"}"#,
         );

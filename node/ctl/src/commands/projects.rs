@@ -1,24 +1,70 @@
-//! Projects and environments.
+//! `meridian project` and `meridian env`.
 
 use std::io::{self, Write};
 
-use meridian_client::proto::admin;
+use clap::Subcommand;
+use meridian_client::Client;
+use meridian_client::proto::admin::{self, CreateEnvironmentRequest, CreateProjectRequest};
 use serde::Serialize;
 
-use crate::names::EnvironmentName;
-use crate::table::Table;
-use crate::view::{View, age, clean, format_name};
+use crate::exit::examples;
+use crate::flags::Repeat;
+use crate::format::format_name;
+use crate::names::{EnvironmentName, Name};
+use crate::output::{End, Output};
+use crate::table::{Column, write_table};
+use crate::text::age;
+use crate::view::{View, line};
 
-/// `project list`
-#[derive(Serialize)]
-pub(crate) struct Projects {
-    projects: Vec<Project>,
+#[derive(Clone, Debug, Subcommand)]
+pub enum ProjectCommand {
+    /// Make a project
+    #[command(after_help = examples!("meridian project create shop"))]
+    Create {
+        /// Its name
+        name: Name,
+        #[command(flatten)]
+        repeat: Repeat,
+    },
+    /// List projects and their environments
+    #[command(after_help = examples!("meridian project list"))]
+    List,
 }
 
-/// `project create`
+#[derive(Clone, Debug, Subcommand)]
+pub enum EnvCommand {
+    /// Make an environment in a project
+    #[command(after_help = examples!("meridian env create shop/production"))]
+    Create {
+        /// Its name
+        #[arg(value_name = "PROJECT/ENV")]
+        environment: EnvironmentName,
+        #[command(flatten)]
+        repeat: Repeat,
+    },
+}
+
+pub(crate) async fn project(client: &Client, command: ProjectCommand, output: Output) -> Result<(), End> {
+    match command {
+        ProjectCommand::Create { name, repeat } => {
+            let message = CreateProjectRequest { project: name.to_string(), request_id: repeat.id() };
+            output.show(&created_project(client.create_project(message).await?))
+        }
+        ProjectCommand::List => output.show(&Projects::from(client.projects().await?)),
+    }
+}
+
+pub(crate) async fn environment(client: &Client, command: EnvCommand, output: Output) -> Result<(), End> {
+    let EnvCommand::Create { environment, repeat } = command;
+    let (project, environment) = environment.parts();
+    let message = CreateEnvironmentRequest { project: project.clone(), environment, request_id: repeat.id() };
+    output.show(&created_environment(project, client.create_environment(message).await?))
+}
+
 #[derive(Serialize)]
-#[serde(transparent)]
-pub(crate) struct CreatedProject(Project);
+struct Projects {
+    projects: Vec<Project>,
+}
 
 #[derive(Serialize)]
 struct Project {
@@ -43,12 +89,6 @@ impl From<Vec<admin::Project>> for Projects {
     }
 }
 
-impl From<admin::Project> for CreatedProject {
-    fn from(project: admin::Project) -> Self {
-        Self(project.into())
-    }
-}
-
 impl From<admin::Project> for Project {
     fn from(project: admin::Project) -> Self {
         let environments = project.environments.into_iter().map(Environment::from).collect();
@@ -65,55 +105,43 @@ impl From<admin::Environment> for Environment {
 
 impl View for Projects {
     fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        let mut table = Table::new(["PROJECT", "ENVIRONMENT", "VERSION", "FORMAT", "CREATED"]);
+        let columns: &[Column<(&Project, Option<&Environment>)>] = &[
+            ("PROJECT", |(project, _), _| project.name.clone()),
+            ("ENVIRONMENT", |(_, env), _| env.map_or("-".into(), |env| env.name.clone())),
+            ("VERSION", |(_, env), _| env.map_or("-".into(), |env| env.version.to_string())),
+            ("FORMAT", |(_, env), _| env.and_then(|env| env.format).unwrap_or("-").into()),
+            ("CREATED", |(project, env), now_ms| {
+                age(now_ms, env.map_or(project.created_at_ms, |env| env.created_at_ms))
+            }),
+        ];
+        let mut rows = Vec::new();
         for project in &self.projects {
-            if project.environments.is_empty() {
-                let created = age(now_ms, project.created_at_ms);
-                table.row([project.name.clone(), "-".into(), "-".into(), "-".into(), created]);
-            }
-            for environment in &project.environments {
-                table.row([
-                    project.name.clone(),
-                    environment.name.clone(),
-                    environment.version.to_string(),
-                    environment.format.unwrap_or("-").to_owned(),
-                    age(now_ms, environment.created_at_ms),
-                ]);
-            }
+            rows.extend(project.environments.is_empty().then_some((project, None)));
+            rows.extend(project.environments.iter().map(|environment| (project, Some(environment))));
         }
-        table.write(to)
+        write_table(columns, &rows, now_ms, to)
     }
 }
 
-impl View for CreatedProject {
-    fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        writeln!(to, "created project {}", clean(&self.0.name))
-    }
+fn created_project(project: admin::Project) -> impl View {
+    line(Project::from(project), |project, _| format!("created project {}", project.name))
 }
 
-/// `env create`
 #[derive(Serialize)]
-pub(crate) struct CreatedEnvironment {
+struct CreatedEnvironment {
     project: String,
     #[serde(flatten)]
     environment: Environment,
 }
 
-impl CreatedEnvironment {
-    pub(crate) fn new(named: &EnvironmentName, environment: admin::Environment) -> Self {
-        Self { project: named.project.to_string(), environment: environment.into() }
-    }
-}
-
-impl View for CreatedEnvironment {
-    fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        writeln!(to, "created environment {}/{}", self.project, clean(&self.environment.name))
-    }
+fn created_environment(project: String, environment: admin::Environment) -> impl View {
+    line(CreatedEnvironment { project, environment: environment.into() }, |created, _| {
+        format!("created environment {}/{}", created.project, created.environment.name)
+    })
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::view::golden::{NOW_MS, check};
 
@@ -143,13 +171,13 @@ mod tests {
     fn what_was_created() {
         let project = admin::Project { name: "shop".into(), created_at_ms: 7, environments: vec![] };
         check(
-            &CreatedProject::from(project),
+            &created_project(project),
             "created project shop\n",
             r#"{"name":"shop","created_at_ms":7,"environments":[]}"#,
         );
         let environment = admin::Environment { name: "live".into(), created_at_ms: 7, ..Default::default() };
         check(
-            &CreatedEnvironment::new(&"shop/live".parse().unwrap(), environment),
+            &created_environment("shop".into(), environment),
             "created environment shop/live\n",
             r#"{"project":"shop","name":"live","created_at_ms":7,"version":0,"format":null}"#,
         );

@@ -1,15 +1,84 @@
-//! How much may be asked for.
+//! `meridian limit`, also named `meridian quota`: the request rates of projects and SDK keys.
 
-use std::fmt;
 use std::io::{self, Write};
 
-use meridian_client::proto::admin::{self, limit};
-use serde::{Deserialize, Serialize};
+use clap::{ArgGroup, Args, Subcommand};
+use meridian_client::Client;
+use meridian_client::proto::admin::{self, Quota, SetLimitRequest, limit, set_limit_request};
+use serde::Serialize;
 
-use crate::table::Table;
-use crate::view::{View, clean};
+use crate::exit::examples;
+use crate::flags::{Repeat, or_empty, rate};
+use crate::names::Name;
+use crate::output::{End, Output};
+use crate::table::{Column, write_table};
+use crate::text::clean;
+use crate::view::View;
 
-/// `limit show`
+#[derive(Clone, Debug, Subcommand)]
+pub enum QuotaCommand {
+    /// Give a project or a key a limit of its own, on each node, from now on
+    #[command(after_help = examples!(
+        "meridian limit set shop --rate 500 --burst 1000",
+        "meridian limit set --key 9f86d081884c7d65 --rate 0.5 --burst 10"
+    ))]
+    Set {
+        #[command(flatten)]
+        target: Target,
+        /// Requests a second, on each node: 0.001 to 1000000
+        #[arg(long, value_name = "N", value_parser = rate, allow_negative_numbers = true)]
+        rate: f64,
+        /// How many may come at once: 1 to 1000000
+        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000), allow_negative_numbers = true)]
+        burst: u32,
+        #[command(flatten)]
+        repeat: Repeat,
+    },
+    /// Show the limits that projects and keys have of their own, and what counts for all others
+    #[command(after_help = examples!("meridian limit show", "meridian limit show shop"))]
+    Show {
+        /// Only those of this project and its keys
+        project: Option<Name>,
+    },
+    /// Take a limit away: the common one counts again
+    #[command(after_help = examples!("meridian limit clear shop", "meridian limit clear --key 9f86d081884c7d65"))]
+    Clear {
+        #[command(flatten)]
+        target: Target,
+        #[command(flatten)]
+        repeat: Repeat,
+    },
+}
+
+#[derive(Clone, Debug, Args)]
+#[command(group = ArgGroup::new("target").args(["project", "key"]).required(true))]
+pub struct Target {
+    /// A project: all of its keys together
+    pub project: Option<Name>,
+    /// One key, by its id
+    #[arg(long, value_name = "ID")]
+    pub key: Option<Name>,
+}
+
+pub(crate) async fn run(client: &Client, command: QuotaCommand, output: Output) -> Result<(), End> {
+    let (target, quota, repeat) = match command {
+        QuotaCommand::Show { project } => {
+            let limits = client.list_limits().await?;
+            return output.show(&Limits::of(limits, project.as_ref().map(Name::as_str)));
+        }
+        QuotaCommand::Set { target, rate, burst, repeat } => {
+            (target, Some(Quota { requests_per_second: rate, burst }), repeat)
+        }
+        QuotaCommand::Clear { target, repeat } => (target, None, repeat),
+    };
+    let target = match target {
+        Target { key: Some(key), .. } => set_limit_request::Target::Key(key.to_string()),
+        Target { project, key: None } => set_limit_request::Target::Project(or_empty(project)),
+    };
+    let message = SetLimitRequest { target: Some(target), quota, request_id: repeat.id() };
+    output.show(&OwnLimit::from(client.set_limit(message).await?))
+}
+
 #[derive(Serialize)]
 pub(crate) struct Limits {
     limits: Vec<OwnLimit>,
@@ -38,32 +107,8 @@ struct Common {
     key: Option<Quota>,
 }
 
-/// A rate, and how many may come at once.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Quota {
-    requests_per_second: f64,
-    burst: u32,
-}
-
-impl fmt::Display for Quota {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { requests_per_second, burst } = self;
-        write!(f, "{requests_per_second} requests a second, {burst} at once, on each node")
-    }
-}
-
-impl From<Quota> for admin::Quota {
-    fn from(Quota { requests_per_second, burst }: Quota) -> Self {
-        Self { requests_per_second, burst }
-    }
-}
-
-impl From<admin::Quota> for Quota {
-    fn from(quota: admin::Quota) -> Self {
-        let admin::Quota { requests_per_second, burst } = quota;
-        Self { requests_per_second, burst }
-    }
+pub(super) fn describe(Quota { requests_per_second, burst }: Quota) -> String {
+    format!("{requests_per_second} requests a second, {burst} at once, on each node")
 }
 
 impl From<admin::Limit> for OwnLimit {
@@ -75,7 +120,7 @@ impl From<admin::Limit> for OwnLimit {
             None => (None, None),
         };
         let environment = (!environment.is_empty()).then_some(environment);
-        Self { project, key, environment, quota: quota.map(Quota::from) }
+        Self { project, key, environment, quota }
     }
 }
 
@@ -85,14 +130,14 @@ impl OwnLimit {
         self.project.as_deref().or_else(of_key) == Some(project)
     }
 
-    fn whose(&self) -> String {
-        let whose = match (&self.project, &self.key, &self.environment) {
+    fn subject(&self) -> String {
+        let subject = match (&self.project, &self.key, &self.environment) {
             (Some(project), ..) => format!("project {project}"),
             (None, Some(key), Some(environment)) => format!("key {key} of {environment}"),
             (None, Some(key), None) => format!("key {key}"),
             (None, None, _) => "unknown".to_owned(),
         };
-        clean(&whose).into_owned()
+        clean(&subject).into_owned()
     }
 }
 
@@ -102,41 +147,33 @@ impl Limits {
         let admin::ListLimitsResponse { limits, total, peer, project: of_project, key } = answer;
         let limits = limits.into_iter().map(OwnLimit::from);
         let limits = limits.filter(|limit| project.is_none_or(|project| limit.is_of(project))).collect();
-        let quota = |quota: Option<admin::Quota>| quota.map(Quota::from);
-        let common =
-            Common { total: quota(total), peer: quota(peer), project: quota(of_project), key: quota(key) };
-        Self { limits, common }
+        Self { limits, common: Common { total, peer, project: of_project, key } }
     }
 }
 
 impl View for Limits {
-    fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        let mut table = Table::new(["ON EACH NODE", "REQUESTS/S", "AT ONCE"]);
-        let mut row = |whose: String, quota: Option<Quota>| {
-            let (rate, burst) = match quota {
-                Some(Quota { requests_per_second, burst }) => {
-                    (requests_per_second.to_string(), burst.to_string())
-                }
-                None => ("no limit".to_owned(), "-".to_owned()),
-            };
-            table.row([whose, rate, burst]);
-        };
-        for limit in &self.limits {
-            row(limit.whose(), limit.quota);
-        }
-        row("any other project".to_owned(), self.common.project);
-        row("any other key".to_owned(), self.common.key);
-        row("any address".to_owned(), self.common.peer);
-        row("all together".to_owned(), self.common.total);
-        table.write(to)
+    fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+        const COLUMNS: &[Column<(String, Option<Quota>)>] = &[
+            ("ON EACH NODE", |(subject, _), _| subject.clone()),
+            ("REQUESTS/S", |(_, quota), _| {
+                quota.map_or("no limit".into(), |quota| quota.requests_per_second.to_string())
+            }),
+            ("AT ONCE", |(_, quota), _| quota.map_or("-".into(), |quota| quota.burst.to_string())),
+        ];
+        let mut rows: Vec<_> = self.limits.iter().map(|limit| (limit.subject(), limit.quota)).collect();
+        rows.push(("any other project".into(), self.common.project));
+        rows.push(("any other key".into(), self.common.key));
+        rows.push(("any address".into(), self.common.peer));
+        rows.push(("all together".into(), self.common.total));
+        write_table(COLUMNS, &rows, now_ms, to)
     }
 }
 
 impl View for OwnLimit {
     fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         match self.quota {
-            Some(quota) => writeln!(to, "{}: {quota}", self.whose()),
-            None => writeln!(to, "{}: the common limit counts", self.whose()),
+            Some(quota) => writeln!(to, "{}: {}", self.subject(), describe(quota)),
+            None => writeln!(to, "{}: the common limit counts", self.subject()),
         }
     }
 }

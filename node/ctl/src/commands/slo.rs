@@ -1,17 +1,57 @@
-//! How well promises are kept. Nodes answer `GET /slo` with the same JSON.
+//! `meridian slo`: service levels against their objectives. Nodes answer `GET /slo` with the same JSON.
 
-pub(crate) mod alert_rules;
+mod alert_rules;
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
+use clap::{Args, Subcommand};
+use meridian_client::Client;
 use meridian_client::proto::admin::{self, GetServiceLevelsResponse};
 use serde::Serialize;
 
-use crate::table::Table;
+use crate::exit::examples;
+use crate::output::{End, Output};
+use crate::table::{Column, write_table};
+use crate::text::id_list;
 use crate::view::View;
+use alert_rules::Rules;
 
-/// `slo`
+#[derive(Clone, Debug, Args)]
+#[command(args_conflicts_with_subcommands = true)]
+pub struct Slo {
+    /// Show the busiest projects of each region too
+    #[arg(long)]
+    pub projects: bool,
+    #[command(subcommand)]
+    pub command: Option<SloCommand>,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+pub enum SloCommand {
+    /// Print alert rules for Prometheus, for what this cluster promises
+    ///
+    /// Each alert names its runbook. Print them again when `[slo]` in the configuration has changed.
+    #[command(after_help = examples!(
+        "meridian slo rules > meridian.rules.yml",
+        "meridian slo rules --runbooks https://wiki.example/meridian"
+    ))]
+    Rules {
+        /// Where the runbooks are that alerts link to; in the repository they are in docs/operations/alerts
+        #[arg(long, value_name = "URL", default_value = "docs/operations/alerts")]
+        runbooks: String,
+    },
+}
+
+pub(crate) async fn run(client: &Client, slo: Slo, output: Output) -> Result<(), End> {
+    let response = client.service_levels().await?;
+    match slo.command {
+        None => output.show(&ServiceLevels::new(response, slo.projects))?,
+        Some(SloCommand::Rules { runbooks }) => output.show(&Rules::new(&response.objectives, &runbooks))?,
+    }
+    Ok(())
+}
+
 #[derive(Serialize)]
 pub(crate) struct ServiceLevels {
     cluster_id: String,
@@ -60,8 +100,9 @@ fn in_order<S: serde::Serializer>(rates: &[(String, f64)], serializer: S) -> Res
 }
 
 impl ServiceLevels {
-    pub(crate) fn new(told: GetServiceLevelsResponse, with_projects: bool) -> Self {
-        let GetServiceLevelsResponse { cluster_id, answered_by, missing_nodes, objectives, levels } = told;
+    pub(crate) fn new(response: GetServiceLevelsResponse, with_projects: bool) -> Self {
+        let GetServiceLevelsResponse { cluster_id, answered_by, missing_nodes, objectives, levels } =
+            response;
         let planes: BTreeMap<_, _> = objectives.iter().map(|it| (it.slo.clone(), it.plane.clone())).collect();
         let plane = |slo: &str| planes.get(slo).cloned().unwrap_or_default();
         Self {
@@ -117,41 +158,26 @@ fn percent(ratio: f64) -> String {
 }
 
 impl View for ServiceLevels {
-    fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        let mut table = Table::new([
-            "SLO",
-            "REGION",
-            "PROJECT",
-            "TARGET",
-            "GOOD",
-            "BUDGET LEFT",
-            "BURN 1H",
-            "6H",
-            "3D",
-            "ALERT",
-        ]);
-        for level in self.levels.iter().filter(|level| self.with_projects || level.project.is_none()) {
-            let objective = self.objectives.iter().find(|objective| objective.slo == level.slo);
-            table.row([
-                level.slo.clone(),
-                level.region.clone().unwrap_or_else(|| "all".to_owned()),
-                level.project.clone().unwrap_or_else(|| "all".to_owned()),
-                objective.map_or_else(String::new, |objective| percent(objective.target)),
-                level.good_ratio.map_or_else(|| "-".to_owned(), percent),
-                format!("{:.0} %", level.budget_left * 100.0),
-                level.burn_rate("1h"),
-                level.burn_rate("6h"),
-                level.burn_rate("3d"),
-                level.alert.clone().unwrap_or_default(),
-            ]);
-        }
-        table.write(to)?;
+    fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+        let columns: &[Column<(&Level, Option<f64>)>] = &[
+            ("SLO", |(level, _), _| level.slo.clone()),
+            ("REGION", |(level, _), _| level.region.as_deref().unwrap_or("all").into()),
+            ("PROJECT", |(level, _), _| level.project.as_deref().unwrap_or("all").into()),
+            ("TARGET", |(_, target), _| target.map(percent).unwrap_or_default()),
+            ("GOOD", |(level, _), _| level.good_ratio.map_or("-".into(), percent)),
+            ("BUDGET LEFT", |(level, _), _| format!("{:.0} %", level.budget_left * 100.0)),
+            ("BURN 1H", |(level, _), _| level.burn_rate("1h")),
+            ("6H", |(level, _), _| level.burn_rate("6h")),
+            ("3D", |(level, _), _| level.burn_rate("3d")),
+            ("ALERT", |(level, _), _| level.alert.clone().unwrap_or_default()),
+        ];
+        let target = |slo: &str| Some(self.objectives.iter().find(|objective| objective.slo == slo)?.target);
+        let levels = self.levels.iter().filter(|level| self.with_projects || level.project.is_none());
+        let rows: Vec<_> = levels.map(|level| (level, target(&level.slo))).collect();
+        write_table(columns, &rows, now_ms, to)?;
         match &*self.missing_nodes {
             [] => Ok(()),
-            missing => {
-                let named: Vec<String> = missing.iter().map(u64::to_string).collect();
-                writeln!(to, "without what node {} counted, which did not answer", named.join(", "))
-            }
+            missing => writeln!(to, "without what node {} counted, which did not answer", id_list(missing)),
         }
     }
 }
@@ -163,7 +189,7 @@ mod tests {
     use super::*;
     use crate::view::golden::check;
 
-    fn told() -> GetServiceLevelsResponse {
+    fn response() -> GetServiceLevelsResponse {
         let objective = admin::Objective {
             slo: "reads".into(),
             plane: "data".into(),
@@ -196,7 +222,7 @@ mod tests {
     #[test]
     fn regions_stand_below_each_other() {
         check(
-            &ServiceLevels::new(told(), false),
+            &ServiceLevels::new(response(), false),
             "SLO    REGION  PROJECT  TARGET   GOOD      BUDGET LEFT  BURN 1H  6H  3D  ALERT\n\
              reads  all     all      99.99 %  -         25 %         14.4     -   -\n\
              reads  a       all      99.99 %  99.999 %  25 %         14.4     -   -   page\n\

@@ -1,16 +1,104 @@
-//! The nodes of a cluster.
+//! `meridian status`, and the node tables that it shares with `meridian member`.
+//!
+//! A new column is one entry in [`STATUS_COLUMNS`]. Its value comes from the message `Node` in `admin.proto`.
 
 use std::io::{self, Write};
+use std::time::Duration;
 
+use clap::{Args, ValueEnum};
 use meridian_client::proto::admin::node::Service;
-use meridian_client::proto::admin::{self, ClusterStatusResponse, Node as Message};
+use meridian_client::proto::admin::{
+    Answers, ClusterStatusResponse, Drill, Node as Message, Placement, Vitals,
+};
+use meridian_client::{Client, Error};
 use serde::Serialize;
+use tokio::time::{Instant, sleep};
 
-use super::placement::Placement;
-use crate::table::Table;
-use crate::view::{View, clean, span};
+use crate::error::Problem;
+use crate::exit;
+use crate::flags::up_to_an_hour;
+use crate::output::{End, Output};
+use crate::table::{Column, write_table};
+use crate::text::{clean, span};
+use crate::view::View;
 
-/// `status`
+const STATUS_COLUMNS: &[Column<Node>] = &[
+    ("ID", |node, _| node.id.to_string()),
+    ("REGION", |node, _| node.region.clone()),
+    ("ZONE", |node, _| node.zone.clone()),
+    ("ROLE", |node, _| node.role_label()),
+    ("HEALTH", |node, _| node.health().into()),
+    ("TERM", |node, _| node.term.to_string()),
+    ("APPLIED", |node, _| node.applied_index.to_string()),
+    ("LAG", |node, _| node.lag.to_string()),
+    ("STALENESS", |node, _| node.staleness_ms.map_or("unknown".into(), span)),
+    ("STREAMS", |node, _| node.streams.to_string()),
+    ("ADDRESS", |node, _| node.grpc_address.clone()),
+];
+
+pub(super) const MEMBER_COLUMNS: &[Column<Node>] = &[
+    ("ID", |node, _| node.id.to_string()),
+    ("REGION", |node, _| node.region.clone()),
+    ("ZONE", |node, _| node.zone.clone()),
+    ("ROLE", |node, _| node.role_label()),
+    ("LAG", |node, _| node.lag.to_string()),
+    ("PEERS", |node, _| node.peer_address.clone()),
+    ("CLIENTS", |node, _| node.grpc_address.clone()),
+];
+
+/// Pause between status requests while a command waits. Each request fans out to every node.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(300);
+
+#[derive(Clone, Debug, Args)]
+pub struct StatusArgs {
+    /// End with 10 when there are problems, for probes and scripts
+    #[arg(long)]
+    pub check: bool,
+    /// Ask until it is so, and then show it; end with 11 when it does not come to it in time
+    #[arg(long, value_enum, value_name = "WHAT")]
+    pub wait: Option<WaitFor>,
+    /// How long to wait
+    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = up_to_an_hour, requires = "wait")]
+    pub timeout: Duration,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum WaitFor {
+    /// No problems, and every node well or out of service on purpose
+    Healthy,
+}
+
+pub(crate) async fn run(client: &Client, args: StatusArgs, output: Output) -> Result<(), End> {
+    let StatusArgs { check, wait, timeout } = args;
+    let deadline = Instant::now() + timeout;
+    let (seen, is_well) = loop {
+        let seen = client.cluster_status().await.map(Status::from);
+        let is_well = seen.as_ref().is_ok_and(Status::is_well);
+        // A starting node fails in several ways, but a wrong token stays wrong.
+        let is_final = seen.as_ref().is_err_and(|error| !error.is_retryable());
+        if wait.is_none() || is_well || is_final || Instant::now() + POLL_INTERVAL >= deadline {
+            break (seen, is_well);
+        }
+        sleep(POLL_INTERVAL).await;
+    };
+    output.show(&seen.map_err(not_even_status)?)?;
+    match (is_well, wait.is_some(), check) {
+        (true, _, _) | (false, false, false) => Ok(()),
+        (false, true, _) => Err(End::Told(exit::NOT_IN_TIME)),
+        (false, false, true) => Err(End::Told(exit::UNHEALTHY)),
+    }
+}
+
+pub(super) fn not_even_status(error: Error) -> Problem {
+    match error {
+        Error::Unavailable { .. } => Problem::from(error).hint(
+            "none of these endpoints answers as a node; each node's own log says how it is, and `curl ADMIN/readyz` asks \
+             one that runs. If others are left, name them with --endpoints or MERIDIAN_ENDPOINTS",
+        ),
+        error => error.into(),
+    }
+}
+
 #[derive(Serialize)]
 pub(crate) struct Status {
     cluster_id: String,
@@ -21,14 +109,8 @@ pub(crate) struct Status {
     placement: Placement,
 }
 
-/// `member list`
 #[derive(Serialize)]
-pub(crate) struct Members {
-    members: Vec<Node>,
-}
-
-#[derive(Serialize)]
-pub(crate) struct Node {
+pub(super) struct Node {
     id: u64,
     region: String,
     zone: String,
@@ -69,76 +151,11 @@ pub(crate) struct Node {
     clock_ahead_ms: Option<i64>,
 }
 
-#[derive(Serialize)]
-struct Answers {
-    good: u64,
-    failed: u64,
-    /// Over so long, and no longer than its process runs.
-    window_ms: u64,
-}
-
-/// What is 0 is not known, but for `connections` and what a new node has not begun to count.
-#[derive(Serialize)]
-struct Vitals {
-    /// Of the file system with its data directory.
-    disk_free_bytes: u64,
-    disk_total_bytes: u64,
-    /// What the data directory takes.
-    data_bytes: u64,
-    open_descriptors: u64,
-    /// Absent: any number.
-    descriptors_max: Option<u64>,
-    connections: u64,
-    /// As many as the machine and the configuration allow together.
-    connections_max: u64,
-    connections_configured: u64,
-    heartbeat_interval_ms: u64,
-    election_timeout_max_ms: u64,
-    certificates: Vec<Certificate>,
-    /// From a voter to the other voters, from a learner to the leader.
-    round_trips: Vec<RoundTrip>,
-    configuration_warnings: Vec<String>,
-}
-
-#[derive(Serialize)]
-struct Certificate {
-    /// Which setting names its file.
-    setting: String,
-    expires_at_ms: u64,
-}
-
-#[derive(Serialize)]
-struct RoundTrip {
-    node: u64,
-    micros: u64,
-}
-
-#[derive(Serialize)]
-struct Drill {
-    id: String,
-    purpose: String,
-    operator: String,
-    cut_from: Vec<u64>,
-    ends_in_ms: u64,
-}
-
 impl From<ClusterStatusResponse> for Status {
     fn from(answer: ClusterStatusResponse) -> Self {
-        let ClusterStatusResponse { cluster_id, answered_by, nodes, problems, placement, diagnoses: _ } =
-            answer;
-        Self {
-            cluster_id,
-            answered_by,
-            nodes: nodes.into_iter().map(Node::from).collect(),
-            problems,
-            placement: placement.unwrap_or_default().into(),
-        }
-    }
-}
-
-impl From<Vec<Message>> for Members {
-    fn from(nodes: Vec<Message>) -> Self {
-        Self { members: nodes.into_iter().map(Node::from).collect() }
+        let ClusterStatusResponse { cluster_id, answered_by, nodes, problems, placement, .. } = answer;
+        let nodes = nodes.into_iter().map(Node::from).collect();
+        Self { cluster_id, answered_by, nodes, problems, placement: placement.unwrap_or_default() }
     }
 }
 
@@ -166,46 +183,10 @@ impl From<Message> for Node {
             streams: node.streams,
             peer_address: node.peer_address,
             wants_vote: node.wants_vote,
-            answers: node.answers.map(|admin::Answers { good, failed, window_ms }| Answers {
-                good,
-                failed,
-                window_ms,
-            }),
-            drill: node.drill.map(|admin::Drill { id, purpose, operator, cut_from, ends_in_ms }| Drill {
-                id,
-                purpose,
-                operator,
-                cut_from,
-                ends_in_ms,
-            }),
-            vitals: node.vitals.map(Vitals::from),
+            answers: node.answers,
+            drill: node.drill,
+            vitals: node.vitals,
             clock_ahead_ms: node.clock_ahead_ms,
-        }
-    }
-}
-
-impl From<admin::Vitals> for Vitals {
-    fn from(vitals: admin::Vitals) -> Self {
-        let certificates = vitals.certificates.into_iter();
-        let round_trips = vitals.round_trips.into_iter();
-        Self {
-            disk_free_bytes: vitals.disk_free_bytes,
-            disk_total_bytes: vitals.disk_total_bytes,
-            data_bytes: vitals.data_bytes,
-            open_descriptors: vitals.open_descriptors,
-            descriptors_max: vitals.descriptors_max,
-            connections: vitals.connections,
-            connections_max: vitals.connections_max,
-            connections_configured: vitals.connections_configured,
-            heartbeat_interval_ms: vitals.heartbeat_interval_ms,
-            election_timeout_max_ms: vitals.election_timeout_max_ms,
-            certificates: certificates
-                .map(|admin::Certificate { setting, expires_at_ms }| Certificate { setting, expires_at_ms })
-                .collect(),
-            round_trips: round_trips
-                .map(|admin::RoundTrip { node, micros }| RoundTrip { node, micros })
-                .collect(),
-            configuration_warnings: vitals.configuration_warnings,
         }
     }
 }
@@ -224,7 +205,7 @@ impl Node {
         matches!(self.service, Some("draining" | "drained"))
     }
 
-    fn standing(&self) -> String {
+    fn role_label(&self) -> String {
         match (self.is_leader, self.wants_vote) {
             (true, _) => "leader".to_owned(),
             (false, true) => format!("{}, wants a vote", self.role),
@@ -251,70 +232,19 @@ fn service_name(service: Service) -> Option<&'static str> {
 }
 
 impl View for Status {
-    fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+    fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         for problem in &self.problems {
             writeln!(to, "PROBLEM: {}", clean(problem))?;
         }
-        let mut table = Table::new([
-            "ID",
-            "REGION",
-            "ZONE",
-            "ROLE",
-            "HEALTH",
-            "TERM",
-            "APPLIED",
-            "LAG",
-            "STALENESS",
-            "STREAMS",
-            "ADDRESS",
-        ]);
-        for node in &self.nodes {
-            table.row([
-                node.id.to_string(),
-                node.region.clone(),
-                node.zone.clone(),
-                node.standing(),
-                node.health().to_owned(),
-                node.term.to_string(),
-                node.applied_index.to_string(),
-                node.lag.to_string(),
-                node.staleness_ms.map_or_else(|| "unknown".to_owned(), span),
-                node.streams.to_string(),
-                node.grpc_address.clone(),
-            ]);
-        }
-        table.write(to)?;
+        write_table(STATUS_COLUMNS, &self.nodes, now_ms, to)?;
         for node in self.nodes.iter().filter(|node| !node.problem.is_empty()) {
             writeln!(to, "node {}: {}", node.id, clean(&node.problem))?;
         }
-        if self.placement.is_set() {
-            writeln!(to, "{}", self.placement.sentence())?;
+        if self.placement.version > 0 {
+            self.placement.text(now_ms, to)?;
         }
         writeln!(to, "cluster {}, answered by node {}", clean(&self.cluster_id), self.answered_by)
     }
-}
-
-impl View for Members {
-    fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        members_table(&self.members, to)
-    }
-}
-
-/// Who belongs to the cluster, without how each is.
-pub(crate) fn members_table(members: &[Node], to: &mut dyn Write) -> io::Result<()> {
-    let mut table = Table::new(["ID", "REGION", "ZONE", "ROLE", "LAG", "PEERS", "CLIENTS"]);
-    for node in members {
-        table.row([
-            node.id.to_string(),
-            node.region.clone(),
-            node.zone.clone(),
-            node.standing(),
-            node.lag.to_string(),
-            node.peer_address.clone(),
-            node.grpc_address.clone(),
-        ]);
-    }
-    table.write(to)
 }
 
 #[cfg(test)]
@@ -322,7 +252,8 @@ mod tests {
     use meridian_client::proto::admin;
 
     use super::*;
-    use crate::view::golden::{NOW_MS, check};
+    use crate::view::golden::{NOW_MS, check, written};
+    use crate::view::{OutputFormat, list};
 
     fn leader() -> Message {
         Message {
@@ -404,7 +335,7 @@ mod tests {
             (vec![drained], &[], false),
             (vec![], &[], false),
             (vec![leader(), dead()], &[], false),
-            (vec![leader()], &["nobody leads"], false),
+            (vec![leader()], &["no node leads"], false),
         ] {
             assert_eq!(status(nodes, problems, None).is_well(), well);
         }
@@ -423,11 +354,11 @@ mod tests {
             grpc_address: "10.0.0.6:7400".into(),
             ..Message::default()
         };
-        let mut text = Vec::new();
-        let written = Members::from(vec![leader(), learner]).text(NOW_MS, &mut text);
-        assert!(written.is_ok());
         assert_eq!(
-            String::from_utf8_lossy(&text),
+            written(
+                &list("members", vec![leader().into(), learner.into()], MEMBER_COLUMNS),
+                OutputFormat::Text
+            ),
             "ID  REGION   ZONE  ROLE                   LAG  PEERS           CLIENTS\n\
              1   us-east  a     leader                 0    127.0.0.1:7401  127.0.0.1:7400\n\
              6   eu-west  b     learner, wants a vote  7    10.0.0.6:7401   10.0.0.6:7400\n"

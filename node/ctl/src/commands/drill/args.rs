@@ -5,13 +5,10 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
-use crate::args::cluster::node_id;
-use crate::args::examples;
-use crate::exit::exit_codes;
-use crate::flags::up_to_five_minutes;
+use crate::exit::examples;
+use crate::flags::{node_id, up_to_five_minutes};
 use crate::names::{EnvironmentName, Name};
 
-/// `meridian drill …`
 #[derive(Clone, Debug, Subcommand)]
 pub enum DrillCommand {
     /// Let another voter lead, and see who notices
@@ -67,7 +64,6 @@ pub enum DrillCommand {
     },
 }
 
-/// What all drills take.
 #[derive(Clone, Debug, Args)]
 pub struct Manner {
     /// Publish all the while to this environment, which must be empty or hold nothing but what drills published. Without

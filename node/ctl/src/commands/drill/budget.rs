@@ -5,7 +5,7 @@
 
 use meridian_client::proto::admin::{Answers, Node};
 
-use crate::view::span;
+use crate::text::span;
 
 /// One answer in so many may fail: 99.99 %.
 const ANSWERS_PER_FAILURE: u64 = 10_000;
@@ -19,7 +19,7 @@ const PERCENT_MIN: u64 = 25;
 
 /// What readers have left.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Budget {
+pub(super) struct Budget {
     good: u64,
     failed: u64,
     /// Of the node that remembers furthest back.
@@ -27,7 +27,7 @@ pub(crate) struct Budget {
 }
 
 impl Budget {
-    pub(crate) fn of(nodes: &[Node]) -> Self {
+    pub(super) fn of(nodes: &[Node]) -> Self {
         let mut budget = Self { good: 0, failed: 0, window_ms: 0 };
         for Answers { good, failed, window_ms } in nodes.iter().filter_map(|node| node.answers) {
             budget.good = budget.good.saturating_add(good);
@@ -48,12 +48,12 @@ impl Budget {
         100_u64.saturating_sub(spent.try_into().unwrap_or(u64::MAX))
     }
 
-    pub(crate) fn is_low(&self) -> bool {
+    pub(super) fn is_low(&self) -> bool {
         self.left_percent() < PERCENT_MIN
     }
 
     /// One line for people.
-    pub(crate) fn text(&self) -> String {
+    pub(super) fn text(&self) -> String {
         let Self { failed, window_ms, .. } = self;
         let counted =
             format!("{failed} of {} answers to readers failed in {}", self.answers(), span(*window_ms));

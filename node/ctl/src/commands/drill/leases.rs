@@ -13,9 +13,10 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use super::plan::Plan;
+use super::plan::{Fault, Plan};
+use super::report::Ending;
 use crate::error::Problem;
-use crate::view::Ending;
+use crate::text::millis;
 
 /// What a node does for a drill ends so long after it last heard of it.
 const LEASE: Duration = Duration::from_secs(6);
@@ -27,7 +28,7 @@ const RENEWED_EVERY: Duration = Duration::from_millis(1_500);
 const DEADLINE: Duration = Duration::from_secs(2);
 
 /// All nodes that take part.
-pub(crate) struct Leases {
+pub(super) struct Leases {
     clients: BTreeMap<u64, Client>,
     message: HoldDrillRequest,
     cut: Option<(u64, Vec<u64>)>,
@@ -45,7 +46,7 @@ enum Stage {
 
 impl Leases {
     /// Asks nobody yet.
-    pub(crate) fn new(
+    pub(super) fn new(
         options: &Options,
         drill: Uuid,
         plan: &Plan,
@@ -64,25 +65,25 @@ impl Leases {
         let message = HoldDrillRequest {
             drill: drill.to_string(),
             purpose: plan.purpose.clone(),
-            lease_ms: super::millis(LEASE),
+            lease_ms: millis(LEASE),
             undrain: plan.drained.clone(),
             ..HoldDrillRequest::default()
         };
         // Only a cut names one node that is hurt.
         let cut = match &plan.fault {
-            super::Fault::PeerCut { node, .. } => Some((*node, plan.cut_from.clone())),
+            Fault::PeerCut { node, .. } => Some((*node, plan.cut_from.clone())),
             _ => None,
         };
         Ok(Self { clients, message, cut, stage: Mutex::new(Stage::Nothing) })
     }
 
     /// Lets all nodes take part. The leader writes down who drills what.
-    pub(crate) async fn begin(&self) -> Result<(), Error> {
+    pub(super) async fn begin(&self) -> Result<(), Error> {
         self.enter(Stage::TakePart).await
     }
 
     /// Cuts off whom the plan cuts off.
-    pub(crate) async fn cut(&self) -> Result<(), Error> {
+    pub(super) async fn cut(&self) -> Result<(), Error> {
         self.enter(Stage::Cut).await
     }
 
@@ -94,7 +95,7 @@ impl Leases {
     }
 
     /// Renews them until one is lost: says which, and why.
-    pub(crate) async fn lost(&self) -> String {
+    pub(super) async fn lost(&self) -> String {
         let mut renewed: BTreeMap<u64, Instant> = BTreeMap::new();
         loop {
             sleep(RENEWED_EVERY).await;
@@ -114,7 +115,7 @@ impl Leases {
     }
 
     /// Ends the part of every node that can be reached; that of others ends by itself.
-    pub(crate) async fn end(&self, ending: &Ending) {
+    pub(super) async fn end(&self, ending: &Ending) {
         let stage = self.stage.lock().await;
         if *stage != Stage::Nothing {
             let purpose = format!("{}: {ending}", self.message.purpose);
@@ -139,9 +140,9 @@ impl Leases {
 }
 
 /// Where clients reach a node, in its region. TLS is spoken there as this command was told to speak it.
-pub(crate) fn endpoint(options: &Options, node: &Node) -> Result<Endpoint, Problem> {
+pub(super) fn endpoint(options: &Options, node: &Node) -> Result<Endpoint, Problem> {
     let Node { region, grpc_address, .. } = node;
-    let wrong = |error| Problem::local(format!("node {} is at no address: {error}", node.id));
+    let wrong = |error| Problem::local(format!("node {} has no valid address: {error}", node.id));
     let endpoint = format!("{region}={grpc_address}").parse().map_err(wrong)?;
     Ok(options.with_scheme(endpoint))
 }

@@ -5,18 +5,19 @@ use std::collections::BTreeSet;
 use meridian_client::proto::admin::node::Service;
 use meridian_client::proto::admin::{ClusterStatusResponse, Node};
 
-use crate::view::clean;
+use crate::commands::placement::find_leader;
+use crate::text::{clean, id_list};
 
 /// The fault, as it was asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Fault {
+pub(super) enum Fault {
     LeaderTransfer { to: Option<u64> },
     RegionDrain { region: String },
     PeerCut { node: u64, from: Vec<String> },
 }
 
 impl Fault {
-    pub(crate) fn name(&self) -> &'static str {
+    pub(super) fn name(&self) -> &'static str {
         match self {
             Self::LeaderTransfer { .. } => "leader-transfer",
             Self::RegionDrain { .. } => "region-drain",
@@ -27,24 +28,24 @@ impl Fault {
 
 /// A fault that the cluster can bear.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Plan {
-    pub(crate) fault: Fault,
+pub(super) struct Plan {
+    pub(super) fault: Fault,
     /// One sentence, also for the journal.
-    pub(crate) purpose: String,
-    pub(crate) leader: u64,
+    pub(super) purpose: String,
+    pub(super) leader: u64,
     /// Nodes that are out of service meanwhile.
-    pub(crate) drained: Vec<u64>,
+    pub(super) drained: Vec<u64>,
     /// Members that one node is cut off from meanwhile.
-    pub(crate) cut_from: Vec<u64>,
+    pub(super) cut_from: Vec<u64>,
     /// Who has to take part: all voters, and whoever is hurt.
-    pub(crate) nodes: Vec<u64>,
+    pub(super) nodes: Vec<u64>,
 }
 
 impl Plan {
     /// The error says what stands against it, which nothing overrides.
-    pub(crate) fn new(fault: Fault, status: &ClusterStatusResponse) -> Result<Self, String> {
+    pub(super) fn new(fault: Fault, status: &ClusterStatusResponse) -> Result<Self, String> {
         let nodes = status.nodes.as_slice();
-        let leader = leader(nodes).ok_or("nobody leads")?;
+        let leader = find_leader(nodes).ok_or("no node leads")?.id;
         let (purpose, hurt, cut_from) = match &fault {
             Fault::LeaderTransfer { to: Some(to) } if *to == leader => {
                 return Err(format!("node {to} leads already: name another one"));
@@ -55,11 +56,11 @@ impl Plan {
             }
             Fault::RegionDrain { region } => {
                 let hurt = in_region(nodes, region)?;
-                (format!("region-drain: {region} (node {}) out of service", list(&hurt)), hurt, vec![])
+                (format!("region-drain: {region} (node {}) out of service", id_list(&hurt)), hurt, vec![])
             }
             Fault::PeerCut { node, from } => {
                 let cut_from = peers(nodes, *node, from)?;
-                let purpose = format!("peer-cut: node {node} cut off from node {}", list(&cut_from));
+                let purpose = format!("peer-cut: node {node} cut off from node {}", id_list(&cut_from));
                 (purpose, vec![*node], cut_from)
             }
         };
@@ -73,7 +74,7 @@ impl Plan {
         if left < majority {
             return Err(format!(
                 "without node {} there would be {left} of {voters} voters, and {majority} are needed to publish",
-                list(&hurt)
+                id_list(&hurt)
             ));
         }
         let drained = if matches!(fault, Fault::RegionDrain { .. }) { hurt.clone() } else { vec![] };
@@ -84,7 +85,7 @@ impl Plan {
 
 /// Whether all is as well as it was: every node that was, and no problem that was not there before. Answers who leads; the
 /// error says what is missing.
-pub(crate) fn is_well(before: &ClusterStatusResponse, now: &ClusterStatusResponse) -> Result<u64, String> {
+pub(super) fn is_well(before: &ClusterStatusResponse, now: &ClusterStatusResponse) -> Result<u64, String> {
     let was_fit: BTreeSet<u64> =
         before.nodes.iter().filter(|node| is_fit(node).is_ok()).map(|node| node.id).collect();
     for node in now.nodes.iter().filter(|node| was_fit.contains(&node.id)) {
@@ -92,7 +93,7 @@ pub(crate) fn is_well(before: &ClusterStatusResponse, now: &ClusterStatusRespons
     }
     match now.problems.iter().find(|problem| !before.problems.contains(problem)) {
         Some(problem) => Err(clean(problem).into_owned()),
-        None => leader(&now.nodes).ok_or_else(|| "nobody leads".to_owned()),
+        None => Ok(find_leader(&now.nodes).ok_or("no node leads")?.id),
     }
 }
 
@@ -117,11 +118,6 @@ fn is_voter(node: &Node) -> bool {
     node.role == "voter"
 }
 
-/// One that was cut off may still say that it leads: the higher term is the one that holds.
-fn leader(nodes: &[Node]) -> Option<u64> {
-    nodes.iter().filter(|node| node.is_leader).max_by_key(|node| node.term).map(|node| node.id)
-}
-
 fn in_region(nodes: &[Node], region: &str) -> Result<Vec<u64>, String> {
     let found: Vec<u64> = nodes.iter().filter(|node| node.region == region).map(|node| node.id).collect();
     if !found.is_empty() {
@@ -136,13 +132,13 @@ fn in_region(nodes: &[Node], region: &str) -> Result<Vec<u64>, String> {
 fn peers(nodes: &[Node], node: u64, from: &[String]) -> Result<Vec<u64>, String> {
     let is_member = |id: u64| nodes.iter().any(|node| node.id == id);
     if !is_member(node) {
-        return Err(format!("node {node} is no member"));
+        return Err(format!("node {node} is not a member"));
     }
     let mut meant = BTreeSet::new();
     for name in from {
         match name.parse() {
             Ok(id) if is_member(id) => drop(meant.insert(id)),
-            Ok(id) => return Err(format!("node {id} is no member")),
+            Ok(id) => return Err(format!("node {id} is not a member")),
             Err(_) => meant.extend(in_region(nodes, name)?),
         }
     }
@@ -151,13 +147,9 @@ fn peers(nodes: &[Node], node: u64, from: &[String]) -> Result<Vec<u64>, String>
     }
     meant.remove(&node);
     match meant.is_empty() {
-        true => Err(format!("node {node} has nobody to be cut off from")),
+        true => Err(format!("node {node} has no peer to be cut off from")),
         false => Ok(meant.into_iter().collect()),
     }
-}
-
-fn list(nodes: &[u64]) -> String {
-    nodes.iter().map(u64::to_string).collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]
@@ -216,7 +208,7 @@ mod tests {
             assert!(refused.contains(says), "{refused:?} should contain {says:?}");
         };
         let transfer = || Fault::LeaderTransfer { to: None };
-        check(transfer(), |nodes| nodes[0].is_leader = false, "nobody leads");
+        check(transfer(), |nodes| nodes[0].is_leader = false, "no node leads");
         check(transfer(), |nodes| nodes[3].healthy = false, "node 4 is not well");
         check(transfer(), |nodes| nodes[3].service = Service::Drained.into(), "`meridian undrain 4`");
         check(transfer(), |nodes| nodes[3].drill = Some(Drill::default()), "node 4 takes part in a drill");
@@ -226,10 +218,10 @@ mod tests {
         check(drain("a"), |nodes| nodes.truncate(3), "without node 1, 2 there would be 1 of 3 voters");
         check(drain("x"), |_| {}, "there are a, b, c, d");
         check(drain("d"), |nodes| nodes[5].healthy = false, "node 6 is not well");
-        check(cut(7, &[]), |_| {}, "node 7 is no member");
-        check(cut(1, &["9"]), |_| {}, "node 9 is no member");
+        check(cut(7, &[]), |_| {}, "node 7 is not a member");
+        check(cut(1, &["9"]), |_| {}, "node 9 is not a member");
         check(cut(1, &["x"]), |_| {}, "no node is in region \"x\"");
-        check(cut(5, &["c"]), |_| {}, "nobody to be cut off from");
+        check(cut(5, &["c"]), |_| {}, "no peer to be cut off from");
         // A learner that nobody touches may be ill.
         let mut status = cluster();
         status.nodes[5].healthy = false;
@@ -254,6 +246,6 @@ mod tests {
         check(|now| now.problems.push("new".into()), Err("new"));
         check(|now| now.nodes[1].healthy = false, Err("node 2"));
         check(|now| now.nodes[1].service = Service::Draining.into(), Err("node 2 is out of service"));
-        check(|now| now.nodes[0].is_leader = false, Err("nobody leads"));
+        check(|now| now.nodes[0].is_leader = false, Err("no node leads"));
     }
 }

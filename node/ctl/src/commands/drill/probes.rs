@@ -9,16 +9,21 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use meridian_client::proto::admin::{ClusterStatusResponse, PublishRequest};
+use meridian_client::proto::config::Format;
 use meridian_client::{Client, Endpoint, Error, Options, Reader};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use uuid::Uuid;
 
-use super::{CANARY, FORMAT, leases, millis};
+use super::leases;
+use super::report::{Observed, Publishes, Reads};
 use crate::error::Problem;
 use crate::names::EnvironmentName;
-use crate::view::{Observed, Publishes, Reads};
+use crate::text::millis;
+
+/// Starts the message of each release that a drill publishes, so that the next drill recognises it.
+pub(super) const CANARY: &str = "drill ";
 
 /// Of each region, and between two publishes.
 const EVERY: Duration = Duration::from_millis(200);
@@ -34,7 +39,7 @@ const FAILED_READS_MAX: u64 = 3;
 
 /// Where the drill is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Phase {
+pub(super) enum Phase {
     Before,
     During,
     After,
@@ -42,7 +47,7 @@ pub(crate) enum Phase {
 }
 
 /// The applications. Dropping it ends them at once.
-pub(crate) struct Probes {
+pub(super) struct Probes {
     phase: watch::Sender<Phase>,
     seen: Arc<Seen>,
     tasks: JoinSet<()>,
@@ -64,7 +69,7 @@ struct Counts {
 
 impl Probes {
     /// Begins to read in every region, and to publish if there is an environment for it.
-    pub(crate) fn start(
+    pub(super) fn start(
         options: &Options,
         status: &ClusterStatusResponse,
         read: EnvironmentName,
@@ -95,12 +100,12 @@ impl Probes {
     }
 
     /// What begins from here on belongs to this phase.
-    pub(crate) fn enter(&self, phase: Phase) {
+    pub(super) fn enter(&self, phase: Phase) {
         self.phase.send_replace(phase);
     }
 
     /// Waits until applications fail more than can be borne.
-    pub(crate) async fn trouble(&self) -> String {
+    pub(super) async fn trouble(&self) -> String {
         let mut trouble = self.seen.trouble.subscribe();
         match trouble.wait_for(Option::is_some).await.map(|trouble| trouble.clone()) {
             Ok(Some(why)) => why,
@@ -110,7 +115,7 @@ impl Probes {
     }
 
     /// For whoever looks on.
-    pub(crate) fn so_far(&self) -> String {
+    pub(super) fn so_far(&self) -> String {
         let counts = self.seen.counts();
         let reads: u64 = counts.reads.values().map(|reads| reads.good + reads.failed).sum();
         let reads = format!("{reads} reads, {} failed", counts.failed_reads);
@@ -123,7 +128,7 @@ impl Probes {
     }
 
     /// Lets them finish what they have begun. Answers with what they saw.
-    pub(crate) async fn end(self) -> Observed {
+    pub(super) async fn end(self) -> Observed {
         self.enter(Phase::Over);
         self.tasks.join_all().await;
         let mut counts = self.seen.counts();
@@ -229,12 +234,12 @@ async fn keep_publishing(
 }
 
 /// What a drill publishes, which the next one knows by its message.
-pub(crate) fn canary(environment: &EnvironmentName, drill: &str, number: u64) -> PublishRequest {
+pub(super) fn canary(environment: &EnvironmentName, drill: &str, number: u64) -> PublishRequest {
     let document = serde_json::json!({ "drill": drill, "publish": number }).to_string();
     PublishRequest {
         project: environment.project.to_string(),
         environment: environment.environment.to_string(),
-        format: FORMAT.into(),
+        format: Format::Json.into(),
         document: document.into(),
         message: format!("{CANARY}{drill}"),
         ..PublishRequest::default()

@@ -5,14 +5,14 @@ use std::io::{self, Write};
 
 use serde::Serialize;
 
-use crate::table::Table;
-use crate::view::{View, clean, span};
+use crate::table::{Column, write_table};
+use crate::text::{clean, span};
+use crate::view::View;
 
 /// Longest time without a publish that a drill may cost: an election whose first round fails, on the slowest clocks that
 /// nodes can be given, and the client's way to the new leader.
 const GAP_MAX_MS: u64 = 5_000;
 
-/// `drill`
 #[derive(Serialize)]
 pub(crate) struct DrillReport {
     pub(crate) drill: String,
@@ -127,26 +127,23 @@ impl DrillReport {
 }
 
 impl View for DrillReport {
-    fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+    fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         self.broken.iter().try_for_each(|why| writeln!(to, "BROKEN: {}", clean(why)))?;
         match &self.ending {
-            Ending::AsPlanned if self.broken.is_empty() => writeln!(to, "KEPT: nobody noticed")?,
+            Ending::AsPlanned if self.broken.is_empty() => writeln!(to, "KEPT: no client noticed")?,
             Ending::AsPlanned => {}
             Ending::Aborted(_) => writeln!(to, "NO VERDICT: {}", self.ending)?,
         }
         let lasted = span(self.ended_at_ms.saturating_sub(self.began_at_ms));
         writeln!(to, "{}; {lasted} in all", clean(&self.purpose))?;
-        let mut table = Table::new(["REGION", "PHASE", "READS", "FAILED", "SLOWEST"]);
-        for reads in &self.observed.reads {
-            table.row([
-                reads.region.clone(),
-                reads.phase.to_owned(),
-                (reads.good + reads.failed).to_string(),
-                reads.failed.to_string(),
-                format!("{} ms", reads.slowest_ms),
-            ]);
-        }
-        table.write(to)?;
+        const COLUMNS: &[Column<Reads>] = &[
+            ("REGION", |reads, _| reads.region.clone()),
+            ("PHASE", |reads, _| reads.phase.into()),
+            ("READS", |reads, _| (reads.good + reads.failed).to_string()),
+            ("FAILED", |reads, _| reads.failed.to_string()),
+            ("SLOWEST", |reads, _| format!("{} ms", reads.slowest_ms)),
+        ];
+        write_table(COLUMNS, &self.observed.reads, now_ms, to)?;
         match &self.observed.publishes {
             None => writeln!(to, "publishing was not watched: name an environment for it with --publish")?,
             Some(Publishes { environment, good, failed, slowest_ms, longest_gap_ms, .. }) => writeln!(
@@ -174,7 +171,8 @@ impl View for DrillReport {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::view::golden::check;
+    use crate::view::OutputFormat;
+    use crate::view::golden::{check, written};
 
     fn report() -> DrillReport {
         let reads =
@@ -206,7 +204,7 @@ mod tests {
     fn a_drill_that_nobody_noticed() {
         check(
             &report().judged(),
-            "KEPT: nobody noticed\n\
+            "KEPT: no client noticed\n\
              leader-transfer: node 1 hands over to node 2; 7.5s in all\n\
              REGION  PHASE   READS  FAILED  SLOWEST\n\
              a       before  10     0       4 ms\n\
@@ -222,9 +220,7 @@ mod tests {
     fn what_ended_early_proves_nothing() {
         let report = DrillReport { ending: Ending::Aborted("interrupted".into()), ..report() }.judged();
         assert!(report.broken.is_empty() && !report.is_kept());
-        let mut text = Vec::new();
-        assert!(report.text(0, &mut text).is_ok());
-        let text = String::from_utf8_lossy(&text).into_owned();
+        let text = written(&report, OutputFormat::Text);
         assert!(text.starts_with("NO VERDICT: ended early: interrupted\n"), "{text}");
     }
 
@@ -244,9 +240,9 @@ mod tests {
         check(
             |report| {
                 let reads = &mut report.observed.reads[1];
-                (reads.failed, reads.last_failure) = (2, Some("nobody answers".into()));
+                (reads.failed, reads.last_failure) = (2, Some("no node answers".into()));
             },
-            Some("2 reads failed in a during the fault, the last one: nobody answers"),
+            Some("2 reads failed in a during the fault, the last one: no node answers"),
         );
         fn publishes(report: &mut DrillReport) -> &mut Publishes {
             report.observed.publishes.get_or_insert_with(|| Publishes::new(String::new()))

@@ -6,7 +6,7 @@ use serde_json::value::RawValue;
 
 /// Serializes a document as the JSON it is. Numbers keep their spelling and keys their order. What is not JSON becomes
 /// a string, so that the line around it stays readable.
-pub(crate) fn embedded<S: Serializer>(document: &Bytes, serializer: S) -> Result<S::Ok, S::Error> {
+pub(super) fn embedded<S: Serializer>(document: &Bytes, serializer: S) -> Result<S::Ok, S::Error> {
     let parsed = serde_json::from_slice::<&RawValue>(document);
     match parsed.and_then(|json| RawValue::from_string(without_layout(json.get()))) {
         Ok(json) => json.serialize(serializer),

@@ -14,12 +14,12 @@ use std::fs::{self, DirEntry};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use meridian_client::proto::admin::Quota;
 use serde::Deserialize;
 
-use crate::args::DocumentFormat;
 use crate::error::Problem;
+use crate::format::{DocumentFormat, file_endings};
 use crate::names::{EnvironmentName, NameError};
-use crate::view::Quota;
 
 /// All that a directory says, by name; something at least.
 #[derive(Debug)]
@@ -36,13 +36,6 @@ pub(crate) struct ConfigFile {
     pub(crate) format: DocumentFormat,
     pub(crate) path: PathBuf,
 }
-
-/// Longer ends come first.
-const ENDS: [(&str, DocumentFormat); 3] = [
-    (".statsig.json", DocumentFormat::Statsig),
-    (".flagd.json", DocumentFormat::Flagd),
-    (".json", DocumentFormat::Json),
-];
 
 /// `project.toml`
 #[derive(Deserialize)]
@@ -97,11 +90,9 @@ fn config(project: &DirEntry, file: &DirEntry) -> Result<ConfigFile, Problem> {
     let path = file.path();
     let wrong = |why: String| Problem::local(format!("{}: {why}", path.display()));
     let (project, file) = (name(project), name(file));
-    let found = ENDS.iter().find_map(|(end, format)| Some((file.strip_suffix(end)?, *format)));
-    let Some((environment, format)) = found else {
-        return Err(wrong("is no config".to_owned()).hint(
-            "name it ENVIRONMENT.json, .statsig.json or .flagd.json, or let its name begin with a dot",
-        ));
+    let Some((environment, format)) = DocumentFormat::split_file_name(&file) else {
+        let hint = format!("name it ENVIRONMENT{}, or let its name begin with a dot", file_endings());
+        return Err(wrong("is not a config".to_owned()).hint(hint));
     };
     let environment =
         format!("{project}/{environment}").parse().map_err(|error: NameError| wrong(error.to_string()))?;
@@ -155,8 +146,8 @@ mod tests {
     fn what_would_never_arrive_is_refused() {
         for (files, told) in [
             (&["shop/production.jsn"][..], "name it ENVIRONMENT.json"),
-            (&["shop/production.yaml"], "is no config"),
-            (&["shop/live/eu.json"], "live: is no config"),
+            (&["shop/production.yaml"], "is not a config"),
+            (&["shop/live/eu.json"], "live: is not a config"),
             (&["shop/.json", "shop/a b.json"], "spaces, slashes"),
             (&["shop/live.json", "shop/live.flagd.json"], "for the same environment"),
             (&["README.md"], "holds no configs"),
@@ -176,9 +167,7 @@ mod tests {
         fs::write(&file, "limit = { requests_per_second = 500, burst = 1000 }").unwrap();
         let Directory { configs, limits } = read(directory.path()).unwrap();
         assert!(configs.is_empty());
-        let [(project, limit)] = limits.as_slice() else { panic!("{limits:?}") };
-        let shown = "500 requests a second, 1000 at once, on each node";
-        assert_eq!((project.as_str(), limit.to_string().as_str()), ("shop", shown));
+        assert_eq!(limits, [("shop".to_owned(), Quota { requests_per_second: 500.0, burst: 1_000 })]);
         fs::write(&file, "limit = { rate = 500 }").unwrap();
         let problem = read(directory.path()).unwrap_err().text();
         assert!(problem.contains("shop/project.toml") && problem.contains("unknown field"), "{problem}");

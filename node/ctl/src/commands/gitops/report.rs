@@ -2,14 +2,16 @@
 
 use std::io::{self, Write};
 
+use meridian_client::proto::admin::Quota;
 use meridian_client::proto::config::{self, Format};
 use serde::{Deserialize, Serialize};
 
-use crate::args::DocumentFormat;
-use crate::commands::get::Release;
-use crate::commands::quota::Quota;
+use crate::commands::history::Release;
+use crate::commands::quota::describe;
+use crate::format::DocumentFormat;
 use crate::names::EnvironmentName;
-use crate::view::{View, clean, format_name};
+use crate::text::clean;
+use crate::view::View;
 
 /// `plan`; its JSON form is also what `apply --plan` reads, with all that it will publish.
 #[derive(Debug, Serialize, Deserialize)]
@@ -30,6 +32,7 @@ pub(crate) struct PlannedRelease {
     pub(crate) environment: String,
     /// The newest version when the plan was made, 0 before the first. Nothing is published on top of another.
     pub(crate) expect_version: u64,
+    #[serde(with = "crate::format")]
     pub(crate) format: DocumentFormat,
     /// That of the newest version, where it is another one. Plans of earlier versions do not say it.
     #[serde(default)]
@@ -56,9 +59,8 @@ pub(crate) struct ChangedLimit {
 
 impl ChangedLimit {
     fn text(&self) -> String {
-        let Self { project, now, directory } = self;
-        let now = now.map_or_else(|| "the common one".to_owned(), |quota| quota.to_string());
-        format!("limit of {project}: {directory}; now {now}")
+        let now = self.now.map_or_else(|| "the common one".to_owned(), describe);
+        format!("limit of {}: {}; now {now}", self.project, describe(self.directory))
     }
 }
 
@@ -77,8 +79,7 @@ impl PlannedRelease {
 
     /// What happens to the format, if it changes.
     pub(crate) fn format_change(&self) -> Option<String> {
-        let format = format_name(Format::from(self.format).into());
-        self.format_now.as_ref().map(|now| format!("format: {now}, becomes {format}"))
+        self.format_now.as_ref().map(|now| format!("format: {now}, becomes {}", self.format))
     }
 }
 
@@ -121,7 +122,6 @@ impl View for Plan {
     }
 }
 
-/// `drift`
 #[derive(Serialize)]
 pub(crate) struct Drift {
     /// Environments that are not as the directory says.
@@ -192,8 +192,7 @@ mod tests {
     use crate::view::golden::{NOW_MS, check};
 
     fn quota(requests_per_second: u32) -> Quota {
-        serde_json::from_str(&format!(r#"{{"requests_per_second":{requests_per_second},"burst":9}}"#))
-            .unwrap()
+        Quota { requests_per_second: requests_per_second.into(), burst: 9 }
     }
 
     fn limit(now: Option<Quota>) -> ChangedLimit {

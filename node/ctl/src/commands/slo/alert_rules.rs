@@ -41,7 +41,6 @@ const PROMISES: [(&str, &str, &str); 6] = [
     ("changes", "MeridianChangesFail", "changes cannot be made"),
 ];
 
-/// `slo rules`
 #[derive(Serialize)]
 pub(crate) struct Rules {
     groups: Vec<Group>,
@@ -197,7 +196,7 @@ fn cluster(runbooks: &str) -> Vec<Rule> {
             "meridian:leaders:max == 0\n  or absent(meridian_raft_is_leader)",
             "1m",
             PAGE,
-            "nobody leads, or no node tells: nothing can be published",
+            "no node reports that it leads: nothing can be published",
         ),
         alert(
             "MeridianNoSpareVoter",

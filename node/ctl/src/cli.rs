@@ -1,73 +1,52 @@
-//! The command line. Values are parsed here, once; the rest of the crate takes them as they are.
+//! Lists the commands and dispatches them.
 
-pub(crate) mod access;
-pub(crate) mod cluster;
-pub(crate) mod documents;
-pub(crate) mod events;
-pub(crate) mod gitops;
-pub(crate) mod slo;
+use std::pin::Pin;
+use std::process::ExitCode;
 
 use clap::Subcommand;
 
-pub(crate) use crate::commands::drill::args::{DrillCommand, Manner};
-pub(crate) use access::{Import, KeyCommand, LimitCommand, OperatorCommand, Target, Validity, ms};
-pub(crate) use cluster::{
-    Caution, LeaderCommand, MemberCommand, Named, Outcome, PlacementCommand, ServiceChange, SetPlacement,
-    Status,
+use crate::commands::drain::Goal;
+use crate::commands::{
+    drain, drill, events, get, gitops, history, journal, keys, members, operators, outcome, placement,
+    projects, publish, quota, slo, status,
 };
-pub(crate) use documents::{DocumentFormat, EnvCommand, Get, ProjectCommand, Publish, Rollback, Watch};
-pub(crate) use events::EventsCommand;
-pub(crate) use gitops::{Apply, Configs, Plan};
-pub(crate) use slo::{Slo, SloCommand};
-
-pub use crate::flags::{up_to_an_hour, up_to_ten_years};
-pub use crate::global::{Global, OutputFormat};
-
-use crate::exit::exit_codes;
+use crate::exit::examples;
+use crate::global::Global;
 use crate::names::EnvironmentName;
+use crate::output::{End, Output};
 
-/// Ends a command's help: an example, and the exit codes.
-macro_rules! examples {
-    ($($line:literal),+) => {
-        concat!("Example:\n", $("  ", $line, "\n",)+ "\n", exit_codes!())
-    };
-}
-
-pub(crate) use examples;
-
-/// What an operator can do.
 #[derive(Clone, Debug, Subcommand)]
 pub enum Command {
     /// Make and list projects
     #[command(subcommand)]
-    Project(ProjectCommand),
+    Project(projects::ProjectCommand),
 
     /// Make environments
     #[command(subcommand)]
-    Env(EnvCommand),
+    Env(projects::EnvCommand),
 
     /// Make, list, rotate and revoke the keys with which SDKs read an environment
     #[command(subcommand)]
-    Key(KeyCommand),
+    Key(keys::KeyCommand),
 
     /// Make, list, rotate and revoke the tokens of operators, each with a role
     #[command(subcommand)]
-    Operator(OperatorCommand),
+    Operator(operators::OperatorCommand),
 
     /// Show whose token this is, and what it may do
     #[command(name = "whoami", after_help = examples!("meridian whoami"))]
     WhoAmI,
 
     /// Say how much a project or a key may ask for
-    #[command(subcommand)]
-    Limit(LimitCommand),
+    #[command(subcommand, visible_alias = "quota")]
+    Limit(quota::QuotaCommand),
 
     /// Publish a document as the next version of an environment
     #[command(after_help = examples!(
         "meridian publish shop/production specs.json --format statsig --expect-version 41",
         "jq '.limit = 5' limits.json | meridian publish shop/staging - --format json --validate-only"
     ))]
-    Publish(Publish),
+    Publish(publish::Publish),
 
     /// Print the document that an environment serves, byte for byte
     ///
@@ -78,7 +57,7 @@ pub enum Command {
         "meridian get shop/production --version 41 > before.json",
         "meridian get shop/production --at-least-version 42 --max-staleness 5s"
     ))]
-    Get(Get),
+    Get(get::Get),
 
     /// Follow an environment: a line for each version, as it is served; with json, the document too
     #[command(after_help = examples!(
@@ -86,7 +65,7 @@ pub enum Command {
         "meridian watch shop/production --max-staleness 30s",
         "meridian watch shop/production --output json | while read -r line; do reload \"$line\"; done"
     ))]
-    Watch(Watch),
+    Watch(get::Watch),
 
     /// List the versions of an environment, newest first
     #[command(after_help = examples!("meridian history shop/production --limit 5"))]
@@ -118,7 +97,7 @@ pub enum Command {
         "meridian rollback shop/production",
         "meridian rollback shop/production --to 41 --message 'checkout broke'"
     ))]
-    Rollback(Rollback),
+    Rollback(publish::Rollback),
 
     /// Show what a directory of configs would change, and for whom
     ///
@@ -128,20 +107,20 @@ pub enum Command {
         "meridian plan configs",
         "meridian plan configs --message 'checkout on' --output json > plan.json"
     ))]
-    Plan(Plan),
+    Plan(gitops::PlanArgs),
 
     /// Publish what a directory of configs has changed, or what was planned
     ///
     /// One environment after the other, and each only on top of the version that the plan was made for. If one of them has
     /// moved since, nothing is published at all. Doing it again is safe.
     #[command(after_help = examples!("meridian apply --plan plan.json", "meridian apply configs --message 'checkout on'"))]
-    Apply(Apply),
+    Apply(gitops::Apply),
 
     /// Show what was published without the directory of configs, and by whom
     ///
     /// Run it on what was applied last. Exit codes of its own: 0 nothing, 2 something.
     #[command(after_help = examples!("meridian drift configs"))]
-    Drift(Configs),
+    Drift(gitops::Configs),
 
     /// Ask what became of a change whose outcome stayed unknown
     ///
@@ -150,37 +129,37 @@ pub enum Command {
         "meridian outcome 3f1c2f4e-8a53-4b5e-9d0c-2f9f8a1b7c66",
         "meridian outcome 3f1c2f4e-8a53-4b5e-9d0c-2f9f8a1b7c66 --settle"
     ))]
-    Outcome(Outcome),
+    Outcome(outcome::OutcomeArgs),
 
     /// Show every node: problems first, then who leads, who serves, how far each is and how fresh
     ///
     /// Any node answers, from what it sees: endpoints that do not answer are passed over.
     #[command(after_help = examples!(
         "meridian status",
-        "meridian status --check || page-somebody",
+        "meridian status --check || page-on-call",
         "meridian status --wait healthy --timeout 2m",
         "meridian status --output json | jq '.nodes[] | select(.healthy | not)'"
     ))]
-    Status(Status),
+    Status(status::StatusArgs),
 
     /// Show how well readers and operators are served, against what they were promised
     ///
     /// By region: how much was good in 30 days, what is left of the errors that they may have, and how many times faster than
     /// allowed errors come. With json, the busiest projects too.
     #[command(after_help = examples!("meridian slo", "meridian slo --projects", "meridian slo rules > meridian.rules.yml"))]
-    Slo(Slo),
+    Slo(slo::Slo),
 
     /// List the members, let nodes in, give and take votes, take nodes out
     #[command(subcommand)]
-    Member(MemberCommand),
+    Member(members::MemberCommand),
 
     /// Show who leads, or let another voter lead
     #[command(subcommand)]
-    Leader(LeaderCommand),
+    Leader(placement::LeaderCommand),
 
     /// Say in which regions the leader should be, and whether lost voters are replaced
     #[command(subcommand)]
-    Placement(PlacementCommand),
+    Placement(placement::PlacementCommand),
 
     /// Take nodes out of service, so that they can be stopped and no reader notices
     ///
@@ -192,9 +171,8 @@ pub enum Command {
         "meridian drain --region us-east --timeout 5m"
     ))]
     Drain {
-        /// Which nodes, and how long to wait
         #[command(flatten)]
-        change: ServiceChange,
+        change: drain::DrainArgs,
         /// Do it although nobody would be left to serve
         #[arg(long)]
         force: bool,
@@ -202,7 +180,7 @@ pub enum Command {
 
     /// Put drained nodes back into service; ends when they serve
     #[command(after_help = examples!("meridian undrain 2", "meridian undrain --region us-east"))]
-    Undrain(ServiceChange),
+    Undrain(drain::DrainArgs),
 
     /// Make a fault on the live cluster, a harmless one, and see whether anybody notices
     ///
@@ -210,11 +188,11 @@ pub enum Command {
     /// the nodes themselves when this command is gone. Refused when the cluster could not bear it, or when readers have had
     /// more failures lately than they were promised. Ends with 1 if somebody would have noticed.
     #[command(subcommand)]
-    Drill(DrillCommand),
+    Drill(drill::DrillCommand),
 
     /// Show what happens in a project: changes, clients, and the events that SDKs send
     #[command(subcommand)]
-    Events(EventsCommand),
+    Events(events::EventsCommand),
 
     /// List what was changed about the cluster itself, newest first: members, placement, drains, repairs
     #[command(after_help = examples!("meridian journal --limit 20"))]
@@ -225,6 +203,49 @@ pub enum Command {
     },
 }
 
+/// Runs a command to its end, printing results to stdout and problems to stderr. Needs a tokio runtime with time and
+/// I/O. The answer is one of [`crate::exit`].
+pub fn run(global: Global, command: Command) -> Pin<Box<dyn Future<Output = ExitCode> + Send>> {
+    let output = Output::new(global.output);
+    Box::pin(async move { output.finish(dispatch(global, command, output).await) })
+}
+
+async fn dispatch(global: Global, command: Command, output: Output) -> Result<(), End> {
+    let client = &global.client()?;
+    match command {
+        Command::Project(command) => projects::project(client, command, output).await,
+        Command::Env(command) => projects::environment(client, command, output).await,
+        Command::Key(command) => keys::run(client, command, output).await,
+        Command::Operator(command) => operators::run(client, command, output).await,
+        Command::WhoAmI => output.show(&operators::identity(client.who_am_i().await?)),
+        Command::Limit(command) => quota::run(client, command, output).await,
+        Command::Publish(args) => publish::publish(&global, args, output).await,
+        Command::Get(args) => get::get(client, args, output).await,
+        Command::Watch(args) => get::watch(client, args, global.deadline, output).await,
+        Command::History { environment, limit } => {
+            output.show(&history::listed(history::releases(client, &environment, limit).await?))
+        }
+        Command::Diff { environment, from, to } => {
+            history::diff(client, &environment, from, to, output).await
+        }
+        Command::Rollback(args) => publish::rollback(client, args, output).await,
+        Command::Plan(args) => gitops::plan(client, args, output).await,
+        Command::Apply(args) => gitops::apply(client, args, output).await,
+        Command::Drift(args) => gitops::drift(client, args, output).await,
+        Command::Outcome(args) => outcome::run(client, args, output).await,
+        Command::Status(args) => status::run(client, args, output).await,
+        Command::Slo(args) => slo::run(client, args, output).await,
+        Command::Member(command) => members::run(client, command, output).await,
+        Command::Leader(command) => placement::leader(client, command, output).await,
+        Command::Placement(command) => placement::placement(client, command, output).await,
+        Command::Drain { change, force } => drain::run(client, change, Goal::Drained, force, output).await,
+        Command::Undrain(change) => drain::run(client, change, Goal::Serving, false, output).await,
+        Command::Drill(command) => drill::run(&global, client, command, output).await,
+        Command::Events(command) => events::run(client, command, output).await,
+        Command::Journal { limit } => output.show(&journal::listed(client.events(limit).await?)),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -233,6 +254,7 @@ mod tests {
     use clap::{CommandFactory as _, Parser};
 
     use super::*;
+    use crate::view::OutputFormat;
 
     /// Replicates configs.
     #[derive(Debug, Parser)]
@@ -313,8 +335,8 @@ mod tests {
             ("operator rotate 9f86d081884c7d65 --expires 90d", Some(90 * day), day / 24),
         ] {
             let found = match parse(line).unwrap().command {
-                Command::Key(KeyCommand::Rotate { overlap, validity, .. })
-                | Command::Operator(OperatorCommand::Rotate { overlap, validity, .. }) => {
+                Command::Key(keys::KeyCommand::Rotate { overlap, validity, .. })
+                | Command::Operator(operators::OperatorCommand::Rotate { overlap, validity, .. }) => {
                     (validity.expires, overlap)
                 }
                 command => panic!("{command:?}"),

@@ -1,0 +1,245 @@
+//! `meridian history` and `meridian diff`, and the form in which all commands print a release.
+
+use std::io::{self, Write};
+use std::time::Duration;
+
+use meridian_client::proto::admin::{GetReleaseRequest, ListReleasesRequest};
+use meridian_client::proto::config;
+use meridian_client::{Client, Error, StoredRelease};
+use serde::Serialize;
+
+use crate::format::format_name;
+use crate::names::EnvironmentName;
+use crate::output::{End, Output};
+use crate::table::Column;
+use crate::text::{age, clean, short, size};
+use crate::view::{View, list};
+
+const MAX_PAGE_RELEASES: u32 = 1_000;
+
+pub(super) async fn release(
+    client: &Client,
+    name: &EnvironmentName,
+    version: u64,
+) -> Result<StoredRelease, Error> {
+    let (project, environment) = name.parts();
+    client.release(GetReleaseRequest { project, environment, version }).await
+}
+
+/// Fetches the newest releases, page by page.
+pub(crate) async fn releases(
+    client: &Client,
+    name: &EnvironmentName,
+    limit: u32,
+) -> Result<Vec<config::Release>, Error> {
+    let mut releases = Vec::new();
+    let mut before_version = 0;
+    loop {
+        let missing = limit.saturating_sub(releases.len() as u32);
+        let (project, environment) = name.parts();
+        let message = ListReleasesRequest {
+            project,
+            environment,
+            limit: missing.min(MAX_PAGE_RELEASES),
+            before_version,
+        };
+        let page = client.releases(message).await?;
+        let is_last = page.next_before_version == 0 || page.releases.is_empty();
+        releases.extend(page.releases.into_iter().take(missing as usize));
+        if is_last || releases.len() as u32 >= limit {
+            return Ok(releases);
+        }
+        before_version = page.next_before_version;
+    }
+}
+
+pub(crate) async fn diff(
+    client: &Client,
+    environment: &EnvironmentName,
+    from: u64,
+    to: u64,
+    output: Output,
+) -> Result<(), End> {
+    let (from, to) = (release(client, environment, from).await?, release(client, environment, to).await?);
+    let diff = Diff::between(environment, &from, &to);
+    if let Some(note) = diff.note() {
+        output.note(note);
+    }
+    output.show(&diff)
+}
+
+#[derive(Serialize)]
+pub(super) struct Release {
+    version: u64,
+    digest: String,
+    format: &'static str,
+    size_bytes: u64,
+    author: String,
+    message: String,
+    time_ms: u64,
+    /// 0 for an ordinary publish.
+    rollback_of: u64,
+}
+
+impl From<config::Release> for Release {
+    fn from(release: config::Release) -> Self {
+        Self {
+            version: release.version,
+            digest: release.digest,
+            format: format_name(release.format),
+            size_bytes: release.size_bytes,
+            author: release.author,
+            message: release.message,
+            time_ms: release.time_ms,
+            rollback_of: release.rollback_of,
+        }
+    }
+}
+
+impl Release {
+    /// The message, and what it restored.
+    fn remark(&self) -> String {
+        let message = clean(&self.message);
+        match (self.rollback_of, message.is_empty()) {
+            (0, _) => message.into_owned(),
+            (version, true) => format!("(rollback to {version})"),
+            (version, false) => format!("{message} (rollback to {version})"),
+        }
+    }
+
+    pub(super) fn summary(&self) -> String {
+        format!("{}, {}, {}", self.format, size(self.size_bytes), short(&self.digest))
+    }
+
+    /// Who published it when, and why.
+    pub(super) fn line(&self, now_ms: u64) -> String {
+        let Self { version, time_ms, author, .. } = self;
+        let published = format!("{} by {}", age(now_ms, *time_ms), clean(author));
+        let line =
+            format!("version {version} ({}), published {published}: {}", self.summary(), self.remark());
+        line.trim_end_matches(": ").to_owned()
+    }
+}
+
+pub(crate) fn listed(releases: Vec<config::Release>) -> impl View {
+    const COLUMNS: &[Column<Release>] = &[
+        ("VERSION", |release, _| release.version.to_string()),
+        ("PUBLISHED", |release, now_ms| age(now_ms, release.time_ms)),
+        ("AUTHOR", |release, _| release.author.clone()),
+        ("FORMAT", |release, _| release.format.into()),
+        ("SIZE", |release, _| size(release.size_bytes)),
+        ("DIGEST", |release, _| short(&release.digest).into()),
+        ("MESSAGE", |release, _| release.remark()),
+    ];
+    list("releases", releases.into_iter().map(Release::from).collect(), COLUMNS)
+}
+
+#[derive(Serialize)]
+pub(crate) struct Diff {
+    from: u64,
+    to: u64,
+    /// Whether both are the same bytes.
+    identical: bool,
+    /// Unified; empty also where only layout, key order or the spelling of numbers differ.
+    diff: String,
+}
+
+impl Diff {
+    pub(crate) fn between(named: &EnvironmentName, from: &StoredRelease, to: &StoredRelease) -> Self {
+        let header = |release: &config::Release| format!("{named} version {}", release.version);
+        let diff = unified((&header(&from.release), &from.document), (&header(&to.release), &to.document));
+        Self {
+            from: from.release.version,
+            to: to.release.version,
+            identical: from.document == to.document,
+            diff,
+        }
+    }
+
+    /// Something worth saying where there is nothing to show.
+    pub(crate) fn note(&self) -> Option<&'static str> {
+        match (self.diff.is_empty(), self.identical) {
+            (false, _) => None,
+            (true, true) => Some("the documents are identical"),
+            (true, false) => {
+                Some("the documents differ only in layout, key order or the spelling of numbers")
+            }
+        }
+    }
+}
+
+impl View for Diff {
+    fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+        to.write_all(self.diff.as_bytes())
+    }
+}
+
+/// What changed in meaning from one document to another, each with its name. Empty where nothing did.
+pub(crate) fn unified(from: (&str, &[u8]), to: (&str, &[u8])) -> String {
+    /// Long documents without a line in common take quadratic time: from here on the diff is correct, not minimal.
+    const MINIMAL_WITHIN: Duration = Duration::from_secs(2);
+    similar::TextDiff::configure()
+        .timeout(MINIMAL_WITHIN)
+        .diff_lines(formatted(from.1), formatted(to.1))
+        .unified_diff()
+        .header(from.0, to.0)
+        .to_string()
+}
+
+/// Formatted JSON with sorted keys, so that a diff shows what changed in meaning; other bytes as they are.
+fn formatted(document: &[u8]) -> String {
+    let formatted = serde_json::from_slice::<serde_json::Value>(document)
+        .and_then(|value| serde_json::to_string_pretty(&value))
+        .map(|text| text + "\n");
+    formatted.unwrap_or_else(|_| String::from_utf8_lossy(document).into_owned())
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use crate::view::golden::{NOW_MS, check};
+
+    pub(crate) fn release(version: u64, rollback_of: u64, message: &str) -> config::Release {
+        config::Release {
+            version,
+            digest: "9f86d081884c7d659a2feaa0c55ad015".into(),
+            format: config::Format::Statsig.into(),
+            size_bytes: 430_000,
+            author: "alice".into(),
+            message: message.into(),
+            time_ms: NOW_MS - 5_000,
+            rollback_of,
+        }
+    }
+
+    pub(crate) fn stored(version: u64, document: &str) -> StoredRelease {
+        StoredRelease { release: release(version, 0, ""), document: document.to_owned().into() }
+    }
+
+    #[test]
+    fn history() {
+        check(
+            &listed(vec![release(2, 1, "broke\n"), release(1, 0, "")]),
+            "VERSION  PUBLISHED  AUTHOR  FORMAT   SIZE    DIGEST        MESSAGE\n\
+             2        5s ago     alice   statsig  430 KB  9f86d081884c  broke\\n (rollback to 1)\n\
+             1        5s ago     alice   statsig  430 KB  9f86d081884c\n",
+            r#"{"releases":[{"version":2,"digest":"9f86d081884c7d659a2feaa0c55ad015","format":"statsig","size_bytes":430000,"author":"alice","message":"broke\n","time_ms":1727999995000,"rollback_of":1},{"version":1,"digest":"9f86d081884c7d659a2feaa0c55ad015","format":"statsig","size_bytes":430000,"author":"alice","message":"","time_ms":1727999995000,"rollback_of":0}]}"#,
+        );
+    }
+
+    #[test]
+    fn differences() {
+        let between =
+            |from, to| Diff::between(&"shop/live".parse().unwrap(), &stored(1, from), &stored(2, to));
+        check(
+            &between(r#"{"a":1,"b":[true]}"#, r#"{"b":[true],"a":2}"#),
+            "--- shop/live version 1\n+++ shop/live version 2\n@@ -1,5 +1,5 @@\n {\n-  \"a\": 1,\n+  \"a\": 2,\n   \"b\": [\n     true\n   ]\n",
+            r#"{"from":1,"to":2,"identical":false,"diff":"--- shop/live version 1\n+++ shop/live version 2\n@@ -1,5 +1,5 @@\n {\n-  \"a\": 1,\n+  \"a\": 2,\n   \"b\": [\n     true\n   ]\n"}"#,
+        );
+        assert_eq!(between("{}", "{}").note(), Some("the documents are identical"));
+        assert!(between("{}", "{ }").note().unwrap().contains("layout"));
+        assert_eq!(between("1", "2").note(), None);
+        assert!(between("not json", "{}").diff.contains("-not json"));
+    }
+}

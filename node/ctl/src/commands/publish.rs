@@ -1,0 +1,214 @@
+//! `meridian publish` and `meridian rollback`.
+
+use std::io::{self, Write};
+
+use clap::Args;
+use clap::builder::{PossibleValuesParser, TypedValueParser as _};
+use meridian_client::proto::admin::{PublishRequest, RollbackRequest};
+use meridian_client::proto::config::Format;
+use meridian_client::{Accept, Client, Options, Published};
+use serde::Serialize;
+
+use super::history::Release;
+use crate::error::FindingView;
+use crate::flags::Repeat;
+use crate::format::DocumentFormat;
+use crate::global::Global;
+use crate::input;
+use crate::names::EnvironmentName;
+use crate::output::{End, Output};
+use crate::trace::Trace;
+use crate::view::View;
+
+#[derive(Clone, Debug, Args)]
+pub struct Publish {
+    /// Which environment
+    #[arg(value_name = "PROJECT/ENV")]
+    pub environment: EnvironmentName,
+    /// The document, or - for stdin
+    #[arg(value_name = "FILE|-")]
+    pub file: String,
+    /// How the document is to be understood and checked
+    #[arg(long, value_parser = crate::format::parser())]
+    pub format: DocumentFormat,
+    /// Refuse unless this is the newest version; 0: unless nothing is published yet
+    #[arg(long, value_name = "N")]
+    pub expect_version: Option<u64>,
+    /// Why, for the history
+    #[arg(long, default_value = "", hide_default_value = true)]
+    pub message: String,
+    #[command(flatten)]
+    pub accepted: Accepted,
+    /// Check only, and change nothing
+    #[arg(long, alias = "dry-run")]
+    pub validate_only: bool,
+    /// The W3C trace that this is a part of; without one, it begins a new one
+    #[arg(long, env = "TRACEPARENT", value_name = "CONTEXT")]
+    pub traceparent: Option<String>,
+    /// Tell the id of the trace, under which a collector has the way of this through the cluster
+    #[arg(long)]
+    pub show_trace: bool,
+    #[command(flatten)]
+    pub repeat: Repeat,
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct Rollback {
+    /// Which environment
+    #[arg(value_name = "PROJECT/ENV")]
+    pub environment: EnvironmentName,
+    /// The version whose document comes back; without it, the newest that differs from what is published now and was not
+    /// rolled back itself
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    pub to: Option<u64>,
+    /// Refuse unless this is the newest version
+    #[arg(long, value_name = "N")]
+    pub expect_version: Option<u64>,
+    /// Why, for the history
+    #[arg(long, default_value = "", hide_default_value = true)]
+    pub message: String,
+    #[command(flatten)]
+    pub repeat: Repeat,
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct Accepted {
+    /// Do what is refused otherwise: `format` changes the format of an environment, so that clients which expect the old one
+    /// get no more updates
+    #[arg(long, value_name = "WHAT", value_parser = PossibleValuesParser::new(["format"]).map(|_| Accept::Format))]
+    pub accept: Vec<Accept>,
+}
+
+pub(crate) async fn publish(global: &Global, publish: Publish, output: Output) -> Result<(), End> {
+    let Publish {
+        environment, file, format, expect_version, message, accepted, validate_only, repeat, ..
+    } = publish;
+    let trace = Trace::given_or_new(publish.traceparent);
+    let client = Client::new(Options { traceparent: Some(trace.traceparent()), ..global.options()? })?;
+    let message = PublishRequest {
+        project: environment.project.to_string(),
+        environment: environment.environment.to_string(),
+        format: Format::from(format).into(),
+        document: input::document(&file)?,
+        expect_version,
+        message,
+        validate_only,
+        request_id: repeat.id(),
+    };
+    let kind = if validate_only { ChangeKind::DryRun } else { ChangeKind::Publish };
+    // Also of one that fails: that is when somebody wants to look.
+    if publish.show_trace {
+        output.note(&format!("trace {}", trace.id()));
+    }
+    let published = client.publish_accepting(message, &accepted.accept).await?;
+    let change = Change::new(kind, &environment, published);
+    output.show(&Change { trace_id: Some(trace.id().to_owned()), ..change })
+}
+
+pub(crate) async fn rollback(client: &Client, rollback: Rollback, output: Output) -> Result<(), End> {
+    let Rollback { environment, to, expect_version, message, repeat } = rollback;
+    let message = RollbackRequest {
+        project: environment.project.to_string(),
+        environment: environment.environment.to_string(),
+        to_version: to.unwrap_or_default(),
+        expect_version,
+        message,
+        request_id: repeat.id(),
+    };
+    output.show(&Change::new(ChangeKind::Rollback, &environment, client.rollback(message).await?))
+}
+
+#[derive(Serialize)]
+pub(crate) struct Change {
+    #[serde(skip)]
+    headline: String,
+    project: String,
+    environment: String,
+    #[serde(flatten)]
+    release: Release,
+    /// A node whose revision is at least this serves the release.
+    revision: u64,
+    validate_only: bool,
+    warnings: Vec<FindingView>,
+    /// Under which a collector has the way of this through the cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    trace_id: Option<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ChangeKind {
+    Publish,
+    DryRun,
+    Rollback,
+}
+
+impl Change {
+    pub(crate) fn new(kind: ChangeKind, named: &EnvironmentName, published: Published) -> Self {
+        let Published { release, warnings, revision } = published;
+        let (version, rollback_of) = (release.version, release.rollback_of);
+        let headline = match kind {
+            ChangeKind::Publish => format!("published {named} version {version}"),
+            ChangeKind::DryRun => format!("valid: {named} would be at version {version}"),
+            ChangeKind::Rollback => format!("rolled {named} back to {rollback_of}, as version {version}"),
+        };
+        Self {
+            headline,
+            project: named.project.to_string(),
+            environment: named.environment.to_string(),
+            release: release.into(),
+            revision,
+            validate_only: kind == ChangeKind::DryRun,
+            warnings: warnings.into_iter().map(FindingView::from).collect(),
+            trace_id: None,
+        }
+    }
+}
+
+impl View for Change {
+    fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+        writeln!(to, "{} ({})", self.headline, self.release.summary())?;
+        self.warnings.iter().try_for_each(|warning| writeln!(to, "{}", warning.text()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use meridian_client::proto::admin::{Finding, finding::Severity};
+
+    use super::*;
+    use crate::commands::history::tests::release;
+    use crate::view::golden::check;
+
+    #[test]
+    fn changes() {
+        let warning = Finding {
+            path: "$.x".into(),
+            rule: "statsig/odd".into(),
+            message: "looks odd".into(),
+            severity: Severity::Warning.into(),
+        };
+        let made = |rollback_of, warnings| Published {
+            release: release(43, rollback_of, ""),
+            warnings,
+            revision: 99,
+        };
+        let change = |kind, made| Change::new(kind, &"shop/live".parse().unwrap(), made);
+        check(
+            &change(ChangeKind::Publish, made(0, vec![warning])),
+            "published shop/live version 43 (statsig, 430 KB, 9f86d081884c)\n\
+             warning: $.x: looks odd (statsig/odd)\n",
+            r#"{"project":"shop","environment":"live","version":43,"digest":"9f86d081884c7d659a2feaa0c55ad015","format":"statsig","size_bytes":430000,"author":"alice","message":"","time_ms":1727999995000,"rollback_of":0,"revision":99,"validate_only":false,"warnings":[{"severity":"warning","path":"$.x","rule":"statsig/odd","message":"looks odd"}]}"#,
+        );
+        check(
+            &change(ChangeKind::DryRun, made(0, vec![])),
+            "valid: shop/live would be at version 43 (statsig, 430 KB, 9f86d081884c)\n",
+            r#"{"project":"shop","environment":"live","version":43,"digest":"9f86d081884c7d659a2feaa0c55ad015","format":"statsig","size_bytes":430000,"author":"alice","message":"","time_ms":1727999995000,"rollback_of":0,"revision":99,"validate_only":true,"warnings":[]}"#,
+        );
+        check(
+            &change(ChangeKind::Rollback, made(41, vec![])),
+            "rolled shop/live back to 41, as version 43 (statsig, 430 KB, 9f86d081884c)\n",
+            r#"{"project":"shop","environment":"live","version":43,"digest":"9f86d081884c7d659a2feaa0c55ad015","format":"statsig","size_bytes":430000,"author":"alice","message":"","time_ms":1727999995000,"rollback_of":41,"revision":99,"validate_only":false,"warnings":[]}"#,
+        );
+    }
+}

@@ -1,0 +1,157 @@
+//! Formats times, sizes and untrusted strings for a terminal.
+
+use std::borrow::Cow;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// Text of others, with control characters made visible: a message in the history must not drive the terminal.
+pub(crate) fn clean(text: &str) -> Cow<'_, str> {
+    if !text.contains(char::is_control) {
+        return Cow::Borrowed(text);
+    }
+    let escaped = |c: char| if c.is_control() { c.escape_default().to_string() } else { c.to_string() };
+    Cow::Owned(text.chars().map(escaped).collect())
+}
+
+/// How long ago, in one unit; `-` for never. The clocks of two machines differ a little: the future is now.
+pub(crate) fn age(now_ms: u64, then_ms: u64) -> String {
+    if then_ms == 0 {
+        return "-".to_owned();
+    }
+    let seconds = now_ms.saturating_sub(then_ms) / 1_000;
+    match seconds {
+        0 => "now".to_owned(),
+        1..120 => format!("{seconds}s ago"),
+        120..7_200 => format!("{}m ago", seconds / 60),
+        7_200..172_800 => format!("{}h ago", seconds / 3_600),
+        _ => format!("{}d ago", seconds / 86_400),
+    }
+}
+
+/// How long until then, in one unit; `-` for never. What is past by the clock of this machine is over as soon as the
+/// cluster's clock says so too.
+pub(crate) fn until(now_ms: u64, then_ms: Option<u64>) -> String {
+    let Some(then_ms) = then_ms else { return "-".to_owned() };
+    let ms = match then_ms.saturating_sub(now_ms) {
+        0 => return "now".to_owned(),
+        ms => ms,
+    };
+    let unit = match ms {
+        0..120_000 => 1_000,
+        120_000..7_200_000 => 60_000,
+        7_200_000..172_800_000 => 3_600_000,
+        _ => 86_400_000,
+    };
+    // To the nearest: what was made for 90 days a second ago ends in 90 days, not in 89.
+    format!("in {}", span(ms.saturating_add(unit / 2) / unit * unit))
+}
+
+/// A length of time in one unit, with a decimal where it is short.
+pub(crate) fn span(ms: u64) -> String {
+    match ms {
+        0..10_000 => format!("{}.{}s", ms / 1_000, ms / 100 % 10),
+        10_000..120_000 => format!("{}s", ms / 1_000),
+        120_000..7_200_000 => format!("{}m", ms / 60_000),
+        7_200_000..172_800_000 => format!("{}h", ms / 3_600_000),
+        _ => format!("{}d", ms / 86_400_000),
+    }
+}
+
+/// A size with three digits at most.
+pub(crate) fn size(bytes: u64) -> String {
+    match bytes {
+        0..1_000 => format!("{bytes} B"),
+        1_000..1_000_000 => format!("{} KB", bytes / 1_000),
+        _ => format!("{}.{} MB", bytes / 1_000_000, bytes / 100_000 % 10),
+    }
+}
+
+/// The beginning of a digest: enough to tell two apart.
+pub(crate) fn short(digest: &str) -> &str {
+    digest.get(..12).unwrap_or(digest)
+}
+
+pub(crate) fn id_list(nodes: &[u64]) -> String {
+    nodes.iter().map(u64::to_string).collect::<Vec<_>>().join(", ")
+}
+
+/// `node 1`, or `nodes 1, 2`.
+pub(crate) fn node_list(nodes: &[u64]) -> String {
+    format!("node{} {}", if nodes.len() == 1 { "" } else { "s" }, id_list(nodes))
+}
+
+pub(crate) fn millis(time: Duration) -> u64 {
+    time.as_millis().try_into().unwrap_or(u64::MAX)
+}
+
+pub(crate) fn now_ms() -> u64 {
+    millis(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ages_have_one_unit() {
+        let now = 1_000_000_000_000;
+        for (ms_ago, shown) in [
+            (0, "now"),
+            (999, "now"),
+            (1_000, "1s ago"),
+            (119_999, "119s ago"),
+            (120_000, "2m ago"),
+            (7_200_000, "2h ago"),
+            (172_800_000, "2d ago"),
+        ] {
+            assert_eq!(age(now, now - ms_ago), shown);
+        }
+        assert_eq!(age(now, now + 5_000), "now", "a clock that is ahead");
+        assert_eq!(age(now, 0), "-");
+    }
+
+    #[test]
+    fn ends_have_one_unit() {
+        let now = 1_000_000_000_000;
+        for (ms, shown) in [
+            (0, "now"),
+            (1, "in 0.0s"),
+            (59_700, "in 60s"),
+            (119_999, "in 2m"),
+            (600_000 - 900, "in 10m"),
+            (7_200_000 - 1, "in 2h"),
+            (90 * 86_400_000 - 3_000, "in 90d"),
+            (u64::MAX - now, "in 213503970761d"),
+        ] {
+            assert_eq!(until(now, Some(now + ms)), shown, "{ms}");
+        }
+        assert_eq!(until(now, None), "-");
+        assert_eq!(until(now, Some(now - 1)), "now");
+    }
+
+    #[test]
+    fn spans_have_one_unit() {
+        for (ms, shown) in [
+            (0, "0.0s"),
+            (1_249, "1.2s"),
+            (10_000, "10s"),
+            (120_000, "2m"),
+            (7_200_000, "2h"),
+            (172_800_000, "2d"),
+        ] {
+            assert_eq!(span(ms), shown);
+        }
+    }
+
+    #[test]
+    fn sizes_are_short() {
+        for (bytes, shown) in [(0, "0 B"), (999, "999 B"), (430_123, "430 KB"), (4_190_000, "4.1 MB")] {
+            assert_eq!(size(bytes), shown);
+        }
+    }
+
+    #[test]
+    fn control_characters_are_shown_not_sent() {
+        assert_eq!(clean("plain ä"), "plain ä");
+        assert_eq!(clean("a\u{1b}[31mb\nc"), "a\\u{1b}[31mb\\nc");
+    }
+}

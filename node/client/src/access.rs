@@ -1,9 +1,8 @@
 //! The calls about who may do what and how much, and who did: operators, limits, the audit.
 
 use meridian_proto::admin::{
-    CreateOperatorRequest, Limit, ListAuditRequest, ListAuditResponse, ListLimitsRequest, ListLimitsResponse,
-    ListOperatorsRequest, Operator, RevokeOperatorRequest, RotateOperatorRequest, SetLimitRequest,
-    VerifyAuditRequest, VerifyAuditResponse, WhoAmIRequest,
+    CreateOperatorRequest, ListAuditRequest, ListAuditResponse, ListOperatorsRequest, Operator,
+    RevokeOperatorRequest, RotateOperatorRequest, VerifyAuditRequest, VerifyAuditResponse, WhoAmIRequest,
 };
 
 use crate::answer::{Answer, required};
@@ -29,14 +28,6 @@ impl Client {
         Box::pin(async move {
             let send = |line: Line, request| async move { line.admin().list_operators(request).await };
             Ok(self.caller.read(Manner::Plain, ListOperatorsRequest {}, send).await?.operators)
-        })
-    }
-
-    /// Limits of projects and keys of their own, and what counts for everybody else on the node that answers.
-    pub fn list_limits(&self) -> Answer<'_, ListLimitsResponse> {
-        Box::pin(async move {
-            let send = |line: Line, request| async move { line.admin().list_limits(request).await };
-            self.caller.read(Manner::Plain, ListLimitsRequest {}, send).await
         })
     }
 
@@ -93,15 +84,6 @@ impl Client {
             let send = |line: Line, request| async move { line.admin().rotate_operator(request).await };
             let answer = self.caller.change(Effect::Change(&id), message, send).await?;
             Ok((required(answer.operator)?, required(answer.old)?))
-        })
-    }
-
-    /// Gives a project or an SDK key a limit of its own, or takes it away. The answer is what counts from now on.
-    pub fn set_limit(&self, mut message: SetLimitRequest) -> Answer<'_, Limit> {
-        Box::pin(async move {
-            let id = request_id(&mut message.request_id);
-            let send = |line: Line, request| async move { line.admin().set_limit(request).await };
-            required(self.caller.change(Effect::Change(&id), message, send).await?.limit)
         })
     }
 }

@@ -3,9 +3,11 @@
 //! Retries and hedges make a struggling cluster struggle more. A bucket gives each of them a share of the calls, so that
 //! what is added stays in proportion, whatever fails.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use tokio::time::Instant;
+
+use crate::sync::lock;
 
 /// A token bucket. Over any time in which `n` calls are made, at most `capacity + n * share + seconds * rate` tokens
 /// are taken.
@@ -56,8 +58,7 @@ impl Budget {
     }
 
     fn change<T>(&self, change: impl FnOnce(&mut f64) -> T) -> T {
-        // A number is sound even after a panic elsewhere.
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = lock(&self.state);
         let now = Instant::now();
         let trickle = now.duration_since(state.filled_at).as_secs_f64() * self.rate;
         state.tokens = (state.tokens + trickle).min(self.capacity);

@@ -20,11 +20,12 @@ use std::io::Read as _;
 use std::path::Path;
 
 use bytes::Bytes;
-use meridian_proto::config::{Format, Freshness, Release};
+use meridian_proto::config::Format;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use crate::Config;
+use crate::metadata::{MAX_FILE_BYTES, Metadata};
 
 mod key;
 
@@ -32,9 +33,6 @@ pub use key::{KeyError, PublicKey, Signer};
 
 /// Begins every bundle; the number rises with the format.
 const MAGIC: &str = "meridian-bundle 1";
-
-/// A document is at most 4.2 MB, and a header a few KB: what is larger is no bundle.
-const FILE_BYTES: u64 = 16 << 20;
 
 /// A config, and whose it is.
 #[derive(Clone, Debug, PartialEq)]
@@ -56,7 +54,7 @@ pub enum Error {
     #[error("it cannot be read: {0}")]
     Unread(String),
     /// Another kind of file, or one that lacks its end.
-    #[error("it is no bundle, or a part of one: {0}")]
+    #[error("it is not a complete bundle: {0}")]
     Malformed(&'static str),
     /// It may be another cluster's, or signed with a key that was retired.
     #[error("it is signed with {signer}, which is none of the keys that count here")]
@@ -78,17 +76,8 @@ struct Header {
     project: String,
     environment: String,
     format: String,
-    version: u64,
-    digest: String,
-    size_bytes: u64,
-    author: String,
-    message: String,
-    time_ms: u64,
-    rollback_of: u64,
-    revision: u64,
-    fresh_as_of_ms: u64,
-    region: String,
-    node: u64,
+    #[serde(flatten)]
+    metadata: Metadata,
     signed_with: String,
 }
 
@@ -106,9 +95,9 @@ impl Bundle {
     pub fn read(path: &Path, keys: &[PublicKey]) -> Result<(Self, PublicKey), Error> {
         let mut bytes = Vec::new();
         File::open(path)
-            .and_then(|file| file.take(FILE_BYTES + 1).read_to_end(&mut bytes))
+            .and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes))
             .map_err(|error| Error::Unread(error.to_string()))?;
-        if bytes.len() as u64 > FILE_BYTES {
+        if bytes.len() as u64 > MAX_FILE_BYTES {
             return Err(Error::Malformed("it is too large"));
         }
         Self::open(&bytes.into(), keys)
@@ -126,7 +115,7 @@ impl Bundle {
         };
         let signed = &file[..MAGIC.len() + header.len() + 2];
         let signature =
-            hex::decode(signature).map_err(|_| Error::Malformed("its third line is no signature"))?;
+            hex::decode(signature).map_err(|_| Error::Malformed("its third line is not a signature"))?;
         let signer = keys.iter().find(|key| key.has_signed(signed, &signature));
         let header: Header = serde_json::from_slice(header)
             .map_err(|_| Error::Malformed("its second line is of another format"))?;
@@ -138,7 +127,7 @@ impl Bundle {
                 Error::Untrusted { signer: header.signed_with }
             });
         };
-        if hex::encode(Sha256::digest(document)) != header.digest {
+        if hex::encode(Sha256::digest(document)) != header.metadata.digest {
             return Err(Error::Document);
         }
         Ok((header.bundle(file.slice_ref(document)), *signer))
@@ -148,53 +137,16 @@ impl Bundle {
 impl Header {
     fn of(bundle: &Bundle, signer: PublicKey) -> Self {
         let Bundle { cluster_id, project, environment, config } = bundle.clone();
-        let Config { release, freshness, document: _ } = config;
-        Self {
-            cluster_id,
-            project,
-            environment,
-            format: release.format().as_str_name().trim_start_matches(FORMAT).to_lowercase(),
-            version: release.version,
-            digest: release.digest,
-            size_bytes: release.size_bytes,
-            author: release.author,
-            message: release.message,
-            time_ms: release.time_ms,
-            rollback_of: release.rollback_of,
-            revision: freshness.revision,
-            fresh_as_of_ms: freshness.fresh_as_of_ms,
-            region: freshness.region,
-            node: freshness.node,
-            signed_with: signer.to_string(),
-        }
+        let format = config.release.format().as_str_name().trim_start_matches(FORMAT).to_lowercase();
+        let (metadata, signed_with) = (Metadata::of(&config), signer.to_string());
+        Self { cluster_id, project, environment, format, metadata, signed_with }
     }
 
     fn bundle(self, document: Bytes) -> Bundle {
         let format = Format::from_str_name(&format!("{FORMAT}{}", self.format.to_uppercase()));
-        let release = Release {
-            version: self.version,
-            digest: self.digest,
-            format: format.unwrap_or_default().into(),
-            size_bytes: self.size_bytes,
-            author: self.author,
-            message: self.message,
-            time_ms: self.time_ms,
-            rollback_of: self.rollback_of,
-        };
-        let freshness = Freshness {
-            revision: self.revision,
-            fresh_as_of_ms: self.fresh_as_of_ms,
-            region: self.region,
-            node: self.node,
-            degraded: "read from a bundle".to_owned(),
-            staleness_ms: None,
-        };
-        Bundle {
-            cluster_id: self.cluster_id,
-            project: self.project,
-            environment: self.environment,
-            config: Config { release, freshness, document },
-        }
+        let Self { cluster_id, project, environment, metadata, .. } = self;
+        let config = metadata.into_config(format.unwrap_or_default().into(), document, "read from a bundle");
+        Bundle { cluster_id, project, environment, config }
     }
 }
 
@@ -204,6 +156,7 @@ const FORMAT: &str = "FORMAT_";
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use meridian_proto::config::{Freshness, Release};
     use proptest::prelude::*;
 
     use super::key::testing::signer;

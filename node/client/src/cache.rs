@@ -11,12 +11,12 @@ use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use meridian_proto::config::{Freshness, Release};
 use meridian_proto::formats::CONFIG_CACHE;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use crate::Config;
+use crate::metadata::{MAX_FILE_BYTES, Metadata};
 
 /// Begins every file.
 fn magic() -> Vec<u8> {
@@ -24,9 +24,6 @@ fn magic() -> Vec<u8> {
 }
 
 const CHECKSUM_BYTES: usize = 32;
-
-/// A document is at most 4.2 MB and a header a few KB: what is larger was not written here.
-const FILE_BYTES: u64 = 16 << 20;
 
 /// Why a cached config is not used, or not kept.
 #[derive(Debug, thiserror::Error)]
@@ -81,18 +78,9 @@ pub(crate) struct Owner {
 struct Header {
     #[serde(flatten)]
     owner: Owner,
-    version: u64,
-    digest: String,
     format: i32,
-    size_bytes: u64,
-    author: String,
-    message: String,
-    time_ms: u64,
-    rollback_of: u64,
-    revision: u64,
-    fresh_as_of_ms: u64,
-    region: String,
-    node: u64,
+    #[serde(flatten)]
+    metadata: Metadata,
 }
 
 impl Cache {
@@ -105,20 +93,24 @@ impl Cache {
             Err(error) => return Err(io(error)),
         };
         let mut bytes = Vec::new();
-        file.take(FILE_BYTES + 1).read_to_end(&mut bytes).map_err(io)?;
+        file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes).map_err(io)?;
         let (header, document) =
             decode(&bytes).map_err(|what| Error::Damaged { path: self.path.clone(), what })?;
         if header.owner != self.owner {
             let (holds, wanted) = (header.owner.to_string(), self.owner.to_string());
             return Err(Error::Foreign { path: self.path.clone(), holds, wanted });
         }
-        Ok(Some(header.config(Bytes::copy_from_slice(document))))
+        let document = Bytes::copy_from_slice(document);
+        Ok(Some(header.metadata.into_config(header.format, document, "read from the cache on disk")))
     }
 
     /// Replaces what is kept. Blocks until it is on the disk.
     pub(crate) fn save(&self, config: &Config) -> Result<(), Error> {
-        self.replace(&encode(&Header::of(self.owner.clone(), config), &config.document))
-            .map_err(|source| Error::Io { action: "write", path: self.path.clone(), source })
+        self.replace(&encode(self.owner.clone(), config)).map_err(|source| Error::Io {
+            action: "write",
+            path: self.path.clone(),
+            source,
+        })
     }
 
     fn replace(&self, bytes: &[u8]) -> io::Result<()> {
@@ -148,16 +140,17 @@ fn new_file(path: &Path) -> io::Result<File> {
     options.open(path)
 }
 
-fn encode(header: &Header, document: &[u8]) -> Vec<u8> {
-    let header = serde_json::to_vec(header).expect("strings and numbers are always JSON");
-    let mut bytes = [&magic()[..], &header, b"\n", document].concat();
+fn encode(owner: Owner, config: &Config) -> Vec<u8> {
+    let header = Header { owner, format: config.release.format, metadata: Metadata::of(config) };
+    let header = serde_json::to_vec(&header).expect("strings and numbers are always JSON");
+    let mut bytes = [&magic()[..], &header, b"\n", &config.document].concat();
     let checksum = Sha256::digest(&bytes);
     bytes.extend_from_slice(&checksum);
     bytes
 }
 
 fn decode(bytes: &[u8]) -> Result<(Header, &[u8]), &'static str> {
-    if bytes.len() as u64 > FILE_BYTES {
+    if bytes.len() as u64 > MAX_FILE_BYTES {
         return Err("it is too large");
     }
     let end = bytes.len().checked_sub(CHECKSUM_BYTES).ok_or("it is too short")?;
@@ -170,7 +163,7 @@ fn decode(bytes: &[u8]) -> Result<(Header, &[u8]), &'static str> {
     let header: Header = serde_json::from_slice(&body[..at]).map_err(|_| "its header has another format")?;
     let document = &body[at + 1..];
     // Beyond the checksum: that it was written whole does not say that it was the right thing.
-    if header.version == 0 || hex::encode(Sha256::digest(document)) != header.digest {
+    if header.metadata.version == 0 || hex::encode(Sha256::digest(document)) != header.metadata.digest {
         return Err("its document is not the one that its digest names");
     }
     Ok((header, document))
@@ -199,55 +192,10 @@ impl std::fmt::Display for Owner {
     }
 }
 
-impl Header {
-    fn of(owner: Owner, config: &Config) -> Self {
-        let Config { release, freshness, document: _ } = config.clone();
-        Self {
-            owner,
-            version: release.version,
-            digest: release.digest,
-            format: release.format,
-            size_bytes: release.size_bytes,
-            author: release.author,
-            message: release.message,
-            time_ms: release.time_ms,
-            rollback_of: release.rollback_of,
-            revision: freshness.revision,
-            fresh_as_of_ms: freshness.fresh_as_of_ms,
-            region: freshness.region,
-            node: freshness.node,
-        }
-    }
-
-    fn config(self, document: Bytes) -> Config {
-        Config {
-            release: Release {
-                version: self.version,
-                digest: self.digest,
-                format: self.format,
-                size_bytes: self.size_bytes,
-                author: self.author,
-                message: self.message,
-                time_ms: self.time_ms,
-                rollback_of: self.rollback_of,
-            },
-            // How stale it is, no stopwatch can tell that was not running.
-            freshness: Freshness {
-                revision: self.revision,
-                fresh_as_of_ms: self.fresh_as_of_ms,
-                region: self.region,
-                node: self.node,
-                degraded: "read from the cache on disk".to_owned(),
-                staleness_ms: None,
-            },
-            document,
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use meridian_proto::config::{Freshness, Release};
     use proptest::prelude::*;
 
     use super::*;
@@ -319,7 +267,7 @@ mod tests {
             refused(&good[..at], &format!("cut at {at}"));
         }
         refused(&[&good[..], b"x"].concat(), "one byte more");
-        refused(&vec![0; FILE_BYTES as usize + 1], "a huge file");
+        refused(&vec![0; MAX_FILE_BYTES as usize + 1], "a huge file");
         fs::write(&cache.path, good).unwrap();
         assert!(cache.load().unwrap().is_some());
     }
@@ -344,8 +292,14 @@ mod tests {
     #[test]
     fn a_document_that_its_digest_does_not_name_is_refused() {
         let config = Config { document: "{ }".into(), ..config(1, b"{}") };
-        let header = Header::of(Owner::new("shop", "live", None), &config);
-        assert!(decode(&encode(&header, &config.document)).is_err());
+        assert!(decode(&encode(Owner::new("shop", "live", None), &config)).is_err());
+    }
+
+    #[test]
+    fn cache_header_of_first_release_is_readable() {
+        let json = r#"{"project":"shop","environment":"live","credential":"","version":1,"digest":"","format":1,"size_bytes":2,"author":"ann","message":"line\nbreak","time_ms":7,"rollback_of":3,"revision":9,"fresh_as_of_ms":8,"region":"a","node":0}"#;
+        let header: Header = serde_json::from_str(json).unwrap();
+        assert_eq!(serde_json::to_value(header).unwrap(), json.parse::<serde_json::Value>().unwrap());
     }
 
     #[test]

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use crate::Error;
-use crate::call::{Answer, Ask, Call, Caller, Question, answer, question};
+use crate::attempts::Call;
+use crate::call::{Answer, Ask, Caller, Question, answer, question};
 use crate::peer::Peer;
 use crate::pool::Rotation;
 use crate::verdict::Verdict;
@@ -53,8 +54,8 @@ impl Caller {
 
     async fn follow_leader(&self, effect: Effect<'_>, question: Question) -> Result<Answer, Error> {
         let mut call = match effect {
-            Effect::None | Effect::Change(_) => Call::start(self),
-            Effect::State | Effect::Step => Call::patient(self),
+            Effect::None | Effect::Change(_) => Call::new(self.deadline, self.attempt_timeout),
+            Effect::State | Effect::Step => Call::new(self.deadline, self.deadline),
         };
         let mut rotation = Rotation::default();
         let mut hints_in_a_row = 0;

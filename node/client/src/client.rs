@@ -16,7 +16,7 @@ use crate::limit::Gate;
 use crate::line::Line;
 use crate::pool::Pool;
 use crate::read::Manner;
-use crate::{Endpoint, Error, Fetched, Options, Reader, Secret, Upstream, Watch, subscription};
+use crate::{Endpoint, Error, Fetched, Options, Secret, Upstream, Watch};
 
 /// A client of one cluster. Cheap to clone; clones share connections and what they know of the nodes.
 ///
@@ -36,31 +36,25 @@ impl Client {
         if options.endpoints.is_empty() {
             return Err(Error::Options("no endpoint was given"));
         }
-        if options.endpoints.len() > Options::ENDPOINTS {
+        if options.endpoints.len() > Options::MAX_ENDPOINTS {
             return Err(Error::Options("more than 64 endpoints were given"));
         }
         let dialer = options.dialer()?;
         let Options { endpoints, region, token, deadline, attempt_timeout, resolver, .. } = options;
-        let (deadline, attempt_timeout) =
-            (deadline.min(Options::LONGEST), attempt_timeout.min(Options::LONGEST));
         let authorization = token.as_ref().map(bearer).transpose()?;
         let traceparent = options.traceparent.map(|text| text.parse()).transpose();
         let traceparent = traceparent
             .map_err(|_| Error::Options("the traceparent holds characters that cannot be sent"))?;
-        let pool = Pool::new(endpoints, region.as_deref(), dialer, &resolver);
-        let (hedges, retries) = (Budget::of_hedges(), Budget::of_retries());
-        let tally = Tally::default();
-        let gate = Gate::default();
         let caller = Caller {
-            pool,
+            pool: Pool::new(endpoints, region.as_deref(), dialer, &resolver),
             authorization,
             traceparent,
-            deadline,
-            attempt_timeout,
-            gate,
-            hedges,
-            retries,
-            tally,
+            deadline: deadline.min(Options::MAX_DEADLINE),
+            attempt_timeout: attempt_timeout.min(Options::MAX_DEADLINE),
+            gate: Gate::default(),
+            hedges: Budget::of_hedges(),
+            retries: Budget::of_retries(),
+            tally: Tally::default(),
         };
         Ok(Self { caller: Arc::new(caller) })
     }
@@ -103,13 +97,6 @@ impl Client {
         self.caller.read(Manner::Hedged { is_demanding }, message, send).await
     }
 
-    /// Reads the config of an environment again and again, and never a lower version than before. See [`Reader`].
-    ///
-    /// Both names may be empty when the credential is an SDK key: the key names its environment.
-    pub fn reader(&self, project: &str, environment: &str) -> Reader {
-        Reader::new(self.clone(), project, environment)
-    }
-
     /// Follows the config of an environment from `since_version` (0: from the one served now). See [`Watch`].
     ///
     /// Both names may be empty when the credential is an SDK key: the key names its environment.
@@ -120,14 +107,6 @@ impl Client {
     /// Follows everything that the token reads, as nodes keep it. See [`Upstream`].
     pub fn upstream(&self) -> Upstream {
         Upstream::new(self.caller.clone())
-    }
-
-    /// Keeps the config of an environment at hand, whatever happens to the cluster: what an application wants. See
-    /// [`Subscription`](crate::Subscription).
-    ///
-    /// Both names may be empty when the credential is an SDK key: the key names its environment.
-    pub fn subscribe(&self, project: &str, environment: &str) -> subscription::Builder {
-        subscription::Builder::new(self.clone(), project, environment)
     }
 
     /// What this client thinks of each node behind its endpoints, most preferred first; endpoints behind which no node

@@ -20,14 +20,13 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, Re
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
 #[cfg(feature = "simulation")]
 use turmoil::net::TcpStream;
 
+use crate::Endpoint;
 use crate::endpoint::Scheme;
 use crate::refusal::Refusal;
 use crate::tls::{self, Ready};
-use crate::{Endpoint, Keepalive};
 
 /// A TCP connection across the world takes a third of a second, and TLS as long again; one lost SYN is repeated after
 /// one second.
@@ -35,6 +34,30 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// How HTTP/2 begins on the client's side: its preface and empty settings.
 const GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+
+/// When an open connection is taken for lost. After `interval` without a byte a ping goes out; after another `timeout`
+/// without an answer to it the connection is given up, and everything on it goes elsewhere.
+///
+/// Pings are sent only while a call or a watch is open. An idle connection would cost every node a packet each way
+/// for every client, several times a second, and nobody waits for anything on it; the first request on it pings at
+/// once. A watch is one open call, so a client with a watch always knows within `interval + timeout`.
+///
+/// The timeout must exceed the longest round trip. Nodes answer any number of pings; where a proxy of another kind
+/// stands between and closes connections for too many of them, lengthen the interval.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Keepalive {
+    /// Without a byte for so long, ask.
+    pub interval: Duration,
+    /// Without an answer for so long, give up.
+    pub timeout: Duration,
+}
+
+/// 350 ms and 550 ms: a silent partition is noticed within 0.9 s, and a round trip around the world fits in.
+impl Default for Keepalive {
+    fn default() -> Self {
+        Self { interval: Duration::from_millis(350), timeout: Duration::from_millis(550) }
+    }
+}
 
 /// How connections are made. Shared by all nodes of a client.
 pub(crate) struct Dialer {
@@ -98,13 +121,13 @@ impl Target {
         let opened = timeout(CONNECT_TIMEOUT, self.open(&refusal)).await;
         let inner =
             opened.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "no answer in time")))?;
-        Ok(Stream { inner, has_spoken: false, refusal })
+        Ok(Stream { inner, is_tls: self.scheme() == Scheme::Https, has_spoken: false, refusal })
     }
 
-    async fn open(&mut self, refusal: &Refusal) -> io::Result<Inner> {
+    async fn open(&mut self, refusal: &Refusal) -> io::Result<Box<dyn Socket>> {
         let socket = self.socket().await?;
         let (config, name) = match &self.security {
-            Security::Plaintext => return Ok(Inner::Plain(socket)),
+            Security::Plaintext => return Ok(Box::new(socket)),
             Security::Tls { config, name } => (config.clone(), name.clone()),
             Security::Unsaid => {
                 let address = socket.peer_addr()?.ip();
@@ -116,12 +139,12 @@ impl Target {
         match TlsConnector::from(config.clone()).connect(name.clone(), socket).await {
             Ok(stream) => {
                 self.security = Security::Tls { config, name };
-                Ok(Inner::Tls(Box::new(stream)))
+                Ok(Box::new(stream))
             }
             Err(error) if matches!(self.security, Security::Unsaid) && self.is_plaintext(&error).await => {
                 warn_of_plaintext(&self.endpoint);
                 self.security = Security::Plaintext;
-                Ok(Inner::Plain(self.socket().await?))
+                Ok(Box::new(self.socket().await?))
             }
             Err(error) => Err(refusal.take_in(error)),
         }
@@ -172,21 +195,21 @@ fn warn_of_plaintext(endpoint: &Endpoint) {
 
 /// An open connection, of which it is known whether the node has said anything.
 pub(crate) struct Stream {
-    inner: Inner,
+    inner: Box<dyn Socket>,
+    is_tls: bool,
     has_spoken: bool,
     refusal: Refusal,
 }
 
-enum Inner {
-    Plain(TcpStream),
-    Tls(Box<TlsStream<TcpStream>>),
-}
+trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
 
 impl Stream {
     /// What the first bytes say, if it is not HTTP/2.
     fn first_words(&self, bytes: &[u8]) -> io::Result<()> {
         // A record with an alert: what a TLS library answers to plaintext.
-        let is_alert = matches!(self.inner, Inner::Plain(_)) && bytes.starts_with(&[0x15, 0x03]);
+        let is_alert = !self.is_tls && bytes.starts_with(&[0x15, 0x03]);
         if is_alert {
             Err(self.refusal.set("the node speaks TLS at this port: write https://".to_owned()))
         } else if bytes.starts_with(b"HTTP/1") {
@@ -195,19 +218,33 @@ impl Stream {
             Ok(())
         }
     }
+
+    /// A node that hangs up without having said what it wants may have said why: that is read before the failed write
+    /// is told.
+    fn written<T>(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        written: Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
+        match written {
+            Poll::Ready(Err(error)) if !self.has_spoken => {
+                let mut bytes = [0; 64];
+                let read = ready!(self.as_mut().poll_read(cx, &mut ReadBuf::new(&mut bytes)));
+                Poll::Ready(Err(read.err().unwrap_or(error)))
+            }
+            written => written,
+        }
+    }
 }
 
 impl AsyncRead for Stream {
     fn poll_read(
         mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
+        cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
-        let read = ready!(match &mut self.inner {
-            Inner::Plain(socket) => Pin::new(socket).poll_read(context, buffer),
-            Inner::Tls(stream) => Pin::new(stream).poll_read(context, buffer),
-        });
+        let read = ready!(Pin::new(&mut self.inner).poll_read(cx, buffer));
         if self.has_spoken {
             return Poll::Ready(read);
         }
@@ -216,12 +253,8 @@ impl AsyncRead for Stream {
         let bytes = &buffer.filled()[before..];
         Poll::Ready(match read {
             Ok(()) if bytes.is_empty() => {
-                let why = match self.inner {
-                    Inner::Plain(_) => {
-                        "the node closed the connection without a word; if it speaks TLS, write https://"
-                    }
-                    Inner::Tls(_) => "the node closed the connection without a word",
-                };
+                let hint = if self.is_tls { "" } else { "; if it speaks TLS, write https://" };
+                let why = format!("the node closed the connection without a word{hint}");
                 Err(io::Error::new(io::ErrorKind::UnexpectedEof, why))
             }
             Ok(()) => self.first_words(bytes),
@@ -230,70 +263,32 @@ impl AsyncRead for Stream {
     }
 }
 
-impl Stream {
-    /// A node that hangs up without having said what it wants may have said why: that is read before the failed write
-    /// is told.
-    fn written<T>(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        written: Poll<io::Result<T>>,
-    ) -> Poll<io::Result<T>> {
-        match written {
-            Poll::Ready(Err(error)) if !self.has_spoken => {
-                let mut bytes = [0; 64];
-                let read = ready!(self.as_mut().poll_read(context, &mut ReadBuf::new(&mut bytes)));
-                Poll::Ready(Err(read.err().unwrap_or(error)))
-            }
-            written => written,
-        }
-    }
-}
-
 impl AsyncWrite for Stream {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        let written = match &mut self.inner {
-            Inner::Plain(socket) => Pin::new(socket).poll_write(context, bytes),
-            Inner::Tls(stream) => Pin::new(stream).poll_write(context, bytes),
-        };
-        self.written(context, written)
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.inner).poll_write(cx, bytes);
+        self.written(cx, written)
     }
 
     fn poll_write_vectored(
         mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
+        cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let written = match &mut self.inner {
-            Inner::Plain(socket) => Pin::new(socket).poll_write_vectored(context, slices),
-            Inner::Tls(stream) => Pin::new(stream).poll_write_vectored(context, slices),
-        };
-        self.written(context, written)
+        let written = Pin::new(&mut self.inner).poll_write_vectored(cx, slices);
+        self.written(cx, written)
     }
 
     fn is_write_vectored(&self) -> bool {
-        match &self.inner {
-            Inner::Plain(socket) => socket.is_write_vectored(),
-            Inner::Tls(stream) => stream.is_write_vectored(),
-        }
+        self.inner.is_write_vectored()
     }
 
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let flushed = match &mut self.inner {
-            Inner::Plain(socket) => Pin::new(socket).poll_flush(context),
-            Inner::Tls(stream) => Pin::new(stream).poll_flush(context),
-        };
-        self.written(context, flushed)
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let flushed = Pin::new(&mut self.inner).poll_flush(cx);
+        self.written(cx, flushed)
     }
 
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match &mut self.inner {
-            Inner::Plain(socket) => Pin::new(socket).poll_shutdown(context),
-            Inner::Tls(stream) => Pin::new(stream).poll_shutdown(context),
-        }
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.inner).poll_shutdown(cx)
     }
 }
 
@@ -324,7 +319,7 @@ mod tests {
     }
 
     /// Connects without being told what the node speaks. The answer is how that ended, and what the node heard on each connection.
-    async fn dial(node: Node) -> (Result<Inner, String>, Vec<Vec<u8>>) {
+    async fn dial(node: Node) -> (Result<Scheme, String>, Vec<Vec<u8>>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let (heard, mut hears) = mpsc::unbounded_channel();
@@ -357,7 +352,7 @@ mod tests {
         });
         let mut target =
             Target { address: Some(address), endpoint: address.into(), security: Security::Unsaid };
-        let opened = target.dial(Refusal::default()).await.map(|stream| stream.inner);
+        let opened = target.dial(Refusal::default()).await.map(|_| target.scheme());
         serving.abort();
         let mut connections = Vec::new();
         while let Some(first) = hears.recv().await {
@@ -370,7 +365,7 @@ mod tests {
     async fn plaintext_is_spoken_to_nodes_that_answer_in_plaintext() {
         for node in [Node::Plaintext, Node::Strict] {
             let (opened, heard) = dial(node).await;
-            assert!(matches!(opened, Ok(Inner::Plain(_))), "{:?}", opened.err());
+            assert!(matches!(opened, Ok(Scheme::Http)), "{:?}", opened.err());
             assert!(heard[0].starts_with(&[0x16, 0x03]), "TLS first");
         }
     }

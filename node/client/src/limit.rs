@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use tonic::Status;
 use tonic_types::StatusExt as _;
 
-use crate::peer::lock;
+use crate::sync::lock;
 use crate::{Endpoint, Options};
 
 /// Of the reasons in [`tonic_types::ErrorInfo`] that are ours.
@@ -82,7 +82,7 @@ pub(crate) fn limited(status: &Status) -> Option<Limited> {
         Some("LIMIT_PROJECT" | "LIMIT_KEY") => Scope::Client,
         _ => Scope::Node,
     };
-    Some(Limited { scope, wait: told.unwrap_or(UNSAID).clamp(SHORTEST, Options::LONGEST) })
+    Some(Limited { scope, wait: told.unwrap_or(UNSAID).clamp(SHORTEST, Options::MAX_DEADLINE) })
 }
 
 /// The pause of a whole client, or of one node.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::dial::Dialer;
+use crate::dial::{Dialer, Keepalive};
 use crate::endpoint::Scheme;
 use crate::refusal::Refusal;
 use crate::{Endpoint, Error, Resolver, Secret, Tls};
@@ -10,7 +10,7 @@ use crate::{Endpoint, Error, Resolver, Secret, Tls};
 /// How to reach a cluster. Start from [`Options::new`] and change what differs.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Nodes, in the order of preference; 1 to [`Options::ENDPOINTS`], duplicates are dropped.
+    /// Nodes, in the order of preference; 1 to [`Options::MAX_ENDPOINTS`], duplicates are dropped.
     ///
     /// Endpoints that name the same region are taken in random order, so that many clients spread over its nodes.
     pub endpoints: Vec<Endpoint>,
@@ -18,10 +18,10 @@ pub struct Options {
     pub region: Option<String>,
     /// Operator token or SDK key; sent as `authorization: Bearer …`.
     pub token: Option<Secret>,
-    /// Time for one call, over all attempts; at most [`Options::LONGEST`], as all that is longer. Watches have none.
+    /// Time for one call, over all attempts; at most [`Options::MAX_DEADLINE`], as all that is longer. Watches have none.
     pub deadline: Duration,
     /// Patience with the first attempt of a call. It doubles after each attempt that runs out of it, so that a slow
-    /// link is served in the end. At most [`Options::LONGEST`].
+    /// link is served in the end. At most [`Options::MAX_DEADLINE`].
     pub attempt_timeout: Duration,
     /// How nodes are recognised, and how this client shows who it is.
     ///
@@ -40,36 +40,18 @@ pub struct Options {
     pub traceparent: Option<String>,
 }
 
-/// When an open connection is taken for lost. After `interval` without a byte a ping goes out; after another `timeout`
-/// without an answer to it the connection is given up, and everything on it goes elsewhere.
-///
-/// Pings are sent only while a call or a watch is open. An idle connection would cost every node a packet each way
-/// for every client, several times a second, and nobody waits for anything on it; the first request on it pings at
-/// once. A watch is one open call, so a client with a watch always knows within `interval + timeout`.
-///
-/// The timeout must exceed the longest round trip. Nodes answer any number of pings; where a proxy of another kind
-/// stands between and closes connections for too many of them, lengthen the interval.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Keepalive {
-    /// Without a byte for so long, ask.
-    pub interval: Duration,
-    /// Without an answer for so long, give up.
-    pub timeout: Duration,
-}
-
-/// 350 ms and 550 ms: a silent partition is noticed within 0.9 s, and a round trip around the world fits in.
-impl Default for Keepalive {
-    fn default() -> Self {
-        Self { interval: Duration::from_millis(350), timeout: Duration::from_millis(550) }
-    }
-}
-
 impl Options {
     /// Most endpoints of one client: each is a connection, and a list that is longer holds a mistake.
-    pub const ENDPOINTS: usize = 64;
+    pub const MAX_ENDPOINTS: usize = 64;
+
+    /// Alias of [`Options::MAX_ENDPOINTS`].
+    pub const ENDPOINTS: usize = Self::MAX_ENDPOINTS;
 
     /// Longest deadline, one day: what waits longer has been forgotten.
-    pub const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
+    pub const MAX_DEADLINE: Duration = Duration::from_secs(24 * 60 * 60);
+
+    /// Alias of [`Options::MAX_DEADLINE`].
+    pub const LONGEST: Duration = Self::MAX_DEADLINE;
 
     /// Whether nothing but TLS is spoken to this endpoint, which need not be one of those given.
     pub fn speaks_tls(&self, endpoint: &Endpoint) -> bool {

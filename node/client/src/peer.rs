@@ -4,7 +4,7 @@
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use hyper_util::rt::TokioIo;
 use tokio::time::Instant;
@@ -17,6 +17,7 @@ use crate::endpoint::Scheme;
 use crate::health::{Circuit, Health};
 use crate::limit::Gate;
 use crate::refusal::Refusal;
+use crate::sync::lock;
 use crate::verdict::{Verdict, root_cause};
 
 /// A document takes 4 MB on a path that may hold megabytes: a smaller window would cost round trips.
@@ -56,25 +57,15 @@ pub(crate) struct Connection {
 }
 
 impl Peer {
-    /// The node at an endpoint whose host is an address, or whose name the transport is to look up.
-    pub(crate) fn new(endpoint: Endpoint, rank: usize, dialer: Arc<Dialer>) -> Self {
-        let (label, address) = (endpoint.to_string().into(), endpoint.address());
-        Self::of(endpoint, label, address, rank, dialer)
-    }
-
-    /// The node at one of the addresses of an endpoint's name.
-    pub(crate) fn at(endpoint: Endpoint, address: SocketAddr, rank: usize, dialer: Arc<Dialer>) -> Self {
-        let label = format!("{endpoint} at {address}").into();
-        Self::of(endpoint, label, Some(address), rank, dialer)
-    }
-
-    fn of(
+    /// `resolved` is one of the addresses of the endpoint's name. Without it the transport resolves the name.
+    pub(crate) fn new(
         endpoint: Endpoint,
-        label: Arc<str>,
-        address: Option<SocketAddr>,
+        resolved: Option<SocketAddr>,
         rank: usize,
         dialer: Arc<Dialer>,
     ) -> Self {
+        let label = resolved.map_or_else(|| endpoint.to_string(), |at| format!("{endpoint} at {at}")).into();
+        let address = resolved.or(endpoint.address());
         Self {
             endpoint,
             label,
@@ -230,9 +221,4 @@ impl Peer {
         let health = self.health();
         self.gate.is_open(now) && health.circuit(now) == circuit && !health.is_silent(now)
     }
-}
-
-/// What these locks guard is replaced whole or of plain numbers, so it is sound even after a panic elsewhere.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

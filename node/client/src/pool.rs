@@ -13,8 +13,9 @@ use tokio::time::Instant;
 use crate::dial::Dialer;
 use crate::health::Circuit;
 use crate::limit::Pause;
-use crate::peer::{Peer, lock};
+use crate::peer::Peer;
 use crate::site::Site;
+use crate::sync::lock;
 use crate::{Endpoint, Resolver};
 
 /// Leaders learnt from hints, beyond the endpoints given: more than a cluster has voters.
@@ -116,7 +117,7 @@ impl Pool {
         if hinted.len() == HINTED {
             hinted.pop_front();
         }
-        let peer = Arc::new(Peer::new(endpoint, usize::MAX, self.dialer.clone()));
+        let peer = Arc::new(Peer::new(endpoint, None, usize::MAX, self.dialer.clone()));
         hinted.push_back(peer.clone());
         peer
     }

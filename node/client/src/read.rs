@@ -12,7 +12,8 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
 use crate::Error;
-use crate::call::{Answer, Ask, Call, Caller, Question, answer, question};
+use crate::attempts::Call;
+use crate::call::{Answer, Ask, Caller, Question, answer, question};
 use crate::health::Circuit;
 use crate::peer::Peer;
 use crate::verdict::Verdict;
@@ -56,11 +57,11 @@ impl Caller {
         self.tally.reads.fetch_add(1, Relaxed);
         self.retries.earn();
         let mut call = match manner {
-            Manner::Plain => Call::start(self),
-            Manner::Patient => Call::patient(self),
+            Manner::Plain => Call::new(self.deadline, self.attempt_timeout),
+            Manner::Patient => Call::new(self.deadline, self.deadline),
             Manner::Hedged { .. } => {
                 self.hedges.earn();
-                Call::start(self)
+                Call::new(self.deadline, self.attempt_timeout)
             }
         };
         let mut is_first = true;

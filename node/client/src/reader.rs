@@ -22,20 +22,27 @@ pub struct Reader {
     held: Arc<ArcSwapOption<Config>>,
 }
 
+impl Client {
+    /// Reads the config of an environment again and again, and never a lower version than before. See [`Reader`].
+    ///
+    /// Both names may be empty when the credential is an SDK key: the key names its environment.
+    pub fn reader(&self, project: &str, environment: &str) -> Reader {
+        let (project, environment) = (project.to_owned(), environment.to_owned());
+        let message = GetConfigRequest { project, environment, ..GetConfigRequest::default() };
+        Reader { client: self.clone(), message, held: Arc::default() }
+    }
+}
+
 impl Reader {
-    pub(crate) fn new(client: Client, project: &str, environment: &str) -> Self {
-        let message = GetConfigRequest {
-            project: project.to_owned(),
-            environment: environment.to_owned(),
-            ..GetConfigRequest::default()
-        };
-        Self { client, message, held: Arc::default() }
+    /// Accepts only responses that meet this requirement. Reads fail with [`Error::Stale`] if no node can.
+    pub fn consistency(mut self, consistency: Demand) -> Self {
+        self.message.demand = Some(consistency);
+        self
     }
 
-    /// Only with answers that prove this. [`Error::Stale`] when no node can.
-    pub fn demand(mut self, demand: Demand) -> Self {
-        self.message.demand = Some(demand);
-        self
+    /// Alias of [`Reader::consistency`].
+    pub fn demand(self, demand: Demand) -> Self {
+        self.consistency(demand)
     }
 
     /// The newest config that the node which answered or this reader knows. Its freshness is that of the answer.

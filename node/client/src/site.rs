@@ -8,7 +8,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 use crate::dial::Dialer;
-use crate::peer::{Peer, lock};
+use crate::peer::Peer;
+use crate::sync::lock;
 use crate::{Endpoint, Resolver};
 
 /// Addresses of one name that are used: each may become a connection.
@@ -53,7 +54,7 @@ struct State {
 impl Site {
     pub(crate) fn new(endpoint: Endpoint, rank: usize, dialer: Arc<Dialer>, resolver: &Resolver) -> Self {
         let (peers, name) = if endpoint.address().is_some() {
-            (vec![Arc::new(Peer::new(endpoint.clone(), rank, dialer.clone()))], None)
+            (vec![Arc::new(Peer::new(endpoint.clone(), None, rank, dialer.clone()))], None)
         } else {
             let name =
                 Name { resolver: resolver.clone(), lookups: watch::Sender::new(0), state: Mutex::default() };
@@ -84,14 +85,10 @@ impl Site {
         };
         {
             let mut state = lock(&name.state);
-            let age = state.ended_at.map(|at| now.duration_since(at));
-            let is_due = match age {
-                None => true,
-                Some(age) => {
-                    age >= LOOKED_UP_EVERY
-                        || age >= LOOKED_UP_IN_DOUBT && (state.failure.is_some() || is_in_doubt())
-                }
-            };
+            let is_due = state.ended_at.map(|at| now.duration_since(at)).is_none_or(|age| {
+                age >= LOOKED_UP_EVERY
+                    || age >= LOOKED_UP_IN_DOUBT && (state.failure.is_some() || is_in_doubt())
+            });
             if state.is_under_way || !is_due {
                 return;
             }
@@ -141,7 +138,7 @@ impl Site {
         peers.retain(|peer| peer.address.is_some_and(|address| addresses.contains(&address)));
         for address in addresses {
             if peers.len() < ADDRESSES && !peers.iter().any(|peer| peer.address == Some(address)) {
-                let peer = Peer::at(self.endpoint.clone(), address, self.rank, self.dialer.clone());
+                let peer = Peer::new(self.endpoint.clone(), Some(address), self.rank, self.dialer.clone());
                 peers.push(Arc::new(peer));
             }
         }

@@ -30,43 +30,19 @@ pub(crate) enum Verdict {
     /// A definite answer: another node would say the same.
     Final(Error),
     /// Nothing was sent: there is no connection.
-    Unreachable {
-        /// What the network said.
-        why: String,
-    },
+    Unreachable { why: String },
     /// Nothing was done: this side and the node do not fit, and waiting does not help.
-    Unfit {
-        /// Which of them has to change what.
-        why: String,
-    },
+    Unfit { why: String },
     /// The node did nothing, and has said when to come back.
-    Limited {
-        /// Whom to leave alone, and for how long.
-        limited: Limited,
-        /// What the node said.
-        why: String,
-    },
+    Limited { limited: Limited, why: String },
     /// A stream has lived for as long as streams may. The node is well.
-    Aged {
-        /// What the node said.
-        why: String,
-    },
+    Aged { why: String },
     /// The node did nothing; another one may do it.
-    Elsewhere {
-        /// Who leads, if the node knew.
-        leader: Option<Endpoint>,
-        /// What the node said.
-        why: String,
-    },
+    Elsewhere { leader: Option<Endpoint>, why: String },
     /// The node cannot prove what the reader demands; another one may.
     Stale(Box<Stale>),
     /// A change may have been committed all the same.
-    Ambiguous {
-        /// What is known.
-        why: String,
-        /// The connection is of no use any more.
-        is_broken: bool,
-    },
+    Ambiguous { why: String, is_broken: bool },
     /// Nothing came back in time: as ambiguous, and the node may be out of reach.
     Silent,
 }

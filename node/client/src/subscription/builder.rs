@@ -9,11 +9,12 @@ use serde_json::Value;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use super::follow;
+use super::handle::{Inner, Subscription};
 use super::snapshot::{Snapshot, Source};
 use super::state::State;
-use super::{CacheError, Inner, Subscription, follow};
 use crate::bundle::{Bundle, PublicKey};
-use crate::cache::{Cache, Owner};
+use crate::cache::{Cache, Error as CacheError, Owner};
 use crate::{Client, Config, Options};
 
 /// How long [`Builder::init`] waits for a node unless it is told otherwise: a region that is silent is noticed, and
@@ -37,10 +38,14 @@ pub struct Builder {
     max_staleness: Option<Duration>,
 }
 
-impl Builder {
-    pub(crate) fn new(client: Client, project: &str, environment: &str) -> Self {
-        Self {
-            client,
+impl Client {
+    /// Keeps the config of an environment at hand, whatever happens to the cluster: what an application wants. See
+    /// [`Subscription`](crate::Subscription).
+    ///
+    /// Both names may be empty when the credential is an SDK key: the key names its environment.
+    pub fn subscribe(&self, project: &str, environment: &str) -> Builder {
+        Builder {
+            client: self.clone(),
             project: project.to_owned(),
             environment: environment.to_owned(),
             cache_file: None,
@@ -51,7 +56,9 @@ impl Builder {
             max_staleness: None,
         }
     }
+}
 
+impl Builder {
     /// Keeps the newest config in this file, and starts from it when no node can be reached. Directories are made.
     /// None by default: then nothing is remembered over a restart.
     ///
@@ -86,7 +93,7 @@ impl Builder {
     /// How often a node is asked while no stream can be had; 5 s by default, half of it to one and a half. From
     /// 100 ms to one day.
     pub fn poll_every(mut self, interval: Duration) -> Self {
-        self.poll_every = interval.clamp(Duration::from_millis(100), Options::LONGEST);
+        self.poll_every = interval.clamp(Duration::from_millis(100), Options::MAX_DEADLINE);
         self
     }
 

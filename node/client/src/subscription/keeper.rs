@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use crate::Config;
 use crate::cache::Cache;
-use crate::peer::lock;
+use crate::sync::lock;
 
 /// A config waits so long for the disk at most; then it is handed out, and a restart before the save ends falls behind
 /// it.
@@ -77,11 +77,8 @@ impl Keeper {
             };
             let version = config.release.version;
             let cache = cache.clone();
-            let saved = spawn_blocking(move || cache.save(&config)).await;
-            let problem = match saved {
-                Ok(saved) => saved.err().map(|error| error.to_string()),
-                Err(error) => Some(error.to_string()),
-            };
+            let saved = spawn_blocking(move || cache.save(&config).map_err(|error| error.to_string())).await;
+            let problem = saved.unwrap_or_else(|error| Err(error.to_string())).err();
             if let Some(problem) = &problem {
                 tracing::warn!(problem, version, "the config is not kept on disk");
             }

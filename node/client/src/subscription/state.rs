@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::keeper::Keeper;
 use super::{Changes, Link, Snapshot, Source, Status};
 use crate::cache::Cache;
-use crate::peer::lock;
+use crate::sync::lock;
 use crate::{Config, Endpoint};
 
 /// Read by everybody, written by the two tasks of [`follow`](super::follow).

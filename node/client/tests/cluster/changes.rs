@@ -1,5 +1,6 @@
 //! Changes follow the leader under one request id, and never claim to know what they cannot.
 
+use futures::future::join_all;
 use meridian_client::proto::admin::{CreateProjectRequest, PublishRequest};
 use meridian_client::{Client, Endpoint, Error, Options};
 use tonic::{Code, Status};
@@ -43,13 +44,7 @@ async fn change_after(first: Endpoint) -> (String, String) {
     let client = client([first, survivor.endpoint.clone()]);
     let id = "11111111-2222-4333-8444-555555555555".to_owned();
     let change = client.publish(PublishRequest { request_id: id.clone(), ..message() });
-    let (answer, ()) = tokio::join!(change, async {
-        while survivor.asked().is_empty() {
-            tokio::task::yield_now().await;
-        }
-        survivor.will(Act::Serve);
-    });
-    answer.unwrap();
+    tokio::join!(change, survivor.serve_after(1)).0.unwrap();
     (id, survivor.asked().pop().unwrap().request_id)
 }
 
@@ -70,29 +65,15 @@ async fn a_leader_that_dies_is_replaced() {
     let client = client([survivor.endpoint.clone()]);
     client.publish(message()).await.unwrap();
     old.kill();
-    let (answer, ()) = tokio::join!(client.publish(message()), async {
-        // It names the dead leader until the election is over.
-        while survivor.asked().len() < 3 {
-            tokio::task::yield_now().await;
-        }
-        survivor.will(Act::Serve);
-    });
-    answer.unwrap();
+    // The survivor names the dead leader until the election is over.
+    tokio::join!(client.publish(message()), survivor.serve_after(3)).0.unwrap();
 }
 
 #[tokio::test]
 async fn callers_share_connections_even_when_all_lose_patience() {
     let node = Node::start(Act::Hang).await;
     let client = client([node.endpoint.clone()]);
-    let calls: Vec<_> = (0..100)
-        .map(|_| {
-            let client = client.clone();
-            tokio::spawn(async move { client.publish(message()).await.unwrap_err() })
-        })
-        .collect();
-    for call in calls {
-        call.await.unwrap();
-    }
+    assert!(join_all((0..100).map(|_| client.publish(message()))).await.iter().all(Result::is_err));
     // Attempts of 300, 600 and the remaining ms: as many connections as rounds, not as callers.
     assert!(node.asked().len() > 100, "asked {} times", node.asked().len());
     assert!(node.connections() <= 6, "{} connections", node.connections());
@@ -100,14 +81,8 @@ async fn callers_share_connections_even_when_all_lose_patience() {
 
 /// Publishes at each of these endpoints alone, where it never succeeds.
 async fn endings(endpoints: Vec<Endpoint>) -> Vec<Error> {
-    let ends = endpoints
-        .into_iter()
-        .map(|endpoint| tokio::spawn(async { client([endpoint]).publish(message()).await.unwrap_err() }));
-    let mut errors = Vec::new();
-    for end in ends.collect::<Vec<_>>() {
-        errors.push(end.await.unwrap());
-    }
-    errors
+    let publish = async |endpoint| client([endpoint]).publish(message()).await.unwrap_err();
+    join_all(endpoints.into_iter().map(publish)).await
 }
 
 #[tokio::test]
@@ -160,13 +135,7 @@ async fn doubt_stays_until_the_log_has_decided() {
 async fn in_doubt_a_busy_node_is_asked_again() {
     let busy = Node::start(Act::Say(Status::resource_exhausted("too many"))).await;
     let client = client([dying().await, busy.endpoint.clone()]);
-    let (answer, ()) = tokio::join!(client.publish(message()), async {
-        while busy.asked().len() < 2 {
-            tokio::task::yield_now().await;
-        }
-        busy.will(Act::Serve);
-    });
-    answer.unwrap();
+    tokio::join!(client.publish(message()), busy.serve_after(2)).0.unwrap();
 }
 
 #[tokio::test]

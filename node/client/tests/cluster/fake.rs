@@ -22,9 +22,10 @@ use tonic::{Code, Request, Response, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
 /// What a node does with a unary call.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(crate) enum Act {
     /// Answers; a publish is version 1.
+    #[default]
     Serve,
     /// Answers after a while.
     Late(Duration),
@@ -55,6 +56,7 @@ pub(crate) struct Node {
     runtime: Option<tokio::runtime::Runtime>,
 }
 
+#[derive(Default)]
 struct State {
     act: Mutex<Act>,
     asked: Mutex<Vec<Asked>>,
@@ -82,18 +84,8 @@ impl Node {
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let listener = runtime.spawn(TcpListener::bind(address)).await.unwrap().unwrap();
         let address = listener.local_addr().unwrap();
-        let state = Arc::new(State {
-            act: Mutex::new(act),
-            asked: Mutex::default(),
-            since: Mutex::default(),
-            patch: Mutex::default(),
-            connections: AtomicUsize::default(),
-            config: Mutex::new((1, document(1).into())),
-            region: Mutex::default(),
-            demands: Mutex::default(),
-            backup: Mutex::default(),
-            streams: Mutex::default(),
-        });
+        let config = Mutex::new((1, document(1).into()));
+        let state = Arc::new(State { act: Mutex::new(act), config, ..State::default() });
         let counting = state.clone();
         let incoming = TcpListenerStream::new(listener).map(move |socket| {
             counting.connections.fetch_add(1, Ordering::Relaxed);
@@ -129,6 +121,14 @@ impl Node {
 
     pub(crate) fn will(&self, act: Act) {
         *self.state.act.lock().unwrap() = act;
+    }
+
+    /// Starts to serve after it has received this many requests.
+    pub(crate) async fn serve_after(&self, requests: usize) {
+        while self.asked().len() < requests {
+            tokio::task::yield_now().await;
+        }
+        self.will(Act::Serve);
     }
 
     pub(crate) fn asked(&self) -> Vec<Asked> {

@@ -2,23 +2,15 @@
 
 use std::time::{Duration, Instant};
 
+use futures::future::join_all;
 use meridian_client::proto::config::GetConfigRequest;
 use meridian_client::{Circuit, Client, Options};
 
 use crate::fake::{Act, Node, client, eventually, listen};
 
 async fn read_at_once(client: &Client, count: usize) -> Vec<bool> {
-    let reads: Vec<_> = (0..count)
-        .map(|_| {
-            let client = client.clone();
-            tokio::spawn(async move { client.get_config(GetConfigRequest::default()).await.is_ok() })
-        })
-        .collect();
-    let mut answered = Vec::new();
-    for read in reads {
-        answered.push(read.await.unwrap());
-    }
-    answered
+    let reads = (0..count).map(|_| client.get_config(GetConfigRequest::default()));
+    join_all(reads).await.iter().map(Result::is_ok).collect()
 }
 
 #[tokio::test]
@@ -70,11 +62,13 @@ async fn a_node_that_came_back_is_a_way_out_again() {
 
 #[tokio::test]
 async fn a_hedge_that_fails_leaves_the_first_attempt_its_time() {
-    let slow = Node::start(Act::Late(Duration::from_millis(500))).await;
-    let other = Node::start(Act::Follow(None)).await;
-    let client = Client::new(Options::new([slow.endpoint.clone(), other.endpoint.clone()])).unwrap();
-    assert_eq!(read_at_once(&client, 1).await, [true]);
-    assert_eq!((slow.asked().len(), other.asked().len()), (1, 1));
+    for failure in [Act::Follow(None), Act::Say(tonic::Status::not_found("no such environment"))] {
+        let slow = Node::start(Act::Late(Duration::from_millis(500))).await;
+        let other = Node::start(failure).await;
+        let client = Client::new(Options::new([slow.endpoint.clone(), other.endpoint.clone()])).unwrap();
+        assert_eq!(read_at_once(&client, 1).await, [true]);
+        assert_eq!((slow.asked().len(), other.asked().len()), (1, 1));
+    }
 }
 
 #[tokio::test]
@@ -113,15 +107,6 @@ async fn a_read_that_tries_a_node_again_is_hedged_though_nothing_is_left_for_hed
     let asked = near.asked().len();
     assert_eq!(read_at_once(&client, 1).await, [true]);
     assert_eq!(near.asked().len(), asked + 1, "{:?}", client.counts());
-}
-
-#[tokio::test]
-async fn a_hedge_that_knows_nothing_does_not_beat_the_first_attempt() {
-    let slow = Node::start(Act::Late(Duration::from_millis(500))).await;
-    let other = Node::start(Act::Say(tonic::Status::not_found("no such environment"))).await;
-    let client = Client::new(Options::new([slow.endpoint.clone(), other.endpoint.clone()])).unwrap();
-    assert_eq!(read_at_once(&client, 1).await, [true]);
-    assert_eq!((slow.asked().len(), other.asked().len()), (1, 1));
 }
 
 #[tokio::test]

@@ -64,10 +64,7 @@ async fn calls_wait_as_told_and_then_succeed() {
         let node = Node::start(Act::Say(limited(reason, SHORT))).await;
         let client = client([node.endpoint.clone()]);
         let begun = Instant::now();
-        let healed = async {
-            eventually("it is asked", || !node.asked().is_empty()).await;
-            node.will(Act::Serve);
-        };
+        let healed = node.serve_after(1);
         let (read, change, ()) =
             tokio::join!(client.projects(), client.create_project(CreateProjectRequest::default()), healed);
         read.unwrap();
@@ -98,11 +95,7 @@ async fn a_change_waits_for_the_leader() {
     client.create_project(CreateProjectRequest::default()).await.unwrap();
     leader.will(Act::Say(limited("LIMIT_PRESSURE", SHORT)));
     let begun = Instant::now();
-    let (answer, ()) = tokio::join!(client.create_project(CreateProjectRequest::default()), async {
-        eventually("it is asked", || leader.asked().len() == 2).await;
-        leader.will(Act::Serve);
-    });
-    answer.unwrap();
+    tokio::join!(client.create_project(CreateProjectRequest::default()), leader.serve_after(2)).0.unwrap();
     assert!(begun.elapsed() >= SHORT);
     assert_eq!(leader.asked().len(), 3, "{:?}", leader.asked());
 }

@@ -65,12 +65,7 @@ async fn a_node_that_failed_is_asked_last() {
 async fn nodes_that_are_not_ready_are_asked_again_until_the_deadline() {
     let node = Node::start(Act::Follow(None)).await;
     let client = client([node.endpoint.clone()]);
-    let (answer, ()) = tokio::join!(client.projects(), async {
-        while node.asked().len() < 2 {
-            tokio::task::yield_now().await;
-        }
-        node.will(Act::Serve);
-    });
+    let (answer, ()) = tokio::join!(client.projects(), node.serve_after(2));
     assert_eq!(answer.unwrap().len(), 1);
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use futures::future::join_all;
 use meridian_client::proto::config::{Demand, GetConfigRequest};
 use meridian_client::{Circuit, Client, Config, Endpoint, Error, Event, Fetched, Options};
 
@@ -93,18 +94,11 @@ async fn a_region_that_falls_silent_fails_no_read() {
     until_region(&client, "a").await;
 
     relay.silence();
-    let reads: Vec<_> = (0..200)
-        .map(|number| {
-            let client = client.clone();
-            tokio::spawn(async move {
-                tokio::time::sleep(Duration::from_millis(5 * number)).await;
-                region(&client).await
-            })
-        })
-        .collect();
-    for read in reads {
-        assert_eq!(read.await.unwrap(), "b");
-    }
+    let read_later = async |number: u64| {
+        tokio::time::sleep(Duration::from_millis(5 * number)).await;
+        region(&client).await
+    };
+    assert_eq!(join_all((0..200).map(read_later)).await, ["b"; 200]);
     let counts = client.counts();
     assert!(counts.hedges as f64 <= 10.0 + counts.reads as f64 / 10.0, "{counts:?}");
 

@@ -27,8 +27,10 @@ fn version(subscription: &Subscription) -> i64 {
     subscription.get_or("version", 0)
 }
 
-fn file(directory: &tempfile::TempDir) -> PathBuf {
-    directory.path().join("shop.cache")
+fn cache_file() -> (tempfile::TempDir, PathBuf) {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("shop.cache");
+    (directory, file)
 }
 
 #[tokio::test]
@@ -102,8 +104,7 @@ async fn without_streams_it_polls_and_streams_again_when_it_can() {
 
 #[tokio::test]
 async fn it_starts_from_its_file_with_everything_down_and_never_below_it() {
-    let directory = tempfile::tempdir().unwrap();
-    let file = file(&directory);
+    let (_directory, file) = cache_file();
     let node = Node::start(Act::Serve).await;
     node.next_stream().send(pushed(5)).await.unwrap();
     let (config, source) = subscribe([node.endpoint.clone()]).cache_file(&file).init().await;
@@ -138,8 +139,7 @@ async fn it_starts_from_its_file_with_everything_down_and_never_below_it() {
 
 #[tokio::test]
 async fn a_damaged_file_is_not_served_and_the_next_config_replaces_it() {
-    let directory = tempfile::tempdir().unwrap();
-    let file = file(&directory);
+    let (_directory, file) = cache_file();
     let node = Node::start(Act::Serve).await;
     node.next_stream().send(pushed(5)).await.unwrap();
     drop(subscribe([node.endpoint.clone()]).cache_file(&file).init().await);
@@ -162,8 +162,7 @@ async fn a_damaged_file_is_not_served_and_the_next_config_replaces_it() {
 
 #[tokio::test]
 async fn the_file_of_another_environment_is_neither_served_nor_touched() {
-    let directory = tempfile::tempdir().unwrap();
-    let file = file(&directory);
+    let (_directory, file) = cache_file();
     let node = Node::start(Act::Serve).await;
     for stream in [node.next_stream(), node.next_stream()] {
         stream.send(pushed(5)).await.unwrap();
@@ -193,8 +192,7 @@ async fn a_file_that_cannot_be_written_stops_nobody() {
 /// Nodes push versions in any order, streams break, the application restarts: what it sees only rises.
 #[tokio::test]
 async fn versions_only_rise_across_failover_and_restart() {
-    let directory = tempfile::tempdir().unwrap();
-    let file = file(&directory);
+    let (_directory, file) = cache_file();
     let seed = fastrand::u64(..);
     let mut random = fastrand::Rng::with_seed(seed);
     let mut newest = 0;
@@ -242,8 +240,7 @@ async fn a_stream_that_stops_stamping_is_left() {
 
 #[tokio::test]
 async fn a_poll_of_a_node_that_is_behind_does_not_confirm_the_file() {
-    let directory = tempfile::tempdir().unwrap();
-    let file = file(&directory);
+    let (_directory, file) = cache_file();
     let node = Node::start(Act::Serve).await;
     node.next_stream().send(pushed(5)).await.unwrap();
     drop(subscribe([node.endpoint.clone()]).cache_file(&file).init().await);

@@ -1,0 +1,182 @@
+//! A server stream that reconnects to the next node when it is lost. Watches and edges share it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep_until};
+use tonic::Streaming;
+
+use crate::backoff::Backoff;
+use crate::call::{Ask, Caller, judge_on};
+use crate::limit::Pause;
+use crate::line::Messages;
+use crate::peer::{Connection, Peer};
+use crate::pool::{Rotation, Round};
+use crate::verdict::Verdict;
+use crate::{Endpoint, Error};
+
+/// How often a stream checks for a node in a preferred region. Jitter of ±50 % keeps clients from returning
+/// all at once.
+const FAILBACK_INTERVAL: Duration = Duration::from_secs(20);
+
+pub(crate) enum Step<M> {
+    Connected(Arc<Peer>),
+    Message(M),
+    Disconnected(Disconnect),
+    /// A node in a preferred region is available. The stream stays open.
+    Failback(Arc<Peer>),
+    /// No message arrived in time. The stream stays open.
+    Idle,
+}
+
+pub(crate) struct Disconnect {
+    pub(crate) endpoint: Endpoint,
+    pub(crate) why: String,
+    pub(crate) retry_in: Duration,
+}
+
+pub(crate) struct ReconnectingStream<M> {
+    pub(crate) caller: Arc<Caller>,
+    rotation: Rotation,
+    backoff: Backoff,
+    open: Option<Box<Open<M>>>,
+    /// The time of the next attempt while no stream is open.
+    retry_at: Instant,
+}
+
+struct Open<M> {
+    peer: Arc<Peer>,
+    connection: Connection,
+    messages: Messages<M>,
+    failback_at: Instant,
+}
+
+impl<M> ReconnectingStream<M> {
+    pub(crate) fn new(caller: Arc<Caller>) -> Self {
+        let (rotation, backoff) = (Rotation::default(), Backoff::between_streams());
+        Self { caller, rotation, backoff, open: None, retry_at: Instant::now() }
+    }
+
+    /// Waits for the next step, and calls `request` if it opens a stream. An error is a node's definite
+    /// response. Cancel safe.
+    pub(crate) async fn next<R>(
+        &mut self,
+        request: impl FnOnce() -> R,
+        send: &impl Ask<R, Streaming<M>>,
+        idle_at: Option<Instant>,
+    ) -> Result<Step<M>, Error> {
+        let Some(open) = &mut self.open else {
+            sleep_until(self.retry_at).await;
+            return self.connect(request(), send).await;
+        };
+        let verdict = loop {
+            tokio::select! {
+                // A caller that polls late must see a waiting message before the idle timeout.
+                biased;
+                () = sleep_until(open.failback_at) => {
+                    open.failback_at = next_failback();
+                    if let Some(peer) = self.caller.pool.better_than(open.peer.rank) {
+                        return Ok(Step::Failback(peer));
+                    }
+                }
+                message = open.messages.next() => match message {
+                    Ok(Some(message)) => {
+                        open.peer.pushed();
+                        self.backoff.reset();
+                        return Ok(Step::Message(message));
+                    }
+                    Ok(None) => break elsewhere("the stream ended"),
+                    Err(status) => break judge_on(&status, &open.connection.refusal),
+                },
+                () = sleep_until(idle_at.unwrap_or(self.retry_at)), if idle_at.is_some() => {
+                    return Ok(Step::Idle);
+                }
+            }
+        };
+        self.close(verdict).map(Step::Disconnected)
+    }
+
+    async fn connect<R>(&mut self, request: R, send: &impl Ask<R, Streaming<M>>) -> Result<Step<M>, Error> {
+        let deadline = Instant::now() + self.caller.attempt_timeout;
+        let peer = match self.rotation.next(&self.caller.pool, deadline).await {
+            Ok(peer) => peer,
+            Err(Round { limited: Some(pause), .. }) => return Ok(Step::Disconnected(self.paused(pause))),
+            Err(Round { unresolved, .. }) => {
+                let (endpoint, why) = unresolved.into_iter().next().expect("a client has an endpoint");
+                return Ok(Step::Disconnected(self.back_off(endpoint, why)));
+            }
+        };
+        if let Some(pause) = self.caller.pause(&peer) {
+            return Ok(Step::Disconnected(self.paused(pause)));
+        }
+        match self.open(&peer, request, send).await {
+            Ok(()) => Ok(Step::Connected(peer)),
+            Err(verdict) => self.failed(&peer, verdict).map(Step::Disconnected),
+        }
+    }
+
+    /// Opens a stream to this node. A stream that is open already is replaced only on success.
+    pub(crate) async fn open<R>(
+        &mut self,
+        peer: &Arc<Peer>,
+        request: R,
+        send: &impl Ask<R, Streaming<M>>,
+    ) -> Result<(), Verdict> {
+        let (connection, messages) = self.caller.open(peer, request, send).await?;
+        let open = Open { peer: peer.clone(), connection, messages, failback_at: next_failback() };
+        self.open = Some(Box::new(open));
+        Ok(())
+    }
+
+    /// Reconnects without a pause and without blaming the node.
+    pub(crate) fn restart(&mut self) {
+        *self = Self::new(self.caller.clone());
+    }
+
+    /// Closes the stream, which must be open.
+    pub(crate) fn close(&mut self, verdict: Verdict) -> Result<Disconnect, Error> {
+        let open = self.open.take().expect("callers close only an open stream");
+        if let Verdict::Ambiguous { why, is_broken: true } | Verdict::Unfit { why } = &verdict {
+            open.peer.broke(open.connection.number, why);
+        }
+        // The best order may have changed. But a stale node would come first again, because it is healthy.
+        if !matches!(verdict, Verdict::Stale(_)) {
+            self.rotation = Rotation::default();
+        }
+        self.failed(&open.peer, verdict)
+    }
+
+    fn failed(&mut self, peer: &Peer, verdict: Verdict) -> Result<Disconnect, Error> {
+        if let Verdict::Final(error) = verdict {
+            self.retry_at = Instant::now() + self.backoff.pause();
+            return Err(error);
+        }
+        let why = self.caller.lost(peer, verdict);
+        Ok(match self.caller.gate.pause(Instant::now()) {
+            Some(pause) => self.paused(pause),
+            None => self.back_off(peer.endpoint.clone(), why),
+        })
+    }
+
+    fn paused(&mut self, pause: Pause) -> Disconnect {
+        let now = Instant::now();
+        self.retry_at = pause.spread(now);
+        let retry_in = self.retry_at.saturating_duration_since(now);
+        Disconnect { endpoint: pause.endpoint, why: pause.why, retry_in }
+    }
+
+    fn back_off(&mut self, endpoint: Endpoint, why: String) -> Disconnect {
+        let retry_in = self.backoff.pause();
+        self.retry_at = Instant::now() + retry_in;
+        Disconnect { endpoint, why, retry_in }
+    }
+}
+
+/// The verdict that makes a stream try other nodes first.
+pub(crate) fn elsewhere(why: &str) -> Verdict {
+    Verdict::Elsewhere { leader: None, why: why.to_owned() }
+}
+
+fn next_failback() -> Instant {
+    Instant::now() + FAILBACK_INTERVAL.mul_f64(0.5 + fastrand::f64())
+}

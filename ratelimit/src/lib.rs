@@ -19,15 +19,19 @@ pub mod age;
 mod bucket;
 pub mod budget;
 pub mod clock;
+#[path = "retry_after.rs"]
 mod comeback;
+#[path = "min_throughput.rs"]
 pub mod floor;
 pub mod grpc;
 pub mod http;
 mod layer;
 mod level;
+#[path = "limiter.rs"]
 pub mod limits;
 mod peer;
 pub mod quota;
+#[path = "rejection.rs"]
 mod refused;
 mod table;
 

@@ -25,7 +25,9 @@ pub mod credential;
 pub mod document;
 pub mod fleet;
 pub mod ids;
+#[path = "quota.rs"]
 pub mod limit;
+#[path = "bounds.rs"]
 pub mod limits;
 mod names;
 pub mod outcome;
@@ -34,7 +36,8 @@ pub mod release;
 pub mod row;
 pub mod snapshot;
 pub mod state;
-pub mod validate;
+pub mod formats;
+pub use formats as validate;
 pub mod wire;
 
 pub use command::{Command, Mutation};

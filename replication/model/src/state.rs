@@ -17,6 +17,7 @@ use crate::wire;
 mod audit;
 mod credentials;
 mod directory;
+#[path = "state/edge_subset.rs"]
 mod excerpt;
 mod expiry;
 mod fleet;

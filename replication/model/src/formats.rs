@@ -11,6 +11,7 @@
 
 mod flagd;
 mod json;
+#[path = "formats/flagd/logic.rs"]
 mod logic;
 mod path;
 mod shape;

@@ -18,10 +18,9 @@ use axum::http::request::Parts;
 use futures::FutureExt as _;
 use meridian_model::{KeyHash, KeyId, Name};
 use meridian_proto::raft::RefusedOften;
-use meridian_ratelimit::age::MaxAge;
-use meridian_ratelimit::clock::MonotonicClock;
-use meridian_ratelimit::http::Http;
-use meridian_ratelimit::{ByteBudget, Comeback, GuardLayer, Limit, Peer, Quota, Refused, budget, limits};
+use meridian_ratelimit::{
+    ByteBudget, GuardLayer, Limit, LimitError, Peer, Quota, RetryAfter, age, budget, limiter,
+};
 use meridian_replication::failpoint::planted;
 
 use crate::config::Limits;
@@ -43,9 +42,6 @@ const SMALL_BYTES: u64 = 4 << 10;
 /// How fast a line of deliveries is taken to drain until that was seen: a tenth of a fast network.
 const ASSUMED_BYTES_PER_S: u64 = 100 << 20;
 
-/// How much of a stream's age is left to chance: streams that came as a herd must not come back as one.
-const AGE_JITTER: f64 = 0.25;
-
 /// When to come back for a stream that found no place: nobody knows when one becomes free.
 const STREAM_COMEBACK: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(20));
 
@@ -55,13 +51,13 @@ pub struct Admission(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    limits: limits::Limits<Name, KeyId>,
+    limits: limiter::Limiter<Name, KeyId>,
     common: Quotas,
     deliveries: ByteBudget<Name>,
     pressure: Pressure,
-    comeback: Comeback,
-    stream_age: MaxAge,
-    connection_age: MaxAge,
+    comeback: RetryAfter,
+    stream_age: Duration,
+    connection_age: Duration,
     most_streams: MostStreams,
     refused: RefusedMost,
 }
@@ -143,8 +139,8 @@ impl Admission {
     pub fn new(config: &Limits) -> Self {
         let common =
             Quotas { total: config.total, peer: config.peer, project: config.project, key: config.key };
-        let comeback = Comeback::default();
-        let options = limits::Options {
+        let comeback = RetryAfter::default();
+        let options = limiter::Options {
             total: common.total,
             peer: common.peer,
             project: common.project,
@@ -157,13 +153,13 @@ impl Admission {
             assumed_bytes_per_s: ASSUMED_BYTES_PER_S,
         };
         Self(Arc::new(Inner {
-            limits: limits::Limits::new(options, MonotonicClock, comeback.clone()),
+            limits: limiter::Limiter::new(options, comeback.clone()),
             common,
-            deliveries: ByteBudget::new(budget, MonotonicClock, comeback.clone()),
+            deliveries: ByteBudget::new(budget, comeback.clone()),
             pressure: Pressure::new(config.shed_fetches_after, config.shed_streams_after),
             comeback,
-            stream_age: MaxAge::new(config.stream_age, AGE_JITTER),
-            connection_age: MaxAge::new(config.stream_age.mul_f64(1.0 - AGE_JITTER), AGE_JITTER),
+            stream_age: config.stream_age,
+            connection_age: config.stream_age.mul_f64(1.0 - age::JITTER),
             most_streams: MostStreams { on_node: config.streams, with_credential: config.streams_per_key },
             refused: RefusedMost::new(Instant::now()),
         }))
@@ -171,7 +167,7 @@ impl Admission {
 
     /// A request from this address, before anybody knows who asks. Operators, edges and health checks do not count in
     /// the total and are never shed.
-    pub fn enter(&self, peer: impl Into<Peer>, class: Class) -> Result<(), Refused> {
+    pub fn enter(&self, peer: impl Into<Peer>, class: Class) -> Result<(), LimitError> {
         let Inner { limits, pressure, comeback, refused, .. } = &*self.0;
         let peer = peer.into();
         let entered = match class {
@@ -190,7 +186,7 @@ impl Admission {
     }
 
     /// The same request, once it is known whose it is. Only for requests that count in the total.
-    pub fn admit(&self, project: &Name, key: &KeyHash) -> Result<(), Refused> {
+    pub fn admit(&self, project: &Name, key: &KeyHash) -> Result<(), LimitError> {
         if planted("ignore-limits") {
             return Ok(());
         }
@@ -208,7 +204,7 @@ impl Admission {
 
     /// Waits until so many bytes of a project's document may be under way; small ones need not wait. Dropping the future
     /// leaves the line.
-    pub async fn deliver(&self, project: &Name, bytes: u64) -> Result<Held, Refused> {
+    pub async fn deliver(&self, project: &Name, bytes: u64) -> Result<Held, LimitError> {
         let held =
             if bytes <= SMALL_BYTES { None } else { Some(self.0.deliveries.hold(project, bytes).await?) };
         Ok(Held { asked: bytes, _bytes: held })
@@ -224,7 +220,7 @@ impl Admission {
     ) -> Result<(V, Held), E>
     where
         L: Future<Output = Result<V, E>>,
-        E: From<Refused>,
+        E: From<LimitError>,
     {
         let mut held = Held::default();
         loop {
@@ -246,11 +242,11 @@ impl Admission {
 
     /// How old a stream that begins now may become.
     pub fn stream_age(&self) -> Duration {
-        self.0.stream_age.draw(fastrand::f64())
+        age::draw(self.0.stream_age)
     }
 
     /// How old a connection may become. A stream that ends of its age finds its connection older, and begins anew on another one.
-    pub fn connection_age(&self) -> MaxAge {
+    pub fn connection_age(&self) -> Duration {
         self.0.connection_age
     }
 
@@ -265,9 +261,9 @@ impl Admission {
     }
 
     /// A stream that finds no place.
-    pub(crate) fn no_place(&self, limit: Limit) -> Refused {
+    pub(crate) fn no_place(&self, limit: Limit) -> LimitError {
         let (shortest, longest) = STREAM_COMEBACK;
-        Refused::new(limit, self.0.comeback.between(shortest, longest), None)
+        LimitError::new(limit, self.0.comeback.between(shortest, longest), None)
     }
 
     /// What counts for everybody who has no quota of their own.
@@ -276,9 +272,9 @@ impl Admission {
     }
 
     /// Before the HTTP routes, outermost.
-    pub fn http_layer(&self) -> GuardLayer<impl Fn(&mut Parts) -> Result<(), Refused> + Clone + use<>, Http> {
+    pub fn http_layer(&self) -> GuardLayer<impl Fn(&mut Parts) -> Result<(), LimitError> + Clone + use<>> {
         let admission = self.clone();
-        GuardLayer::new(move |head: &mut Parts| admission.enter(peer(head), Class::of_http(&head.uri)), Http)
+        GuardLayer(move |head: &mut Parts| admission.enter(peer(head), Class::of_http(&head.uri)))
     }
 }
 

@@ -26,8 +26,7 @@ use axum::Router;
 use axum::http::{Request, Response};
 use bytes::Bytes;
 use http_body::Body;
-use meridian_ratelimit::age::MaxAge;
-use meridian_ratelimit::floor::Floor;
+use meridian_ratelimit::min_throughput::MinThroughput;
 use meridian_replication::platform::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -72,11 +71,11 @@ pub struct Options {
     /// From there, or from the last answer, to the end of the next header. Also how late the rest of a request may be.
     pub header_timeout: Duration,
     /// The least that readers must take, and senders must send.
-    pub floor: Floor,
+    pub floor: MinThroughput,
     /// While it is not ready, an answer is the last one on its connection: clients choose a node for each connection.
     pub service: Service,
     /// The same is true of a connection of this age, so that load spreads again after nodes were restarted.
-    pub age: MaxAge,
+    pub age: Duration,
     /// What is counted.
     pub counts: Counts,
 }

@@ -1,5 +1,6 @@
-//! The code that `.proto` files become is committed, so that a build needs no Protobuf compiler. Here it is held to them.
-#![allow(clippy::unwrap_used)]
+//! Checks the generated code against the `.proto` files. It is committed, so that a build needs no Protobuf
+//! compiler.
+#![allow(clippy::unwrap_used, missing_docs)]
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,6 +1,6 @@
-//! What was released stays: no field, value or method is taken away, and none becomes another one. Nodes, clients and disks of
-//! other versions rest on it.
-#![allow(clippy::unwrap_used)]
+//! Checks that no released field, value or method is removed or changed, because other versions depend on
+//! them.
+#![allow(clippy::unwrap_used, missing_docs)]
 
 use std::collections::BTreeSet;
 
@@ -10,11 +10,11 @@ use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
 
 const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released.txt");
 
-/// One line for each thing that others rest on.
+/// One line per field, enum value and method.
 fn contract() -> BTreeSet<String> {
     let mut lines = BTreeSet::new();
     let set = FileDescriptorSet::decode(FILE_DESCRIPTOR_SET).unwrap();
-    // What others wrote is theirs to keep.
+    // Vendored contracts are not ours to guard.
     for file in set.file.iter().filter(|file| file.package().starts_with("meridian.")) {
         let package = file.package();
         file.message_type.iter().for_each(|message| of_message(package, message, &mut lines));
@@ -47,8 +47,8 @@ fn of_message(scope: &str, message: &DescriptorProto, lines: &mut BTreeSet<Strin
         let (name, number) = (field.name(), field.number());
         let repeated = if field.label().as_str_name() == "LABEL_REPEATED" { "repeated " } else { "" };
         lines.insert(format!("{scope}.{name} {number} {repeated}{kind}"));
-        // On the wire neither shows. Without `optional` a sender leaves out a 0 that means something, and a field of a `oneof`
-        // displaces the others of it.
+        // Neither shows on the wire, but both change the meaning. Without `optional` a sender omits 0, and a
+        // field of a `oneof` displaces the others.
         if field.proto3_optional() {
             lines.insert(format!("{scope}.{name} optional"));
         } else if let Some(oneof) = field.oneof_index {
@@ -68,7 +68,7 @@ fn of_enum(scope: &str, values: &EnumDescriptorProto, lines: &mut BTreeSet<Strin
 }
 
 #[test]
-fn what_was_released_is_still_there() {
+fn released_contract_is_unchanged() {
     let released = std::fs::read_to_string(RELEASED).unwrap();
     let contract = contract();
     let lines: BTreeSet<&str> = released.lines().collect();
@@ -82,7 +82,6 @@ fn what_was_released_is_still_there() {
     );
 }
 
-/// What a line is about.
 fn name(line: &str) -> &str {
     line.split(' ').next().unwrap()
 }
@@ -94,9 +93,8 @@ fn write_the_contract_of_this_version() {
     std::fs::write(RELEASED, lines.join("\n") + "\n").unwrap();
 }
 
-/// Operators look there before they upgrade, and before they go back.
 #[test]
-fn the_table_of_versions_is_right() {
+fn upgrade_guide_lists_current_format_versions() {
     let table = include_str!("../../docs/operations/upgrading.md");
     let release = concat!(env!("CARGO_PKG_VERSION_MAJOR"), ".", env!("CARGO_PKG_VERSION_MINOR"));
     let row = format!(

@@ -1,6 +1,6 @@
-//! What a decision costs with 100,000 keys that owe something. At most 200 ns is asked for, reading the clock included.
+//! The cost of a decision with 100,000 tracked keys. The target is 200 ns, including the clock read.
 //!
-//! Measured is the time that the thread has the processor: a decision never waits, and a busy machine shall not count.
+//! Measures thread CPU time, because a decision never waits and other load must not count.
 #![allow(clippy::unwrap_used)]
 
 use std::hint::black_box;
@@ -9,16 +9,15 @@ use std::time::Duration;
 
 use criterion::measurement::{Measurement, ValueFormatter, WallTime};
 use criterion::{Criterion, criterion_group, criterion_main};
-use meridian_ratelimit::clock::{Clock as _, MonotonicClock};
-use meridian_ratelimit::limits::Options;
-use meridian_ratelimit::{Comeback, Limits, Peer, Quota};
+use meridian_ratelimit::limiter::Options;
+use meridian_ratelimit::{Limiter, Peer, Quota, RetryAfter};
 
 const LIVE: usize = 100_000;
 
-type Chain = Limits<u32, [u8; 32]>;
+type Chain = Limiter<u32, [u8; 32]>;
 
 fn chain(options: Options) -> Chain {
-    Limits::new(options, MonotonicClock, Comeback::default())
+    Limiter::new(options, RetryAfter::default())
 }
 
 fn quota(rate_per_s: f64, burst: i64) -> Option<Quota> {
@@ -83,8 +82,7 @@ fn decisions(criterion: &mut Criterion<ProcessorTime>) {
     group.warm_up_time(Duration::from_secs(1)).measurement_time(Duration::from_secs(3));
     let mut next = shuffled();
 
-    // A burst that no run uses up, at a rate at which each request is owed for a tenth of a second; keys are forgotten
-    // only when new ones come, so all stay.
+    // No run uses up this burst. All keys stay in the table, because only new keys cause evictions.
     let ample = quota(10.0, 800_000);
     let admitting = chain(Options { peer: ample, project: ample, key: ample, ..Options::default() });
     for n in 0..LIVE {
@@ -102,7 +100,7 @@ fn decisions(criterion: &mut Criterion<ProcessorTime>) {
     });
 
     group.bench_function("of each, reading the clock", |bencher| {
-        bencher.iter(|| black_box(MonotonicClock.now()));
+        bencher.iter(|| black_box(tokio::time::Instant::now()));
     });
 
     let scarce = chain(Options { peer: quota(0.001, 1), ..Options::default() });

@@ -1,27 +1,13 @@
-//! How old a stream may become.
-//!
-//! A stream that never ends keeps its client on one node for ever. So each ends some day, and not on the same day as
-//! those it was opened with: a node's streams come back one by one, also after they all came at once.
+//! The maximum age of streams and connections, which keeps a client from staying on one node forever.
 
 use std::time::Duration;
 
-/// The longest life of a stream, and how much of it is left to chance.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct MaxAge {
-    longest: Duration,
-    jitter: f64,
-}
+/// The random fraction of a lifetime. Clients that connected together must not reconnect together.
+pub const JITTER: f64 = 0.25;
 
-impl MaxAge {
-    /// Streams live between `longest * (1 - jitter)` and `longest`. A jitter outside of 0 to 1 counts as the nearest.
-    pub fn new(longest: Duration, jitter: f64) -> Self {
-        Self { longest, jitter: jitter.clamp(0.0, 1.0) }
-    }
-
-    /// How long one stream may live. `random` is drawn from 0 up to but not including 1.
-    pub fn draw(&self, random: f64) -> Duration {
-        self.longest.mul_f64(1.0 - self.jitter * random.clamp(0.0, 1.0))
-    }
+/// Draws a lifetime between `max * (1 - JITTER)` and `max`.
+pub fn draw(max: Duration) -> Duration {
+    max.mul_f64(1.0 - JITTER * fastrand::f64())
 }
 
 #[cfg(test)]
@@ -29,20 +15,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lives_are_spread_and_never_too_long() {
-        let hour = Duration::from_secs(3_600);
-        let check = |jitter, random, expected: u64| {
-            assert_eq!(
-                MaxAge::new(hour, jitter).draw(random),
-                Duration::from_secs(expected),
-                "{jitter} {random}"
-            );
-        };
-        check(0.25, 0.0, 3_600);
-        check(0.25, 0.5, 3_150);
-        check(0.25, 1.0, 2_700);
-        check(0.0, 0.7, 3_600);
-        check(-1.0, 0.7, 3_600);
-        check(2.0, 1.0, 0);
+    fn lifetimes_spread_over_the_last_quarter() {
+        let mut seconds = [(); 10_000].map(|()| draw(Duration::from_secs(100)).as_secs());
+        seconds.sort_unstable();
+        assert!(matches!(seconds, [75, .., 99 | 100]));
     }
 }

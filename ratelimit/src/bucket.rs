@@ -1,70 +1,75 @@
-//! What one key has spent.
+//! Token buckets, and a bounded table of them.
 //!
-//! The arithmetic (the generic cell rate algorithm) is governor's. What is kept here is its one number, the moment at
-//! which everything spent has been refilled, so that many buckets fit into a bounded table, each under its own quota.
+//! governor does the arithmetic (the generic cell rate algorithm). A bucket stores only governor's one
+//! number, so that many buckets fit into a table, each under its own quota.
 
 use std::cell::Cell;
+use std::collections::HashMap;
+use std::hash::{BuildHasher as _, Hash};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use foldhash::fast::FixedState;
+use foldhash::quality::RandomState;
 use governor::RateLimiter;
 use governor::clock::Clock;
 use governor::middleware::NoOpMiddleware;
 use governor::nanos::Nanos;
 use governor::state::{NotKeyed, StateStore};
+use parking_lot::{Mutex, MutexGuard};
 
-use crate::comeback::{Comeback, Line};
 use crate::quota::Quota;
+use crate::retry_after::{RetryAfter, RetryQueue};
 
-type Limiter<'a> = RateLimiter<NotKeyed, Store<'a>, Reading, NoOpMiddleware<Nanos>>;
+type Governor<'a> = RateLimiter<NotKeyed, Store<'a>, Reading, NoOpMiddleware<Nanos>>;
 
-/// How long ago a thread may have read the clock when it gets here. What others took since must not look to it like a
+/// The maximum age of a thread's clock reading. Tokens that other threads took since then must not look like
 /// debt from another quota.
-const STALE: u64 = 1_000_000_000;
+const MAX_CLOCK_LAG_NS: u64 = 1_000_000_000;
 
-/// One bucket. Full when new.
+/// A new bucket is full.
 #[derive(Debug, Default)]
 pub(crate) struct Bucket {
-    /// When everything spent has been refilled. In the past: full.
+    /// The time at which the bucket is full again.
     refilled_at: AtomicU64,
-    line: Line,
+    queue: RetryQueue,
 }
 
 impl Bucket {
-    /// Takes one, or says how long to stay away.
-    pub(crate) fn take(&self, quota: &Quota, now: Nanos, comeback: &Comeback) -> Result<(), Duration> {
+    /// Takes one token, or returns the retry delay.
+    pub(crate) fn take(&self, quota: &Quota, now: Nanos, retry_after: &RetryAfter) -> Result<(), Duration> {
         self.forgive((now + quota.fill()).as_u64());
-        // Governor counts from the moment a limiter is made. Ours is made for one decision, of numbers only, and
-        // counts from the start of the stopwatch: so its clock says zero first.
-        let limiter = Limiter::new(quota.governor(), Store(self), Reading::default());
+        // governor measures time from the creation of a limiter. This one lives for one decision, so its
+        // clock reads zero at creation and `now` afterwards.
+        let limiter = Governor::new(quota.governor(), Store(self), Reading::default());
         limiter.clock().0.set(now);
         limiter.check().map_err(|refused| {
-            comeback.next(&self.line, refused.earliest_possible(), quota.interval().into(), now)
+            retry_after.next(&self.queue, refused.earliest_possible(), quota.interval().into(), now)
         })
     }
 
-    /// Counts a debt made under a slower quota as an empty bucket of this one: raising a limit helps at once.
+    /// Caps debt from a slower quota at one empty bucket, so that a raised quota takes effect at once.
     fn forgive(&self, empty: u64) {
-        if self.refilled_at.load(Relaxed) > empty + STALE {
+        if self.refilled_at.load(Relaxed) > empty + MAX_CLOCK_LAG_NS {
             self.refilled_at.fetch_min(empty, Relaxed);
         }
     }
 
     /// Undoes one [`take`](Self::take) under the same quota.
-    pub(crate) fn give_back(&self, quota: &Quota) {
+    pub(crate) fn refund(&self, quota: &Quota) {
         let interval = Nanos::from(quota.interval()).as_u64();
         // Relaxed here and below: the number guards no other memory.
         let undo = |until: u64| Some(until.saturating_sub(interval));
         let _ = self.refilled_at.fetch_update(Relaxed, Relaxed, undo);
     }
 
-    /// Whether forgetting this bucket would make a present to its key.
+    /// Whether the bucket is not full. Evicting it would then give its key free tokens.
     pub(crate) fn owes(&self, now: Nanos) -> bool {
         self.refilled_at.load(Relaxed) > now.as_u64()
     }
 }
 
-/// One reading of the clock, for every limit that a request meets.
+/// A fixed clock reading, shared by all limits that a request passes.
 #[derive(Default)]
 struct Reading(Cell<Nanos>);
 
@@ -76,7 +81,7 @@ impl Clock for Reading {
     }
 }
 
-/// A bucket as governor sees it.
+/// Adapts a bucket to governor.
 struct Store<'a>(&'a Bucket);
 
 impl StateStore for Store<'_> {
@@ -98,9 +103,90 @@ impl StateStore for Store<'_> {
     }
 }
 
+/// Enough shards that threads seldom contend for a lock.
+const SHARDS: usize = 64;
+
+/// Keeps the table below a gigabyte, whatever the configuration says.
+const MAX_KEYS_PER_SHARD: usize = 1 << 18;
+
+/// The minimum time between sweeps of a full shard, so that a flood of new keys causes few sweeps.
+const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A bounded map of buckets. Only full buckets are evicted, which their keys cannot notice.
+///
+/// Only a 64-bit hash of each key is stored: with 100,000 keys, one in three billion tables has a collision.
+/// The hash is randomly seeded, so that a client cannot choose a victim to collide with. It need not resist
+/// long analysis, because a collision only shares a quota.
+#[derive(Debug)]
+pub(crate) struct Table {
+    shards: Box<[Mutex<Shard>]>,
+    hasher: RandomState,
+}
+
+impl Table {
+    /// Preallocates `keys` buckets, rounded up to a multiple of the shards.
+    pub(crate) fn new(keys: usize) -> Self {
+        let capacity = keys.div_ceil(SHARDS).clamp(1, MAX_KEYS_PER_SHARD);
+        let shard = || Shard {
+            buckets: HashMap::with_capacity_and_hasher(capacity, FixedState::default()),
+            capacity,
+            sweep_at: Nanos::new(0),
+        };
+        Self { shards: (0..SHARDS).map(|_| Mutex::new(shard())).collect(), hasher: RandomState::default() }
+    }
+
+    /// Runs `act` on the key's bucket, creating it if needed. `None` if the table is full.
+    pub(crate) fn with<R>(&self, key: &impl Hash, now: Nanos, act: impl FnOnce(&Bucket) -> R) -> Option<R> {
+        let (mut shard, hash) = self.shard(key);
+        shard.has_slot(hash, now).then(|| act(shard.buckets.entry(hash).or_default()))
+    }
+
+    /// Runs `act` on the key's bucket, if it exists.
+    pub(crate) fn with_known<R>(&self, key: &impl Hash, act: impl FnOnce(&Bucket) -> R) -> Option<R> {
+        let (shard, hash) = self.shard(key);
+        shard.buckets.get(&hash).map(act)
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.shards.iter().map(|shard| shard.lock().buckets.len()).sum()
+    }
+
+    fn shard(&self, key: &impl Hash) -> (MutexGuard<'_, Shard>, u64) {
+        let hash = self.hasher.hash_one(key);
+        (self.shards[hash as usize % SHARDS].lock(), hash)
+    }
+}
+
+#[derive(Debug)]
+struct Shard {
+    buckets: HashMap<u64, Bucket, FixedState>,
+    capacity: usize,
+    /// The earliest time of the next sweep.
+    sweep_at: Nanos,
+}
+
+impl Shard {
+    /// Whether the key has a bucket or can get one.
+    fn has_slot(&mut self, hash: u64, now: Nanos) -> bool {
+        if self.buckets.len() < self.capacity || self.buckets.contains_key(&hash) {
+            return true;
+        }
+        if now >= self.sweep_at {
+            self.buckets.retain(|_, bucket| bucket.owes(now));
+            self.sweep_at = now + Nanos::from(SWEEP_INTERVAL);
+        }
+        self.buckets.len() < self.capacity
+    }
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use std::collections::HashSet;
+    use std::ops::Range;
+
+    use proptest::prelude::*;
+
     use super::*;
 
     const SECOND: u64 = 1_000_000_000;
@@ -110,12 +196,12 @@ mod tests {
     }
 
     fn taken(bucket: &Bucket, quota: &Quota, at: u64) -> usize {
-        let comeback = Comeback::default();
-        (0..1_000).take_while(|_| bucket.take(quota, Nanos::new(at), &comeback).is_ok()).count()
+        let retry_after = RetryAfter::default();
+        (0..1_000).take_while(|_| bucket.take(quota, Nanos::new(at), &retry_after).is_ok()).count()
     }
 
     #[test]
-    fn a_burst_then_the_rate() {
+    fn bucket_allows_burst_then_rate() {
         let (bucket, quota) = (Bucket::default(), quota(10.0, 5));
         assert_eq!(taken(&bucket, &quota, 0), 5);
         assert_eq!(taken(&bucket, &quota, SECOND / 10 - 1), 0);
@@ -127,21 +213,65 @@ mod tests {
     }
 
     #[test]
-    fn what_is_given_back_can_be_taken_again_and_no_more() {
+    fn bucket_refund_restores_only_refunded_tokens() {
         let (bucket, quota) = (Bucket::default(), quota(1.0, 3));
         assert_eq!(taken(&bucket, &quota, SECOND), 3);
-        bucket.give_back(&quota);
-        bucket.give_back(&quota);
+        bucket.refund(&quota);
+        bucket.refund(&quota);
         assert_eq!(taken(&bucket, &quota, SECOND), 2);
     }
 
     #[test]
-    fn another_quota_holds_at_once() {
+    fn bucket_applies_new_quota_at_once() {
         let bucket = Bucket::default();
         let (slow, fast) = (quota(0.01, 10), quota(100.0, 10));
         assert_eq!(taken(&bucket, &slow, 0), 10);
         assert_eq!(taken(&bucket, &fast, 0), 0, "a raised limit starts with an empty bucket, not a full one");
         assert_eq!(taken(&bucket, &fast, SECOND), 10);
         assert_eq!(taken(&bucket, &slow, SECOND), 9, "a lowered one counts what was just spent");
+    }
+
+    /// Whether a token was available. `None` if the table is full.
+    fn take(table: &Table, key: u32, at: u64) -> Option<bool> {
+        let quota = Quota::new(1.0, 2).unwrap();
+        let now = Nanos::new(at);
+        table.with(&key, now, |bucket| bucket.take(&quota, now, &RetryAfter::default()).is_ok())
+    }
+
+    fn known(table: &Table, keys: Range<u32>) -> usize {
+        keys.filter(|key| table.with_known(key, |_| ()).is_some()).count()
+    }
+
+    #[test]
+    fn table_evicts_only_full_buckets() {
+        let table = Table::new(1_024);
+        (0..10_000).for_each(|key| _ = take(&table, key, 0));
+        assert_eq!(table.len(), 1_024);
+        assert_eq!(take(&table, 99_999, SECOND - 1), None, "every place is taken by a key that owes");
+        (20_000..20_200).for_each(|key| _ = take(&table, key, 3 * SECOND));
+        assert_eq!(known(&table, 20_000..20_200), 200);
+        assert!(known(&table, 0..10_000) < 512, "{}", known(&table, 0..10_000));
+    }
+
+    proptest! {
+        /// Compares with a table that never fills.
+        #[test]
+        fn table_eviction_changes_no_decision(steps in prop::collection::vec((0u32..400, 0u64..SECOND / 20), 1..1_000)) {
+            let (small, large) = (Table::new(SHARDS), Table::new(SHARDS * 400));
+            let mut turned_away = HashSet::new();
+            let mut now = 0;
+            for (key, passed) in steps {
+                now += passed;
+                // A key that found no slot has a different history in the two tables.
+                if turned_away.contains(&key) {
+                    continue;
+                }
+                match take(&small, key, now) {
+                    Some(taken) => prop_assert_eq!(Some(taken), take(&large, key, now)),
+                    None => _ = turned_away.insert(key),
+                }
+                prop_assert!(small.len() <= SHARDS);
+            }
+        }
     }
 }

@@ -1,30 +1,33 @@
-//! A refusal as HTTP says it: 429, and when to come back.
+//! Rejections as HTTP 429 responses, and a layer that puts a limit in front of a service.
 //!
-//! `Retry-After` is for everybody. `RateLimit-Policy` and `RateLimit` (draft-ietf-httpapi-ratelimit-headers-10) say
-//! which limit it was and what it allows, to those whose own limit it is.
+//! Every rejection has `Retry-After`. If the quota is the client's own, `RateLimit-Policy` and `RateLimit`
+//! (draft-ietf-httpapi-ratelimit-headers-10) describe it.
 
+use std::future::{Ready, ready};
+use std::task::{Context, Poll};
+
+use futures::future::Either;
 use http::header::{CONTENT_TYPE, RETRY_AFTER};
-use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
+use http::request::Parts;
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode};
+use tower::{Layer, Service};
 
-use crate::layer::Answer;
 use crate::quota::Quota;
-use crate::refused::Refused;
+use crate::rejection::LimitError;
 
-/// What the limit allows.
 pub const RATE_LIMIT_POLICY: HeaderName = HeaderName::from_static("ratelimit-policy");
 
-/// What is left of it.
 pub const RATE_LIMIT: HeaderName = HeaderName::from_static("ratelimit");
 
-/// Adds when to come back, and what is allowed.
-pub fn write(refused: &Refused, headers: &mut HeaderMap) {
-    // Whole seconds are all there is. Rounded up: nobody comes too early.
+/// Adds the retry delay and the quota to `headers`.
+pub fn write(refused: &LimitError, headers: &mut HeaderMap) {
+    // Rounded up, so that no client retries too early.
     let seconds = refused.retry_after.as_nanos().div_ceil(1_000_000_000) as u64;
     headers.insert(RETRY_AFTER, HeaderValue::from(seconds));
     let Some(quota) = &refused.quota else { return };
     let name = refused.limit.as_str();
     let fields = [
-        (RATE_LIMIT_POLICY, format!("\"{name}\";{}", Window(quota))),
+        (RATE_LIMIT_POLICY, format!("\"{name}\";{}", policy(quota))),
         (RATE_LIMIT, format!("\"{name}\";r=0;t={seconds}")),
     ];
     for (field, value) in fields {
@@ -32,34 +35,64 @@ pub fn write(refused: &Refused, headers: &mut HeaderMap) {
     }
 }
 
-/// A quota in the draft's words: so many in so many whole seconds. A burst that fills within a second is told as what
-/// one second allows.
-struct Window<'a>(&'a Quota);
-
-impl std::fmt::Display for Window<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let fill_s = self.0.fill().as_secs_f64();
-        if fill_s < 1.0 {
-            write!(f, "q={};w=1", self.0.rate_per_s().floor())
-        } else {
-            write!(f, "q={};w={}", self.0.burst(), fill_s.round())
-        }
+/// A quota as requests per window of whole seconds. A burst that fills within a second is shown as the rate.
+fn policy(quota: &Quota) -> String {
+    let fill_s = quota.fill().as_secs_f64();
+    if fill_s < 1.0 {
+        format!("q={};w=1", quota.rate_per_s().floor())
+    } else {
+        format!("q={};w={}", quota.burst(), fill_s.round())
     }
 }
 
-/// Answers as an HTTP server: headers, and an error with a hint as JSON.
-#[derive(Clone, Copy, Debug)]
-pub struct Http;
+/// A rejection with a JSON body.
+pub fn response<B: From<String>>(refused: &LimitError) -> Response<B> {
+    // The text contains no character that JSON escapes.
+    let body = format!(r#"{{"error":"{refused}","hint":"come back when retry-after is over"}}"#);
+    let mut response = Response::new(B::from(body));
+    *response.status_mut() = StatusCode::TOO_MANY_REQUESTS;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    write(refused, response.headers_mut());
+    response
+}
 
-impl<B: From<String>> Answer<B> for Http {
-    fn answer(&self, refused: &Refused) -> Response<B> {
-        // The text is ours and has nothing in it that JSON would escape.
-        let body = format!(r#"{{"error":"{refused}","hint":"come back when retry-after is over"}}"#);
-        let mut response = Response::new(B::from(body));
-        *response.status_mut() = StatusCode::TOO_MANY_REQUESTS;
-        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        write(refused, response.headers_mut());
-        response
+/// Checks each request head with the function `L`. The body of a rejected request is never read.
+#[derive(Clone, Debug)]
+pub struct GuardLayer<L>(pub L);
+
+impl<S, L: Clone> Layer<S> for GuardLayer<L> {
+    type Service = Guard<S, L>;
+
+    fn layer(&self, inner: S) -> Self::Service {
+        Guard { inner, limit: self.0.clone() }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct Guard<S, L> {
+    inner: S,
+    limit: L,
+}
+
+impl<S, L, In, Out: From<String>> Service<Request<In>> for Guard<S, L>
+where
+    S: Service<Request<In>, Response = Response<Out>>,
+    L: Fn(&mut Parts) -> Result<(), LimitError>,
+{
+    type Response = S::Response;
+    type Error = S::Error;
+    type Future = Either<S::Future, Ready<Result<S::Response, S::Error>>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.inner.poll_ready(context)
+    }
+
+    fn call(&mut self, request: Request<In>) -> Self::Future {
+        let (mut head, body) = request.into_parts();
+        match (self.limit)(&mut head) {
+            Ok(()) => Either::Left(self.inner.call(Request::from_parts(head, body))),
+            Err(refused) => Either::Right(ready(Ok(response(&refused)))),
+        }
     }
 }
 
@@ -69,14 +102,14 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::refused::Limit;
+    use crate::rejection::Limit;
 
     #[test]
-    fn a_client_reads_when_to_come_back() {
+    fn http_rejection_has_delay_and_policy() {
         let check = |limit, after_ms, quota: Option<(f64, i64)>, expected: [Option<&str>; 3]| {
             let quota = quota.map(|(rate, burst)| Quota::new(rate, burst).unwrap());
-            let refused = Refused { limit, retry_after: Duration::from_millis(after_ms), quota };
-            let response: Response<String> = Http.answer(&refused);
+            let refused = LimitError { limit, retry_after: Duration::from_millis(after_ms), quota };
+            let response: Response<String> = response(&refused);
             assert_eq!(response.status(), 429);
             let shown = [RETRY_AFTER, RATE_LIMIT_POLICY, RATE_LIMIT]
                 .map(|field| response.headers().get(field).map(|value| value.to_str().unwrap().to_owned()));

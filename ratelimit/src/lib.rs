@@ -1,45 +1,29 @@
-//! Admission: who may be served now, and what the others are told.
+//! Rate limits and overload protection.
 //!
-//! A request meets four limits on its way in, from the widest to the narrowest ([`Limits`]): what the node serves in
-//! total and what one peer address may ask, both before anybody knows who is asking; then what the project and the SDK
-//! key may ask. Past them, the bytes of documents under way are bounded ([`ByteBudget`]), readers who take them too
-//! slowly are cut ([`floor`]), and streams end of old age ([`age`]).
+//! [`Limiter`] limits requests by node, peer address, project and SDK key. [`ByteBudget`] bounds the document
+//! bytes in flight, [`min_throughput`] disconnects slow readers, and [`age`] bounds the life of streams.
 //!
-//! What holds everywhere:
+//! - A rate decision never waits, stays within preallocated memory, and costs about one hash lookup.
+//! - A limit never admits more than its rate times the elapsed time, plus its burst.
+//! - Every rejection has a retry delay. Requests rejected together get different delays ([`RetryAfter`]).
+//! - Time comes from tokio's clock, which tests can pause.
 //!
-//! - A decision never waits, never allocates past a bound fixed at the start, and costs about as much as a hash lookup.
-//! - A limit never lets through more than its rate times the time, and its burst.
-//! - Who is refused is told when to come back, and those refused together are not told the same moment ([`Comeback`]).
-//! - Time and chance come from outside: with [`clock::FakeRelativeClock`] nothing here sleeps.
-//!
-//! This crate knows no flags, no Raft and no configuration. Who a request belongs to, where quotas come from and where
-//! counters go is for its user.
+//! The caller identifies requests, supplies the quotas and exports the counters.
 
 pub mod age;
 mod bucket;
 pub mod budget;
-pub mod clock;
-#[path = "retry_after.rs"]
-mod comeback;
-#[path = "min_throughput.rs"]
-pub mod floor;
 pub mod grpc;
 pub mod http;
-mod layer;
-mod level;
-#[path = "limiter.rs"]
-pub mod limits;
-mod peer;
+pub mod limiter;
+pub mod min_throughput;
 pub mod quota;
-#[path = "rejection.rs"]
-mod refused;
-mod table;
+mod rejection;
+mod retry_after;
 
 pub use budget::ByteBudget;
-pub use comeback::Comeback;
-pub use layer::{Answer, Guard, GuardLayer};
-pub use level::Counts;
-pub use limits::Limits;
-pub use peer::Peer;
+pub use http::GuardLayer;
+pub use limiter::{Counts, Limiter, Peer};
 pub use quota::Quota;
-pub use refused::{Limit, Refused};
+pub use rejection::{Limit, LimitError};
+pub use retry_after::RetryAfter;

@@ -1,21 +1,27 @@
-//! The chain of limits, from the widest to the narrowest.
+//! The chain of rate limits, from the widest to the narrowest.
 //!
-//! Before anybody knows who is asking: the node's total, then the peer address ([`Limits::enter`]). After: the project,
-//! then the SDK key ([`Limits::admit`]). When a narrow limit refuses, the wider ones are given back what they had
-//! charged, so a tenant past its own limit costs nobody else any of theirs. The peer alone pays for every attempt: its
-//! limit is there to bound the work of finding out who is asking.
+//! [`Limiter::enter`] checks the node's total and the peer address before authentication. [`Limiter::admit`]
+//! checks the project and the SDK key after it. A rejection refunds the wider limits, so that a tenant past
+//! its quota does not use up the capacity of others. The peer is never refunded, because its limit bounds the
+//! work of authentication.
 
 use std::collections::HashMap;
+use std::fmt;
 use std::hash::Hash;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use crate::clock::{Clock, MonotonicClock, Stopwatch};
-use crate::comeback::Comeback;
-use crate::level::{Counts, Keyed, Shared};
-use crate::peer::Peer;
+use arc_swap::ArcSwap;
+use governor::nanos::Nanos;
+use tokio::time::Instant;
+
+use crate::bucket::{Bucket, Table};
 use crate::quota::Quota;
-use crate::refused::{Limit, Refused};
+use crate::rejection::{Limit, LimitError};
+use crate::retry_after::RetryAfter;
 
-/// What each limit allows, and how many keys are remembered. `None` switches a limit off.
+/// The default quotas. `None` disables a limit.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// All requests of this node.
@@ -26,85 +32,73 @@ pub struct Options {
     pub project: Option<Quota>,
     /// Each SDK key that has no override.
     pub key: Option<Quota>,
-    /// Keys per limit that may owe something at the same time. The memory for them is set aside at the start: 30 to
-    /// 60 bytes for each. Past them, keys without a place share one quota.
+    /// The keys tracked per limit, preallocated at 30 to 60 bytes each. Further keys share one quota.
     pub keys: usize,
 }
 
-/// All switched off, and room for a hundred thousand clients at once and some, in 4 MiB for each of three limits.
+/// No limits. Each of the three tables takes 4 MiB.
 impl Default for Options {
     fn default() -> Self {
         Self { total: None, peer: None, project: None, key: None, keys: 114_688 }
     }
 }
 
-/// Decides who is served. `P` names a project, `K` an SDK key (its hash, not its text).
+/// `P` identifies a project. `K` identifies an SDK key by its hash.
 #[derive(Debug)]
-pub struct Limits<P, K, C: Clock = MonotonicClock> {
-    time: Stopwatch<C>,
-    comeback: Comeback,
-    total: Shared,
-    peers: Keyed<Peer>,
-    projects: Keyed<P>,
-    keys: Keyed<K>,
+pub struct Limiter<P, K> {
+    start: Instant,
+    retry_after: RetryAfter,
+    total: SharedLimit,
+    peers: KeyedLimit<Peer>,
+    projects: KeyedLimit<P>,
+    keys: KeyedLimit<K>,
 }
 
-impl<P: Hash + Eq, K: Hash + Eq, C: Clock> Limits<P, K, C> {
-    /// Nobody has spent anything yet.
-    pub fn new(options: Options, clock: C, comeback: Comeback) -> Self {
+impl<P: Hash + Eq, K: Hash + Eq> Limiter<P, K> {
+    pub fn new(options: Options, retry_after: RetryAfter) -> Self {
         Self {
-            time: Stopwatch::new(clock),
-            comeback,
-            total: Shared::new(Limit::Total, options.total),
-            peers: Keyed::new(Limit::Peer, options.peer, options.keys),
-            projects: Keyed::new(Limit::Project, options.project, options.keys),
-            keys: Keyed::new(Limit::Key, options.key, options.keys),
+            start: Instant::now(),
+            retry_after,
+            total: SharedLimit::new(Limit::Total, options.total),
+            peers: KeyedLimit::new(Limit::Peer, options.peer, options.keys),
+            projects: KeyedLimit::new(Limit::Project, options.project, options.keys),
+            keys: KeyedLimit::new(Limit::Key, options.key, options.keys),
         }
     }
 
-    /// A request from this address, before anybody knows who asks.
-    pub fn enter(&self, peer: Peer) -> Result<(), Refused> {
-        let now = self.time.elapsed();
-        self.total.take(now, &self.comeback)?;
-        self.peers.take(&peer, now, &self.comeback).inspect_err(|_| self.total.give_back())
+    /// Charges a request before authentication.
+    pub fn enter(&self, peer: Peer) -> Result<(), LimitError> {
+        let now = Nanos::from(self.start.elapsed());
+        self.total.take(now, &self.retry_after)?;
+        self.peers.take(&peer, now, &self.retry_after).inspect_err(|_| self.total.refund())
     }
 
-    /// Like [`enter`](Self::enter), but apart from the total: for the few whom a full node must hear all the same.
-    pub fn enter_reserved(&self, peer: Peer) -> Result<(), Refused> {
-        self.peers.take(&peer, self.time.elapsed(), &self.comeback)
+    /// Like [`enter`](Self::enter), but exempt from the total, for requests that an overloaded node must
+    /// serve.
+    pub fn enter_reserved(&self, peer: Peer) -> Result<(), LimitError> {
+        self.peers.take(&peer, Nanos::from(self.start.elapsed()), &self.retry_after)
     }
 
-    /// The same request, once it is known whose it is. Only for requests that [`enter`](Self::enter) let in.
-    pub fn admit(&self, project: &P, key: &K) -> Result<(), Refused> {
-        let now = self.time.elapsed();
-        let admitted = self.projects.take(project, now, &self.comeback).and_then(|()| {
-            self.keys.take(key, now, &self.comeback).inspect_err(|_| self.projects.give_back(project))
+    /// Charges an authenticated request that passed [`enter`](Self::enter).
+    pub fn admit(&self, project: &P, key: &K) -> Result<(), LimitError> {
+        let now = Nanos::from(self.start.elapsed());
+        let admitted = self.projects.take(project, now, &self.retry_after).and_then(|()| {
+            self.keys.take(key, now, &self.retry_after).inspect_err(|_| self.projects.refund(project))
         });
-        admitted.inspect_err(|_| self.total.give_back())
+        admitted.inspect_err(|_| self.total.refund())
     }
 
-    /// From now on these projects have quotas of their own, and all others the common one. What anybody has spent
-    /// stays spent, but counts as an empty bucket of the new quota and a second at most: a raised one helps at once.
+    /// Replaces all project overrides. Spent tokens stay spent, up to an empty bucket of the new quota plus
+    /// one second, so that a raised quota takes effect at once.
     pub fn set_project_overrides(&self, overrides: HashMap<P, Quota>) {
-        self.projects.set_overrides(overrides);
+        self.projects.overrides.store(Arc::new(overrides));
     }
 
-    /// The same for SDK keys.
     pub fn set_key_overrides(&self, overrides: HashMap<K, Quota>) {
-        self.keys.set_overrides(overrides);
+        self.keys.overrides.store(Arc::new(overrides));
     }
 
-    /// What a project may ask now; `None` for whatever it likes.
-    pub fn project_quota(&self, project: &P) -> Option<Quota> {
-        self.projects.quota_of(project)
-    }
-
-    /// What an SDK key may ask now; `None` for whatever it likes.
-    pub fn key_quota(&self, key: &K) -> Option<Quota> {
-        self.keys.quota_of(key)
-    }
-
-    /// What each limit has decided, in the order in which a request meets them.
+    /// The counters of all limits, in the order of the chain.
     pub fn counts(&self) -> [(Limit, Counts); 4] {
         [
             (Limit::Total, self.total.counts()),
@@ -112,5 +106,187 @@ impl<P: Hash + Eq, K: Hash + Eq, C: Clock> Limits<P, K, C> {
             (Limit::Project, self.projects.counts()),
             (Limit::Key, self.keys.counts()),
         ]
+    }
+}
+
+/// A limit's decisions since the start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    pub admitted: u64,
+    pub refused: u64,
+    /// Admitted requests that were refunded because a narrower limit rejected them.
+    pub given_back: u64,
+    /// Decisions of the overflow bucket.
+    pub overflowed: u64,
+    /// Keys that have a bucket now.
+    pub keys: usize,
+}
+
+#[derive(Debug, Default)]
+struct Counters {
+    admitted: AtomicU64,
+    refused: AtomicU64,
+    given_back: AtomicU64,
+    overflowed: AtomicU64,
+}
+
+impl Counters {
+    fn count(&self, decision: Result<(), LimitError>) -> Result<(), LimitError> {
+        let counter = if decision.is_ok() { &self.admitted } else { &self.refused };
+        counter.fetch_add(1, Relaxed);
+        decision
+    }
+
+    fn read(&self, keys: usize) -> Counts {
+        Counts {
+            admitted: self.admitted.load(Relaxed),
+            refused: self.refused.load(Relaxed),
+            given_back: self.given_back.load(Relaxed),
+            overflowed: self.overflowed.load(Relaxed),
+            keys,
+        }
+    }
+}
+
+/// A limit that all requests share.
+#[derive(Debug)]
+struct SharedLimit {
+    limit: Limit,
+    quota: Option<Quota>,
+    bucket: Bucket,
+    counters: Counters,
+}
+
+impl SharedLimit {
+    fn new(limit: Limit, quota: Option<Quota>) -> Self {
+        Self { limit, quota, bucket: Bucket::default(), counters: Counters::default() }
+    }
+
+    fn take(&self, now: Nanos, retry_after: &RetryAfter) -> Result<(), LimitError> {
+        let Some(quota) = &self.quota else { return Ok(()) };
+        let decision = self.bucket.take(quota, now, retry_after);
+        self.counters.count(decision.map_err(|delay| LimitError::new(self.limit, delay, None)))
+    }
+
+    fn refund(&self) {
+        if let Some(quota) = &self.quota {
+            self.bucket.refund(quota);
+            self.counters.given_back.fetch_add(1, Relaxed);
+        }
+    }
+
+    fn counts(&self) -> Counts {
+        self.counters.read(0)
+    }
+}
+
+/// A limit with one bucket per key.
+#[derive(Debug)]
+struct KeyedLimit<K> {
+    limit: Limit,
+    quota: Option<Quota>,
+    overrides: ArcSwap<HashMap<K, Quota>>,
+    table: Table,
+    /// Keys that do not fit into the table share this bucket, with the quota of one key.
+    overflow: Bucket,
+    counters: Counters,
+}
+
+impl<K: Hash + Eq> KeyedLimit<K> {
+    fn new(limit: Limit, quota: Option<Quota>, keys: usize) -> Self {
+        Self {
+            limit,
+            quota,
+            overrides: ArcSwap::default(),
+            table: Table::new(keys),
+            overflow: Bucket::default(),
+            counters: Counters::default(),
+        }
+    }
+
+    fn quota_of(&self, key: &K) -> Option<Quota> {
+        let overrides = self.overrides.load();
+        // Most clusters have no overrides. This saves them a hash.
+        if overrides.is_empty() {
+            return self.quota;
+        }
+        overrides.get(key).copied().or(self.quota)
+    }
+
+    fn take(&self, key: &K, now: Nanos, retry_after: &RetryAfter) -> Result<(), LimitError> {
+        let Some(quota) = self.quota_of(key) else { return Ok(()) };
+        let decision =
+            self.table.with(key, now, |bucket| bucket.take(&quota, now, retry_after)).unwrap_or_else(|| {
+                self.counters.overflowed.fetch_add(1, Relaxed);
+                self.overflow.take(self.quota.as_ref().unwrap_or(&quota), now, retry_after)
+            });
+        self.counters.count(decision.map_err(|delay| LimitError::new(self.limit, delay, Some(quota))))
+    }
+
+    /// The overflow bucket is never refunded.
+    fn refund(&self, key: &K) {
+        if let Some(quota) = self.quota_of(key) {
+            self.table.with_known(key, |bucket| bucket.refund(&quota));
+            self.counters.given_back.fetch_add(1, Relaxed);
+        }
+    }
+
+    fn counts(&self) -> Counts {
+        self.counters.read(self.table.len())
+    }
+}
+
+/// The unit of the peer limit: an IPv4 address, or an IPv6 /64, because one customer controls a whole /64.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Peer {
+    /// Includes IPv4-mapped IPv6 addresses.
+    V4([u8; 4]),
+    V6([u8; 8]),
+    /// Connections without an address share one quota, so that a missing address does not lift the limit.
+    Unknown,
+}
+
+impl From<IpAddr> for Peer {
+    fn from(address: IpAddr) -> Self {
+        match address.to_canonical() {
+            IpAddr::V4(address) => Self::V4(address.octets()),
+            IpAddr::V6(address) => {
+                let [a, b, c, d, e, f, g, h, ..] = address.octets();
+                Self::V6([a, b, c, d, e, f, g, h])
+            }
+        }
+    }
+}
+
+impl fmt::Display for Peer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::V4(octets) => Ipv4Addr::from(*octets).fmt(f),
+            Self::V6(half) => {
+                let mut octets = [0; 16];
+                octets[..8].copy_from_slice(half);
+                write!(f, "{}/64", Ipv6Addr::from(octets))
+            }
+            Self::Unknown => f.write_str("unknown"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn peer_groups_ipv6_by_prefix() {
+        for (address, shown) in [
+            ("192.0.2.7", "192.0.2.7"),
+            ("::ffff:192.0.2.7", "192.0.2.7"),
+            ("2001:db8:1:2::1", "2001:db8:1:2::/64"),
+            ("2001:db8:1:2:ffff::9", "2001:db8:1:2::/64"),
+            ("2001:db8:1:3::1", "2001:db8:1:3::/64"),
+        ] {
+            assert_eq!(Peer::from(address.parse::<IpAddr>().unwrap()).to_string(), shown);
+        }
     }
 }

@@ -1,11 +1,11 @@
-//! Readers who take what they asked for too slowly are cut: what waits for them is memory.
+//! Disconnects clients that read too slowly, because their pending responses hold memory.
 //!
-//! The rule: what was handed over may take as long as it takes at the floor rate. Time beyond adds up, time saved works it off, and
-//! a reader that is late by more than the grace is cut.
+//! A client may take as long as the minimum rate allows. Extra time adds up as lateness, and saved time
+//! reduces it. A client that is late by more than the grace period is disconnected.
 //!
-//! A [`Paced`] body notes what it hands over, and that it was taken when it is asked for more. [`Floor::watch`] polls whatever
-//! sends the body, and ends once the reader is too late. A body is polled by what sends it, on the same thread, so the note is a
-//! thread-local that costs no lock.
+//! A [`Paced`] body records the bytes that it hands over. [`MinThroughput::watch`] polls the future that sends the
+//! body, and fails when the client is too late. Both run on the same thread, so they share a thread-local and
+//! need no lock.
 
 use std::cell::Cell;
 use std::pin::Pin;
@@ -17,109 +17,107 @@ use http_body::{Body, Frame, SizeHint};
 use pin_project_lite::pin_project;
 use tokio::time::{Instant, Sleep, sleep_until};
 
-/// What is handed over at once. HTTP/2 would take a whole document and keep it; in slices, what has not found room
-/// stays one shared copy, and a reader's progress is seen.
+/// Bodies are handed over in slices, because HTTP/2 would otherwise buffer a whole document and hide the
+/// client's progress. The unsent part stays one shared copy.
 const SLICE_BYTES: usize = 64 << 10;
 
-/// The least that a reader must take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Floor {
+pub struct MinThroughput {
     /// At least 1.
     pub bytes_per_s: u64,
-    /// How late a reader may be.
+    /// The maximum lateness.
     pub grace: Duration,
 }
 
-/// A reader took less than the floor rate, and fell behind by more than the grace.
+/// The client fell behind the minimum rate by more than the grace period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TooSlow;
+pub struct TooSlowError;
 
-impl Floor {
-    /// The same future, which ends with [`TooSlow`] if the reader of the bodies that it sends is too late.
+impl MinThroughput {
+    /// Wraps a future that sends [`Paced`] bodies. It fails if the client is too late.
     pub fn watch<F: Future>(self, sender: F) -> Watched<F> {
-        Watched { sender, floor: self, pace: Pace::NEW, alarm: None }
+        Watched { sender, minimum: self, pace: Pace::NEW, alarm: None }
     }
 
-    /// The same body in slices, for a sender that is [watched](Self::watch).
+    /// Slices a body for a [watched](Self::watch) sender.
     pub fn pace<B>(self, body: B) -> Paced<B> {
-        Paced { body, rest: Bytes::new(), floor: self }
+        Paced { body, rest: Bytes::new(), minimum: self }
     }
 
-    /// How long so many bytes may take.
+    /// The time that `bytes` take at the minimum rate.
     pub fn allowed(&self, bytes: usize) -> Duration {
         Duration::from_nanos((bytes as u64).saturating_mul(1_000_000_000) / self.bytes_per_s.max(1))
     }
 }
 
-/// How one reader keeps up.
+/// One client's progress.
 #[derive(Clone, Copy, Debug)]
 struct Pace {
-    /// By how much longer it took so far than at the floor rate.
+    /// Accumulated time beyond the minimum rate.
     late: Duration,
-    /// What it has not taken yet.
+    /// Bytes that the client has not taken yet.
     handed_bytes: usize,
-    /// Since when it is waited for. What is taken at once costs no look at the clock.
+    /// The start of the wait. Set lazily, so that a slice taken at once costs no clock read.
     since: Option<Instant>,
 }
 
 thread_local! {
-    /// That of the reader whose sender is polled on this thread.
+    /// The pace of the sender that this thread is polling.
     static PACE: Cell<Pace> = const { Cell::new(Pace::NEW) };
 }
 
 impl Pace {
     const NEW: Self = Self { late: Duration::ZERO, handed_bytes: 0, since: None };
 
-    /// The reader has taken all that it was given.
-    fn taken(&mut self, floor: &Floor) {
+    /// Records that the client took all bytes.
+    fn taken(&mut self, minimum: &MinThroughput) {
         let took = self.since.map_or(Duration::ZERO, |since| since.elapsed());
-        self.late = (self.late + took).saturating_sub(floor.allowed(self.handed_bytes));
+        self.late = (self.late + took).saturating_sub(minimum.allowed(self.handed_bytes));
         (self.handed_bytes, self.since) = (0, None);
     }
 
-    /// When the reader is too late. `None` while it has taken everything.
-    fn due(&mut self, floor: &Floor) -> Option<Instant> {
+    /// The client's deadline. `None` if no bytes are pending.
+    fn due(&mut self, minimum: &MinThroughput) -> Option<Instant> {
         if self.handed_bytes == 0 {
             return None;
         }
         let since = *self.since.get_or_insert_with(Instant::now);
-        let due = since + floor.allowed(self.handed_bytes) + floor.grace;
+        let due = since + minimum.allowed(self.handed_bytes) + minimum.grace;
         Some(due.checked_sub(self.late).unwrap_or(since))
     }
 }
 
 pin_project! {
-    /// See [`Floor::watch`].
+    /// See [`MinThroughput::watch`].
     #[derive(Debug)]
     pub struct Watched<F> {
         #[pin]
         sender: F,
-        floor: Floor,
+        minimum: MinThroughput,
         pace: Pace,
-        // While something is handed over that was not taken at once.
+        // Set while bytes are pending.
         alarm: Option<Pin<Box<Sleep>>>,
     }
 }
 
 impl<F> Watched<F> {
-    /// What is watched.
     pub fn sender(self: Pin<&mut Self>) -> Pin<&mut F> {
         self.project().sender
     }
 }
 
 impl<F: Future> Future for Watched<F> {
-    type Output = Result<F::Output, TooSlow>;
+    type Output = Result<F::Output, TooSlowError>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.project();
-        let turn = Turn::new(this.pace);
+        let scope = PaceScope::new(this.pace);
         let polled = this.sender.poll(context);
-        drop(turn);
+        drop(scope);
         if let Poll::Ready(output) = polled {
             return Poll::Ready(Ok(output));
         }
-        let Some(due) = this.pace.due(this.floor) else {
+        let Some(due) = this.pace.due(this.minimum) else {
             *this.alarm = None;
             return Poll::Pending;
         };
@@ -127,41 +125,41 @@ impl<F: Future> Future for Watched<F> {
         loop {
             ready!(alarm.as_mut().poll(context));
             if Instant::now() >= due {
-                return Poll::Ready(Err(TooSlow));
+                return Poll::Ready(Err(TooSlowError));
             }
-            // It was set for something that has been taken since. To set it each time would cost more.
+            // The timer belongs to an earlier slice. Resetting it for each slice would cost more.
             alarm.as_mut().reset(due);
         }
     }
 }
 
-/// Puts a pace where the bodies find it, and takes it back when dropped, also by a panic. Senders may be nested: a connection of
-/// HTTP/2 polls its streams.
-struct Turn<'a> {
+/// Installs a pace in the thread-local until dropped, also on panic. Scopes nest, because an HTTP/2
+/// connection polls its streams.
+struct PaceScope<'a> {
     pace: &'a mut Pace,
     outer: Pace,
 }
 
-impl<'a> Turn<'a> {
+impl<'a> PaceScope<'a> {
     fn new(pace: &'a mut Pace) -> Self {
         let outer = PACE.replace(*pace);
         Self { pace, outer }
     }
 }
 
-impl Drop for Turn<'_> {
+impl Drop for PaceScope<'_> {
     fn drop(&mut self) {
         *self.pace = PACE.replace(self.outer);
     }
 }
 
-/// See [`Floor::pace`].
+/// See [`MinThroughput::pace`].
 #[derive(Debug)]
 pub struct Paced<B> {
     body: B,
-    /// Of the last frame, what has not been handed over.
+    /// The unsent part of the last frame.
     rest: Bytes,
-    floor: Floor,
+    minimum: MinThroughput,
 }
 
 impl<B: Body<Data = Bytes> + Unpin> Body for Paced<B> {
@@ -174,8 +172,8 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Paced<B> {
     ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
         let mut pace = PACE.get();
         if pace.handed_bytes > 0 {
-            // Being asked means that the last slice has been taken.
-            pace.taken(&self.floor);
+            // A poll means that the client took the last slice.
+            pace.taken(&self.minimum);
             PACE.set(pace);
         }
         if self.rest.is_empty() {
@@ -217,14 +215,14 @@ mod tests {
 
     use super::*;
 
-    const FLOOR: Floor = Floor { bytes_per_s: 64 << 10, grace: Duration::from_secs(5) };
+    const MINIMUM: MinThroughput = MinThroughput { bytes_per_s: 64 << 10, grace: Duration::from_secs(5) };
 
     fn body(bytes: usize) -> Paced<Full<Bytes>> {
-        FLOOR.pace(Full::new(vec![7; bytes].into()))
+        MINIMUM.pace(Full::new(vec![7; bytes].into()))
     }
 
-    /// Takes slices, each after so many seconds. Whether it was let do so, and after how long that was clear.
-    async fn read(bytes: usize, each_takes_s: &[u64]) -> (Result<(), TooSlow>, u64) {
+    /// Reads slices at the given speeds. Returns the result and the elapsed seconds.
+    async fn read(bytes: usize, each_takes_s: &[u64]) -> (Result<(), TooSlowError>, u64) {
         let began = Instant::now();
         let mut body = body(bytes);
         let sender = async {
@@ -232,58 +230,58 @@ mod tests {
                 body.frame().await.unwrap().unwrap();
                 sleep(Duration::from_secs(*seconds)).await;
             }
-            // Until it is asked, nothing tells that the last one was taken.
+            // Only another poll marks the last slice as taken.
             assert!(body.frame().await.is_none_or(|frame| frame.is_ok()));
         };
-        (FLOOR.watch(sender).await, began.elapsed().as_secs())
+        (MINIMUM.watch(sender).await, began.elapsed().as_secs())
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_reader_is_cut_once_it_is_late_by_more_than_the_grace() {
+    async fn reader_late_past_grace_is_cut() {
         const SLICE: usize = SLICE_BYTES;
         for (bytes, each_takes_s, expected) in [
             (SLICE, &[][..], (Ok(()), 0)),
             (SLICE, &[5], (Ok(()), 5)),
-            (SLICE, &[3_600], (Err(TooSlow), 6)),
+            (SLICE, &[3_600], (Err(TooSlowError), 6)),
             (3 * SLICE, &[1, 1, 1], (Ok(()), 3)),
-            (3 * SLICE, &[3, 3, 3], (Err(TooSlow), 8)),
-            // Time saved works off what was late, and is no credit.
+            (3 * SLICE, &[3, 3, 3], (Err(TooSlowError), 8)),
+            // Saved time reduces lateness, but does not become credit.
             (9 * SLICE, &[5, 0, 0, 0, 0, 5], (Ok(()), 10)),
-            (9 * SLICE, &[0, 0, 0, 0, 0, 7], (Err(TooSlow), 6)),
-            // Less is due sooner.
-            (SLICE / 64, &[7], (Err(TooSlow), 5)),
+            (9 * SLICE, &[0, 0, 0, 0, 0, 7], (Err(TooSlowError), 6)),
+            // A smaller slice is due sooner.
+            (SLICE / 64, &[7], (Err(TooSlowError), 5)),
         ] {
             assert_eq!(read(bytes, each_takes_s).await, expected, "{bytes} bytes, {each_takes_s:?}");
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn one_that_has_nothing_to_read_may_wait() {
+    async fn idle_reader_is_not_cut() {
         let silent = async {
             body(SLICE_BYTES).collect().await.unwrap();
             sleep(Duration::from_secs(3_600)).await;
         };
-        assert_eq!(FLOOR.watch(silent).await, Ok(()));
+        assert_eq!(MINIMUM.watch(silent).await, Ok(()));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn each_sender_has_a_pace_of_its_own() {
+    async fn nested_senders_have_separate_paces() {
         let mut stuck = body(SLICE_BYTES);
-        let outer = FLOOR.watch(async {
-            let inner = FLOOR.watch(async {
+        let outer = MINIMUM.watch(async {
+            let inner = MINIMUM.watch(async {
                 stuck.frame().await;
                 sleep(Duration::from_secs(3_600)).await;
             });
-            assert_eq!(inner.await, Err(TooSlow));
+            assert_eq!(inner.await, Err(TooSlowError));
             sleep(Duration::from_secs(3_600)).await;
         });
         assert_eq!(outer.await, Ok(()));
     }
 
     #[tokio::test]
-    async fn a_body_passes_whole_and_in_slices() {
+    async fn paced_body_arrives_whole_in_slices() {
         let document = Bytes::from((0..150_000).map(|n| n as u8).collect::<Vec<_>>());
-        let mut body = FLOOR.pace(Full::new(document.clone()));
+        let mut body = MINIMUM.pace(Full::new(document.clone()));
         assert_eq!(body.size_hint().exact(), Some(150_000));
         let mut got = Vec::new();
         while let Some(frame) = body.frame().await {

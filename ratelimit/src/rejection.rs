@@ -1,33 +1,27 @@
-//! What somebody is told who is not served now.
+//! The reason and the retry delay of a rejected request.
 
 use std::fmt;
 use std::time::Duration;
 
 use crate::quota::Quota;
 
-/// What was used up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Limit {
-    /// What this node serves in total.
     Total,
-    /// What one peer address may ask.
     Peer,
-    /// What one project may ask.
     Project,
-    /// What one SDK key may ask.
     Key,
-    /// The bytes of documents under way, and the places of those who wait for some.
+    /// The byte budget and its queue.
     Deliveries,
-    /// The streams that may be open on this node.
+    /// Open streams on this node.
     Streams,
-    /// The streams that may be open with one SDK key.
+    /// Open streams of one SDK key.
     KeyStreams,
-    /// The time of this node: it falls behind with what it has let in.
+    /// Load shedding: the node falls behind on admitted requests.
     Pressure,
 }
 
 impl Limit {
-    /// All of them.
     pub const ALL: [Self; 8] = [
         Self::Total,
         Self::Peer,
@@ -53,8 +47,8 @@ impl Limit {
         }
     }
 
-    /// A stable reason for programs. Nothing but a project's and a key's own quota is the same on every node: for any
-    /// other reason it is worth asking another one.
+    /// A stable reason for programs. Only project and key quotas are the same on every node. For other
+    /// reasons a client should try another node.
     pub fn reason(self) -> &'static str {
         match self {
             Self::Total => "LIMIT_TOTAL",
@@ -67,7 +61,6 @@ impl Limit {
         }
     }
 
-    /// For people.
     fn exceeded(self) -> &'static str {
         match self {
             Self::Total => "this node is asked for more than it serves",
@@ -84,27 +77,25 @@ impl Limit {
     }
 }
 
-/// Not now. Nothing was done.
+/// A limit rejected the request before any work was done.
 #[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
 #[error("{}{}: retry in {:.3} s", self.limit.exceeded(), Allowed(self.quota), self.retry_after.as_secs_f64())]
-pub struct Refused {
-    /// What was used up.
+pub struct LimitError {
     pub limit: Limit,
-    /// How long to stay away; longer than zero. It differs between those who are refused together.
+    /// Greater than zero.
     pub retry_after: Duration,
-    /// What the one who asked may have. `None` for limits that are about the node: how much it can take is nothing to
-    /// tell a stranger.
+    /// The client's own quota. `None` for node-wide limits, because they would reveal the node's capacity.
     pub quota: Option<Quota>,
 }
 
-impl Refused {
-    /// At least a millisecond: clients take zero for «at once».
+impl LimitError {
+    /// Raises the delay to at least a millisecond, because clients take zero as "at once".
     pub fn new(limit: Limit, retry_after: Duration, quota: Option<Quota>) -> Self {
         Self { limit, retry_after: retry_after.max(Duration::from_millis(1)), quota }
     }
 }
 
-/// What the one who asked may have, if that is told.
+/// Displays the quota, if any.
 struct Allowed(Option<Quota>);
 
 impl fmt::Display for Allowed {
@@ -119,13 +110,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_says_what_and_until_when() {
-        let key = Refused::new(Limit::Key, Duration::from_millis(1_250), Quota::new(100.0, 200).ok());
+    fn rejection_text_has_limit_and_delay() {
+        let key = LimitError::new(Limit::Key, Duration::from_millis(1_250), Quota::new(100.0, 200).ok());
         assert_eq!(
             key.to_string(),
             "too many requests with this sdk key (limit 100/s, burst 200): retry in 1.250 s"
         );
-        let total = Refused::new(Limit::Total, Duration::ZERO, None);
+        let total = LimitError::new(Limit::Total, Duration::ZERO, None);
         assert_eq!(total.to_string(), "this node is asked for more than it serves: retry in 0.001 s");
     }
 }

@@ -1,65 +1,50 @@
-//! When those who were refused shall come back.
+//! Spreads the retry delays of rejected requests.
 //!
-//! Told the same moment, they come back as the wave they were. So each one refused gets the next place in a line that
-//! moves as fast as the limit lets through: the line is as long as the drain is expected to take. Only its end is
-//! kept, and the line shortens by itself as time passes. Within its place, and in a line too long to be true, the
-//! moment is drawn by chance.
+//! Clients that get the same delay return in one wave. Each rejected request therefore gets the next slot of
+//! a virtual queue that advances at the limit's rate. The delay is random within the slot.
 
-use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use governor::nanos::Nanos;
 
-/// How far the refused are spread, and by which chance.
-#[derive(Clone)]
-pub struct Comeback {
+#[derive(Clone, Debug)]
+pub struct RetryAfter {
     horizon: u64,
-    random: Arc<dyn Fn() -> f64 + Send + Sync>,
+    random: fn() -> f64,
 }
 
-impl fmt::Debug for Comeback {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Comeback")
-            .field("horizon", &Duration::from_nanos(self.horizon))
-            .finish_non_exhaustive()
-    }
-}
-
-/// Nobody is sent away for longer than a minute past the first free moment: a line that long is made of clients who
-/// did not listen.
-impl Default for Comeback {
+/// The horizon is one minute, because a longer queue consists of clients that ignore their delay.
+impl Default for RetryAfter {
     fn default() -> Self {
         Self::new(Duration::from_secs(60), fastrand::f64)
     }
 }
 
-impl Comeback {
-    /// Spreads over at most `horizon` after the first free moment; an hour is the longest there is. `random` draws
-    /// from 0 up to but not including 1.
-    pub fn new(horizon: Duration, random: impl Fn() -> f64 + Send + Sync + 'static) -> Self {
+impl RetryAfter {
+    /// Spreads retries over `horizon`, at most an hour. `random` draws from `0.0..1.0`.
+    pub fn new(horizon: Duration, random: fn() -> f64) -> Self {
         let horizon = horizon.min(Duration::from_secs(60 * 60));
-        Self { horizon: horizon.as_nanos() as u64, random: Arc::new(random) }
+        Self { horizon: horizon.as_nanos() as u64, random }
     }
 
-    /// A moment between the two, each as likely as any other: where nobody can say how long the line is.
+    /// Draws a uniform delay, for limits whose queue length is unknown.
     pub fn between(&self, shortest: Duration, longest: Duration) -> Duration {
         shortest + longest.saturating_sub(shortest).mul_f64((self.random)().clamp(0.0, 1.0))
     }
 
-    /// How long from `now` until the next one in `line` may try. The first free moment is `earliest`; serving one
-    /// takes `each`.
-    pub(crate) fn next(&self, line: &Line, earliest: Nanos, each: Nanos, now: Nanos) -> Duration {
+    /// Takes the next slot of `queue` and returns its delay. The limit has capacity again at `earliest`, and
+    /// serving one request takes `each`.
+    pub(crate) fn next(&self, queue: &RetryQueue, earliest: Nanos, each: Nanos, now: Nanos) -> Duration {
         let (earliest, each) = (earliest.as_u64(), each.as_u64());
         let latest = earliest.saturating_add(self.horizon);
         let end = |until: u64| until.max(earliest).saturating_add(each).min(latest);
-        let before = line.0.fetch_update(Relaxed, Relaxed, |until| Some(end(until))).unwrap_or_default();
+        let before = queue.0.fetch_update(Relaxed, Relaxed, |until| Some(end(until))).unwrap_or_default();
         let (from, to) = match before.max(earliest) {
             place if place.saturating_add(each) <= latest => {
                 (place, place.saturating_add(each.max((place - earliest) / 8)).min(latest))
             }
-            // Too long to be true: the second half of the line, since the first is taken.
+            // The queue has reached the horizon. Its first half is taken, so use the second.
             _ => (earliest + self.horizon / 2, latest),
         };
         let drawn = from as f64 + (self.random)().clamp(0.0, 1.0) * (to - from) as f64;
@@ -67,9 +52,9 @@ impl Comeback {
     }
 }
 
-/// The line of those who were refused: the moment at which the last of them has been served.
+/// A virtual queue, stored as the time at which its last slot ends.
 #[derive(Debug, Default)]
-pub(crate) struct Line(AtomicU64);
+pub(crate) struct RetryQueue(AtomicU64);
 
 #[cfg(test)]
 mod tests {
@@ -77,20 +62,19 @@ mod tests {
 
     const SECOND: u64 = 1_000_000_000;
 
-    fn told(refused: usize, each: u64, horizon: Duration) -> Vec<u64> {
-        let mut rng = fastrand::Rng::with_seed(7);
-        let chance: Vec<f64> = (0..refused).map(|_| rng.f64()).collect();
-        let drawn = std::sync::atomic::AtomicUsize::new(0);
-        let comeback = Comeback::new(horizon, move || chance[drawn.fetch_add(1, Relaxed)]);
-        let line = Line::default();
+    fn delays(refused: usize, each: u64, horizon: Duration) -> Vec<u64> {
+        fastrand::seed(7);
+        let retry_after = RetryAfter::new(horizon, fastrand::f64);
+        let queue = RetryQueue::default();
         let now = Nanos::new(5 * SECOND);
-        let delay = |_| comeback.next(&line, now + Nanos::new(each), Nanos::new(each), now).as_nanos() as u64;
+        let delay =
+            |_| retry_after.next(&queue, now + Nanos::new(each), Nanos::new(each), now).as_nanos() as u64;
         (0..refused).map(delay).collect()
     }
 
     #[test]
-    fn a_herd_comes_back_at_the_rate_it_can_be_served() {
-        let delays = told(20_000, SECOND / 1_000, Duration::from_secs(60));
+    fn retries_arrive_at_the_limits_rate() {
+        let delays = delays(20_000, SECOND / 1_000, Duration::from_secs(60));
         let mut per_second = [0; 24];
         delays.iter().for_each(|delay| per_second[(delay / SECOND) as usize] += 1);
         assert!(per_second.iter().all(|back| *back <= 1_300), "{per_second:?}");
@@ -98,8 +82,8 @@ mod tests {
     }
 
     #[test]
-    fn a_line_too_long_to_be_true_is_spread_over_its_second_half() {
-        let delays = told(200_000, SECOND / 1_000, Duration::from_secs(20));
+    fn overlong_queue_spreads_over_second_half() {
+        let delays = delays(200_000, SECOND / 1_000, Duration::from_secs(20));
         let beyond = &delays[20_000..];
         assert!(beyond.iter().all(|delay| (10 * SECOND..=21 * SECOND).contains(delay)));
         let first_half = beyond.iter().filter(|delay| **delay < 15 * SECOND).count();
@@ -107,10 +91,10 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_sent_back_before_the_first_free_moment_and_the_line_shortens_by_itself() {
-        let comeback = Comeback::new(Duration::from_secs(60), || 0.0);
-        let line = Line::default();
-        let next = |now| comeback.next(&line, Nanos::new(now + 10), Nanos::new(10), Nanos::new(now));
+    fn retry_queue_starts_at_earliest_and_drains_with_time() {
+        let retry_after = RetryAfter::new(Duration::from_secs(60), || 0.0);
+        let queue = RetryQueue::default();
+        let next = |now| retry_after.next(&queue, Nanos::new(now + 10), Nanos::new(10), Nanos::new(now));
         assert_eq!([next(0), next(0), next(0)].map(|delay| delay.as_nanos()), [10, 20, 30]);
         assert_eq!(next(20).as_nanos(), 20);
         assert_eq!(next(1_000).as_nanos(), 10);

@@ -1,31 +1,37 @@
-//! What must hold of the chain of limits, whoever asks whatever when.
+//! Properties of the chain of limits.
 #![allow(clippy::unwrap_used)]
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
-use meridian_ratelimit::clock::FakeRelativeClock;
-use meridian_ratelimit::limits::Options;
-use meridian_ratelimit::{Comeback, Counts, Limit, Limits, Peer, Quota, Refused};
+use meridian_ratelimit::limiter::Options;
+use meridian_ratelimit::{Counts, Limit, LimitError, Limiter, Peer, Quota, RetryAfter};
 use proptest::prelude::*;
+use tokio::time::advance;
 
-type Chain = Limits<&'static str, u32, FakeRelativeClock>;
+type Chain = Limiter<&'static str, u32>;
 
 fn quota(rate_per_s: f64, burst: i64) -> Option<Quota> {
     Some(Quota::new(rate_per_s, burst).unwrap())
 }
 
-fn chain(options: Options) -> (Chain, FakeRelativeClock) {
-    let clock = FakeRelativeClock::default();
-    (Limits::new(options, clock.clone(), Comeback::new(Duration::from_secs(60), || 0.5)), clock)
+fn chain(options: Options) -> Chain {
+    Limiter::new(options, RetryAfter::new(Duration::from_secs(60), || 0.5))
+}
+
+#[tokio::main(flavor = "current_thread", start_paused = true)]
+async fn with_paused_clock(
+    case: impl Future<Output = Result<(), TestCaseError>>,
+) -> Result<(), TestCaseError> {
+    case.await
 }
 
 fn peer(n: u32) -> Peer {
     IpAddr::V4(Ipv4Addr::from_bits(n)).into()
 }
 
-fn ask(chain: &Chain, from: u32, project: &'static str, key: u32) -> Result<(), Refused> {
+fn ask(chain: &Chain, from: u32, project: &'static str, key: u32) -> Result<(), LimitError> {
     chain.enter(peer(from))?;
     chain.admit(&project, &key)
 }
@@ -38,10 +44,10 @@ fn counts(chain: &Chain, limit: Limit) -> Counts {
     chain.counts().into_iter().find(|(of, _)| *of == limit).unwrap().1
 }
 
-#[test]
-fn the_first_limit_that_is_used_up_is_told() {
+#[tokio::test(start_paused = true)]
+async fn rejection_names_first_exhausted_limit() {
     let check = |options: Options, expected: Limit| {
-        let (chain, _) = chain(options);
+        let chain = chain(options);
         assert_eq!(served(&chain, 3, 1, "shop", 1), 3);
         let refused = ask(&chain, 1, "shop", 1).unwrap_err();
         assert_eq!(refused.limit, expected);
@@ -62,16 +68,16 @@ fn the_first_limit_that_is_used_up_is_told() {
     );
 }
 
-#[test]
-fn no_limit_means_no_limit_and_no_memory() {
-    let (chain, _) = chain(Options::default());
+#[tokio::test(start_paused = true)]
+async fn disabled_limits_admit_all_and_track_nothing() {
+    let chain = chain(Options::default());
     assert!((0..10_000).all(|n| ask(&chain, n, "shop", n).is_ok()));
     assert!(chain.counts().iter().all(|(_, counts)| *counts == Counts::default()));
 }
 
-#[test]
-fn a_hot_key_costs_neither_its_project_nor_the_node() {
-    let (chain, clock) = chain(Options {
+#[tokio::test(start_paused = true)]
+async fn hot_key_does_not_drain_project_or_total() {
+    let chain = chain(Options {
         total: quota(100.0, 100),
         project: quota(50.0, 50),
         key: quota(10.0, 10),
@@ -81,51 +87,49 @@ fn a_hot_key_costs_neither_its_project_nor_the_node() {
         assert_eq!(served(&chain, 1_000, 1, "shop", 1), 10, "the hot key");
         assert_eq!(served(&chain, 10, 2, "shop", 2), 10, "another key of its project");
         assert_eq!(served(&chain, 10, 3, "blog", 3), 10, "another project");
-        clock.advance(Duration::from_secs(1));
+        advance(Duration::from_secs(1)).await;
     }
     let [total, key] = [Limit::Total, Limit::Key].map(|limit| counts(&chain, limit));
     assert_eq!((total.refused, total.given_back), (0, 30 * 990));
     assert_eq!((key.admitted, key.refused), (30 * 30, 30 * 990));
 }
 
-#[test]
-fn a_peer_pays_for_every_attempt() {
-    let (chain, _) = chain(Options { peer: quota(1.0, 100), key: quota(1.0, 10), ..Options::default() });
+#[tokio::test(start_paused = true)]
+async fn peer_is_charged_for_rejected_requests() {
+    let chain = chain(Options { peer: quota(1.0, 100), key: quota(1.0, 10), ..Options::default() });
     assert_eq!(served(&chain, 100, 1, "shop", 1), 10);
     assert_eq!(ask(&chain, 1, "shop", 2).unwrap_err().limit, Limit::Peer);
 }
 
-#[test]
-fn overrides_hold_at_once_and_leave_the_others_alone() {
-    let (chain, clock) =
-        chain(Options { project: quota(1_000.0, 1_000), key: quota(1.0, 10), ..Options::default() });
+#[tokio::test(start_paused = true)]
+async fn overrides_apply_at_once_to_their_target_only() {
+    let chain = chain(Options { project: quota(1_000.0, 1_000), key: quota(1.0, 10), ..Options::default() });
     assert_eq!([1, 2].map(|key| served(&chain, 100, 1, "shop", key)), [10, 10]);
     chain.set_key_overrides(HashMap::from([(1, Quota::new(100.0, 50).unwrap())]));
-    assert_eq!((chain.key_quota(&1), chain.key_quota(&2)), (quota(100.0, 50), quota(1.0, 10)));
     // Nine seconds of debt at the old rate are an empty bucket of the new one.
-    clock.advance(Duration::from_secs(1));
+    advance(Duration::from_secs(1)).await;
     assert_eq!([1, 2].map(|key| served(&chain, 100, 1, "shop", key)), [0, 1]);
-    clock.advance(Duration::from_millis(500));
+    advance(Duration::from_millis(500)).await;
     assert_eq!([1, 2].map(|key| served(&chain, 100, 1, "shop", key)), [50, 0]);
 
     chain.set_project_overrides(HashMap::from([("shop", Quota::new(1.0, 5).unwrap())]));
-    clock.advance(Duration::from_secs(10));
+    advance(Duration::from_secs(10)).await;
     let refused = (0..100).find_map(|_| ask(&chain, 1, "shop", 1).err()).unwrap();
     assert_eq!((refused.limit, refused.quota), (Limit::Project, quota(1.0, 5)));
     assert_eq!(served(&chain, 100, 1, "blog", 2), 10);
 
     chain.set_project_overrides(HashMap::new());
     chain.set_key_overrides(HashMap::new());
-    clock.advance(Duration::from_secs(60));
+    advance(Duration::from_secs(60)).await;
     assert_eq!(served(&chain, 100, 1, "shop", 1), 10);
 }
 
-#[test]
-fn strangers_take_no_more_room_than_there_is() {
-    let (chain, clock) = chain(Options { peer: quota(0.01, 2), keys: 10_000, ..Options::default() });
+#[tokio::test(start_paused = true)]
+async fn flood_of_new_peers_stays_within_table() {
+    let chain = chain(Options { peer: quota(0.01, 2), keys: 10_000, ..Options::default() });
     const STRANGERS: u32 = 100_000;
     let room = 10_048; // rounded up to fill all shards
-    // A guest of long standing has spent all it had.
+    // A known peer spends its burst.
     assert_eq!((0..5).filter(|_| chain.enter(peer(u32::MAX)).is_ok()).count(), 2);
     for stranger in 0..STRANGERS {
         let _ = chain.enter(peer(stranger));
@@ -134,9 +138,9 @@ fn strangers_take_no_more_room_than_there_is() {
     assert_eq!(flooded.keys, room);
     assert_eq!(flooded.overflowed, u64::from(STRANGERS) - (room as u64 - 1));
     assert_eq!(flooded.admitted, 2 + (room as u64 - 1) + 2, "those without a place shared one quota");
-    assert!(chain.enter(peer(u32::MAX)).is_err(), "who owes is not forgotten");
+    assert!(chain.enter(peer(u32::MAX)).is_err(), "a bucket in debt is not evicted");
 
-    clock.advance(Duration::from_secs(200));
+    advance(Duration::from_secs(200)).await;
     assert!((2_000_000..2_005_000).filter(|n| chain.enter(peer(*n)).is_ok()).count() > 4_900);
 }
 
@@ -153,7 +157,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A rate and a burst that a second or two of asking can use up.
+/// A quota that a second or two of requests can use up.
 fn small() -> impl Strategy<Value = Quota> {
     (1.0..50.0f64, 1..20i64).prop_map(|(rate_per_s, burst)| Quota::new(rate_per_s, burst).unwrap())
 }
@@ -161,8 +165,7 @@ fn small() -> impl Strategy<Value = Quota> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// In every window that ends with a request, no key of any limit gets more than rate * time + burst; and a
-    /// request is refused only if some limit is used up.
+    /// In every window, no key of any limit gets more than rate * time + burst.
     #[test]
     fn no_key_gets_more_than_its_rate_and_burst(
         quotas in (small(), small(), small(), small()),
@@ -173,47 +176,54 @@ proptest! {
         let options = Options {
             total: Some(total), peer: Some(per_peer), project: Some(project), key: Some(key), keys: 1_024,
         };
-        let (chain, clock) = chain(options);
-        let mut now_s = 0.0;
-        let mut admitted: HashMap<(Limit, u32), Vec<f64>> = HashMap::new();
-        for step in steps {
-            let (from, name, sdk_key) = match step {
-                Step::Pass { ms } => {
-                    clock.advance(Duration::from_millis(ms));
-                    now_s += ms as f64 / 1e3;
+        with_paused_clock(async {
+            let chain = chain(options);
+            let mut now_s = 0.0;
+            let mut admitted: HashMap<(Limit, u32), Vec<f64>> = HashMap::new();
+            for step in steps {
+                let (from, name, sdk_key) = match step {
+                    Step::Pass { ms } => {
+                        advance(Duration::from_millis(ms)).await;
+                        now_s += ms as f64 / 1e3;
+                        continue;
+                    }
+                    Step::Ask { from, project, key } => (from, project, key),
+                };
+                if let Err(refused) = ask(&chain, from, PROJECTS[name], sdk_key) {
+                    prop_assert!(refused.retry_after <= Duration::from_secs(3 + 60));
                     continue;
                 }
-                Step::Ask { from, project, key } => (from, project, key),
-            };
-            if let Err(refused) = ask(&chain, from, PROJECTS[name], sdk_key) {
-                prop_assert!(refused.retry_after <= Duration::from_secs(3 + 60));
-                continue;
-            }
-            let of = [
-                (Limit::Total, 0, total),
-                (Limit::Peer, from, per_peer),
-                (Limit::Project, name as u32, project),
-                (Limit::Key, sdk_key, key),
-            ];
-            for (limit, of, quota) in of {
-                let times = admitted.entry((limit, of)).or_default();
-                times.push(now_s);
-                for (index, since) in times.iter().enumerate() {
-                    let most = quota.rate_per_s() * (now_s - since) + f64::from(quota.burst());
-                    prop_assert!((times.len() - index) as f64 <= most + 1e-6, "{limit:?} {of}: more than {quota}");
+                let of = [
+                    (Limit::Total, 0, total),
+                    (Limit::Peer, from, per_peer),
+                    (Limit::Project, name as u32, project),
+                    (Limit::Key, sdk_key, key),
+                ];
+                for (limit, of, quota) in of {
+                    let times = admitted.entry((limit, of)).or_default();
+                    times.push(now_s);
+                    for (index, since) in times.iter().enumerate() {
+                        let most = quota.rate_per_s() * (now_s - since) + f64::from(quota.burst());
+                        prop_assert!((times.len() - index) as f64 <= most + 1e-6, "{limit:?} {of}: more than {quota}");
+                    }
                 }
             }
-        }
+            Ok(())
+        })?;
     }
 
-    /// A key that asks no more than its quota is never refused, whatever others do to their own.
+    /// A flood on one key does not affect another.
     #[test]
-    fn in_quota_is_served(floods in prop::collection::vec(0..200usize, 20..60)) {
-        let (chain, clock) = chain(Options { total: quota(1_000.0, 100), key: quota(20.0, 1), keys: 64, ..Options::default() });
-        for flood in floods {
-            served(&chain, flood, 1, "shop", 1);
-            prop_assert_eq!(ask(&chain, 2, "shop", 2), Ok(()));
-            clock.advance(Duration::from_millis(50));
-        }
+    fn key_within_quota_is_never_rejected(floods in prop::collection::vec(0..200usize, 20..60)) {
+        let (total, key) = (quota(1_000.0, 100), quota(20.0, 1));
+        with_paused_clock(async {
+            let chain = chain(Options { total, key, keys: 64, ..Options::default() });
+            for flood in floods {
+                served(&chain, flood, 1, "shop", 1);
+                prop_assert_eq!(ask(&chain, 2, "shop", 2), Ok(()));
+                advance(Duration::from_millis(50)).await;
+            }
+            Ok(())
+        })?;
     }
 }

@@ -1,4 +1,4 @@
-//! The layers before real services: what a client of each kind is told, and that nothing behind is touched.
+//! The guard layer in front of an axum router.
 #![allow(clippy::unwrap_used)]
 
 use std::convert::Infallible;
@@ -10,17 +10,13 @@ use std::task::{Context, Poll};
 use axum::Router;
 use axum::routing::post;
 use bytes::Bytes;
+use http::Request;
 use http::request::Parts;
-use http::{Request, Response};
 use http_body::{Body, Frame};
 use http_body_util::BodyExt as _;
-use meridian_ratelimit::clock::FakeRelativeClock;
-use meridian_ratelimit::grpc::Grpc;
-use meridian_ratelimit::http::Http;
-use meridian_ratelimit::limits::Options;
-use meridian_ratelimit::{Comeback, GuardLayer, Limits, Peer, Quota, Refused};
-use tonic::{Code, Status};
-use tower::{Layer as _, ServiceExt as _, service_fn};
+use meridian_ratelimit::limiter::Options;
+use meridian_ratelimit::{GuardLayer, LimitError, Limiter, Peer, Quota, RetryAfter};
+use tower::ServiceExt as _;
 
 /// A body that must not be read.
 struct Untouchable;
@@ -37,9 +33,9 @@ impl Body for Untouchable {
     }
 }
 
-fn one_per_peer() -> impl Fn(&mut Parts) -> Result<(), Refused> + Clone + Send + Sync + 'static {
+fn one_per_peer() -> impl Fn(&mut Parts) -> Result<(), LimitError> + Clone + Send + Sync + 'static {
     let options = Options { peer: Quota::new(1.0, 1).ok(), ..Options::default() };
-    let limits: Limits<(), (), _> = Limits::new(options, FakeRelativeClock::default(), Comeback::default());
+    let limits: Limiter<(), ()> = Limiter::new(options, RetryAfter::default());
     let limits = Arc::new(limits);
     move |head: &mut Parts| {
         limits.enter(head.extensions.get::<IpAddr>().map_or(Peer::Unknown, |from| (*from).into()))
@@ -54,11 +50,10 @@ fn request<B>(from: Option<u8>, body: B) -> Request<B> {
     request
 }
 
-#[tokio::test]
-async fn an_http_client_is_told_in_http() {
-    let router = Router::new()
-        .route("/", post(|body: String| async move { body }))
-        .layer(GuardLayer::new(one_per_peer(), Http));
+#[tokio::test(start_paused = true)]
+async fn guard_rejects_without_reading_body() {
+    let router =
+        Router::new().route("/", post(|body: String| async move { body })).layer(GuardLayer(one_per_peer()));
     for from in [Some(1), Some(2), None] {
         let admitted = router.clone().oneshot(request(from, axum::body::Body::from("hello"))).await.unwrap();
         assert_eq!(admitted.status(), 200);
@@ -74,22 +69,5 @@ async fn an_http_client_is_told_in_http() {
                 br#"{"error":"too many requests from this address (limit 1/s, burst 1): retry in"#
             )
         );
-    }
-}
-
-#[tokio::test]
-async fn a_grpc_client_is_told_in_grpc() {
-    let inner = service_fn(|_: Request<Untouchable>| async {
-        Ok::<_, Infallible>(Response::new(tonic::body::Body::empty()))
-    });
-    let guarded = GuardLayer::new(one_per_peer(), Grpc).layer(inner);
-    for from in [Some(1), Some(2), None] {
-        let admitted = guarded.clone().oneshot(request(from, Untouchable)).await.unwrap();
-        assert!(Status::from_header_map(admitted.headers()).is_none());
-
-        let refused = guarded.clone().oneshot(request(from, Untouchable)).await.unwrap();
-        let status = Status::from_header_map(refused.headers()).unwrap();
-        assert_eq!(status.code(), Code::ResourceExhausted);
-        assert!(refused.body().is_end_stream(), "headers are the whole answer");
     }
 }

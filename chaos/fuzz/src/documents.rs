@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use meridian::reads::render::{flagd, statsig};
-use meridian_model::validate::{self, STATSIG_ENVELOPE_BYTES};
+use meridian_model::formats::{self, STATSIG_ENVELOPE_BYTES};
 use meridian_model::{Document, EnvironmentRef, Format, wire};
 
 /// What is accepted is JSON, and comes out of storage as it went in.
@@ -31,7 +31,7 @@ pub fn publish_flagd(input: &[u8]) {
     if accepted(Format::Flagd, input) {
         let shown = shown.expect("an accepted flag set renders");
         assert!(shown.len() <= input.len() + 160, "it grew to {} bytes", shown.len());
-        assert!(validate::check(Format::Json, &shown).is_accepted(), "a rendered flag set is JSON");
+        assert!(formats::check(Format::Json, &shown).is_accepted(), "a rendered flag set is JSON");
     }
 }
 
@@ -45,7 +45,7 @@ pub fn stored_document(input: &[u8]) {
 }
 
 fn accepted(format: Format, input: &[u8]) -> bool {
-    let report = validate::check(format, input);
+    let report = formats::check(format, input);
     if !report.is_accepted() {
         assert!(report.errors().next().is_some(), "it was refused without a reason");
         return false;

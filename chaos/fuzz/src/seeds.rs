@@ -6,8 +6,8 @@ use std::path::Path;
 use bytes::Bytes;
 use meridian_model::row::RowKey;
 use meridian_model::{
-    Command, Document, EnvironmentRef, Format, KeyHash, LimitQuota, LimitTarget, Mutation, RequestId, Role,
-    State, wire,
+    Command, Document, EnvironmentRef, Format, KeyHash, Mutation, QuotaOverride, QuotaTarget, RequestId,
+    Role, State, wire,
 };
 use meridian_proto::{config, raft, statsig};
 use prost::Message;
@@ -45,9 +45,9 @@ fn history() -> Vec<Command> {
             overlap_ms: 5_000,
             valid_for_ms: None,
         },
-        Mutation::SetLimit {
-            target: LimitTarget::Key(other.id()),
-            quota: Some(LimitQuota::new(10.5, 20).expect("a fine quota")),
+        Mutation::SetQuota {
+            target: QuotaTarget::Key(other.id()),
+            quota: Some(QuotaOverride::new(10.5, 20).expect("a fine quota")),
         },
         Mutation::CreateOperator {
             hash: KeyHash([9; 32]),

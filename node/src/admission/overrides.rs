@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_model::state::Directory;
-use meridian_model::{KeyId, LimitQuota, LimitTarget, Name};
+use meridian_model::{KeyId, Name, QuotaOverride, QuotaTarget};
 use meridian_ratelimit::{Quota, quota};
 use meridian_replication::Catalog;
 use tokio_util::sync::CancellationToken;
@@ -20,11 +20,11 @@ impl Admission {
     /// From now on the quotas in this state count.
     pub fn apply(&self, directory: &Directory) {
         let (mut projects, mut keys) = (HashMap::<Name, Quota>::new(), HashMap::<KeyId, Quota>::new());
-        for (target, given) in directory.limits() {
+        for (target, given) in directory.quotas() {
             let quota = quota_of(given);
             match target {
-                LimitTarget::Project(project) => _ = projects.insert(project.clone(), quota),
-                LimitTarget::Key(key) => _ = keys.insert(*key, quota),
+                QuotaTarget::Project(project) => _ = projects.insert(project.clone(), quota),
+                QuotaTarget::Key(key) => _ = keys.insert(*key, quota),
             }
         }
         self.0.limits.set_project_overrides(projects);
@@ -33,10 +33,10 @@ impl Admission {
 }
 
 /// A burst that takes longer than a day to fill is cut to what a day fills.
-fn quota_of(given: LimitQuota) -> Quota {
+fn quota_of(given: QuotaOverride) -> Quota {
     let rate_per_s = given.requests_per_second().clamp(*quota::RATE_PER_S.start(), *quota::RATE_PER_S.end());
     // Rounding the interval up can cost one more than the product says.
-    let fills = (rate_per_s * quota::LONGEST_FILL.as_secs_f64()) as i64 - 1;
+    let fills = (rate_per_s * quota::MAX_FILL_TIME.as_secs_f64()) as i64 - 1;
     let burst = i64::from(given.burst).min(fills).clamp(*quota::BURST.start(), *quota::BURST.end());
     Quota::new(rate_per_s, burst).expect("rate and burst were brought within their bounds")
 }
@@ -75,7 +75,7 @@ mod tests {
             (0, 0, "0.001/s, burst 1"),
             (u64::MAX, u32::MAX, "1000000/s, burst 1000000"),
         ] {
-            assert_eq!(quota_of(LimitQuota { requests_per_1000_s, burst }).to_string(), expected);
+            assert_eq!(quota_of(QuotaOverride { requests_per_1000_s, burst }).to_string(), expected);
         }
     }
 }

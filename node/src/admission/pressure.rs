@@ -11,7 +11,7 @@ use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use meridian_ratelimit::{Comeback, Limit, Refused};
+use meridian_ratelimit::{Limit, LimitError, RetryAfter};
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
@@ -70,7 +70,7 @@ impl Pressure {
         Duration::from_micros(self.late_us.load(Relaxed))
     }
 
-    pub(super) fn check(&self, class: Class, comeback: &Comeback) -> Result<(), Refused> {
+    pub(super) fn check(&self, class: Class, comeback: &RetryAfter) -> Result<(), LimitError> {
         let shed = match class {
             Class::Fetch => &self.fetches,
             Class::Stream => &self.streams,
@@ -81,7 +81,7 @@ impl Pressure {
         }
         shed.refused.fetch_add(1, Relaxed);
         let (shortest, longest) = COMEBACK;
-        Err(Refused::new(Limit::Pressure, comeback.between(shortest, longest), None))
+        Err(LimitError::new(Limit::Pressure, comeback.between(shortest, longest), None))
     }
 }
 
@@ -131,7 +131,7 @@ mod tests {
 
     fn refused(pressure: &Pressure) -> [bool; 4] {
         [Class::Operators, Class::Health, Class::Stream, Class::Fetch]
-            .map(|class| pressure.check(class, &Comeback::default()).is_err())
+            .map(|class| pressure.check(class, &RetryAfter::default()).is_err())
     }
 
     #[test]

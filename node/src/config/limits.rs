@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use meridian_ratelimit::Quota;
-use meridian_ratelimit::floor::Floor;
+use meridian_ratelimit::min_throughput::MinThroughput;
 use meridian_ratelimit::quota;
 
 use super::reader::{self, Table};
@@ -41,7 +41,7 @@ pub struct Limits {
     /// Of these, from one address.
     pub connections_per_peer: usize,
     /// The least that readers must take.
-    pub floor: Floor,
+    pub floor: MinThroughput,
     /// How late the node's timers may be before it refuses single reads; `None`: it never does.
     pub shed_fetches_after: Option<Duration>,
     /// The same for new streams. Not below `shed_fetches_after`.
@@ -95,7 +95,7 @@ impl Limits {
             stream_age: limits.ms("stream_age_ms", 2 * 3_600_000, STREAM_AGE_MS),
             connections: limits.count("connections", 20_000, COUNT, "connections"),
             connections_per_peer: limits.count("connections_per_peer", 10_000, COUNT, "connections"),
-            floor: Floor {
+            floor: MinThroughput {
                 bytes_per_s: limits.number(
                     "floor_bytes_per_s",
                     16 << 10,

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use meridian_model::credential::admit_secret;
+use meridian_model::credential::parse_secret;
 
 use super::setting::{Parse, Raw};
 
@@ -13,7 +13,7 @@ pub struct Secret(String);
 impl Secret {
     /// A token that is long enough and has visible ASCII characters only.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
-        match admit_secret(text) {
+        match parse_secret(text) {
             Ok(_) => Ok(Self(text.to_owned())),
             Err(error) => Err(format!("is no token: {error}")),
         }

@@ -14,8 +14,7 @@ use axum::http::{HeaderMap, Request, Response};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Either};
 use http_body_util::Either as Shown;
-use meridian_ratelimit::grpc::Grpc;
-use meridian_ratelimit::{Answer as _, Refused};
+use meridian_ratelimit::LimitError;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
@@ -75,7 +74,7 @@ impl Calls {
                 let call = Arrived { calls: self.0.clone(), method, class, from, reader };
                 Either::Right(call.answer(head, body).boxed())
             }
-            Err(refused) => Either::Left(ready(Grpc.answer(&refused))),
+            Err(refused) => Either::Left(ready(meridian_ratelimit::grpc::response(&refused))),
         }
     }
 }
@@ -84,7 +83,7 @@ impl Inner {
     /// Pressure, the total and the peer address hold for every client. One that shows an SDK key in the head meets the quotas of
     /// its project and of the key here as well: a tenant far past its quota is the flood that is to cost next to nothing.
     /// Statsig's SDKs have the key in the message, and operators none: theirs is decided by [`Access::admit`].
-    fn enter(&self, from: Origin, head: &Parts, class: Class) -> Result<Option<Reader>, Refused> {
+    fn enter(&self, from: Origin, head: &Parts, class: Class) -> Result<Option<Reader>, LimitError> {
         let Access { admission, auth, .. } = &*self.access;
         admission.enter(from.address.ip(), class)?;
         match class {

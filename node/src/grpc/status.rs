@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use meridian_model::validate::{Finding, Severity};
+use meridian_model::formats::{Finding, Severity};
 use meridian_model::{Refusal, RequestId};
 use meridian_proto::admin;
 use meridian_ratelimit::grpc::RETRY_PUSHBACK;

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_ratelimit::{Limit, Refused};
+use meridian_ratelimit::{Limit, LimitError};
 use parking_lot::Mutex;
 
 use super::metrics::{Bound, Metrics, StreamBound};
@@ -33,7 +33,7 @@ impl Streams {
     }
 
     /// Counts one more stream for as long as the answer lives.
-    pub(crate) fn open(self: &Arc<Self>, holder: Holder) -> Result<Open, Refused> {
+    pub(crate) fn open(self: &Arc<Self>, holder: Holder) -> Result<Open, LimitError> {
         let most = self.admission.most_streams();
         let mut counts = self.counts.lock();
         let held = counts.by_holder.get(&holder).copied().unwrap_or(0);
@@ -49,7 +49,7 @@ impl Streams {
         Ok(Open { streams: self.clone(), holder })
     }
 
-    fn refused(&self, bound: StreamBound, limit: Limit) -> Refused {
+    fn refused(&self, bound: StreamBound, limit: Limit) -> LimitError {
         self.metrics.streams_refused.get_or_create(&Bound { bound }).inc();
         self.admission.no_place(limit)
     }

@@ -1,7 +1,7 @@
 //! The model as the public contracts show it.
 
 use meridian_model::audit::{Hash, Record};
-use meridian_model::validate::{Finding, Severity};
+use meridian_model::formats::{Finding, Severity};
 use meridian_model::{EnvironmentRef, Format, Name, Operator, Release, Role, SdkKey};
 use meridian_proto::{admin, config};
 

@@ -18,8 +18,7 @@ use axum::{Json, Router};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use meridian_model::{EnvironmentRef, Name};
-use meridian_ratelimit::clock::MonotonicClock;
-use meridian_ratelimit::{ByteBudget, Comeback, budget};
+use meridian_ratelimit::{ByteBudget, RetryAfter, budget};
 use meridian_replication::platform::offload;
 use serde_json::json;
 use tokio::sync::Semaphore;
@@ -73,7 +72,7 @@ pub(crate) struct Receiver {
 pub fn router(source: Source) -> Router {
     let options =
         budget::Options { bytes: RECEIVED_BYTES, waiting: WAITING, assumed_bytes_per_s: ASSUMED_BYTES_PER_S };
-    let room = ByteBudget::new(options, MonotonicClock, Comeback::default());
+    let room = ByteBudget::new(options, RetryAfter::default());
     let receiver = Receiver { source, room, reading: Arc::new(Semaphore::new(READ_AT_ONCE)) };
     routes().with_state(receiver)
 }

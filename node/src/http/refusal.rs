@@ -7,7 +7,7 @@ use axum::http::header::{CACHE_CONTROL, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use meridian_proto::config;
-use meridian_ratelimit::Refused;
+use meridian_ratelimit::LimitError;
 use serde_json::json;
 
 use crate::auth::{Denied, Reason};
@@ -49,7 +49,7 @@ impl Refusal {
     }
 
     /// For a client that is to come back later: its headers say when.
-    pub(super) fn limited(refused: &Refused, text: &str) -> Self {
+    pub(super) fn limited(refused: &LimitError, text: &str) -> Self {
         let hint = "come back when retry-after is over";
         let mut refusal = Self::new(StatusCode::TOO_MANY_REQUESTS, text, hint);
         meridian_ratelimit::http::write(refused, refusal.0.response.headers_mut());
@@ -126,8 +126,8 @@ impl From<Ended> for Refusal {
     }
 }
 
-impl From<Refused> for Refusal {
-    fn from(refused: Refused) -> Self {
+impl From<LimitError> for Refusal {
+    fn from(refused: LimitError) -> Self {
         Self::limited(&refused, &refused.to_string())
     }
 }

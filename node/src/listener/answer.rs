@@ -10,7 +10,7 @@ use axum::http::{HeaderValue, Request, Response, Version};
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
-use meridian_ratelimit::floor::Paced;
+use meridian_ratelimit::min_throughput::Paced;
 use tokio::time::Instant;
 
 use super::Answers;

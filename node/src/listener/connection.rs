@@ -15,7 +15,7 @@ use futures::stream::FuturesUnordered;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
-use meridian_ratelimit::floor::TooSlow;
+use meridian_ratelimit::min_throughput::TooSlowError;
 use meridian_replication::platform::TcpStream;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, sleep};
@@ -109,7 +109,7 @@ impl<S: Answers> Hall<S> {
                 waiting.poll(context);
                 match connection.as_mut().poll(context) {
                     Poll::Ready(Ok(ended)) => return Poll::Ready(Ok(ended)),
-                    Poll::Ready(Err(TooSlow)) => return Poll::Ready(Err(Some(Reason::TooSlow))),
+                    Poll::Ready(Err(TooSlowError)) => return Poll::Ready(Err(Some(Reason::TooSlow))),
                     Poll::Pending => {}
                 }
                 if waiting.take_opened() {

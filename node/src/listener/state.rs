@@ -4,7 +4,7 @@ use std::mem;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-use meridian_ratelimit::floor::Floor;
+use meridian_ratelimit::min_throughput::MinThroughput;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
@@ -24,7 +24,7 @@ const PAUSES: usize = 25;
 pub(super) struct State {
     pub(super) origin: Origin,
     pub(super) wire: Wire,
-    pub(super) floor: Floor,
+    pub(super) floor: MinThroughput,
     pub(super) header_timeout: Duration,
     pub(super) counts: Counts,
     service: Service,
@@ -50,7 +50,7 @@ impl State {
             header_timeout: options.header_timeout,
             counts: options.counts.clone(),
             service: options.service.clone(),
-            old_at: Instant::now() + options.age.draw(fastrand::f64()),
+            old_at: Instant::now() + meridian_ratelimit::age::draw(options.age),
             requests: AtomicU64::new(0),
             shall_close: Notify::new(),
             is_closing: AtomicBool::new(false),

@@ -13,7 +13,7 @@ use std::task::{Context, Poll};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use hyper::rt::Executor;
-use meridian_ratelimit::floor::TooSlow;
+use meridian_ratelimit::min_throughput::TooSlowError;
 use tokio::task::coop::{cooperative, has_budget_remaining};
 
 use super::state::State;
@@ -32,7 +32,7 @@ where
     fn execute(&self, stream: F) {
         let open = Open::new(&self.0);
         let sent = AssertUnwindSafe(self.0.floor.watch(stream)).catch_unwind();
-        let ended = sent.map(move |sent| open.end(matches!(sent, Ok(Err(TooSlow)))));
+        let ended = sent.map(move |sent| open.end(matches!(sent, Ok(Err(TooSlowError)))));
         // Takes from the budget of the connection's task: a client with thousands of requests does not keep the thread.
         let mut stream: Stream = Box::pin(cooperative(ended));
         if stream.as_mut().now_or_never().is_none() {

@@ -37,9 +37,9 @@ pub(super) fn options() -> Options {
         tls: None,
         handshake_timeout: Duration::from_secs(10),
         header_timeout: HEADER_TIMEOUT,
-        floor: Floor { bytes_per_s: 16 << 10, grace: Duration::from_secs(20) },
+        floor: MinThroughput { bytes_per_s: 16 << 10, grace: Duration::from_secs(20) },
         service: Service::default(),
-        age: MaxAge::new(Duration::from_secs(3_600), 0.0),
+        age: Duration::from_secs(3_600),
         counts: Metrics::default().of("test"),
     }
 }
@@ -188,7 +188,7 @@ async fn all_streams_of_a_connection_that_wait_are_woken() {
 #[tokio::test]
 async fn an_answer_is_the_last_one_where_clients_should_go_elsewhere() {
     let leaving = |options: &mut Options| options.service.drain(Duration::ZERO);
-    let old = |options: &mut Options| options.age = MaxAge::new(Duration::ZERO, 0.0);
+    let old = |options: &mut Options| options.age = Duration::ZERO;
     for (change, is_last) in
         [(&(|_: &mut Options| ()) as &dyn Fn(&mut Options), false), (&leaving, true), (&old, true)]
     {

@@ -14,7 +14,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use meridian_ratelimit::floor::Floor;
+use meridian_ratelimit::min_throughput::MinThroughput;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Notify;
@@ -95,7 +95,7 @@ impl Wire {
     }
 
     /// Ends when the other end has fallen too far behind in reading. It is found within half a grace after that.
-    pub(super) async fn overdue(&self, floor: &Floor) {
+    pub(super) async fn overdue(&self, floor: &MinThroughput) {
         loop {
             // Nothing is timed while nothing waits: most connections are idle most of the time.
             if self.state().backlog.is_none() {
@@ -108,7 +108,7 @@ impl Wire {
         }
     }
 
-    fn is_overdue(&self, floor: &Floor) -> bool {
+    fn is_overdue(&self, floor: &MinThroughput) -> bool {
         let Some((since, bytes)) = self.state().backlog else { return false };
         let allowed = Duration::from_nanos(bytes.saturating_mul(1_000_000_000) / floor.bytes_per_s.max(1));
         since.elapsed() > floor.grace + allowed
@@ -223,7 +223,7 @@ mod tests {
 
     use super::*;
 
-    const FLOOR: Floor = Floor { bytes_per_s: 1_000, grace: Duration::from_secs(5) };
+    const FLOOR: MinThroughput = MinThroughput { bytes_per_s: 1_000, grace: Duration::from_secs(5) };
 
     #[tokio::test(start_paused = true)]
     async fn a_reader_is_overdue_only_while_something_waits_for_it() {

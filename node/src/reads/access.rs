@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, KeyHash};
-use meridian_ratelimit::Refused;
+use meridian_ratelimit::LimitError;
 use meridian_replication::Replica;
 use meridian_replication::reads::catalog::View;
 
@@ -63,7 +63,7 @@ pub(crate) enum Ended {
     #[error(transparent)]
     Unproved(Box<Unproved>),
     #[error(transparent)]
-    Limited(#[from] Refused),
+    Limited(#[from] LimitError),
 }
 
 impl From<Unproved> for Ended {
@@ -90,7 +90,7 @@ impl Access {
         environment: &EnvironmentRef,
         credential: &KeyHash,
         from: Option<SocketAddr>,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), LimitError> {
         let admitted = self.admission.admit(&environment.project, credential);
         admitted.inspect_err(|refused| self.events.turned_away(environment, from, refused))
     }

@@ -10,8 +10,7 @@ use std::time::{Duration, Instant};
 use axum::Router;
 use axum::routing::get;
 use hyper_util::rt::TokioIo;
-use meridian_ratelimit::age::MaxAge;
-use meridian_ratelimit::floor::Floor;
+use meridian_ratelimit::min_throughput::MinThroughput;
 use prometheus_client::encoding::text;
 use prometheus_client::registry::Registry;
 use rustls::ClientConfig;
@@ -254,9 +253,9 @@ async fn serve(
         tls: Some(Arc::new(move || tls.current())),
         handshake_timeout: DEADLINE,
         header_timeout: DEADLINE,
-        floor: Floor { bytes_per_s: 16 << 10, grace: DEADLINE },
+        floor: MinThroughput { bytes_per_s: 16 << 10, grace: DEADLINE },
         service: Service::default(),
-        age: MaxAge::new(DEADLINE, 0.0),
+        age: DEADLINE,
         counts: listener::Metrics::register(&mut Registry::default()).of("test"),
     };
     tokio::spawn(listener::serve(listener, router, options, stopping.clone()));

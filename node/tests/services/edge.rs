@@ -104,7 +104,7 @@ async fn what_is_too_large_is_refused() {
 async fn the_largest_document_comes_through() {
     let node = Node::start().await;
     let mut admin = AdminServiceClient::new(node.channel());
-    let document = format!("\"{}\"", "x".repeat(meridian_model::limits::DOCUMENT_BYTES - 2));
+    let document = format!("\"{}\"", "x".repeat(meridian_model::bounds::MAX_DOCUMENT_BYTES - 2));
     let release = node.publish(Format::Json, &document).await;
     // A client that knows nothing of us takes four mebibytes.
     let answer = node.config().get_config(bearing(GetConfigRequest::default(), KEY)).await.unwrap();

@@ -150,11 +150,11 @@ async fn a_revoked_key_ends_its_stream() {
 async fn the_largest_flag_set_fits_a_client_that_takes_four_megabytes() {
     let node = Node::start().await;
     let head = published("on");
-    let padding = " ".repeat(meridian_model::limits::DOCUMENT_BYTES - head.len());
+    let padding = " ".repeat(meridian_model::bounds::MAX_DOCUMENT_BYTES - head.len());
     node.publish(Format::Flagd, &format!("{head}{padding}")).await;
     let mut client = FlagSyncServiceClient::new(node.channel());
     let flags = next_flags(&mut open(&mut client, KEY).await.unwrap()).await;
-    assert!(flags.len() > meridian_model::limits::DOCUMENT_BYTES);
+    assert!(flags.len() > meridian_model::bounds::MAX_DOCUMENT_BYTES);
     assert_eq!(fetch(&mut client).await.unwrap(), flags);
     node.stop().await;
 }

@@ -301,7 +301,10 @@ async fn whoever_loses_its_key_is_told_nothing_more() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_never_reads_costs_one_document_and_is_cut() {
     const DOCUMENT_BYTES: usize = 3 << 20;
-    let floor = meridian_ratelimit::floor::Floor { bytes_per_s: 1 << 20, grace: Duration::from_secs(1) };
+    let floor = meridian_ratelimit::min_throughput::MinThroughput {
+        bytes_per_s: 1 << 20,
+        grace: Duration::from_secs(1),
+    };
     let node = Node::limited(&Limits { floor, ..Limits::default() }).await;
     let mut client = tokio::net::TcpStream::connect(node.http).await.unwrap();
     let request = format!(

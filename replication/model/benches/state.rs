@@ -1,4 +1,4 @@
-//! What a change and a read of the state cost with ten projects and with ten thousand, and what sealing and opening a document does.
+//! The cost of applying, reading, sealing and opening.
 #![allow(clippy::unwrap_used)]
 
 use std::hint::black_box;
@@ -13,7 +13,7 @@ const PROJECTS: [u64; 2] = [10, 10_000];
 
 const DOCUMENT_BYTES: usize = 1_024;
 
-/// Commands as they come: each with an id and a time of its own.
+/// Generates commands with unique ids and times.
 #[derive(Default)]
 struct Commands(u64);
 
@@ -62,7 +62,7 @@ fn text(bytes: usize, seed: u64) -> Bytes {
     (text + "]").into()
 }
 
-/// So many projects with one environment and one release each.
+/// A state whose projects have one environment and one release each.
 fn filled(projects: u64) -> (State, Commands) {
     let (mut state, mut commands) = (State::default(), Commands::default());
     for project in 0..projects {

@@ -1,10 +1,10 @@
-//! Who did what, and what became of it: records in a chain of hashes.
+//! The audit log, a hash chain of records.
 //!
-//! Each link holds the hash of the one before it, and the head of the chain is kept beside them. Whoever changes a record,
-//! or takes one away, has to change every link after it and the head as well, here and on all other nodes: [`check`]
-//! says where a chain is broken, and comparing hashes between nodes says which one was made anew from the bottom up.
+//! Each link holds the hash of the previous one, and the head is stored beside them. Changing or removing a
+//! record requires rewriting all later links and the head on every node. [`check`] locates a break. Comparing
+//! heads between nodes finds a chain that was rewritten completely.
 //!
-//! Never in a record: secrets, or hashes of secrets.
+//! Records never contain secrets or their hashes.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,17 +12,17 @@ use std::sync::Arc;
 use rpds::RedBlackTreeMapSync;
 use sha2::{Digest as _, Sha256};
 
+use crate::bounds;
 use crate::ids::RequestId;
-use crate::limits;
-use crate::wire::{self, Malformed};
+use crate::wire::{self, DecodeError};
 
-/// SHA-256 of the chain up to and with a record.
+/// SHA-256 of the chain up to and including a record.
 pub type Hash = [u8; 32];
 
-/// The outcome of what was not refused.
+/// The outcome of a successful command.
 pub const DONE: &str = "done";
 
-/// What can be done: [`Record::action`].
+/// The values of [`Record::action`].
 pub mod action {
     crate::names! {
         CLEAR_LIMIT = "clear-limit";
@@ -49,46 +49,41 @@ pub mod action {
     }
 }
 
-/// Who did what.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record {
-    /// 1 for the first of the cluster, without gaps.
+    /// Starts at 1 and has no gaps.
     pub sequence: u64,
     /// The command's time, Unix milliseconds.
     pub time_ms: u64,
-    /// Who asked.
     pub actor: String,
-    /// The address from which they asked; empty for what the cluster did by itself.
+    /// The client's address. Empty for the cluster's own commands.
     pub origin: String,
     /// One of [`action::ALL`].
     pub action: String,
-    /// Empty where it concerns the cluster.
+    /// Empty for cluster-wide actions.
     pub project: String,
-    /// What it was done to, e.g. `shop/live` or the id of a key.
+    /// The target, such as `shop/live` or a key id.
     pub subject: String,
-    /// Newest version of the environment before, where something is published.
+    /// The environment's newest version before a publish or rollback.
     pub before_version: Option<u64>,
-    /// Newest version of the environment after.
     pub after_version: Option<u64>,
-    /// [`DONE`], or why it was refused.
+    /// [`DONE`], or the text of the refusal.
     pub outcome: String,
-    /// What else there is to know, for people.
     pub detail: String,
-    /// Under which id it was asked for.
     pub request_id: Option<RequestId>,
 }
 
 /// One link of the chain. Cheap to clone.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Link {
-    /// Hash of the link before; zeros for the first of the cluster.
+    /// All zeros in the first link.
     pub previous_hash: Hash,
     /// The encoded record, as it was hashed.
     pub record: Arc<[u8]>,
 }
 
 impl Link {
-    /// What the link after this one names.
+    /// The `previous_hash` of the next link.
     pub fn hash(&self) -> Hash {
         let mut hash = Sha256::new();
         hash.update(self.previous_hash);
@@ -96,14 +91,12 @@ impl Link {
         hash.finalize().into()
     }
 
-    /// Reads the record.
-    pub fn record(&self) -> Result<Record, Malformed> {
+    pub fn record(&self) -> Result<Record, DecodeError> {
         wire::decode_record(&self.record)
     }
 
-    /// The record's project alone, for whoever looks for a few records among fifty thousand: costs a fraction of reading
-    /// the whole record.
-    pub fn project(&self) -> Result<String, Malformed> {
+    /// Decodes only the project, which makes filtering much cheaper than decoding whole records.
+    pub fn project(&self) -> Result<String, DecodeError> {
         wire::decode_record_project(&self.record)
     }
 }
@@ -117,12 +110,10 @@ impl fmt::Debug for Link {
     }
 }
 
-/// The end of the chain.
+/// The newest link of the chain. All zeros if the chain is empty.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub struct Head {
-    /// Of the newest record; 0 before the first.
     pub sequence: u64,
-    /// Of the newest link; zeros before the first.
     pub hash: Hash,
 }
 
@@ -132,7 +123,6 @@ impl fmt::Debug for Head {
     }
 }
 
-/// The kept links, and where they end.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Chain {
     pub(crate) links: RedBlackTreeMapSync<u64, Link>,
@@ -140,7 +130,7 @@ pub(crate) struct Chain {
 }
 
 impl Chain {
-    /// Adds a record as the newest one; answers with its number and its link. Its texts are cut to their bounds.
+    /// Appends a record with its texts truncated. Returns its sequence number and link.
     pub(crate) fn append(&mut self, record: Record) -> (u64, Link) {
         let sequence = self.head.sequence + 1;
         let record = Record { sequence, ..bounded(record) };
@@ -150,9 +140,9 @@ impl Chain {
         (sequence, link)
     }
 
-    /// Forgets the oldest link when there is one too many.
+    /// Removes the oldest link if the chain exceeds its bound.
     pub(crate) fn overflow(&mut self) -> Option<(u64, Link)> {
-        if self.links.size() <= limits::AUDIT_KEPT {
+        if self.links.size() <= bounds::MAX_AUDIT_RECORDS {
             return None;
         }
         let (sequence, oldest) = self.links.first().map(|(sequence, link)| (*sequence, link.clone()))?;
@@ -163,66 +153,60 @@ impl Chain {
 
 fn bounded(record: Record) -> Record {
     Record {
-        actor: cut(record.actor, limits::AUDIT_TEXT_BYTES),
-        origin: cut(record.origin, limits::AUDIT_TEXT_BYTES),
-        subject: cut(record.subject, limits::AUDIT_TEXT_BYTES),
-        outcome: cut(record.outcome, limits::AUDIT_TEXT_BYTES),
-        detail: cut(record.detail, limits::AUDIT_TEXT_BYTES),
+        actor: truncate(record.actor, bounds::MAX_AUDIT_TEXT_BYTES),
+        origin: truncate(record.origin, bounds::MAX_AUDIT_TEXT_BYTES),
+        subject: truncate(record.subject, bounds::MAX_AUDIT_TEXT_BYTES),
+        outcome: truncate(record.outcome, bounds::MAX_AUDIT_TEXT_BYTES),
+        detail: truncate(record.detail, bounds::MAX_AUDIT_TEXT_BYTES),
         ..record
     }
 }
 
-/// The beginning of a text, of so many bytes at most.
-pub(crate) fn cut(mut text: String, bytes: usize) -> String {
+/// Truncates to at most `bytes` at a character boundary.
+pub(crate) fn truncate(mut text: String, bytes: usize) -> String {
     text.truncate(text.floor_char_boundary(bytes));
     text
 }
 
-/// What [`check`] found to hold together.
+/// The intact range that [`check`] found.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Span {
     /// Oldest kept record; 0 if there is none.
     pub first: u64,
-    /// The end of the chain.
     pub head: Head,
 }
 
-/// Where a chain is broken.
+/// A break in the chain.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("record {sequence} {fault}")]
-pub struct Broken {
-    /// The first record that is not as it was written.
+pub struct ChainError {
+    /// The first damaged record.
     pub sequence: u64,
-    /// What is wrong with it.
     pub fault: Fault,
 }
 
-/// What can be wrong with a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
-    /// It should be kept and is not there.
     #[error("is missing")]
     Missing,
-    /// Its hash is not the one that the next record, or the head of the chain, names.
     #[error("was changed: its hash is not the one that the chain goes on with")]
     Changed,
-    /// Its bytes are no record, or that of another number.
+    /// The bytes do not decode, or carry another sequence number.
     #[error("was changed: it cannot be read")]
     Unreadable,
-    /// The chain ends before it.
     #[error("was added: the chain ends before it")]
     Added,
 }
 
-/// Checks that these stored rows, by number, are one chain: whole from the oldest that is to be kept to the one in which
-/// `head` says that it ends. Without a head, only that they go on from the first to the last of them.
+/// Checks that the rows form one chain from the oldest retained record to `head`. Without a head, it checks
+/// only that the given rows link up.
 ///
 /// # Errors
-/// The first record that is wrong. Where two neighbours disagree it is open which one was changed: the later one, if it
-/// does not agree with its other neighbour either, else the earlier.
-pub fn check<R: AsRef<[u8]>>(rows: &[(u64, R)], head: Option<Head>) -> Result<Span, Broken> {
+/// Returns the first bad record. If two neighbours disagree, it blames the later one when that also disagrees
+/// with its successor, and otherwise the earlier one.
+pub fn check<R: AsRef<[u8]>>(rows: &[(u64, R)], head: Option<Head>) -> Result<Span, ChainError> {
     let (first, last) = match head {
-        Some(head) => (head.sequence.saturating_sub(limits::AUDIT_KEPT as u64) + 1, head.sequence),
+        Some(head) => (head.sequence.saturating_sub(bounds::MAX_AUDIT_RECORDS as u64) + 1, head.sequence),
         None => (rows.first().map_or(1, |(sequence, _)| *sequence), u64::MAX),
     };
     let sound = |((sequence, row), expected): (&(u64, R), u64)| {
@@ -230,7 +214,7 @@ pub fn check<R: AsRef<[u8]>>(rows: &[(u64, R)], head: Option<Head>) -> Result<Sp
     };
     let links: Vec<Link> = rows.iter().zip(first..=last).map_while(sound).collect();
     let end = first.saturating_add(links.len() as u64);
-    let broken = |sequence, fault| Some(Broken { sequence, fault });
+    let broken = |sequence, fault| Some(ChainError { sequence, fault });
     let fault = match rows.get(links.len()).map(|(sequence, _)| *sequence) {
         Some(next) if end > last => broken(next, Fault::Added),
         Some(next) if next == end => broken(end, Fault::Unreadable),
@@ -248,7 +232,7 @@ pub fn check<R: AsRef<[u8]>>(rows: &[(u64, R)], head: Option<Head>) -> Result<Sp
     if let Some(nth) = (0..links.len()).find(|nth| !holds(nth)) {
         let later = Some(nth + 1).filter(|next| *next < links.len() && !holds(next));
         let sequence = first + later.unwrap_or(nth) as u64;
-        return Err(Broken { sequence, fault: Fault::Changed });
+        return Err(ChainError { sequence, fault: Fault::Changed });
     }
     match (fault, links.last()) {
         (Some(broken), _) => Err(broken),
@@ -291,10 +275,10 @@ mod tests {
     }
 
     #[test]
-    fn a_chain_holds_and_says_where_it_ends() {
+    fn check_returns_span_of_intact_chain() {
         assert_eq!(check(&rows(&chain(0)), Some(Head::default())), Ok(Span::default()));
         let from_nowhere = check(&rows(&chain(1)), Some(Head::default()));
-        assert_eq!(from_nowhere, Err(Broken { sequence: 1, fault: Fault::Added }));
+        assert_eq!(from_nowhere, Err(ChainError { sequence: 1, fault: Fault::Added }));
         let five = chain(5);
         let head = five.head;
         assert_eq!(check(&rows(&five), Some(head)), Ok(Span { first: 1, head }));
@@ -302,23 +286,25 @@ mod tests {
         assert_eq!(check(&rows(&five)[1..4], None).map(|span| (span.first, span.head.sequence)), Ok((2, 4)));
     }
 
-    /// Old records go, the chain goes on; one that is missing at the beginning is noticed all the same.
     #[test]
-    fn old_records_are_forgotten_and_the_chain_goes_on() {
-        let long = chain(limits::AUDIT_KEPT as u64 + 3);
+    fn chain_drops_old_records_and_stays_checkable() {
+        let long = chain(bounds::MAX_AUDIT_RECORDS as u64 + 3);
         let kept = rows(&long);
-        assert_eq!(kept.len(), limits::AUDIT_KEPT);
+        assert_eq!(kept.len(), bounds::MAX_AUDIT_RECORDS);
         assert_eq!(check(&kept, Some(long.head)), Ok(Span { first: 4, head: long.head }));
-        assert_eq!(check(&kept[1..], Some(long.head)), Err(Broken { sequence: 4, fault: Fault::Missing }));
+        assert_eq!(
+            check(&kept[1..], Some(long.head)),
+            Err(ChainError { sequence: 4, fault: Fault::Missing })
+        );
     }
 
     #[test]
-    fn each_change_is_found_and_named() {
+    fn check_locates_each_kind_of_damage() {
         let whole = chain(5);
         let check_changed = |change: &dyn Fn(&mut Rows), sequence, fault| {
             let mut rows = rows(&whole);
             change(&mut rows);
-            assert_eq!(check(&rows, Some(whole.head)), Err(Broken { sequence, fault }));
+            assert_eq!(check(&rows, Some(whole.head)), Err(ChainError { sequence, fault }));
         };
         check_changed(&|rows| drop(rows.remove(2)), 3, Fault::Missing);
         check_changed(&|rows| drop(rows.pop()), 5, Fault::Missing);
@@ -328,7 +314,7 @@ mod tests {
         check_changed(&|rows| rows.push(six.clone()), 6, Fault::Added);
         check_changed(&|rows| rows[1].1 = rows[2].1.clone(), 2, Fault::Unreadable);
         check_changed(&|rows| rows[3].1 = b"nonsense".to_vec(), 4, Fault::Unreadable);
-        // Written anew, as somebody would who knows the format.
+        // Well-formed rows, as an attacker who knows the format would write them.
         for nth in 0..5 {
             let changed = |rows: &mut Rows| {
                 let mut link = wire::read_audit_row(&rows[nth].1).unwrap();
@@ -346,9 +332,8 @@ mod tests {
         }
     }
 
-    /// The disk may say anything, also the largest number there is.
     #[test]
-    fn absurd_numbers_are_survived() {
+    fn check_survives_maximum_sequence() {
         let mut chain = Chain { head: Head { sequence: u64::MAX - 1, hash: [7; 32] }, ..Chain::default() };
         chain.append(Record { action: "note".into(), ..Record::default() });
         let rows = rows(&chain);
@@ -358,13 +343,13 @@ mod tests {
     }
 
     #[test]
-    fn texts_of_others_are_cut() {
+    fn append_truncates_texts() {
         let mut chain = Chain::default();
         let text = || "ä".repeat(10_000);
         let (actor, origin, subject) = (text(), text(), text());
         let (outcome, detail) = (text(), text());
         let (_, link) = chain.append(Record { actor, origin, subject, outcome, detail, ..Record::default() });
-        assert!(link.record.len() < 5 * limits::AUDIT_TEXT_BYTES + 100, "{} bytes", link.record.len());
-        assert_eq!(link.record().unwrap().actor.len(), limits::AUDIT_TEXT_BYTES);
+        assert!(link.record.len() < 5 * bounds::MAX_AUDIT_TEXT_BYTES + 100, "{} bytes", link.record.len());
+        assert_eq!(link.record().unwrap().actor.len(), bounds::MAX_AUDIT_TEXT_BYTES);
     }
 }

@@ -1,64 +1,59 @@
-//! Every bound of the model, with its reason. A command past one of them is refused, by name.
+//! The fixed sizes of the model, each with its reason. Request rates are in [`crate::quota`].
 
-/// Largest document, as an SDK receives it. Existing SDKs stop at 4 MiB per gRPC message; 4,304 bytes are left for
-/// framing and for the fields beside the document.
-pub const DOCUMENT_BYTES: usize = 4_190_000;
+/// The size as an SDK receives it. SDKs accept 4 MiB per gRPC message, which leaves 4,304 bytes for framing
+/// and the other fields.
+pub const MAX_DOCUMENT_BYTES: usize = 4_190_000;
 
-/// Projects and environments per cluster: the size the design is made for, twice over.
-pub const PROJECTS: usize = 20_000;
-/// See [`PROJECTS`].
-pub const ENVIRONMENTS: usize = 20_000;
+/// Twice the cluster size that the design targets.
+pub const MAX_PROJECTS: usize = 20_000;
+/// See [`MAX_PROJECTS`].
+pub const MAX_ENVIRONMENTS: usize = 20_000;
 
-/// SDK keys of one environment: enough to give each service its own and to rotate them, few enough to list.
-pub const KEYS_PER_ENVIRONMENT: usize = 100;
+/// Enough for one key per service during rotation, and few enough to list.
+pub const MAX_KEYS_PER_ENVIRONMENT: usize = 100;
 
-/// Operators' tokens per cluster: one for each person and each pipeline of a large company, twice while they rotate.
-pub const OPERATORS: usize = 10_000;
+/// One token per person and pipeline of a large company, doubled for rotation.
+pub const MAX_OPERATORS: usize = 10_000;
 
-/// Projects that one operator may be held to. Who needs more of them is an operator of all.
-pub const PROJECTS_PER_OPERATOR: usize = 64;
+/// An operator who needs more gets access to all projects.
+pub const MAX_PROJECTS_PER_OPERATOR: usize = 64;
 
-/// An operator's name, for recognition.
-pub const OPERATOR_NAME_CHARACTERS: usize = 64;
+pub const MAX_OPERATOR_NAME_CHARACTERS: usize = 64;
 
-/// For how long a key or token may stay valid beside the one that replaces it: a quarter, the longest anybody needs to
-/// roll out a secret. A key that should live longer is no key that is being replaced.
-pub const OVERLAP_MS: u64 = 90 * 24 * 3_600 * 1_000;
+/// The time that a rotated credential may stay valid. Three months suffice to roll out any secret.
+pub const MAX_OVERLAP_MS: u64 = 90 * 24 * 3_600 * 1_000;
 
-/// Keys and tokens that one tick takes away. What is left goes with the next one, a second later: the log must not wait
-/// for a hundred thousand keys that were made on the same day.
-pub const EXPIRED_PER_TICK: usize = 1_000;
+/// The rest expires with later ticks, so that a mass expiry does not stall the log.
+pub const MAX_EXPIRED_PER_TICK: usize = 1_000;
 
-/// Projects and keys with a limit of their own.
-pub const LIMIT_OVERRIDES: usize = 10_000;
+pub const MAX_QUOTA_OVERRIDES: usize = 10_000;
 
-/// Records of the audit chain that are kept, about 350 bytes of memory each and 1,700 at most (85 MB): months of human work,
-/// and an afternoon of a pipeline that runs wild, since what is refused is recorded too. Who needs them for longer takes
-/// them away with `meridian audit tail --follow`.
-pub const AUDIT_KEPT: usize = 50_000;
+/// A record takes about 350 bytes of memory, and at most 1,700 (85 MB in total). This covers months of human
+/// work, or an afternoon of a runaway pipeline, because refusals are recorded too. `meridian audit tail
+/// --follow` exports records for longer retention.
+pub const MAX_AUDIT_RECORDS: usize = 50_000;
 
-/// Longest text in an audit record that somebody outside had a say in: an actor, a label, the reason of a refusal.
-pub const AUDIT_TEXT_BYTES: usize = 256;
+/// Bounds each text of an audit record that a client can influence.
+pub const MAX_AUDIT_TEXT_BYTES: usize = 256;
 
-/// Releases kept per environment. Older ones are forgotten with their documents, unless a region still serves them.
-pub const RELEASES_KEPT: usize = 1_000;
+/// Releases kept per environment. Older ones are dropped with their documents, unless a region serves them.
+pub const MAX_RELEASES: usize = 1_000;
 
-/// Requests whose outcome is remembered for repeats. At 10,000 changes a second this is 13 s, more than the
-/// deadline a client gives a change (10 s); at human rates it is weeks.
-pub const REQUESTS_REMEMBERED: usize = 131_072;
+/// Outcomes kept for retries. At 10,000 changes per second they cover 13 s, more than a client's deadline of
+/// 10 s.
+pub const MAX_REMEMBERED_REQUESTS: usize = 131_072;
 
-/// A release's message, a key's label, the name of who acted.
-pub const TEXT_BYTES: usize = 1_024;
+/// Bounds release messages, key labels and actor names.
+pub const MAX_TEXT_BYTES: usize = 1_024;
 
 /// Regions in the order of preference for leaders.
-pub const PLACEMENT_REGIONS: usize = 64;
+pub const MAX_PLACEMENT_REGIONS: usize = 64;
 
-/// Ids of nodes that left for good. An id above the lowest of these is known to be used: a fleet that replaces a node
-/// every hour takes seven years to fill it.
-pub const RETIRED_NODES: usize = 65_536;
+/// A cluster that replaces a node every hour takes seven years to reach this.
+pub const MAX_RETIRED_NODES: usize = 65_536;
 
-/// Changes of the cluster itself that the journal keeps.
-pub const EVENTS_KEPT: usize = 1_000;
+/// Entries of the cluster's journal.
+pub const MAX_EVENTS: usize = 1_000;
 
 /// Regions with a pointer of their own, per environment.
-pub const REGION_POINTERS: usize = 64;
+pub const MAX_REGION_POINTERS: usize = 64;

@@ -1,25 +1,23 @@
-//! Proof against accidents: a flipped bit, a row that was lost, nodes that came to different states.
+//! Checksums that detect accidents: flipped bits, lost rows, diverged nodes.
 //!
-//! SipHash-1-3 with 128 bits and without a key ([Aumasson and Bernstein](https://www.aumasson.jp/siphash/siphash.pdf)). A row
-//! takes less than a tenth of the time that SHA-256 takes where the processor has no instructions for that, and each node proves
-//! about ten of them for a publish. It proves nothing against somebody who chooses the bytes: what names content, or proves who did what,
-//! is a [`Digest`](crate::Digest) or a hash of the audit chain.
+//! They are unkeyed 128-bit [SipHash-1-3](https://www.aumasson.jp/siphash/siphash.pdf), because a publish
+//! hashes about ten rows and SHA-256 takes over ten times as long without hardware support. They do not
+//! resist an attacker. Content addresses ([`Digest`](crate::Digest)) and the audit chain use SHA-256.
 
 use std::hash::Hasher as _;
 
 use siphasher::sip128::{Hasher128 as _, SipHasher13};
 
-/// What [`of`] says of some bytes.
 pub type Checksum = [u8; 16];
 
-/// The checksum of these parts, one after the other.
+/// The checksum of the concatenated parts.
 pub fn of<const N: usize>(parts: [&[u8]; N]) -> Checksum {
     let mut hasher = SipHasher13::new();
     parts.iter().for_each(|part| hasher.write(part));
     hasher.finish128().as_bytes()
 }
 
-/// Takes a member into the checksum of a set, or out of it: the exclusive or of all, so that their order does not matter.
+/// Adds a member to the checksum of a set, or removes it. XOR makes the order irrelevant.
 pub fn toggle(set: &mut Checksum, member: Checksum) {
     set.iter_mut().zip(member).for_each(|(all, one)| *all ^= one);
 }
@@ -28,9 +26,9 @@ pub fn toggle(set: &mut Checksum, member: Checksum) {
 mod tests {
     use super::*;
 
-    /// It is on disks, and nodes compare it: it must be the same on every machine, and stay so.
+    /// Checksums are stored on disk and compared between nodes.
     #[test]
-    fn a_checksum_never_changes() {
+    fn checksum_is_pinned() {
         let whole = of([b"one, two, three"]);
         assert_eq!(hex::encode(whole), "788813b31557f209424c76878f7e92d8");
         assert_eq!(of([b"one", b", two, ", b"", b"three"]), whole);

@@ -1,29 +1,25 @@
-//! What is shown to be let in: SDK keys, with which an SDK reads one environment, and operators' tokens.
+//! Credentials: SDK keys, which read one environment, and operator tokens.
 
 use crate::ids::{EnvironmentRef, KeyHash};
 
 mod operator;
 
-pub use operator::{Operator, OperatorNameError, Role, admit_operator_name};
+pub use operator::{Operator, OperatorNameError, Role, parse_operator_name};
 
-/// A key as the cluster keeps it: without the secret.
+/// A stored key. The secret is never stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SdkKey {
-    /// SHA-256 of the secret.
     pub hash: KeyHash,
-    /// The one environment it reads.
     pub environment: EnvironmentRef,
     /// Visible start of the secret, for recognition.
     pub prefix: String,
-    /// What the operator calls it.
     pub label: String,
-    /// Unix milliseconds.
     pub created_at_ms: u64,
-    /// Unix milliseconds; the first tick from then on takes it away. `None`: until it is revoked.
+    /// The first tick at or after this time removes the key.
     pub expires_at_ms: Option<u64>,
 }
 
-/// Why a text cannot be a secret. Never quotes it.
+/// An invalid secret. The message never quotes it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a secret has 16 to 256 visible ASCII characters; the one given has {length} bytes{}",
     if *.visible { "" } else { ", some of them not visible" })]
@@ -32,18 +28,18 @@ pub struct SecretError {
     visible: bool,
 }
 
-/// Shortest and longest secret, in characters. 16 random ones cannot be guessed over a network.
+/// 16 random characters cannot be guessed over a network.
 const SECRET_CHARACTERS: std::ops::RangeInclusive<usize> = 16..=256;
 
-/// Most characters of the secret that are kept in the clear: `secret-`, as SDK keys begin, and four more.
+/// The longest visible prefix: `secret-` and four more characters.
 const PREFIX_CHARACTERS: usize = 11;
 
-/// And no more of it than one in so many: a list shows the beginning of the hash too, by which the rest of a short secret
-/// could be found out elsewhere, as fast as machines can try.
+/// The prefix is at most a quarter of the secret. Listings also show the start of the hash, so the rest of a
+/// short secret could be brute-forced offline.
 const PREFIX_SHARE: usize = 4;
 
-/// Checks a secret and gives what may be kept of it: its hash and its visible start.
-pub fn admit_secret(secret: &str) -> Result<(KeyHash, String), SecretError> {
+/// Validates a secret, and returns its hash and visible prefix.
+pub fn parse_secret(secret: &str) -> Result<(KeyHash, String), SecretError> {
     let visible = secret.bytes().all(|b| b.is_ascii_graphic());
     if !visible || !SECRET_CHARACTERS.contains(&secret.len()) {
         return Err(SecretError { length: secret.len(), visible });
@@ -57,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secrets_are_checked_and_never_quoted() {
+    fn parse_secret_validates_without_quoting() {
         for (good, prefix) in [
             ("secret-abcdefgh", None),
             ("secret-abcdefghi", Some("secr")),
@@ -65,7 +61,7 @@ mod tests {
             ("sdk-abcdefghijklmnopqrstuvwxyzabcdef", Some("sdk-abcde")),
             ("secret-abcdefghijklmnopqrstuvwxyzabcdef", Some("secret-ab")),
         ] {
-            assert_eq!(admit_secret(good).ok().map(|(_, prefix)| prefix).as_deref(), prefix, "{good}");
+            assert_eq!(parse_secret(good).ok().map(|(_, prefix)| prefix).as_deref(), prefix, "{good}");
         }
         for bad in [
             "",
@@ -75,7 +71,7 @@ mod tests {
             &"x".repeat(257),
             &"ä".repeat(20),
         ] {
-            let error = admit_secret(bad).map(|_| ()).map_err(|e| e.to_string());
+            let error = parse_secret(bad).map(|_| ()).map_err(|e| e.to_string());
             assert!(error.as_ref().is_err_and(|e| bad.is_empty() || !e.contains(bad)), "{bad:?}: {error:?}");
         }
     }

@@ -1,7 +1,6 @@
-//! The bytes of a config, sealed for the log, the disk and the way between regions.
+//! The bytes of a config, sealed with their digest for storage and replication.
 //!
-//! A document is compressed once, at admission, and opened by whoever renders it. Digest, size and limits always
-//! speak of the plain bytes.
+//! A document is compressed once, when it is published. Digest, size and bounds refer to the plain bytes.
 
 use std::cell::RefCell;
 
@@ -9,13 +8,13 @@ use bytes::Bytes;
 pub use meridian_proto::formats::DocumentFormat as Format;
 use zstd::bulk::Compressor;
 
+use crate::bounds::MAX_DOCUMENT_BYTES;
 use crate::ids::Digest;
-use crate::limits::DOCUMENT_BYTES;
 
 /// How [`Document::stored`] is encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encoding {
-    /// As published: see [`Document::PLAIN_BYTES`]; or compression did not make it smaller.
+    /// Uncompressed, because the document is small or does not shrink.
     Identity,
     /// One zstd frame.
     Zstd,
@@ -24,61 +23,44 @@ pub enum Encoding {
 /// A sealed document. Cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Document {
-    /// Its format.
     pub format: Format,
     /// SHA-256 of the plain bytes.
     pub digest: Digest,
     /// Length of the plain bytes.
     pub size_bytes: u64,
-    /// How `stored` is encoded.
     pub encoding: Encoding,
-    /// The encoded bytes.
     pub stored: Bytes,
 }
 
-/// The stored bytes do not give back what was sealed.
+/// The stored bytes do not yield the sealed document.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// Longer than a document can be; nothing was allocated for it.
-    #[error("document {digest} claims {size_bytes} bytes, over the limit of {DOCUMENT_BYTES}")]
-    TooLarge {
-        /// Which one.
-        digest: Digest,
-        /// What its header says.
-        size_bytes: u64,
-    },
-    /// The frame is damaged.
+    /// Detected before any allocation.
+    #[error("document {digest} claims {size_bytes} bytes, over the limit of {MAX_DOCUMENT_BYTES}")]
+    TooLarge { digest: Digest, size_bytes: u64 },
     #[error("document {digest} does not decompress")]
     Damaged {
-        /// Which one.
         digest: Digest,
-        /// What zstd says.
         #[source]
         source: std::io::Error,
     },
-    /// It decompresses to something else.
     #[error("document {digest} is damaged: its bytes have digest {found}")]
-    WrongDigest {
-        /// What it should be.
-        digest: Digest,
-        /// What it is.
-        found: Digest,
-    },
+    WrongDigest { digest: Digest, found: Digest },
 }
 
 impl Document {
     /// Compression level: level 3 packs a 430 KB project to a tenth in a few milliseconds.
     const ZSTD_LEVEL: i32 = 3;
 
-    /// Documents up to this size stay as they are: to compress one takes longer than to decide about it, and everybody who
-    /// reads it would have to open it first.
+    /// Documents up to this size stay uncompressed, because compression would cost more than applying the
+    /// publish, and every reader would have to decompress.
     pub const PLAIN_BYTES: usize = 2 << 10;
 
     /// Seals plain bytes. The caller has validated them.
     pub fn seal(format: Format, plain: Bytes) -> Self {
         let digest = Digest::of(&plain);
         let size_bytes = plain.len() as u64;
-        // Without memory for its window zstd fails. The plain bytes are always right.
+        // zstd fails if it cannot allocate its window. The plain bytes are a valid fallback.
         let packed = (plain.len() > Self::PLAIN_BYTES).then(|| pack(&plain).ok()).flatten();
         let (encoding, stored) = match packed.filter(|packed| packed.len() < plain.len()) {
             Some(packed) => (Encoding::Zstd, packed.into()),
@@ -87,10 +69,10 @@ impl Document {
         Self { format, digest, size_bytes, encoding, stored }
     }
 
-    /// The plain bytes, proven by their digest. What comes out is bounded by [`DOCUMENT_BYTES`].
+    /// Returns the plain bytes after verifying their digest. At most [`MAX_DOCUMENT_BYTES`] are allocated.
     pub fn open(&self) -> Result<Bytes, OpenError> {
         let digest = self.digest;
-        if self.size_bytes > DOCUMENT_BYTES as u64 {
+        if self.size_bytes > MAX_DOCUMENT_BYTES as u64 {
             return Err(OpenError::TooLarge { digest, size_bytes: self.size_bytes });
         }
         let plain = match self.encoding {
@@ -106,7 +88,8 @@ impl Document {
     }
 }
 
-/// One zstd frame. Its context costs more than a small document does, so each thread keeps one.
+/// Compresses to one zstd frame. Each thread keeps a context, because creating one costs more than
+/// compressing a small document.
 fn pack(plain: &[u8]) -> std::io::Result<Vec<u8>> {
     thread_local! {
         static PACKER: std::io::Result<RefCell<Compressor<'static>>> =
@@ -124,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_sealed_is_opened() {
+    fn document_round_trips() {
         for plain in [&b""[..], b"{}", &[b'a'; 100_000]] {
             let document = Document::seal(Format::Json, Bytes::copy_from_slice(plain));
             assert_eq!(document.open().unwrap(), plain);
@@ -133,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_and_bombs_are_errors() {
+    fn open_rejects_damage_and_false_sizes() {
         let good = Document::seal(Format::Json, vec![b'a'; 100_000].into());
         let cut = Document { stored: good.stored.slice(..good.stored.len() - 1), ..good.clone() };
         assert!(matches!(cut.open(), Err(OpenError::Damaged { .. })));

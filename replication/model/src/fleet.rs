@@ -1,5 +1,5 @@
-//! What the nodes agree on about themselves: where leaders should be, who is out of service, who left for good, and a
-//! journal of such changes. Who is a member is Raft's own; this is what goes beside it.
+//! Replicated facts about nodes: placement, drained and retired nodes, and a journal of changes. Membership
+//! itself belongs to Raft.
 
 use std::sync::Arc;
 
@@ -7,32 +7,29 @@ use rpds::RedBlackTreeMapSync;
 
 use crate::ids::Name;
 
-/// A node's number in the cluster. Never given to another machine.
+/// Never reused for another machine.
 pub type NodeId = u64;
 
-/// Where leaders should be, and whether lost voters are replaced.
+/// The preferred leader regions, and the policy for replacing lost voters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Placement {
     /// Rises by one with each change; 0 before the first.
     pub version: u64,
     /// Most preferred first, none twice. Empty: no preference.
     pub regions: Vec<Name>,
-    /// A voter that is unreachable for so long is replaced. `None`: never.
+    /// A voter that is unreachable for this long is replaced. `None` disables that.
     pub repair_after_ms: Option<u64>,
 }
 
 /// One entry of the cluster's journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// When it was decided.
     pub time_ms: u64,
-    /// Who did it.
     pub actor: String,
-    /// What happened, for people.
     pub text: String,
 }
 
-/// What is agreed on about the nodes. Ordered maps: iteration is the same everywhere.
+/// The maps are ordered, so that all nodes iterate alike.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fleet {
     pub(crate) placement: Arc<Placement>,
@@ -42,22 +39,19 @@ pub struct Fleet {
 }
 
 impl Fleet {
-    /// Where leaders should be.
     pub fn placement(&self) -> &Placement {
         &self.placement
     }
 
-    /// Since when a node is to be out of service, Unix milliseconds.
     pub fn drained_since_ms(&self, node: NodeId) -> Option<u64> {
         self.drained.get(&node).copied()
     }
 
-    /// Nodes that are to be out of service, by id.
     pub fn drained(&self) -> impl Iterator<Item = NodeId> {
         self.drained.keys().copied()
     }
 
-    /// When a node left the cluster for good, Unix milliseconds. Its id is not used again.
+    /// The time at which a node was removed from the cluster.
     pub fn retired_at_ms(&self, node: NodeId) -> Option<u64> {
         self.retired.get(&node).copied()
     }

@@ -1,18 +1,14 @@
-//! What each format demands of a document before it may be published.
+//! Validates documents before they are published. Each format has its rules in the module of its name.
 //!
-//! SDKs do not complain: one malformed condition makes a Statsig SDK drop a whole project in silence, and a flagd
-//! provider wipes its flags on `{}`. So every such document is refused here, with a list of findings that say
-//! where and why. A check is a function of format and bytes alone and never panics. It builds no tree: its time and
-//! memory grow with the length of the document, whatever is in it (4 MB of real project: 90 ms on one core, so
-//! call it where blocking is fine).
+//! SDKs fail silently: a Statsig SDK drops a whole project for one malformed condition, and a flagd provider
+//! wipes its flags on `{}`. Such documents are refused here, with findings that give place and reason.
+//! Unknown keys are accepted wherever SDKs ignore them, because a later version of the format may add them.
 //!
-//! An error refuses the document, a warning does not. Keys that a format does not know are left alone wherever SDKs
-//! ignore them: the next version of a format may bring them.
+//! A check is pure and never panics. It builds no tree, so time and memory grow with the document's length. A
+//! real project of 4 MB takes 90 ms, so call it where blocking is allowed.
 
 mod flagd;
 mod json;
-#[path = "formats/flagd/logic.rs"]
-mod logic;
 mod path;
 mod shape;
 mod statsig;
@@ -20,27 +16,26 @@ mod statsig;
 use std::collections::BTreeMap;
 use std::fmt;
 
+use crate::bounds::MAX_DOCUMENT_BYTES;
 use crate::document::Format;
-use crate::limits::DOCUMENT_BYTES;
 use path::Path;
 
-/// The most by which a served Statsig document is longer than the published one: the server puts its own
-/// `has_updates`, `time` and `checksum` in. They take less today; a rise of this bound would make published
-/// documents unservable, so there is room for one more member.
+/// Room for `has_updates`, `time` and `checksum`, which the server adds to a Statsig document. It has slack
+/// for one more member, because raising it would make published documents too large to serve.
 pub const STATSIG_ENVELOPE_BYTES: usize = 128;
 
-/// Findings kept of each severity. A person mends a handful and checks again; the rest is counted.
-const KEPT_PER_SEVERITY: usize = 50;
+/// Further findings are only counted, because an author fixes a few and checks again.
+const MAX_FINDINGS_PER_SEVERITY: usize = 50;
 
 /// The longest document of this format that may be published, in bytes.
 pub const fn max_document_bytes(format: Format) -> usize {
     match format {
-        Format::Json | Format::Flagd => DOCUMENT_BYTES,
-        Format::Statsig => DOCUMENT_BYTES - STATSIG_ENVELOPE_BYTES,
+        Format::Json | Format::Flagd => MAX_DOCUMENT_BYTES,
+        Format::Statsig => MAX_DOCUMENT_BYTES - STATSIG_ENVELOPE_BYTES,
     }
 }
 
-/// Checks a document. One that is too long is not parsed at all.
+/// Checks a document. An oversized one is not parsed.
 pub fn check(format: Format, document: &[u8]) -> Report {
     let mut findings = Findings::default();
     let limit = max_document_bytes(format);
@@ -62,7 +57,7 @@ pub fn check(format: Format, document: &[u8]) -> Report {
     findings.report()
 }
 
-/// What documents are held to: [`Finding::rule`].
+/// The values of [`Finding::rule`].
 pub mod rule {
     crate::names! {
         DOCUMENT_MORE = "document/more";
@@ -93,12 +88,9 @@ pub mod rule {
     }
 }
 
-/// Whether a finding stops a publish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Severity {
-    /// Worth a look.
     Warning,
-    /// Refused.
     Error,
 }
 
@@ -111,16 +103,14 @@ impl fmt::Display for Severity {
     }
 }
 
-/// One remark about a document.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     /// JSON path, e.g. `$.feature_gates.checkout.rules[0].conditions`. Long keys are cut.
     pub path: String,
     /// One of [`rule::ALL`].
     pub rule: &'static str,
-    /// What is wrong and what follows from it. Quotes little of the document.
+    /// The problem and its consequence. Quotes from the document are truncated.
     pub message: String,
-    /// Whether it stops a publish.
     pub severity: Severity,
 }
 
@@ -130,8 +120,8 @@ impl fmt::Display for Finding {
     }
 }
 
-/// What a check found: errors first, 50 of each severity at most. Where more were found, a last finding
-/// (`document/more`) of that severity says how many.
+/// The findings of a check, errors first, at most 50 of each severity. A final `document/more` finding counts
+/// the rest.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
     findings: Vec<Finding>,
@@ -143,17 +133,14 @@ impl Report {
         self.errors().next().is_none()
     }
 
-    /// All findings.
     pub fn findings(&self) -> &[Finding] {
         &self.findings
     }
 
-    /// The findings that stop a publish.
     pub fn errors(&self) -> impl Iterator<Item = &Finding> {
         self.findings.iter().filter(|finding| finding.severity == Severity::Error)
     }
 
-    /// The findings that do not.
     pub fn warnings(&self) -> impl Iterator<Item = &Finding> {
         self.findings.iter().filter(|finding| finding.severity == Severity::Warning)
     }
@@ -164,7 +151,7 @@ impl Report {
 struct Findings {
     errors: Kept,
     warnings: Kept,
-    /// In how many places a warning was found that is told once, by its place in `warnings`.
+    /// The occurrences of each deduplicated warning, by its index in `warnings`.
     places: BTreeMap<usize, usize>,
 }
 
@@ -183,8 +170,7 @@ impl Findings {
         self.warnings.add(Severity::Warning, rule, path, message);
     }
 
-    /// A warning whose text leads to every place that it is about, so that only the first one is kept: a mistake that is
-    /// made in each flag must not hide the others.
+    /// Keeps only the first of equal warnings, so that a mistake in every flag does not hide other findings.
     fn warning_once(&mut self, rule: &'static str, path: &Path<'_>, message: fmt::Arguments<'_>) {
         let text = message.to_string();
         let mut kept = self.warnings.findings.iter();
@@ -208,7 +194,7 @@ impl Findings {
 
 impl Kept {
     fn add(&mut self, severity: Severity, rule: &'static str, path: &Path<'_>, message: fmt::Arguments<'_>) {
-        if self.findings.len() < KEPT_PER_SEVERITY {
+        if self.findings.len() < MAX_FINDINGS_PER_SEVERITY {
             let finding = Finding { path: path.to_string(), rule, message: message.to_string(), severity };
             self.findings.push(finding);
         } else {

@@ -1,4 +1,4 @@
-//! Names, versions and digests. A value of these types is valid: nothing inside checks again.
+//! Names, versions and digests. They are validated once, on construction.
 
 use std::fmt;
 use std::str::FromStr;
@@ -6,16 +6,15 @@ use std::sync::Arc;
 
 use sha2::{Digest as _, Sha256};
 
-/// The name of a project, an environment or a region: 1 to 64 of `a-z 0-9 . _ -`, starting with a letter or digit.
-///
-/// Cheap to clone.
+/// The name of a project, an environment or a region: 1 to 64 of `a-z 0-9 . _ -`, starting with a letter or
+/// digit. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Name(Arc<str>);
 
 /// Longest [`Name`], in bytes.
 pub const NAME_BYTES: usize = 64;
 
-/// Why a text is not a [`Name`]. Quotes at most the beginning of what was given.
+/// Quotes only the beginning of the input.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{shown:?} is not a name: use 1 to {NAME_BYTES} characters of a-z, 0-9, '.', '_' and '-', starting with a letter \
@@ -27,12 +26,11 @@ pub struct NameError {
 }
 
 impl Name {
-    /// None sorts before it.
+    /// The smallest name in sort order.
     pub(crate) fn first() -> Self {
         Self("0".into())
     }
 
-    /// The name as text.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -65,7 +63,7 @@ impl fmt::Debug for Name {
     }
 }
 
-/// At most 60 characters of `text`: input that is quoted in an error must not become its size.
+/// Shortens input for quoting, so that huge input does not make a huge error.
 pub(crate) fn beginning_of(text: &str) -> String {
     const SHOWN_CHARACTERS: usize = 60;
     match text.char_indices().nth(SHOWN_CHARACTERS) {
@@ -77,14 +75,11 @@ pub(crate) fn beginning_of(text: &str) -> String {
 /// One environment of one project, written `project/environment`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EnvironmentRef {
-    /// The project.
     pub project: Name,
-    /// The environment within it.
     pub environment: Name,
 }
 
 impl EnvironmentRef {
-    /// Parses both names.
     pub fn parse(project: &str, environment: &str) -> Result<Self, NameError> {
         Ok(Self { project: project.parse()?, environment: environment.parse()? })
     }
@@ -104,13 +99,11 @@ pub type Version = u64;
 pub struct Digest(pub [u8; 32]);
 
 impl Digest {
-    /// The digest of these bytes.
     pub fn of(bytes: &[u8]) -> Self {
         Self(Sha256::digest(bytes).into())
     }
 
-    /// As everybody sees it: 64 hexadecimal digits. Every answer has it, so it is not put together character by character, as
-    /// [`hex::encode`] does.
+    /// Avoids [`hex::encode`], which appends character by character, because every response has a digest.
     pub fn to_hex(&self) -> String {
         let mut digits = vec![0; 2 * self.0.len()];
         hex::encode_to_slice(self.0, &mut digits).expect("there is room for two digits of each byte");
@@ -135,12 +128,10 @@ impl fmt::Debug for Digest {
 pub struct KeyHash(pub [u8; 32]);
 
 impl KeyHash {
-    /// The hash of this secret.
     pub fn of(secret: &str) -> Self {
         Self(Sha256::digest(secret).into())
     }
 
-    /// What operators call the key.
     pub fn id(&self) -> KeyId {
         let [a, b, c, d, e, f, g, h, ..] = self.0;
         KeyId([a, b, c, d, e, f, g, h])
@@ -153,11 +144,10 @@ impl fmt::Debug for KeyHash {
     }
 }
 
-/// What operators call an SDK key: the first 8 bytes of its hash, as 16 hex digits.
+/// The public id of a credential: the first 8 bytes of its hash, shown as 16 hex digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeyId(pub [u8; 8]);
 
-/// The text is no key id.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a key's id: give the 16 hex digits that listing the keys shows")]
 pub struct KeyIdError(String);
@@ -190,7 +180,7 @@ impl fmt::Display for KeyId {
     }
 }
 
-/// Names one request across its repeats: a UUID chosen by whoever asks.
+/// A UUID chosen by the client. It identifies a request across retries.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub [u8; 16]);
 
@@ -206,7 +196,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_parsed_at_the_edge() {
+    fn name_accepts_only_its_alphabet() {
         for good in ["a", "7", "web-checkout", "a.b_c-d", &"x".repeat(64)] {
             assert_eq!(good.parse::<Name>().unwrap().as_str(), good);
         }
@@ -216,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn key_ids_are_the_start_of_the_hash() {
+    fn key_id_is_hash_prefix() {
         let hash = KeyHash::of("secret-aaaaaaaaaaaa");
         assert_eq!(hash.id().to_string().parse(), Ok(hash.id()));
         assert!(hash.id().hashes().contains(&hash));
@@ -227,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_huge_name_is_refused_with_a_short_text() {
+    fn name_error_for_huge_input_is_short() {
         let error = "x".repeat(10 << 20).parse::<Name>().unwrap_err().to_string();
         assert!(error.len() < 400, "{} bytes", error.len());
         assert!(error.contains("10485760 bytes"), "{error}");

@@ -1,6 +1,6 @@
-//! Names that programs compare.
+//! Stable names that programs compare.
 
-/// Makes a constant of each name, and `ALL` of them: what was released is held to that list, so none is written anywhere else.
+/// Defines a constant for each name, and the list `ALL`. Tests compare that list with the released names.
 #[macro_export]
 macro_rules! names {
     ($($name:ident = $text:literal;)+) => {

@@ -1,55 +1,49 @@
-//! Projects, their environments, and the pointer that says what a region may serve.
+//! Projects, environments, releases, and the pointer that selects the release for each region.
 
 use std::collections::BTreeMap;
 
-use crate::ids::{Name, Version};
+use crate::document::Format;
+use crate::ids::{Digest, Name, Version};
 
 /// A project: a name for a set of environments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Project {
-    /// Unix milliseconds.
     pub created_at_ms: u64,
 }
 
 /// The head of an environment. Its releases are kept beside it, by version.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Environment {
-    /// Unix milliseconds.
     pub created_at_ms: u64,
     /// Newest version; 0 before the first publish.
     pub head: Version,
     /// `time_ms` of the newest release.
     pub last_time_ms: u64,
-    /// What may be served where.
     pub served: ServedPointer,
-    /// SDK keys that read it, counted so that the bound costs no search.
+    /// Stored, so that checking the bound needs no scan.
     pub key_count: u32,
 }
 
-/// Which version each region of an environment may serve. Bytes replicate everywhere at once; this decides what
-/// is visible.
+impl Environment {
+    /// Makes a new version the head and serves it everywhere. Returns it with its [`Release::time_ms`].
+    pub(crate) fn advance(&mut self, time_ms: u64) -> (Version, u64) {
+        self.head += 1;
+        self.last_time_ms = time_ms.max(self.last_time_ms.saturating_add(1));
+        self.served.move_everywhere(self.head);
+        (self.head, self.last_time_ms)
+    }
+}
+
+/// The version that each region serves. Documents replicate everywhere at once, and this decides which one is
+/// visible.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServedPointer {
-    everywhere: Version,
-    by_region: BTreeMap<Name, Version>,
+    /// The version for regions that are not in `by_region`. 0 before the first publish.
+    pub(crate) everywhere: Version,
+    pub(crate) by_region: BTreeMap<Name, Version>,
 }
 
 impl ServedPointer {
-    /// A pointer from its stored parts.
-    pub fn new(everywhere: Version, by_region: BTreeMap<Name, Version>) -> Self {
-        Self { everywhere, by_region }
-    }
-
-    /// What a region without a pointer of its own may serve; 0 for nothing.
-    pub fn everywhere(&self) -> Version {
-        self.everywhere
-    }
-
-    /// Regions with a pointer of their own.
-    pub fn by_region(&self) -> &BTreeMap<Name, Version> {
-        &self.by_region
-    }
-
     /// The version this region may serve.
     pub fn in_region(&self, region: &Name) -> Option<Version> {
         Some(*self.by_region.get(region).unwrap_or(&self.everywhere)).filter(|version| *version > 0)
@@ -65,9 +59,22 @@ impl ServedPointer {
         self.everywhere = version;
         self.by_region.clear();
     }
+}
 
-    /// Lets one region serve this version.
-    pub(crate) fn move_region(&mut self, region: Name, version: Version) {
-        self.by_region.insert(region, version);
-    }
+/// The metadata of one immutable version of an environment's config.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Release {
+    /// Dense within the environment, never reused.
+    pub version: Version,
+    pub digest: Digest,
+    pub format: Format,
+    /// Length of the document's plain bytes.
+    pub size_bytes: u64,
+    pub author: String,
+    pub message: String,
+    /// Unix milliseconds. Strictly increasing within the environment despite clock skew, because Statsig SDKs
+    /// drop an update whose `time` is not larger.
+    pub time_ms: u64,
+    /// The version whose document this release restored.
+    pub rollback_of: Option<Version>,
 }

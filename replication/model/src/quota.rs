@@ -1,19 +1,20 @@
-//! Limits that one project or one SDK key has of its own, in place of those that count for everybody.
+//! Quota overrides: the request rate that an operator grants one project or SDK key.
+//!
+//! A new [`QuotaTarget`] needs a decision in `state/quota.rs`, a row key and an encoding; the compiler leads
+//! to them. The node's `admission` module enforces quotas.
 
 use std::fmt;
 
 use crate::ids::{KeyId, Name};
 
-/// Whose limit.
+/// All clients of a target share its quota.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum LimitTarget {
-    /// Everybody who reads this project, together.
+pub enum QuotaTarget {
     Project(Name),
-    /// Everybody with this SDK key, together.
     Key(KeyId),
 }
 
-impl fmt::Display for LimitTarget {
+impl fmt::Display for QuotaTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Project(name) => write!(f, "project {name}"),
@@ -22,51 +23,47 @@ impl fmt::Display for LimitTarget {
     }
 }
 
-/// What may be asked for, on each node.
+/// Applies on each node separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LimitQuota {
-    /// Requests in a thousand seconds, 1 to 1,000,000,000: slow rates without fractions, which states must not have.
+pub struct QuotaOverride {
+    /// 1 to 1,000,000,000. An integer, because replicated state must not contain floats.
     pub requests_per_1000_s: u64,
-    /// How many may come at once, 1 to 1,000,000.
+    /// 1 to 1,000,000.
     pub burst: u32,
 }
 
-/// Why numbers are no [`LimitQuota`].
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum QuotaError {
-    /// Negative, absurd, or no number.
     #[error("{0} requests per second cannot be a limit: give 0.001 to 1000000")]
     Rate(f64),
-    /// Nothing, or absurd.
     #[error("a burst of {0} cannot be a limit: give 1 to 1000000")]
     Burst(u32),
 }
 
-/// Largest rate, per second, and largest burst: what no node serves, so that more would be no limit.
-const LARGEST: u32 = 1_000_000;
+/// More than any node serves per second.
+const MAX_RATE_AND_BURST: u32 = 1_000_000;
 
-impl LimitQuota {
-    /// Parses what somebody asked for. Rates are rounded to a thousandth.
+impl QuotaOverride {
+    /// Validates an operator's input. Rates are rounded to a thousandth.
     pub fn new(requests_per_second: f64, burst: u32) -> Result<Self, QuotaError> {
         let requests_per_1000_s = (requests_per_second * 1_000.0).round();
-        // Also false for what is no number.
-        if !(1.0..=f64::from(LARGEST) * 1_000.0).contains(&requests_per_1000_s) {
+        // Also rejects NaN.
+        if !(1.0..=f64::from(MAX_RATE_AND_BURST) * 1_000.0).contains(&requests_per_1000_s) {
             return Err(QuotaError::Rate(requests_per_second));
         }
-        if !(1..=LARGEST).contains(&burst) {
+        if !(1..=MAX_RATE_AND_BURST).contains(&burst) {
             return Err(QuotaError::Burst(burst));
         }
-        // In range, so nothing is cut off.
+        // The cast is lossless in this range.
         Ok(Self { requests_per_1000_s: requests_per_1000_s as u64, burst })
     }
 
-    /// The rate as people say it.
     pub fn requests_per_second(&self) -> f64 {
         self.requests_per_1000_s as f64 / 1_000.0
     }
 }
 
-impl fmt::Display for LimitQuota {
+impl fmt::Display for QuotaOverride {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} requests per second, {} at once", self.requests_per_second(), self.burst)
     }
@@ -77,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn absurd_limits_are_refused() {
+    fn quota_override_rejects_values_out_of_range() {
         for (rate, burst, expected) in [
             (0.001, 1, Some(1)),
             (0.5, 1, Some(500)),
@@ -92,7 +89,7 @@ mod tests {
             (1.0, 0, None),
             (1.0, 1_000_001, None),
         ] {
-            let quota = LimitQuota::new(rate, burst).ok();
+            let quota = QuotaOverride::new(rate, burst).ok();
             assert_eq!(quota.map(|quota| quota.requests_per_1000_s), expected, "{rate} {burst}");
         }
     }

@@ -1,10 +1,10 @@
-//! The keys of stored rows, in the catalog on disk and in snapshot files. The bodies are in `row.proto`.
+//! The keys of stored rows. Their values are defined in `row.proto`.
 
 use crate::fleet::NodeId;
 use crate::ids::{EnvironmentRef, KeyHash, KeyId, Name, Version};
-use crate::limit::LimitTarget;
+use crate::quota::QuotaTarget;
 
-/// One row of the stored state. The encoded form begins with the number of its kind; numbers are never reused.
+/// The key of a stored row. Its encoding begins with the number of its kind, which is never reused.
 ///
 /// | no. | row | how many | changes | layout after the number |
 /// |---|---|---|---|---|
@@ -19,47 +19,33 @@ use crate::limit::LimitTarget;
 /// | 9 | retired node | per node that left | never | node id (u64 big-endian) |
 /// | 10 | event | kept events | never | sequence (u64 big-endian) |
 /// | 11 | operator | per operator's token | rotation | SHA-256 of the token |
-/// | 12 | limit | per project or key with a limit of its own | by hand | 1, project; or 2, key id (8 bytes) |
+/// | 12 | quota | per project or key with an override | by hand | 1, project; or 2, key id (8 bytes) |
 /// | 13 | audit record | kept records | never | sequence (u64 big-endian) |
 /// | 14 | audit head | one, once there is a record | every command but ticks | – |
 ///
-/// Names hold no zero byte, so the order of the bytes is the order of the parts.
+/// Names contain no zero byte, so encoded keys sort like their parts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RowKey {
-    /// The last committed time.
     Clock,
-    /// A project.
     Project(Name),
-    /// The head of an environment.
     Environment(EnvironmentRef),
-    /// A release.
     Release(EnvironmentRef, Version),
-    /// An SDK key.
     Key(KeyHash),
-    /// A remembered request, by the order in which it came.
     Request(u64),
-    /// Where leaders should be.
     Placement,
-    /// A node that is out of service.
     Drained(NodeId),
-    /// A node that left for good.
     Retired(NodeId),
-    /// An entry of the journal, by its number.
     Event(u64),
-    /// An operator's token.
     Operator(KeyHash),
-    /// The limit that somebody has of their own.
-    Limit(LimitTarget),
-    /// A link of the audit chain, by the number of its record.
+    Quota(QuotaTarget),
     Audit(u64),
-    /// The end of the audit chain.
     AuditHead,
 }
 
-/// The bytes are no row key of this software version.
+/// The bytes are not a row key that this version knows.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("row key {} is malformed", hex::encode(.0))]
-pub struct MalformedKey(pub Vec<u8>);
+pub struct RowKeyError(pub Vec<u8>);
 
 const CLOCK: u8 = 1;
 pub(crate) const PROJECT: u8 = 2;
@@ -72,15 +58,14 @@ const DRAINED: u8 = 8;
 const RETIRED: u8 = 9;
 const EVENT: u8 = 10;
 pub(crate) const OPERATOR: u8 = 11;
-pub(crate) const LIMIT: u8 = 12;
+pub(crate) const QUOTA: u8 = 12;
 const AUDIT: u8 = 13;
 const AUDIT_HEAD: u8 = 14;
 
-const LIMIT_OF_PROJECT: u8 = 1;
-const LIMIT_OF_KEY: u8 = 2;
+const QUOTA_OF_PROJECT: u8 = 1;
+const QUOTA_OF_KEY: u8 = 2;
 
 impl RowKey {
-    /// The stored form.
     pub fn encode(&self) -> Vec<u8> {
         fn environment(kind: u8, at: &EnvironmentRef, tail: &[u8]) -> Vec<u8> {
             [&[kind], at.project.as_str().as_bytes(), &[0], at.environment.as_str().as_bytes(), tail].concat()
@@ -104,26 +89,25 @@ impl RowKey {
             Self::Retired(node) => numbered(RETIRED, *node),
             Self::Event(sequence) => numbered(EVENT, *sequence),
             Self::Operator(hash) => [&[OPERATOR][..], &hash.0].concat(),
-            Self::Limit(LimitTarget::Project(name)) => {
-                [&[LIMIT, LIMIT_OF_PROJECT], name.as_str().as_bytes()].concat()
+            Self::Quota(QuotaTarget::Project(name)) => {
+                [&[QUOTA, QUOTA_OF_PROJECT], name.as_str().as_bytes()].concat()
             }
-            Self::Limit(LimitTarget::Key(id)) => [&[LIMIT, LIMIT_OF_KEY][..], &id.0].concat(),
+            Self::Quota(QuotaTarget::Key(id)) => [&[QUOTA, QUOTA_OF_KEY][..], &id.0].concat(),
             Self::Audit(sequence) => numbered(AUDIT, *sequence),
             Self::AuditHead => vec![AUDIT_HEAD],
         }
     }
 
-    /// Reads the stored form back.
-    pub fn decode(bytes: &[u8]) -> Result<Self, MalformedKey> {
-        Self::parse(bytes).ok_or_else(|| MalformedKey(bytes.to_vec()))
+    pub fn decode(bytes: &[u8]) -> Result<Self, RowKeyError> {
+        Self::parse(bytes).ok_or_else(|| RowKeyError(bytes.to_vec()))
     }
 
-    /// Whether this is the stored form of a key of which [`Directory::excerpt`](crate::state::Directory::excerpt) may speak.
+    /// Whether an encoded key belongs to [`Directory::excerpt`](crate::state::Directory::excerpt).
     pub fn is_of_excerpt(bytes: &[u8]) -> bool {
-        matches!(bytes.first(), Some(&(PROJECT | ENVIRONMENT | KEY | OPERATOR | LIMIT)))
+        matches!(bytes.first(), Some(&(PROJECT | ENVIRONMENT | KEY | OPERATOR | QUOTA)))
     }
 
-    /// Whether this is the stored form of a key whose row is never written while it is there.
+    /// Whether the row of an encoded key is never overwritten.
     pub fn is_written_once(bytes: &[u8]) -> bool {
         matches!(bytes.first(), Some(&(RELEASE | REQUEST | EVENT | AUDIT)))
     }
@@ -155,9 +139,9 @@ impl RowKey {
             RETIRED => Self::Retired(number(rest)?),
             EVENT => Self::Event(number(rest)?),
             OPERATOR => Self::Operator(KeyHash(rest.try_into().ok()?)),
-            LIMIT => Self::Limit(match rest.split_first()? {
-                (&LIMIT_OF_PROJECT, project) => LimitTarget::Project(name(project)?),
-                (&LIMIT_OF_KEY, id) => LimitTarget::Key(KeyId(id.try_into().ok()?)),
+            QUOTA => Self::Quota(match rest.split_first()? {
+                (&QUOTA_OF_PROJECT, project) => QuotaTarget::Project(name(project)?),
+                (&QUOTA_OF_KEY, id) => QuotaTarget::Key(KeyId(id.try_into().ok()?)),
                 _ => return None,
             }),
             AUDIT => Self::Audit(number(rest)?),
@@ -188,8 +172,8 @@ mod tests {
             (RowKey::Retired(3), b"\x09\0\0\0\0\0\0\0\x03"),
             (RowKey::Event(258), b"\x0a\0\0\0\0\0\0\x01\x02"),
             (RowKey::Operator(KeyHash([7; 32])), &[&[11][..], &[7; 32]].concat()),
-            (RowKey::Limit(LimitTarget::Project("web".parse().unwrap())), b"\x0c\x01web"),
-            (RowKey::Limit(LimitTarget::Key(KeyId([7; 8]))), &[&[12, 2][..], &[7; 8]].concat()),
+            (RowKey::Quota(QuotaTarget::Project("web".parse().unwrap())), b"\x0c\x01web"),
+            (RowKey::Quota(QuotaTarget::Key(KeyId([7; 8]))), &[&[12, 2][..], &[7; 8]].concat()),
             (RowKey::Audit(258), b"\x0d\0\0\0\0\0\0\x01\x02"),
             (RowKey::AuditHead, b"\x0e"),
         ];
@@ -201,7 +185,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_are_a_key_or_an_error(bytes: Vec<u8>) {
+        fn row_key_decode_survives_any_bytes(bytes: Vec<u8>) {
             if let Ok(key) = RowKey::decode(&bytes) {
                 prop_assert_eq!(key.encode(), bytes);
             }

@@ -1,38 +1,27 @@
-//! The state as a sequence of rows, and back.
+//! Converts the state to rows and back.
 //!
-//! Equal states give equal rows in equal order. The documents' bytes travel beside the rows, by digest.
+//! Equal states give equal rows in equal order. Rows refer to documents by digest.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::ids::Digest;
-use crate::row::{MalformedKey, RowKey};
+use crate::row::{RowKey, RowKeyError};
 use crate::state::{Directory, Expiring, State, Tally};
-use crate::wire::{self, Malformed};
+use crate::wire::{self, DecodeError};
 
-/// Rows that are no state.
+/// The rows are damaged, or come from a newer version.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A key of another software version, or damage.
     #[error(transparent)]
-    Key(#[from] MalformedKey),
-    /// A body of another software version, or damage.
+    Key(#[from] RowKeyError),
     #[error("row {key:?} is malformed")]
     Row {
-        /// Which one.
         key: RowKey,
-        /// What is wrong with it.
         #[source]
-        source: Malformed,
+        source: DecodeError,
     },
-    /// Rows were lost, changed or added.
     #[error("the rows' tally is {found:?}, not {expected:?}: rows were lost or changed")]
-    WrongTally {
-        /// What was stored beside the rows.
-        expected: Tally,
-        /// What the rows give.
-        found: Tally,
-    },
+    WrongTally { expected: Tally, found: Tally },
 }
 
 impl State {
@@ -63,10 +52,10 @@ impl State {
             fleet.events.iter().map(|(sequence, event)| (RowKey::Event(*sequence), wire::event_row(event)));
         let operators =
             directory.operators.iter().map(|(hash, o)| (RowKey::Operator(*hash), wire::operator_row(o)));
-        let limits = directory
-            .limits
+        let quotas = directory
+            .quotas
             .iter()
-            .map(|(target, quota)| (RowKey::Limit(target.clone()), wire::limit_row(*quota)));
+            .map(|(target, quota)| (RowKey::Quota(target.clone()), wire::quota_row(*quota)));
         let audit = &directory.audit;
         let links =
             audit.links.iter().map(|(sequence, link)| (RowKey::Audit(*sequence), wire::audit_row(link)));
@@ -83,19 +72,18 @@ impl State {
             .chain(retired)
             .chain(events)
             .chain(operators)
-            .chain(limits)
+            .chain(quotas)
             .chain(links)
             .chain(head)
             .map(|(key, row)| (key.encode(), row))
     }
 
-    /// Digests of all documents that the rows speak of, in order.
+    /// The digests of all referenced documents, sorted.
     pub fn documents(&self) -> impl Iterator<Item = Digest> {
         self.document_uses.keys().copied()
     }
 
-    /// The state that these rows are. The caller compares its tally with the one stored beside them, see
-    /// [`State::expect_tally`].
+    /// Builds a state from rows. The caller verifies it with [`State::expect_tally`].
     pub fn from_rows<K, V>(rows: impl IntoIterator<Item = (K, V)>) -> Result<Self, Error>
     where
         K: AsRef<[u8]>,
@@ -108,16 +96,14 @@ impl State {
             state.restore(&parsed, row).map_err(|source| Error::Row { key: parsed, source })?;
             state.tally.add(key, row);
         }
-        let mut uses = BTreeMap::<Digest, u32>::new();
         for release in state.directory.releases.values() {
-            *uses.entry(release.digest).or_default() += 1;
+            *state.document_uses.entry(release.digest).or_default() += 1;
         }
-        state.document_uses = uses;
         state.expiring = Expiring::of(&state.directory);
         Ok(state)
     }
 
-    /// This state, if its rows have this tally.
+    /// Fails unless the rows have this tally.
     pub fn expect_tally(self, expected: Tally) -> Result<Self, Error> {
         match self.tally {
             found if found == expected => Ok(self),
@@ -125,7 +111,7 @@ impl State {
         }
     }
 
-    fn restore(&mut self, key: &RowKey, row: &[u8]) -> Result<(), Malformed> {
+    fn restore(&mut self, key: &RowKey, row: &[u8]) -> Result<(), DecodeError> {
         match key {
             RowKey::Request(sequence) => self.requests.restore(*sequence, wire::read_request_row(row)?),
             _ => self.directory.put_row(key, row)?,
@@ -135,8 +121,46 @@ impl State {
 }
 
 impl Directory {
-    /// Takes in a row as it is stored, in place of the one with the same key. Requests are no part of a directory.
-    pub fn put_row(&mut self, key: &RowKey, row: &[u8]) -> Result<(), Malformed> {
+    /// Encodes one row. `None` if it does not exist.
+    pub(crate) fn row(&self, key: &RowKey) -> Option<Vec<u8>> {
+        let Self { fleet, audit, .. } = self;
+        match key {
+            RowKey::Clock => self.clock_ms.map(wire::clock_row),
+            RowKey::Project(name) => self.project(name).map(wire::project_row),
+            RowKey::Environment(at) => self.environment(at).map(wire::environment_row),
+            RowKey::Release(at, version) => self.release(at, *version).map(|it| wire::release_row(it)),
+            RowKey::Key(hash) => self.key(hash).map(wire::key_row),
+            RowKey::Request(_) => None,
+            RowKey::Placement => (fleet.placement.version > 0).then(|| wire::placement_row(&fleet.placement)),
+            RowKey::Drained(node) => fleet.drained_since_ms(*node).map(wire::drained_row),
+            RowKey::Retired(node) => fleet.retired_at_ms(*node).map(wire::retired_row),
+            RowKey::Event(sequence) => fleet.events.get(sequence).map(|event| wire::event_row(event)),
+            RowKey::Operator(hash) => self.operator(hash).map(wire::operator_row),
+            RowKey::Quota(target) => self.quota(target).map(wire::quota_row),
+            RowKey::Audit(sequence) => self.audit_link(*sequence).map(wire::audit_row),
+            RowKey::AuditHead => (audit.head.sequence > 0).then(|| wire::audit_head_row(audit.head)),
+        }
+    }
+
+    /// Removes a row if it exists. The kinds that have a single row are never removed.
+    pub fn remove_row(&mut self, key: &RowKey) {
+        match key {
+            RowKey::Project(name) => drop(self.projects.remove_mut(name)),
+            RowKey::Environment(at) => drop(self.environments.remove_mut(at)),
+            RowKey::Release(at, version) => drop(self.releases.remove_mut(&(at.clone(), *version))),
+            RowKey::Key(hash) => self.keys.remove(hash),
+            RowKey::Drained(node) => drop(self.fleet.drained.remove_mut(node)),
+            RowKey::Retired(node) => drop(self.fleet.retired.remove_mut(node)),
+            RowKey::Event(sequence) => drop(self.fleet.events.remove_mut(sequence)),
+            RowKey::Operator(hash) => drop(self.operators.remove_mut(hash)),
+            RowKey::Quota(target) => drop(self.quotas.remove_mut(target)),
+            RowKey::Audit(sequence) => drop(self.audit.links.remove_mut(sequence)),
+            RowKey::Clock | RowKey::Request(_) | RowKey::Placement | RowKey::AuditHead => {}
+        }
+    }
+
+    /// Inserts or replaces an encoded row. Fails for request rows, which are not part of a directory.
+    pub fn put_row(&mut self, key: &RowKey, row: &[u8]) -> Result<(), DecodeError> {
         match key {
             RowKey::Clock => self.clock_ms = Some(wire::read_clock_row(row)?),
             RowKey::Project(name) => self.projects.insert_mut(name.clone(), wire::read_project_row(row)?),
@@ -148,7 +172,7 @@ impl Directory {
                 self.releases.insert_mut((at.clone(), *version), Arc::new(release));
             }
             RowKey::Key(hash) => self.keys.insert(wire::read_key_row(*hash, row)?),
-            RowKey::Request(_) => return Err(Malformed::Field("key")),
+            RowKey::Request(_) => return Err(DecodeError::Field("key")),
             RowKey::Placement => self.fleet.placement = Arc::new(wire::read_placement_row(row)?),
             RowKey::Drained(node) => self.fleet.drained.insert_mut(*node, wire::read_drained_row(row)?),
             RowKey::Retired(node) => self.fleet.retired.insert_mut(*node, wire::read_retired_row(row)?),
@@ -158,7 +182,7 @@ impl Directory {
             RowKey::Operator(hash) => {
                 self.operators.insert_mut(*hash, Arc::new(wire::read_operator_row(*hash, row)?));
             }
-            RowKey::Limit(target) => self.limits.insert_mut(target.clone(), wire::read_limit_row(row)?),
+            RowKey::Quota(target) => self.quotas.insert_mut(target.clone(), wire::read_quota_row(row)?),
             RowKey::Audit(sequence) => {
                 self.audit.links.insert_mut(*sequence, wire::read_audit_row(row)?);
             }

@@ -3,25 +3,24 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::bounds;
 use crate::command::{Command, Mutation};
 use crate::credential::{Operator, SdkKey};
-use crate::document::{Document, Format};
+use crate::document::Document;
 use crate::ids::{Digest, EnvironmentRef, Name, RequestId, Version};
-use crate::limits;
 use crate::outcome::{Outcome, Refusal};
-use crate::project::{Environment, Project, ServedPointer};
-use crate::release::Release;
+use crate::project::{Environment, Project, Release};
 use crate::row::RowKey;
 use crate::wire;
 
 mod audit;
 mod credentials;
 mod directory;
-#[path = "state/edge_subset.rs"]
-mod excerpt;
+mod edge_subset;
 mod expiry;
 mod fleet;
 mod keys;
+mod quota;
 mod requests;
 mod tally;
 
@@ -32,34 +31,27 @@ use fleet::By;
 pub(crate) use requests::{Remembered, Requests};
 pub use tally::Tally;
 
-/// Everything that is agreed on, except the documents' bytes.
+/// The replicated state, without the bytes of documents.
 ///
-/// Equal sequences of commands give equal states on every node and in every software version that speaks the same
-/// commands: `apply` looks at nothing but the state and the command.
+/// Equal command sequences give equal states on every node and in every version that knows those commands.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct State {
-    /// What readers see.
     pub(crate) directory: Directory,
-    /// Outcomes of recent requests, for repeats.
     pub(crate) requests: Requests,
-    /// How many kept releases have each document. Follows from the releases; not stored.
+    /// The number of kept releases per document. Derived, not stored.
     pub(crate) document_uses: BTreeMap<Digest, u32>,
-    /// What goes at some tick. Follows from keys and operators; not stored.
+    /// Derived from keys and operators, not stored.
     pub(crate) expiring: Expiring,
-    /// Digest and number of the stored rows.
     pub(crate) tally: Tally,
 }
 
-/// What applying one command did.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Applied {
-    /// The answer.
     pub outcome: Outcome,
-    /// What has to be written, dropped and announced.
     pub changes: Changes,
 }
 
-/// The difference that a command made.
+/// The effects of one command.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Changes {
     /// Stored rows to write, or to remove where the value is `None`.
@@ -68,31 +60,31 @@ pub struct Changes {
     pub new_documents: Vec<Document>,
     /// Documents that no kept release uses any more.
     pub dropped_documents: Vec<Digest>,
-    /// Environments whose readers should look again.
+    /// Environments whose streams must check their release and credential again.
     pub touched: Vec<EnvironmentRef>,
 }
 
 impl State {
-    /// What readers see. Cloning it is cheap and gives an immutable view.
+    /// The part that readers see. A clone is a cheap immutable view.
     pub fn directory(&self) -> &Directory {
         &self.directory
     }
 
-    /// Digest and number of the stored rows: equal states have equal tallies (invariant I3).
+    /// Equal states have equal tallies (invariant I3).
     pub fn tally(&self) -> Tally {
         self.tally
     }
 
-    /// What was decided about a request, as long as it is remembered.
+    /// The outcome of a recent request.
     pub fn outcome(&self, request: RequestId) -> Option<&Outcome> {
         self.requests.find(request).map(|remembered| &remembered.outcome)
     }
 
-    /// Decides one command. A refused one changes nothing but the memory of its request, and the audit chain.
+    /// Decides one command. A refused command changes only the remembered requests and the audit chain.
     pub fn apply(&mut self, command: Command) -> Applied {
         let mut changes = Changes::default();
         let Some(id) = command.request_id else {
-            let outcome = self.decide_on_record(command, &mut changes);
+            let outcome = self.decide_and_audit(command, &mut changes);
             return Applied { outcome, changes };
         };
         let fingerprint = wire::fingerprint(&command.mutation);
@@ -103,18 +95,18 @@ impl State {
                 return Applied { outcome: first.outcome.clone(), changes };
             }
             let outcome = Outcome::Refused(Refusal::RequestIdReused);
-            if let Some(record) = self.recorded(&command) {
+            if let Some(record) = self.draft_record(&command) {
                 self.record(record, &outcome, &mut changes);
             }
             return Applied { outcome, changes };
         }
-        let outcome = self.decide_on_record(command, &mut changes);
+        let outcome = self.decide_and_audit(command, &mut changes);
         self.remember(Remembered { id, fingerprint, outcome: outcome.clone() }, &mut changes);
         Applied { outcome, changes }
     }
 
-    fn decide_on_record(&mut self, command: Command, changes: &mut Changes) -> Outcome {
-        let record = self.recorded(&command);
+    fn decide_and_audit(&mut self, command: Command, changes: &mut Changes) -> Outcome {
+        let record = self.draft_record(&command);
         let outcome = self.decide(command, changes).unwrap_or_else(Outcome::Refused);
         if let Some(record) = record {
             self.record(record, &outcome, changes);
@@ -125,9 +117,9 @@ impl State {
     fn decide(&mut self, command: Command, changes: &mut Changes) -> Result<Outcome, Refusal> {
         let Command { actor, time_ms, mutation, .. } = command;
         match mutation {
-            // Not a maximum: after a leader with a fast clock the next tick tells the truth again.
+            // The clock may go back, so that a new leader corrects a predecessor whose clock ran ahead.
             Mutation::Tick => {
-                self.put_clock(time_ms, changes);
+                self.edit_row(RowKey::Clock, changes, |directory| directory.set_clock(time_ms));
                 self.expire(time_ms, changes);
                 Ok(Outcome::Done)
             }
@@ -135,25 +127,19 @@ impl State {
                 if self.directory.project(&project).is_some() {
                     return Err(Refusal::Exists(format!("project {project}")));
                 }
-                within(self.directory.projects.size(), limits::PROJECTS, "projects")?;
-                self.put_project(project, Project { created_at_ms: time_ms }, changes);
+                within(self.directory.projects.size(), bounds::MAX_PROJECTS, "projects")?;
+                self.edit_row(RowKey::Project(project.clone()), changes, |directory| {
+                    directory.projects.insert_mut(project, Project { created_at_ms: time_ms });
+                });
                 Ok(Outcome::Done)
             }
             Mutation::CreateEnvironment { environment } => {
-                if self.directory.project(&environment.project).is_none() {
-                    return Err(Refusal::UnknownProject(environment.project.to_string()));
-                }
+                self.require_project(&environment.project)?;
                 if self.directory.environment(&environment).is_some() {
                     return Err(Refusal::Exists(format!("environment {environment}")));
                 }
-                within(self.directory.environments.size(), limits::ENVIRONMENTS, "environments")?;
-                let created = Environment {
-                    created_at_ms: time_ms,
-                    head: 0,
-                    last_time_ms: 0,
-                    served: ServedPointer::default(),
-                    key_count: 0,
-                };
+                within(self.directory.environments.size(), bounds::MAX_ENVIRONMENTS, "environments")?;
+                let created = Environment { created_at_ms: time_ms, ..Environment::default() };
                 self.put_environment(environment, created, changes);
                 Ok(Outcome::Done)
             }
@@ -178,55 +164,49 @@ impl State {
                 changes,
             ),
             Mutation::RevokeOperator { id } => self.revoke_operator(id, changes),
-            Mutation::SetLimit { target, quota } => self.set_limit(target, quota, changes),
+            Mutation::SetQuota { target, quota } => self.set_quota(target, quota, changes),
             Mutation::Publish { environment, document, expect_version, message, keep_format } => {
-                let head = self.require(&environment)?;
-                expect(&environment, &head, expect_version)?;
+                let mut head = self.require_environment(&environment)?;
+                check_version(&environment, &head, expect_version)?;
                 if keep_format {
                     self.directory.must_have_format(&environment, document.format)?;
                 }
-                let draft = Draft {
-                    digest: document.digest,
-                    format: document.format,
-                    size_bytes: document.size_bytes,
-                    author: actor,
-                    message,
-                    rollback_of: None,
-                };
+                let (version, time_ms) = head.advance(time_ms);
+                let Document { digest, format, size_bytes, .. } = document;
+                let (author, rollback_of) = (actor, None);
+                let release =
+                    Release { version, digest, format, size_bytes, author, message, time_ms, rollback_of };
                 if !self.document_uses.contains_key(&document.digest) {
                     changes.new_documents.push(document);
                 }
-                Ok(self.release(environment, head, draft, time_ms, changes))
+                Ok(self.add_release(environment, head, release, changes))
             }
             Mutation::Rollback { environment, to_version, expect_version, message } => {
-                let head = self.require(&environment)?;
-                expect(&environment, &head, expect_version)?;
+                let mut head = self.require_environment(&environment)?;
+                check_version(&environment, &head, expect_version)?;
                 let to_version = match (to_version, head.head) {
                     (0, 0 | 1) => return Err(Refusal::NoEarlierVersion(environment.to_string())),
                     (0, newest) => newest - 1,
                     (chosen, _) => chosen,
                 };
                 let old = self.require_version(&environment, to_version)?;
-                let draft = Draft {
-                    digest: old.digest,
-                    format: old.format,
-                    size_bytes: old.size_bytes,
-                    author: actor,
-                    message,
-                    rollback_of: Some(to_version),
-                };
-                Ok(self.release(environment, head, draft, time_ms, changes))
+                let (version, time_ms) = head.advance(time_ms);
+                let rollback_of = Some(to_version);
+                let release = Release { version, time_ms, author: actor, message, rollback_of, ..*old };
+                Ok(self.add_release(environment, head, release, changes))
             }
             Mutation::MovePointer { environment, version, regions } => {
-                let mut head = self.require(&environment)?;
+                let mut head = self.require_environment(&environment)?;
                 self.require_version(&environment, version)?;
                 if regions.is_empty() {
                     head.served.move_everywhere(version);
                 }
-                for region in regions {
-                    head.served.move_region(region, version);
-                }
-                within(head.served.by_region().len(), limits::REGION_POINTERS + 1, "regions with a pointer")?;
+                head.served.by_region.extend(regions.into_iter().map(|region| (region, version)));
+                within(
+                    head.served.by_region.len(),
+                    bounds::MAX_REGION_POINTERS + 1,
+                    "regions with a pointer",
+                )?;
                 self.put_environment(environment.clone(), head, changes);
                 self.forget_old_releases(&environment, changes);
                 changes.touched.push(environment);
@@ -249,23 +229,14 @@ impl State {
         }
     }
 
-    /// Makes the next release and lets every region serve it.
-    fn release(
+    fn add_release(
         &mut self,
         at: EnvironmentRef,
-        mut head: Environment,
-        draft: Draft,
-        time_ms: u64,
+        head: Environment,
+        release: Release,
         changes: &mut Changes,
     ) -> Outcome {
-        let version = head.head + 1;
-        // Strictly rising whatever the leaders' clocks do, see `Release::time_ms`.
-        let time_ms = time_ms.max(head.last_time_ms.saturating_add(1));
-        let Draft { digest, format, size_bytes, author, message, rollback_of } = draft;
-        head.head = version;
-        head.last_time_ms = time_ms;
-        head.served.move_everywhere(version);
-        let release = Release { version, digest, format, size_bytes, author, message, time_ms, rollback_of };
+        let Release { version, time_ms, .. } = release;
         self.put_release(at.clone(), release, changes);
         self.put_environment(at.clone(), head, changes);
         self.forget_old_releases(&at, changes);
@@ -273,10 +244,10 @@ impl State {
         Outcome::Published { version, time_ms }
     }
 
-    /// Drops releases past [`limits::RELEASES_KEPT`] that no region serves.
+    /// Drops releases past [`bounds::MAX_RELEASES`] that no region serves.
     fn forget_old_releases(&mut self, at: &EnvironmentRef, changes: &mut Changes) {
         let Some(head) = self.directory.environment(at).cloned() else { return };
-        let Some(newest_forgotten) = head.head.checked_sub(limits::RELEASES_KEPT as u64) else { return };
+        let Some(newest_forgotten) = head.head.checked_sub(bounds::MAX_RELEASES as u64) else { return };
         let old: Vec<Version> = self
             .directory
             .releases(at, 0..newest_forgotten + 1)
@@ -288,7 +259,11 @@ impl State {
         }
     }
 
-    fn require(&self, at: &EnvironmentRef) -> Result<Environment, Refusal> {
+    fn require_project(&self, name: &Name) -> Result<&Project, Refusal> {
+        self.directory.project(name).ok_or_else(|| Refusal::UnknownProject(name.to_string()))
+    }
+
+    fn require_environment(&self, at: &EnvironmentRef) -> Result<Environment, Refusal> {
         let known = self.directory.environment(at).cloned();
         known.ok_or_else(|| Refusal::UnknownEnvironment(at.to_string()))
     }
@@ -299,17 +274,7 @@ impl State {
     }
 }
 
-/// A release before it has a version and a time.
-struct Draft {
-    digest: Digest,
-    format: Format,
-    size_bytes: u64,
-    author: String,
-    message: String,
-    rollback_of: Option<Version>,
-}
-
-/// One more fits.
+/// Refuses unless one more item fits.
 fn within(count: usize, limit: usize, what: &str) -> Result<(), Refusal> {
     if count < limit {
         Ok(())
@@ -318,7 +283,7 @@ fn within(count: usize, limit: usize, what: &str) -> Result<(), Refusal> {
     }
 }
 
-fn expect(at: &EnvironmentRef, head: &Environment, expected: Option<Version>) -> Result<(), Refusal> {
+fn check_version(at: &EnvironmentRef, head: &Environment, expected: Option<Version>) -> Result<(), Refusal> {
     match expected {
         Some(expected) if expected != head.head => {
             Err(Refusal::VersionConflict { environment: at.to_string(), current: head.head, expected })
@@ -327,17 +292,22 @@ fn expect(at: &EnvironmentRef, head: &Environment, expected: Option<Version>) ->
     }
 }
 
-/// Each change of a map, together with its stored row and its share of the tally. Nothing else touches the maps.
+/// Every change of a row ends in `write_row`, which keeps the tally right. The rows of a publish have
+/// functions of their own, which save the lookups of `edit_row`.
 impl State {
-    fn put_clock(&mut self, time_ms: u64, changes: &mut Changes) {
-        let old = self.directory.clock_ms.replace(time_ms).map(wire::clock_row);
-        self.write_row(RowKey::Clock, old, Some(wire::clock_row(time_ms)), changes);
+    /// Runs `edit`, which must change only the row at `key`.
+    fn edit_row(&mut self, key: RowKey, changes: &mut Changes, edit: impl FnOnce(&mut Directory)) {
+        let old = self.directory.row(&key);
+        edit(&mut self.directory);
+        let new = self.directory.row(&key);
+        self.write_row(key, old, new, changes);
     }
 
-    fn put_project(&mut self, name: Name, project: Project, changes: &mut Changes) {
-        let row = wire::project_row(&project);
-        self.directory.projects.insert_mut(name.clone(), project);
-        self.write_row(RowKey::Project(name), None, Some(row), changes);
+    fn remove_row(&mut self, key: RowKey, changes: &mut Changes) {
+        if let Some(old) = self.directory.row(&key) {
+            self.directory.remove_row(&key);
+            self.write_row(key, Some(old), None, changes);
+        }
     }
 
     fn put_environment(&mut self, at: EnvironmentRef, environment: Environment, changes: &mut Changes) {

@@ -1,5 +1,5 @@
-//! Model ↔ protobuf, in pairs: log entries here, stored rows in [`rows`]. Decoding never panics and never believes a
-//! length.
+//! Protobuf conversions of log entries. Those of stored rows are in `rows`. Decoding never panics and checks
+//! every length.
 
 use bytes::Bytes;
 use meridian_proto::raft as pb;
@@ -10,29 +10,26 @@ use crate::command::{Command, Mutation};
 use crate::credential::Role;
 use crate::document::{Document, Encoding, Format};
 use crate::ids::{Digest, EnvironmentRef, KeyHash, KeyId, Name, NameError, RequestId};
-use crate::limit::{LimitQuota, LimitTarget};
 use crate::outcome::{Outcome, Refusal};
+use crate::quota::{QuotaOverride, QuotaTarget};
 
 mod rows;
 
 pub(crate) use rows::*;
 pub use rows::{audit_head_row, audit_row, read_audit_head_row, read_audit_row};
 
-/// Bytes that are no command, row or outcome of this software version.
+/// The bytes are not a command, row or outcome that this version knows.
 #[derive(Debug, thiserror::Error)]
-pub enum Malformed {
-    /// Not even protobuf.
+pub enum DecodeError {
     #[error("not a protobuf message of the expected kind")]
     Protobuf(#[from] prost::DecodeError),
-    /// A name breaks the rules.
     #[error("a name is malformed")]
     Name(#[from] NameError),
-    /// No version of this program wrote a command without a mutation.
+    /// The mutation is absent. Every version writes one, so it is of an unknown kind.
     #[error(
         "it is of a kind that this version does not know: other nodes run a newer one, and this node needs it, too"
     )]
     Newer,
-    /// A field is missing, unknown or of the wrong length.
     #[error("field {0} is missing or malformed")]
     Field(&'static str),
 }
@@ -42,8 +39,8 @@ pub fn encode_command(command: &Command) -> Bytes {
     encode_traced(command, String::new())
 }
 
-/// The same with the W3C `traceparent` under which it is followed. That goes beside the command: whoever decodes it does not
-/// see it, so no decision, fingerprint or digest can rest on it.
+/// Encodes a command with the W3C `traceparent` of its trace. [`decode_command`] drops it, so no decision,
+/// fingerprint or digest depends on it.
 pub fn encode_traced(command: &Command, traceparent: String) -> Bytes {
     pb::Command {
         request_id: request_id_to_proto(command.request_id),
@@ -57,18 +54,18 @@ pub fn encode_traced(command: &Command, traceparent: String) -> Bytes {
     .into()
 }
 
-/// The command of a log entry's body. A document's bytes stay a slice of it.
-pub fn decode_command(body: Bytes) -> Result<Command, Malformed> {
+/// Decodes a log entry without copying its document.
+pub fn decode_command(body: Bytes) -> Result<Command, DecodeError> {
     let command = pb::Command::decode(body)?;
     let pb::Command { request_id, actor, origin, time_ms, traceparent: _, mutation } = command;
     let request_id = request_id_from_proto(&request_id)?;
-    let mutation = mutation_from_proto(mutation.ok_or(Malformed::Newer)?)?;
+    let mutation = mutation_from_proto(mutation.ok_or(DecodeError::Newer)?)?;
     Ok(Command { request_id, actor, origin, time_ms, mutation })
 }
 
-/// The `traceparent` of a log entry's body, of which nothing else is decoded. Empty where there is none.
+/// Decodes only the `traceparent` of a log entry. Empty if it has none.
 pub fn traceparent(body: Bytes) -> String {
-    // Bytes that are no command are for whoever applies it to refuse.
+    // The state machine reports malformed entries.
     pb::Traced::decode(body).map(|traced| traced.traceparent).unwrap_or_default()
 }
 
@@ -76,14 +73,14 @@ fn request_id_to_proto(id: Option<RequestId>) -> Bytes {
     id.map_or_else(Bytes::new, |id| Bytes::copy_from_slice(&id.0))
 }
 
-fn request_id_from_proto(id: &[u8]) -> Result<Option<RequestId>, Malformed> {
+fn request_id_from_proto(id: &[u8]) -> Result<Option<RequestId>, DecodeError> {
     match id {
         [] => Ok(None),
         id => Ok(Some(RequestId(array(id, "request_id")?))),
     }
 }
 
-/// Start of the checksum of what is asked. A document counts by its digest.
+/// A short checksum of a mutation. A document is represented by its digest.
 pub(crate) fn fingerprint(mutation: &Mutation) -> [u8; 8] {
     let mut mutation = mutation_to_proto(mutation);
     if let pb::command::Mutation::Publish(pb::Publish { document: Some(document), .. }) = &mut mutation {
@@ -111,7 +108,7 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
         | Mutation::CreateOperator { .. }
         | Mutation::RevokeOperator { .. }
         | Mutation::RotateOperator { .. }
-        | Mutation::SetLimit { .. }
+        | Mutation::SetQuota { .. }
         | Mutation::SetPlacement { .. }
         | Mutation::Drain { .. }
         | Mutation::Retire { .. }
@@ -162,10 +159,10 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
                 valid_for_ms: *valid_for_ms,
             })
         }
-        Mutation::SetLimit { target, quota } => To::SetLimit(pb::SetLimit {
+        Mutation::SetQuota { target, quota } => To::SetLimit(pb::SetLimit {
             target: Some(match target {
-                LimitTarget::Project(name) => pb::set_limit::Target::Project(name.to_string()),
-                LimitTarget::Key(id) => pb::set_limit::Target::Key(Bytes::copy_from_slice(&id.0)),
+                QuotaTarget::Project(name) => pb::set_limit::Target::Project(name.to_string()),
+                QuotaTarget::Key(id) => pb::set_limit::Target::Key(Bytes::copy_from_slice(&id.0)),
             }),
             quota: quota.map(quota_to_proto),
         }),
@@ -208,7 +205,7 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
     }
 }
 
-fn mutation_from_proto(mutation: pb::command::Mutation) -> Result<Mutation, Malformed> {
+fn mutation_from_proto(mutation: pb::command::Mutation) -> Result<Mutation, DecodeError> {
     use pb::command::Mutation as From;
     Ok(match mutation {
         From::Tick(_) => Mutation::Tick,
@@ -247,16 +244,16 @@ fn mutation_from_proto(mutation: pb::command::Mutation) -> Result<Mutation, Malf
             overlap_ms: m.overlap_ms,
             valid_for_ms: m.valid_for_ms,
         },
-        From::SetLimit(m) => Mutation::SetLimit {
-            target: match m.target.ok_or(Malformed::Field("target"))? {
-                pb::set_limit::Target::Project(name) => LimitTarget::Project(name.parse()?),
-                pb::set_limit::Target::Key(id) => LimitTarget::Key(KeyId(array(&id, "key")?)),
+        From::SetLimit(m) => Mutation::SetQuota {
+            target: match m.target.ok_or(DecodeError::Field("target"))? {
+                pb::set_limit::Target::Project(name) => QuotaTarget::Project(name.parse()?),
+                pb::set_limit::Target::Key(id) => QuotaTarget::Key(KeyId(array(&id, "key")?)),
             },
             quota: m.quota.map(quota_from_proto),
         },
         From::Publish(m) => Mutation::Publish {
             environment: EnvironmentRef::parse(&m.project, &m.environment)?,
-            document: document_from_proto(m.document.ok_or(Malformed::Field("document"))?)?,
+            document: document_from_proto(m.document.ok_or(DecodeError::Field("document"))?)?,
             expect_version: m.expect_version,
             message: m.message,
             keep_format: m.keep_format,
@@ -284,13 +281,12 @@ fn mutation_from_proto(mutation: pb::command::Mutation) -> Result<Mutation, Malf
     })
 }
 
-/// A document as the store keeps it: its sealed form with what is needed to open it.
 pub fn encode_document(document: &Document) -> Bytes {
     document_to_proto(document).encode_to_vec().into()
 }
 
-/// Reads [`encode_document`] back. Opening the document proves its bytes.
-pub fn decode_document(bytes: Bytes) -> Result<Document, Malformed> {
+/// The bytes are verified later, by [`Document::open`].
+pub fn decode_document(bytes: Bytes) -> Result<Document, DecodeError> {
     document_from_proto(pb::Document::decode(bytes)?)
 }
 
@@ -308,12 +304,12 @@ fn document_to_proto(document: &Document) -> pb::Document {
     }
 }
 
-fn document_from_proto(document: pb::Document) -> Result<Document, Malformed> {
+fn document_from_proto(document: pb::Document) -> Result<Document, DecodeError> {
     Ok(Document {
         encoding: match document.encoding() {
             pb::Encoding::Identity => Encoding::Identity,
             pb::Encoding::Zstd => Encoding::Zstd,
-            pb::Encoding::Unspecified => return Err(Malformed::Field("encoding")),
+            pb::Encoding::Unspecified => return Err(DecodeError::Field("encoding")),
         },
         format: format_from_proto(document.format())?,
         digest: Digest(array(&document.digest, "digest")?),
@@ -330,12 +326,12 @@ fn format_to_proto(format: Format) -> pb::Format {
     }
 }
 
-fn format_from_proto(format: pb::Format) -> Result<Format, Malformed> {
+fn format_from_proto(format: pb::Format) -> Result<Format, DecodeError> {
     match format {
         pb::Format::Json => Ok(Format::Json),
         pb::Format::Statsig => Ok(Format::Statsig),
         pb::Format::Flagd => Ok(Format::Flagd),
-        pb::Format::Unspecified => Err(Malformed::Field("format")),
+        pb::Format::Unspecified => Err(DecodeError::Field("format")),
     }
 }
 
@@ -348,24 +344,24 @@ fn role_to_proto(role: Role) -> pb::Role {
     }
 }
 
-fn role_from_proto(role: pb::Role) -> Result<Role, Malformed> {
+fn role_from_proto(role: pb::Role) -> Result<Role, DecodeError> {
     match role {
         pb::Role::Reader => Ok(Role::Reader),
         pb::Role::Publisher => Ok(Role::Publisher),
         pb::Role::Admin => Ok(Role::Admin),
         pb::Role::Edge => Ok(Role::Edge),
-        pb::Role::Unspecified => Err(Malformed::Field("role")),
+        pb::Role::Unspecified => Err(DecodeError::Field("role")),
     }
 }
 
-fn quota_to_proto(quota: LimitQuota) -> pb::Quota {
-    let LimitQuota { requests_per_1000_s, burst } = quota;
+fn quota_to_proto(quota: QuotaOverride) -> pb::Quota {
+    let QuotaOverride { requests_per_1000_s, burst } = quota;
     pb::Quota { requests_per_1000_s, burst }
 }
 
-fn quota_from_proto(quota: pb::Quota) -> LimitQuota {
+fn quota_from_proto(quota: pb::Quota) -> QuotaOverride {
     let pb::Quota { requests_per_1000_s, burst } = quota;
-    LimitQuota { requests_per_1000_s, burst }
+    QuotaOverride { requests_per_1000_s, burst }
 }
 
 fn outcome_to_proto(outcome: &Outcome) -> pb::outcome::Result {
@@ -378,7 +374,7 @@ fn outcome_to_proto(outcome: &Outcome) -> pb::outcome::Result {
     }
 }
 
-fn outcome_from_proto(outcome: pb::outcome::Result) -> Result<Outcome, Malformed> {
+fn outcome_from_proto(outcome: pb::outcome::Result) -> Result<Outcome, DecodeError> {
     Ok(match outcome {
         pb::outcome::Result::Done(_) => Outcome::Done,
         pb::outcome::Result::Published(p) => Outcome::Published { version: p.version, time_ms: p.time_ms },
@@ -416,7 +412,7 @@ fn refusal_to_proto(refusal: &Refusal) -> pb::Refused {
     }
 }
 
-fn refusal_from_proto(refused: pb::Refused) -> Result<Refusal, Malformed> {
+fn refusal_from_proto(refused: pb::Refused) -> Result<Refusal, DecodeError> {
     let pb::Refused { reason, subject, number, expected } = refused;
     Ok(match reason {
         1 => Refusal::UnknownProject(subject),
@@ -438,7 +434,7 @@ fn refusal_from_proto(refused: pb::Refused) -> Result<Refusal, Malformed> {
             };
             Refusal::FormatChange { environment: subject, current: format(number)?, asked: format(expected)? }
         }
-        _ => return Err(Malformed::Field("reason")),
+        _ => return Err(DecodeError::Field("reason")),
     })
 }
 
@@ -446,6 +442,6 @@ fn names(texts: &[String]) -> Result<Vec<Name>, NameError> {
     texts.iter().map(|text| text.parse()).collect()
 }
 
-fn array<const N: usize>(bytes: &[u8], field: &'static str) -> Result<[u8; N], Malformed> {
-    bytes.try_into().map_err(|_| Malformed::Field(field))
+fn array<const N: usize>(bytes: &[u8], field: &'static str) -> Result<[u8; N], DecodeError> {
+    bytes.try_into().map_err(|_| DecodeError::Field(field))
 }

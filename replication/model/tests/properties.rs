@@ -1,7 +1,8 @@
-//! What must hold of `State::apply` for any sequence of commands (docs/INVARIANTS.md: I1, I2, I3, I11).
+//! Properties of `State::apply` for any sequence of commands (invariants I1, I2, I3 and I11).
 #![allow(clippy::unwrap_used)]
 
 mod commands;
+mod fixture;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -9,13 +10,11 @@ use meridian_model::command::{Command, Mutation};
 use meridian_model::row::RowKey;
 use meridian_model::state::{Applied, State};
 use meridian_model::wire;
-use meridian_model::{
-    Digest, Document, EnvironmentRef, Format, KeyHash, LimitQuota, LimitTarget, Name, Outcome, RequestId,
-    Role, Version, audit,
-};
+use meridian_model::{Digest, EnvironmentRef, Outcome, QuotaOverride, QuotaTarget, Version, audit};
 use proptest::prelude::*;
 
 use self::commands::{REGIONS, command, commands};
+use self::fixture::*;
 
 fn run(commands: &[Command]) -> (State, Vec<Applied>) {
     let mut state = State::default();
@@ -38,18 +37,17 @@ proptest! {
         prop_assert_eq!(wire::decode_command(wire::encode_command(&command)).unwrap(), command);
     }
 
-    /// So it can have a part neither in a decision nor in a digest, nor tell the repeat of a request from its original.
     #[test]
-    fn whether_a_command_is_followed_is_no_part_of_it(command in command()) {
+    fn traceparent_is_not_part_of_command(command in command()) {
         const TRACEPARENT: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
-        let followed = wire::encode_traced(&command, TRACEPARENT.to_owned());
-        prop_assert_eq!(wire::traceparent(followed.clone()), TRACEPARENT);
+        let traced = wire::encode_traced(&command, TRACEPARENT.to_owned());
+        prop_assert_eq!(wire::traceparent(traced.clone()), TRACEPARENT);
         prop_assert_eq!(wire::traceparent(wire::encode_command(&command)), "");
-        prop_assert_eq!(wire::decode_command(followed).unwrap(), command);
+        prop_assert_eq!(wire::decode_command(traced).unwrap(), command);
     }
 
     #[test]
-    fn any_bytes_are_a_command_or_an_error(bytes: Vec<u8>) {
+    fn decode_command_survives_any_bytes(bytes: Vec<u8>) {
         let _ = wire::decode_command(bytes.into());
     }
 
@@ -77,7 +75,7 @@ proptest! {
     }
 
     #[test]
-    fn a_repeat_gets_the_first_outcome_and_changes_nothing(commands in commands(), again: prop::sample::Index) {
+    fn retry_gets_first_outcome_and_changes_nothing(commands in commands(), again: prop::sample::Index) {
         let (mut state, applied) = run(&commands);
         prop_assume!(!commands.is_empty());
         let nth = again.index(commands.len());
@@ -93,7 +91,7 @@ proptest! {
     }
 
     #[test]
-    fn rows_are_the_state(commands in commands()) {
+    fn state_round_trips_through_rows(commands in commands()) {
         let (state, _) = run(&commands);
         let rows: Vec<_> = state.rows().collect();
         prop_assert!(rows.is_sorted());
@@ -101,9 +99,8 @@ proptest! {
         prop_assert_eq!(restored, state);
     }
 
-    /// The rows on disk, kept up to date by the changes alone, are the rows of the state; so are the documents.
     #[test]
-    fn changes_keep_the_projection_right(commands in commands()) {
+    fn changes_reproduce_rows_and_documents(commands in commands()) {
         let mut state = State::default();
         let (mut rows, mut documents) = (BTreeMap::new(), BTreeSet::new());
         for command in commands {
@@ -125,9 +122,8 @@ proptest! {
         prop_assert_eq!(documents, state.documents().collect::<BTreeSet<Digest>>());
     }
 
-    /// Whatever happened, the chain holds, says as much as was asked, and shows any byte that is changed.
     #[test]
-    fn the_audit_chain_holds_and_shows_each_changed_byte(commands in commands(), at: prop::sample::Index, flip in 1..=255u8) {
+    fn audit_check_locates_any_flipped_byte(commands in commands(), at: prop::sample::Index, flip in 1..=255u8) {
         let mut state = State::default();
         for command in commands {
             let before = state.directory().audit_head().sequence;
@@ -149,9 +145,9 @@ proptest! {
         prop_assert_eq!(audit::check(&rows, Some(head)).unwrap_err().sequence, rows[nth].0);
     }
 
-    /// What has an end is gone at the first tick from then on, with its limit, and never before.
+    /// Also checks that quotas, key counts and ids stay consistent.
     #[test]
-    fn what_expires_goes_with_a_tick(commands in commands()) {
+    fn tick_removes_expired_credentials(commands in commands()) {
         let mut state = State::default();
         for command in commands {
             let now_ms = matches!(command.mutation, Mutation::Tick).then_some(command.time_ms);
@@ -161,8 +157,8 @@ proptest! {
             if let Some(now_ms) = now_ms {
                 prop_assert!(ends.flatten().all(|end_ms| end_ms > now_ms));
             }
-            for (target, _) in directory.limits() {
-                if let LimitTarget::Key(id) = target {
+            for (target, _) in directory.quotas() {
+                if let QuotaTarget::Key(id) = target {
                     prop_assert!(directory.key_by_id(*id).is_some(), "a limit without its key");
                 }
             }
@@ -171,12 +167,12 @@ proptest! {
                 prop_assert_eq!(environment.key_count as usize, keys);
             }
             for operator in directory.operators() {
-                prop_assert!(directory.key_by_id(operator.hash.id()).is_none(), "one secret opens two doors");
+                prop_assert!(directory.key_by_id(operator.hash.id()).is_none(), "a key shares the id");
             }
         }
     }
 
-    /// I11: what a region serves is what its pointer says, and it is kept.
+    /// Invariant I11.
     #[test]
     fn regions_serve_what_their_pointer_says(commands in commands()) {
         let mut state = State::default();
@@ -206,43 +202,24 @@ proptest! {
     }
 }
 
-/// Old releases go, with their documents, but never one that a region still serves.
 #[test]
 fn history_is_bounded_and_served_versions_are_kept() {
-    use meridian_model::limits::RELEASES_KEPT;
-    let at = EnvironmentRef::parse("p", "e").unwrap();
-    let mut state = State::default();
-    let mut id = 0u128;
-    let mut apply = |mutation| {
-        id += 1;
-        let request_id = Some(RequestId(id.to_be_bytes()));
-        state.apply(Command { request_id, actor: String::new(), origin: String::new(), time_ms: 0, mutation })
-    };
-    apply(Mutation::CreateProject { project: at.project.clone() });
-    apply(Mutation::CreateEnvironment { environment: at.clone() });
-    let publish = |n: usize, apply: &mut dyn FnMut(Mutation) -> Applied| {
-        apply(Mutation::Publish {
-            environment: at.clone(),
-            document: Document::seal(Format::Json, n.to_string().into()),
-            expect_version: None,
-            message: String::new(),
-            keep_format: false,
-        })
-    };
-    for n in 1..=RELEASES_KEPT {
-        assert!(publish(n, &mut apply).changes.dropped_documents.is_empty());
+    use meridian_model::bounds::MAX_RELEASES;
+    let mut cluster = Cluster::with_shop();
+    for n in 1..=MAX_RELEASES {
+        assert!(cluster.apply(publish(&n.to_string(), None)).changes.dropped_documents.is_empty());
     }
-    let pinned = "eu-west".parse::<Name>().unwrap();
-    apply(Mutation::MovePointer { environment: at.clone(), version: 1, regions: vec![pinned.clone()] });
-    let dropped = publish(RELEASES_KEPT + 1, &mut apply).changes.dropped_documents;
+    cluster.done(serve_in_eu(1));
+    let dropped = cluster.apply(publish("0", None)).changes.dropped_documents;
     assert_eq!(dropped, [Digest::of(b"1")], "a publish moves all regions, so version 1 is free to go");
-    apply(Mutation::MovePointer { environment: at.clone(), version: 2, regions: vec![pinned.clone()] });
-    let versions: Vec<_> = state.directory().releases(&at, 0..u64::MAX).map(|r| r.version).collect();
-    assert_eq!(versions.len(), RELEASES_KEPT);
-    assert_eq!(state.directory().served(&at, &pinned).unwrap().version, 2);
+
+    cluster.done(serve_in_eu(2));
+    let directory = cluster.state.directory();
+    assert_eq!(directory.releases(&shop(), 0..u64::MAX).count(), MAX_RELEASES);
+    assert_eq!(directory.served(&shop(), &"eu".parse().unwrap()).unwrap().version, 2);
 }
 
-/// All rows but the memory of requests and the audit chain, which a refusal adds to.
+/// The rows that a refusal must not change.
 fn decided(state: &State) -> Vec<(Vec<u8>, Vec<u8>)> {
     let remembers = |key: &[u8]| {
         matches!(RowKey::decode(key).unwrap(), RowKey::Request(_) | RowKey::Audit(_) | RowKey::AuditHead)
@@ -251,134 +228,75 @@ fn decided(state: &State) -> Vec<(Vec<u8>, Vec<u8>)> {
 }
 
 #[test]
-fn refusals_name_the_thing() {
-    use meridian_model::limits::OVERLAP_MS;
-    let at = EnvironmentRef::parse("web", "prod").unwrap();
-    let mut state = State::default();
-    let mut id = 0u128;
+fn refusal_names_its_subject_and_changes_nothing() {
+    use meridian_model::bounds::MAX_OVERLAP_MS;
+    let mut cluster = Cluster::default();
     let mut check = |mutation, expected: &str| {
-        id += 1;
-        let request_id = Some(RequestId(id.to_be_bytes()));
-        let before = decided(&state);
-        let outcome = state
-            .apply(Command { request_id, actor: String::new(), origin: String::new(), time_ms: 1, mutation })
-            .outcome;
-        let said = match &outcome {
+        let before = decided(&cluster.state);
+        let said = match cluster.apply(mutation).outcome {
             Outcome::Refused(refusal) => {
-                assert_eq!(decided(&state), before, "a refusal changes nothing");
+                assert_eq!(decided(&cluster.state), before, "a refusal changes nothing");
                 refusal.to_string()
             }
             other => format!("{other:?}"),
         };
         assert!(said.starts_with(expected), "{said:?} should start with {expected:?}");
     };
-    let project = || at.project.clone();
-    let publish = |expect_version| Mutation::Publish {
-        environment: at.clone(),
-        document: Document::seal(Format::Json, "{}".into()),
-        expect_version,
-        message: String::new(),
-        keep_format: false,
-    };
-    let rollback = |to_version| Mutation::Rollback {
-        environment: at.clone(),
-        to_version,
-        expect_version: None,
-        message: String::new(),
-    };
-    let environment = || Mutation::CreateEnvironment { environment: at.clone() };
-    let key = || Mutation::CreateKey {
-        environment: at.clone(),
-        hash: KeyHash([1; 32]),
-        prefix: String::new(),
-        label: String::new(),
-        valid_for_ms: None,
-    };
-    let operator = |hash: u8, projects: &[&str]| Mutation::CreateOperator {
-        hash: KeyHash([hash; 32]),
-        prefix: String::new(),
-        name: "ada".into(),
-        role: Role::Admin,
-        projects: projects.iter().map(|name| name.parse().unwrap()).collect(),
-        valid_for_ms: None,
-    };
-    let limit =
-        |target| Mutation::SetLimit { target, quota: Some(LimitQuota { requests_per_1000_s: 1, burst: 1 }) };
-    let id = KeyHash([1; 32]).id();
-    let rotate_key = |overlap_ms| {
-        let (hash, prefix) = (KeyHash([1; 32]), String::new());
-        Mutation::RotateKey { id, hash, prefix, overlap_ms, valid_for_ms: None }
-    };
-    let rotate_operator = |id, hash: u8| {
-        let (hash, prefix) = (KeyHash([hash; 32]), String::new());
-        Mutation::RotateOperator { id, hash, prefix, overlap_ms: 0, valid_for_ms: None }
-    };
-    check(environment(), "project web does not exist");
-    check(Mutation::CreateProject { project: project() }, "Done");
-    check(Mutation::CreateProject { project: project() }, "project web exists already");
-    check(publish(None), "environment web/prod does not exist");
+    let environment = || Mutation::CreateEnvironment { environment: shop() };
+    let quota = |target| Mutation::SetQuota { target, quota: QuotaOverride::new(1.0, 1).ok() };
+
+    check(environment(), "project shop does not exist");
+    check(new_project("shop"), "Done");
+    check(new_project("shop"), "project shop exists already");
+    check(publish("{}", None), "environment shop/live does not exist");
     check(environment(), "Done");
-    check(environment(), "environment web/prod exists already");
-    check(publish(Some(1)), "web/prod is at version 0, not 1");
-    check(rollback(1), "web/prod has no version 1");
-    check(publish(Some(0)), "Published { version: 1");
-    check(publish(Some(0)), "web/prod is at version 1, not 0");
-    check(rollback(0), "web/prod has no earlier version");
+    check(environment(), "environment shop/live exists already");
+    check(publish("{}", Some(1)), "shop/live is at version 0, not 1");
+    check(rollback(1), "shop/live has no version 1");
+    check(publish("{}", Some(0)), "Published { version: 1");
+    check(publish("{}", Some(0)), "shop/live is at version 1, not 0");
+    check(rollback(0), "shop/live has no earlier version");
     check(rollback(1), "Published { version: 2");
     check(rollback(0), "Published { version: 3");
-    check(limit(LimitTarget::Key(id)), "key 0101010101010101 does not exist");
-    check(rotate_key(0), "key 0101010101010101 does not exist");
-    check(key(), "Done");
-    check(key(), "key 0101010101010101 exists already");
-    check(operator(1, &[]), "key 0101010101010101 exists already");
-    check(rotate_key(0), "key 0101010101010101 exists already");
-    check(rotate_key(OVERLAP_MS + 1), "the limit of 7776000000 milliseconds of overlap is reached");
-    check(limit(LimitTarget::Key(id)), "Done");
-    check(limit(LimitTarget::Project("shop".parse().unwrap())), "project shop does not exist");
-    check(operator(2, &["web", "shop"]), "project shop does not exist");
-    check(operator(2, &["web", "web"]), "Done");
-    check(operator(2, &[]), "operator 0202020202020202 exists already");
-    check(rotate_operator(KeyHash([2; 32]).id(), 1), "key 0101010101010101 exists already");
-    check(rotate_operator(KeyHash([3; 32]).id(), 4), "operator 0303030303030303 does not exist");
-    check(Mutation::RevokeOperator { id }, "operator 0101010101010101 does not exist");
-    check(Mutation::RevokeKey { id: KeyHash([1; 32]).id() }, "Done");
-    check(Mutation::RevokeKey { id: KeyHash([1; 32]).id() }, "key 0101010101010101 does not exist");
+    check(quota(QuotaTarget::Key(id(1))), "key 0101010101010101 does not exist");
+    check(rotate_key(1, 1, 0), "key 0101010101010101 does not exist");
+    check(new_key(1, None), "Done");
+    check(new_key(1, None), "key 0101010101010101 exists already");
+    check(new_operator(1, vec![], None), "key 0101010101010101 exists already");
+    check(rotate_key(1, 1, 0), "key 0101010101010101 exists already");
+    check(rotate_key(1, 1, MAX_OVERLAP_MS + 1), "the limit of 7776000000 milliseconds of overlap is reached");
+    check(quota(QuotaTarget::Key(id(1))), "Done");
+    check(quota(QuotaTarget::Project("web".parse().unwrap())), "project web does not exist");
+    check(new_operator(2, names(&["web", "shop"]), None), "project web does not exist");
+    check(new_operator(2, names(&["shop", "shop"]), None), "Done");
+    check(new_operator(2, vec![], None), "operator 0202020202020202 exists already");
+    check(rotate_operator(2, 1, 0, None), "key 0101010101010101 exists already");
+    check(rotate_operator(3, 4, 0, None), "operator 0303030303030303 does not exist");
+    check(Mutation::RevokeOperator { id: id(1) }, "operator 0101010101010101 does not exist");
+    check(Mutation::RevokeKey { id: id(1) }, "Done");
+    check(Mutation::RevokeKey { id: id(1) }, "key 0101010101010101 does not exist");
 }
 
 #[test]
-fn a_settled_request_is_not_done_later_and_a_done_one_stays_done() {
-    let mut state = State::default();
-    let mut apply = |id: u8, mutation| {
-        let request_id = Some(RequestId([id; 16]));
-        state
-            .apply(Command { request_id, actor: String::new(), origin: String::new(), time_ms: 1, mutation })
-            .outcome
-    };
-    let create = |name: &str| Mutation::CreateProject { project: name.parse().unwrap() };
+fn settle_abandons_only_undecided_request() {
+    let mut cluster = Cluster::default();
+    let mut apply = |id, mutation| cluster.apply_as(id, mutation).outcome;
     let abandoned = Outcome::Refused(meridian_model::Refusal::Abandoned);
-    assert_eq!(apply(1, create("early")), Outcome::Done);
+    assert_eq!(apply(1, new_project("early")), Outcome::Done);
     assert_eq!(apply(1, Mutation::Settle), Outcome::Done, "it was done before");
     assert_eq!(apply(2, Mutation::Settle), abandoned);
-    assert_eq!(apply(2, create("late")), abandoned, "an attempt that arrives late is refused");
+    assert_eq!(apply(2, new_project("late")), abandoned, "an attempt that arrives late is refused");
     assert_eq!(apply(2, Mutation::Settle), abandoned);
-    assert!(state.directory().project(&"late".parse().unwrap()).is_none());
+    assert!(cluster.state.directory().project(&"late".parse().unwrap()).is_none());
 }
 
 #[test]
-fn the_fleet_remembers_who_is_out_and_who_left() {
-    let mut state = State::default();
-    let mut id = 0u128;
+fn fleet_tracks_drained_and_retired_nodes() {
+    let mut cluster = Cluster::default();
     let mut apply = |mutation| {
-        id += 1;
-        let request_id = Some(RequestId(id.to_be_bytes()));
-        state.apply(Command {
-            request_id,
-            actor: "ada".into(),
-            origin: String::new(),
-            time_ms: id as u64,
-            mutation,
-        });
-        let fleet = state.directory().fleet().clone();
+        cluster.now_ms += 1;
+        cluster.done(mutation);
+        let fleet = cluster.state.directory().fleet().clone();
         (
             fleet.drained().collect::<Vec<_>>(),
             fleet.events().map(|(_, e)| e.text.clone()).collect::<Vec<_>>(),
@@ -395,9 +313,9 @@ fn the_fleet_remembers_who_is_out_and_who_left() {
     let (drained, events, fleet) = apply(Mutation::Retire { nodes: vec![3] });
     assert_eq!((drained, events.last().unwrap().as_str()), (vec![2], "node 3 left the cluster for good"));
     assert_eq!((fleet.retired_at_ms(3), fleet.retired_at_ms(2)), (Some(4), None));
-    for _ in 0..meridian_model::limits::EVENTS_KEPT {
+    for _ in 0..meridian_model::bounds::MAX_EVENTS {
         apply(Mutation::Note { text: "more".into() });
     }
     let (_, events, _) = apply(Mutation::Drain { nodes: vec![2], undrain: false });
-    assert_eq!((events.len(), events[0].as_str()), (meridian_model::limits::EVENTS_KEPT, "more"));
+    assert_eq!((events.len(), events[0].as_str()), (meridian_model::bounds::MAX_EVENTS, "more"));
 }

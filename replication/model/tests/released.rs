@@ -1,5 +1,5 @@
-//! Logs that earlier versions decided, each with the state that came of it. A node of today must come to the same state, and
-//! write those commands as they are there: nodes of both versions share a cluster while it is upgraded, and on the way back.
+//! Replays logs of released versions. This build must reach the same state and encode the same commands,
+//! because both versions share a cluster during an upgrade or a downgrade.
 #![allow(clippy::unwrap_used)]
 
 mod commands;
@@ -12,15 +12,15 @@ use meridian_proto::formats;
 use proptest::strategy::{Strategy as _, ValueTree as _};
 use proptest::test_runner::TestRunner;
 
-/// In each file: the state's digest (32 bytes), its number of rows, and then the commands, each behind its length. Numbers have 8
-/// bytes, big-endian.
+/// Commands per file. A file has the state's digest (16 bytes), its row count, and then the length-prefixed
+/// commands. Numbers are big-endian `u64`.
 const COMMANDS: usize = 1_000;
 
 fn file(version: u32) -> String {
     format!("{}/tests/released/state-{version}.zst", env!("CARGO_MANIFEST_DIR"))
 }
 
-/// The state that a log ends in, of which each command was decoded and encoded again.
+/// Applies a log, and checks that each command encodes to the same bytes.
 fn replay(mut log: &[u8]) -> Tally {
     let mut state = State::default();
     while let Some((length, rest)) = log.split_first_chunk() {
@@ -38,7 +38,7 @@ fn replay(mut log: &[u8]) -> Tally {
 }
 
 #[test]
-fn the_log_of_every_version_gives_the_state_that_it_gave() {
+fn released_logs_replay_to_same_state() {
     for version in 1..=formats::STATE {
         let bytes = zstd::decode_all(std::fs::File::open(file(version)).unwrap()).unwrap();
         let (digest, rest) = bytes.split_first_chunk().unwrap();
@@ -56,7 +56,7 @@ fn write_the_log_of_this_version() {
     let mut log = Vec::new();
     for nth in 0..COMMANDS {
         let mut command = commands::command().new_tree(&mut runner).unwrap().current();
-        // One in ten is asked under the id of the one before.
+        // Every tenth command reuses the previous request id.
         let id = (nth - usize::from(nth % 10 == 9)) as u128;
         command.request_id = command.request_id.map(|_| RequestId(id.to_be_bytes()));
         let body = wire::encode_command(&command);

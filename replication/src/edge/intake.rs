@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use meridian_model::row::{MalformedKey, RowKey};
+use meridian_model::row::{RowKey, RowKeyError};
 use meridian_model::{Digest, Document, EnvironmentRef, Name, wire};
 use meridian_proto::relay::FollowResponse;
 
@@ -13,9 +13,9 @@ use crate::reads::catalog::{Served, View};
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
     #[error(transparent)]
-    Key(#[from] MalformedKey),
+    Key(#[from] RowKeyError),
     #[error("a row or a document is malformed")]
-    Malformed(#[from] wire::Malformed),
+    Malformed(#[from] wire::DecodeError),
     #[error("the document that {0} serves did not come")]
     NoDocument(EnvironmentRef),
 }
@@ -57,13 +57,13 @@ impl Intake {
             let key = RowKey::decode(&row.key)?;
             match row.body {
                 Some(body) => self.view.directory.put_row(&key, &body)?,
-                None => self.view.directory.remove_excerpt_row(&key),
+                None => self.view.directory.remove_row(&key),
             }
             self.changed.insert(row.key.into());
         }
         let Some(position) = message.position else { return Ok(None) };
         self.view.revision = position.revision;
-        self.view.directory.turn_clock(position.fresh_as_of_ms);
+        self.view.directory.set_clock(position.fresh_as_of_ms);
         let changed = std::mem::take(&mut self.changed);
         for key in &changed {
             if let RowKey::Environment(at) = RowKey::decode(key)? {

@@ -5,7 +5,7 @@ use std::net::TcpListener;
 
 use meridian_model::credential::Role;
 use meridian_model::{
-    Digest, Document, EnvironmentRef, Format, KeyHash, LimitQuota, LimitTarget, Mutation, RequestId,
+    Digest, Document, EnvironmentRef, Format, KeyHash, Mutation, QuotaOverride, QuotaTarget, RequestId,
 };
 use tempfile::TempDir;
 
@@ -133,7 +133,7 @@ async fn relays_in_a_row_serve_what_the_member_serves() {
         projects: vec![project()],
         valid_for_ms: None,
     };
-    let quota = Some(LimitQuota { requests_per_1000_s: 7_000, burst: 9 });
+    let quota = Some(QuotaOverride { requests_per_1000_s: 7_000, burst: 9 });
     let rollback = Mutation::Rollback {
         environment: at("live"),
         to_version: 1,
@@ -144,7 +144,7 @@ async fn relays_in_a_row_serve_what_the_member_serves() {
     for (mutation, documents) in [
         (key, 1),
         (operator, 0),
-        (Mutation::SetLimit { target: LimitTarget::Project(project()), quota }, 0),
+        (Mutation::SetQuota { target: QuotaTarget::Project(project()), quota }, 0),
         (publish("live", "{}"), 1),
         (publish("test", "{}"), 1),
         (rollback, 1),

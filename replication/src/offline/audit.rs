@@ -189,7 +189,7 @@ struct Kept {
     /// By number.
     rows: Vec<(u64, Vec<u8>)>,
     /// `None` if the row is missing; an error if it is no head.
-    head: Option<Result<Head, wire::Malformed>>,
+    head: Option<Result<Head, wire::DecodeError>>,
     /// Why reading ended before the last row.
     stopped: Option<String>,
 }

@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use meridian_model::limits::{OVERLAP_MS, TEXT_BYTES};
+use meridian_model::bounds::{MAX_OVERLAP_MS, MAX_TEXT_BYTES};
 use meridian_model::{Mutation, Outcome, RequestId};
 use meridian_replication::{Committed, ProposeError};
 use tonic::Status;
@@ -61,9 +61,9 @@ fn parse_request_id(given: &str) -> Result<RequestId, Status> {
 
 /// A text for people: bounded, and without control characters, which would speak to the terminal it is shown on.
 pub(super) fn text(what: &str, given: String) -> Result<String, Status> {
-    if given.len() > TEXT_BYTES {
+    if given.len() > MAX_TEXT_BYTES {
         return Err(Status::invalid_argument(format!(
-            "{what} has {} bytes: at most {TEXT_BYTES} are kept",
+            "{what} has {} bytes: at most {MAX_TEXT_BYTES} are kept",
             given.len()
         )));
     }
@@ -87,9 +87,9 @@ pub(super) fn validity(asked_ms: Option<u64>) -> Result<Option<u64>, Status> {
 
 /// How long something stays valid beside what takes its place.
 pub(super) fn overlap(asked_ms: u64) -> Result<u64, Status> {
-    if asked_ms > OVERLAP_MS {
+    if asked_ms > MAX_OVERLAP_MS {
         return Err(Status::invalid_argument(format!(
-            "overlap_ms is {asked_ms}: give at most {OVERLAP_MS}, which is 90 days; what should be valid for longer is \
+            "overlap_ms is {asked_ms}: give at most {MAX_OVERLAP_MS}, which is 90 days; what should be valid for longer is \
              not being replaced"
         )));
     }
@@ -117,10 +117,10 @@ mod tests {
 
     #[test]
     fn texts_are_bounded_and_plain() {
-        for good in ["", "why ✓", "two\nlines\tand a tab", &"x".repeat(TEXT_BYTES)] {
+        for good in ["", "why ✓", "two\nlines\tand a tab", &"x".repeat(MAX_TEXT_BYTES)] {
             assert_eq!(text("message", good.to_owned()).unwrap(), good);
         }
-        for bad in ["nul\0", "\u{1b}[2J", "\u{9b}", &"x".repeat(TEXT_BYTES + 1)] {
+        for bad in ["nul\0", "\u{1b}[2J", "\u{9b}", &"x".repeat(MAX_TEXT_BYTES + 1)] {
             let refused = text("message", bad.to_owned()).unwrap_err();
             assert_eq!(refused.code(), Code::InvalidArgument);
             assert!(refused.message().starts_with("message has "), "{}", refused.message());
@@ -143,7 +143,9 @@ mod tests {
             let expected = if kept { Ok(asked_ms) } else { Err(Code::InvalidArgument) };
             assert_eq!(refused(validity(asked_ms)), expected, "{asked_ms:?}");
         }
-        for (asked_ms, kept) in [(0, true), (OVERLAP_MS, true), (OVERLAP_MS + 1, false), (u64::MAX, false)] {
+        for (asked_ms, kept) in
+            [(0, true), (MAX_OVERLAP_MS, true), (MAX_OVERLAP_MS + 1, false), (u64::MAX, false)]
+        {
             assert_eq!(overlap(asked_ms).is_ok(), kept, "{asked_ms}");
         }
     }

@@ -1,6 +1,6 @@
 //! The limits that single projects and keys have of their own.
 
-use meridian_model::limit::{LimitQuota, LimitTarget};
+use meridian_model::quota::{QuotaOverride, QuotaTarget};
 use meridian_model::state::Directory;
 use meridian_model::{KeyId, Mutation};
 use meridian_proto::admin::{
@@ -17,22 +17,22 @@ impl Caller {
         let change = self.change(&asked.request_id)?;
         let target = match &asked.target {
             Some(set_limit_request::Target::Project(name)) => {
-                LimitTarget::Project(lookup::name("project", name)?)
+                QuotaTarget::Project(lookup::name("project", name)?)
             }
-            Some(set_limit_request::Target::Key(id)) => LimitTarget::Key(lookup::id(id)?),
+            Some(set_limit_request::Target::Key(id)) => QuotaTarget::Key(lookup::id(id)?),
             None => return Err(Status::invalid_argument("no target is named: name a project or a key")),
         };
         let quota = asked.quota.map(parse).transpose()?;
-        change.commit(Mutation::SetLimit { target: target.clone(), quota }).await?;
+        change.commit(Mutation::SetQuota { target: target.clone(), quota }).await?;
         let view = self.handle().catalog().view();
         Ok(SetLimitResponse { limit: Some(shown(&view.directory, &target, quota)) })
     }
 
     pub(super) fn list_limits(&self) -> Result<ListLimitsResponse, Status> {
         let view = self.view()?;
-        let limits = view.directory.limits().filter(|(target, _)| match target {
-            LimitTarget::Project(name) => self.sees(name),
-            LimitTarget::Key(id) => {
+        let limits = view.directory.quotas().filter(|(target, _)| match target {
+            QuotaTarget::Project(name) => self.sees(name),
+            QuotaTarget::Key(id) => {
                 view.directory.key_by_id(*id).is_some_and(|key| self.sees(&key.environment.project))
             }
         });
@@ -45,18 +45,18 @@ impl Caller {
 }
 
 /// A quota that makes sense to the limiter, and in thousandths to the state.
-fn parse(asked: admin::Quota) -> Result<LimitQuota, Status> {
+fn parse(asked: admin::Quota) -> Result<QuotaOverride, Status> {
     let refused = |error: &dyn std::fmt::Display| Status::invalid_argument(format!("quota: {error}"));
     let sensible = Quota::new(asked.requests_per_second, asked.burst.into());
     sensible.map_err(|error| refused(&error))?;
-    LimitQuota::new(asked.requests_per_second, asked.burst).map_err(|error| refused(&error))
+    QuotaOverride::new(asked.requests_per_second, asked.burst).map_err(|error| refused(&error))
 }
 
-fn shown(directory: &Directory, target: &LimitTarget, quota: Option<LimitQuota>) -> admin::Limit {
+fn shown(directory: &Directory, target: &QuotaTarget, quota: Option<QuotaOverride>) -> admin::Limit {
     let environment = |id: &KeyId| Some(directory.key_by_id(*id)?.environment.to_string());
     let (target, environment) = match target {
-        LimitTarget::Project(name) => (limit::Target::Project(name.to_string()), None),
-        LimitTarget::Key(id) => (limit::Target::Key(id.to_string()), environment(id)),
+        QuotaTarget::Project(name) => (limit::Target::Project(name.to_string()), None),
+        QuotaTarget::Key(id) => (limit::Target::Key(id.to_string()), environment(id)),
     };
     let quota = quota
         .map(|quota| admin::Quota { requests_per_second: quota.requests_per_second(), burst: quota.burst });

@@ -3,7 +3,7 @@
 //! Nobody gives more than they have: not more projects and not a higher role, which the table of rights sees to, and not
 //! for longer than they were given themselves.
 
-use meridian_model::credential::{Operator, admit_operator_name, admit_secret};
+use meridian_model::credential::{Operator, parse_operator_name, parse_secret};
 use meridian_model::{KeyHash, KeyId, Mutation, Name, Refusal, Role};
 use meridian_proto::admin::{
     self, CreateOperatorRequest, CreateOperatorResponse, ListOperatorsResponse, RevokeOperatorRequest,
@@ -29,7 +29,7 @@ impl Caller {
     ) -> Result<CreateOperatorResponse, Status> {
         let change = self.change(&asked.request_id)?;
         let name =
-            admit_operator_name(&asked.name).map_err(|error| Status::invalid_argument(error.to_string()))?;
+            parse_operator_name(&asked.name).map_err(|error| Status::invalid_argument(error.to_string()))?;
         let role = wire::parse_role(asked.role).ok_or_else(|| {
             Status::invalid_argument(
                 "role is none that this node knows: use reader, publisher, admin or edge",
@@ -98,7 +98,7 @@ impl Caller {
     /// is said there, whatever the table said.
     pub(super) fn new_secret(&self, given: &str) -> Result<(KeyHash, String), Status> {
         let (hash, prefix) =
-            admit_secret(given).map_err(|error| Status::invalid_argument(error.to_string()))?;
+            parse_secret(given).map_err(|error| Status::invalid_argument(error.to_string()))?;
         match self.configured(hash.id()) {
             Some(operator) => Err(status::refusal(&Refusal::Exists(operator.to_string()))),
             None => Ok((hash, prefix)),

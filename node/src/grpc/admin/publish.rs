@@ -1,7 +1,7 @@
 //! Publishing a document, and bringing an old one back.
 
 use bytes::Bytes;
-use meridian_model::validate::{self, Finding};
+use meridian_model::formats::{self, Finding};
 use meridian_model::{
     Document, EnvironmentRef, Format, Mutation, Outcome, Refusal, Release, RequestId, Version,
 };
@@ -187,7 +187,7 @@ struct Admitted {
 }
 
 fn admit(format: Format, plain: Bytes) -> Result<Admitted, Status> {
-    let report = validate::check(format, &plain);
+    let report = formats::check(format, &plain);
     if !report.is_accepted() {
         let errors: Vec<Finding> = report.errors().cloned().collect();
         return Err(status::invalid_document(&errors));

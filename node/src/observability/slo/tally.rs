@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use foldhash::quality::RandomState;
-use meridian_model::{Name, limits};
+use meridian_model::{Name, bounds};
 use parking_lot::RwLock;
 use tonic::Code;
 
@@ -138,7 +138,7 @@ impl Tally {
             return add(answers);
         }
         let mut projects = self.0.projects.write();
-        match projects.len() < limits::PROJECTS {
+        match projects.len() < bounds::MAX_PROJECTS {
             true => add(projects.entry(project.clone()).or_default()),
             false => add(&self.0.others),
         }

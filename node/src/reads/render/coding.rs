@@ -63,7 +63,7 @@ mod tests {
     use std::io::Read;
 
     use meridian_model::Format;
-    use meridian_model::limits::DOCUMENT_BYTES;
+    use meridian_model::bounds::MAX_DOCUMENT_BYTES;
 
     use super::*;
 
@@ -90,7 +90,7 @@ mod tests {
         // Noise is stored unpacked, and the largest document needs the largest window.
         let mut random = fastrand::Rng::with_seed(7);
         let noise: Vec<u8> = (0..2_000).map(|_| random.u8(..)).collect();
-        let large: Vec<u8> = (0..DOCUMENT_BYTES).map(|_| random.u8(b'a'..b'e')).collect();
+        let large: Vec<u8> = (0..MAX_DOCUMENT_BYTES).map(|_| random.u8(b'a'..b'e')).collect();
         for plain in [Vec::new(), b"{}".to_vec(), noise, large] {
             let document = Document::seal(Format::Json, Bytes::from(plain.clone()));
             for coding in [Coding::Identity, Coding::Gzip, Coding::Zstd] {

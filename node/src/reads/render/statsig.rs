@@ -10,11 +10,11 @@
 //!   publishes it. The check at publish warns about it.
 //! - Whitespace between top-level members is not kept.
 //!
-//! It grows by [`STATSIG_ENVELOPE_BYTES`](meridian_model::validate::STATSIG_ENVELOPE_BYTES) at most.
+//! It grows by [`STATSIG_ENVELOPE_BYTES`](meridian_model::formats::STATSIG_ENVELOPE_BYTES) at most.
 
 use std::fmt::{self, Write as _};
 
-use meridian_model::validate::STATSIG_ENVELOPE_BYTES;
+use meridian_model::formats::STATSIG_ENVELOPE_BYTES;
 use serde::Deserialize;
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
@@ -45,7 +45,7 @@ pub enum Error {
 
 /// Renders a published project as the release of this time.
 ///
-/// Takes three passes over the text and builds no tree. A document that `validate::check` accepts always renders.
+/// Takes three passes over the text and builds no tree. A document that `formats::check` accepts always renders.
 pub fn render(document: &[u8], time_ms: u64) -> Result<String, Error> {
     let text = std::str::from_utf8(document)?;
     let checksum = checksum(document, time_ms);

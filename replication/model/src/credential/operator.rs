@@ -1,25 +1,23 @@
-//! Operators: who may change what. Those of the cluster's own table; a node's configuration may name others.
+//! Operators stored in the cluster, and their roles. A node's configuration can name further operators.
 
 use std::fmt;
 
+use crate::bounds;
 use crate::ids::{KeyHash, Name, beginning_of};
-use crate::limits;
 
-/// What an operator may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Role {
-    /// Follow the state, to serve elsewhere what is served here. Nothing else, and nobody else may but [`Role::Admin`].
+    /// May only replicate the state to an edge. Of the other roles, only [`Role::Admin`] includes this.
     Edge,
-    /// Look: configs, releases, status.
+    /// May read configs, releases and status.
     Reader,
-    /// Publish and roll back, too.
+    /// May also publish and roll back.
     Publisher,
-    /// Everything.
+    /// May do everything.
     Admin,
 }
 
 impl Role {
-    /// As operators write it.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Edge => "edge",
@@ -29,7 +27,7 @@ impl Role {
         }
     }
 
-    /// Whether who has this role may do what `other` may.
+    /// Whether this role has all rights of `other`.
     pub fn includes(self, other: Self) -> bool {
         match self {
             Self::Edge => other == Self::Edge,
@@ -46,28 +44,24 @@ impl fmt::Display for Role {
     }
 }
 
-/// An operator's token as the cluster keeps it: without the token.
+/// A stored operator. The token is never stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operator {
-    /// SHA-256 of the token.
     pub hash: KeyHash,
-    /// Who it is for.
     pub name: String,
     /// Visible start of the token, for recognition.
     pub prefix: String,
-    /// What they may do.
     pub role: Role,
-    /// Where; sorted. Empty: in every project, and to the cluster itself.
+    /// Sorted. Empty for all projects and the cluster.
     pub projects: Vec<Name>,
-    /// Unix milliseconds.
     pub created_at_ms: u64,
-    /// Unix milliseconds; the first tick from then on takes it away. `None`: until it is revoked.
+    /// The first tick at or after this time removes the operator.
     pub expires_at_ms: Option<u64>,
 }
 
 impl Operator {
-    /// Whether they may do what this role may, to this project. `None` stands for what concerns the cluster: only those
-    /// may who are not held to projects.
+    /// Whether the operator has `role` in `project`. `None` means the cluster, which requires an operator
+    /// without a project list.
     pub fn may(&self, role: Role, project: Option<&Name>) -> bool {
         let in_scope =
             self.projects.is_empty() || project.is_some_and(|project| self.projects.contains(project));
@@ -75,18 +69,16 @@ impl Operator {
     }
 }
 
-/// Why a text cannot be an operator's name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{0:?} cannot be an operator's name: use 1 to {max} characters, with no space at the ends and none that cannot be seen",
-    max = limits::OPERATOR_NAME_CHARACTERS
+    max = bounds::MAX_OPERATOR_NAME_CHARACTERS
 )]
 pub struct OperatorNameError(String);
 
-/// Checks what an operator is to be called.
-pub fn admit_operator_name(name: &str) -> Result<String, OperatorNameError> {
-    let characters = name.chars().take(limits::OPERATOR_NAME_CHARACTERS + 1).count();
-    let fits = (1..=limits::OPERATOR_NAME_CHARACTERS).contains(&characters);
+pub fn parse_operator_name(name: &str) -> Result<String, OperatorNameError> {
+    let characters = name.chars().take(bounds::MAX_OPERATOR_NAME_CHARACTERS + 1).count();
+    let fits = (1..=bounds::MAX_OPERATOR_NAME_CHARACTERS).contains(&characters);
     if fits && name.trim() == name && !name.chars().any(char::is_control) {
         Ok(name.to_owned())
     } else {
@@ -100,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_may_do_what() {
+    fn operator_rights_follow_role_and_projects() {
         let [shop, web]: [Name; 2] = ["shop", "web"].map(|name| name.parse().unwrap());
         let of = |role, projects: &[&Name]| Operator {
             hash: KeyHash([0; 32]),
@@ -122,7 +114,7 @@ mod tests {
         check(&scoped, Role::Admin, Some(&shop), true);
         check(&scoped, Role::Reader, Some(&web), false);
         check(&scoped, Role::Reader, None, false);
-        // A copy of the state is not for whoever looks at it, and who keeps one has no other business.
+        // The edge role is disjoint from reader and publisher.
         let edge = of(Role::Edge, &[]);
         for role in [Role::Reader, Role::Publisher, Role::Admin] {
             check(&edge, role, Some(&shop), false);
@@ -133,12 +125,12 @@ mod tests {
     }
 
     #[test]
-    fn names_of_operators_can_be_seen() {
+    fn operator_name_must_be_short_and_printable() {
         for good in ["a", "Ada Lovelace", "ci@web", &"ä".repeat(64)] {
-            assert_eq!(admit_operator_name(good).unwrap(), good);
+            assert_eq!(parse_operator_name(good).unwrap(), good);
         }
         for bad in ["", " ", " ada", "ada\n", "a\u{1b}[2Jb", &"x".repeat(65), &"x".repeat(10 << 20)] {
-            assert!(admit_operator_name(bad).unwrap_err().to_string().len() < 400, "{bad:.20?}");
+            assert!(parse_operator_name(bad).unwrap_err().to_string().len() < 400, "{bad:.20?}");
         }
     }
 }

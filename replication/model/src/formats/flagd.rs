@@ -1,12 +1,14 @@
-//! flagd flag sets.
+//! Rules for flagd flag sets.
 //!
-//! Providers disagree about bad documents: one rejects the set for what another skips, and `{}` wipes the flags
-//! of all of them. What any of them rejects or skips is an error here. Tried with those for Python and Node.
+//! Providers disagree about bad documents: one rejects the set where another skips a flag, and `{}` wipes the
+//! flags of all. Anything that a provider rejects or skips is an error. Tested with the Python and Node
+//! providers.
+
+mod logic;
 
 use std::borrow::Cow;
 
 use super::json::{Kind, Node};
-use super::logic;
 use super::path::{Path, Quoted};
 use super::shape::{Field, OBJECT, Rules, SCALAR, STRING, Shape, optional, required};
 use super::{Findings, rule};
@@ -32,7 +34,7 @@ static FLAG: [Field; 5] = [
     optional("metadata", Shape::Map(&SCALAR)),
 ];
 
-/// Null is no value of any type that an application can ask for.
+/// Null is not a value of any type that an application can request.
 const VARIANT: Shape = Shape::Of(&[Kind::Bool, Kind::Number, Kind::String, Kind::Array, Kind::Object]);
 
 /// The Python provider rejects the whole set for any other member of a flag.
@@ -72,7 +74,6 @@ pub(super) fn check(root: Node<'_>, findings: &mut Findings) {
     }
 }
 
-/// Of the set or of a flag.
 fn check_metadata(of: Node<'_>, path: &Path<'_>, findings: &mut Findings) {
     if of.member("metadata").is_some_and(|metadata| metadata.member("").is_some()) {
         let text = format_args!("a key of metadata is empty: the whole set is rejected for it");
@@ -80,7 +81,8 @@ fn check_metadata(of: Node<'_>, path: &Path<'_>, findings: &mut Findings) {
     }
 }
 
-/// Gives their names. Providers put them into the text of the flags, one after the other, as patterns are replaced.
+/// Returns the evaluators' names. Providers substitute evaluators into the flags' text in order, by regular
+/// expression.
 fn check_evaluators<'a>(root: Node<'a>, findings: &mut Findings) -> Vec<Cow<'a, str>> {
     let path = &Path::Root.key("$evaluators");
     let evaluators = root.member("$evaluators").map_or_else(Vec::new, Node::members);
@@ -99,16 +101,17 @@ fn check_evaluators<'a>(root: Node<'a>, findings: &mut Findings) -> Vec<Cow<'a, 
     names
 }
 
-/// The Python provider takes a backslash for an escape, which it also makes of whatever is not ASCII, and then stops to
-/// listen for good; the one for Node takes some characters after `$` for an order.
+/// Whether a rule is safe as a regex replacement. The Python provider treats backslashes as escapes, also
+/// those that it generates for non-ASCII text, and then stops listening for good. The Node provider expands
+/// some `$` patterns.
 fn survives_replacing(rule: &str) -> bool {
     let bytes = rule.as_bytes();
-    let is_order = |pair: &[u8]| match pair {
+    let is_special = |pair: &[u8]| match pair {
         [b'\\', after] => !b"\"/".contains(after),
         [b'$', after] => b"$&`'".contains(after),
         _ => false,
     };
-    bytes.iter().all(|byte| byte.is_ascii() && *byte != 0x7f) && !bytes.windows(2).any(is_order)
+    bytes.iter().all(|byte| byte.is_ascii() && *byte != 0x7f) && !bytes.windows(2).any(is_special)
 }
 
 fn check_variants(flag: Node<'_>, path: &Path<'_>, findings: &mut Findings) {

@@ -1,5 +1,5 @@
-//! JSON as the checks see it: a document is read once as a whole, and after that each value only as far as a
-//! check asks. No tree is built, so memory stays near the size of the document whatever is in it.
+//! Rules for all JSON documents, and lazy access to their values. No tree is built, so memory stays near the
+//! size of the document.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -12,7 +12,7 @@ use serde_json::value::RawValue;
 use super::path::{Path, Quoted};
 use super::{Findings, rule};
 
-/// Reads a whole document: UTF-8, JSON no deeper than 127 levels, no key twice in an object. None if it is not JSON.
+/// Checks for UTF-8, JSON of at most 127 levels, and unique keys. `None` if the document is not JSON.
 pub(super) fn parse<'a>(document: &'a [u8], findings: &mut Findings) -> Option<Node<'a>> {
     let text = match std::str::from_utf8(document) {
         Ok(text) => text,
@@ -22,9 +22,14 @@ pub(super) fn parse<'a>(document: &'a [u8], findings: &mut Findings) -> Option<N
             return None;
         }
     };
-    let mut reader = serde_json::Deserializer::from_str(text);
-    let whole = Whole { path: &Path::Root, findings };
-    match whole.deserialize(&mut reader).and_then(|()| reader.end()) {
+    let walked = walk(text, &Path::Root, |path, event| {
+        // Parsers disagree about which of two equal keys counts.
+        if let Event::DuplicateKey(key) = event {
+            let text = format_args!("{} is in this object twice", Quoted(key));
+            findings.error(rule::JSON_DUPLICATE_KEY, path, text);
+        }
+    });
+    match walked {
         Ok(()) => Some(Node(text.trim_ascii())),
         Err(error) => {
             findings.error(rule::JSON_INVALID, &Path::Root, format_args!("{error}"));
@@ -33,13 +38,30 @@ pub(super) fn parse<'a>(document: &'a [u8], findings: &mut Findings) -> Option<N
     }
 }
 
-/// Visits every value. Parsers keep one of two equal keys, and not all keep the same one, so two are an error.
-struct Whole<'s> {
-    path: &'s Path<'s>,
-    findings: &'s mut Findings,
+pub(super) enum Event<'a> {
+    DuplicateKey(&'a str),
+    /// The key of an object with exactly one member, reported after its value.
+    SoleKey(&'a str),
+    String(&'a str),
 }
 
-impl<'de> DeserializeSeed<'de> for Whole<'_> {
+/// Visits every value of `text` in one pass. `path` is its place in the document.
+pub(super) fn walk(
+    text: &str,
+    path: &Path<'_>,
+    mut report: impl FnMut(&Path<'_>, Event<'_>),
+) -> serde_json::Result<()> {
+    let mut reader = serde_json::Deserializer::from_str(text);
+    Walk { path, report: &mut report }.deserialize(&mut reader)?;
+    reader.end()
+}
+
+struct Walk<'s, F> {
+    path: &'s Path<'s>,
+    report: &'s mut F,
+}
+
+impl<'de, F: FnMut(&Path<'_>, Event<'_>)> DeserializeSeed<'de> for Walk<'_, F> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
@@ -47,7 +69,7 @@ impl<'de> DeserializeSeed<'de> for Whole<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Whole<'_> {
+impl<'de, F: FnMut(&Path<'_>, Event<'_>)> Visitor<'de> for Walk<'_, F> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -55,15 +77,20 @@ impl<'de> Visitor<'de> for Whole<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<(), A::Error> {
-        let mut seen = BTreeSet::new();
+        // The first key stays outside of the set, so that an object with one member allocates nothing.
+        let Some(Key(first)) = object.next_key()? else { return Ok(()) };
+        object.next_value_seed(Walk { path: &self.path.key(&first), report: &mut *self.report })?;
+        let mut others = BTreeSet::new();
         while let Some(Key(key)) = object.next_key()? {
             let path = self.path.key(&key);
-            if seen.contains(&key) {
-                let text = format_args!("{} is in this object twice", Quoted(&key));
-                self.findings.error(rule::JSON_DUPLICATE_KEY, &path, text);
+            if key == first || others.contains(&key) {
+                (self.report)(&path, Event::DuplicateKey(&key));
             }
-            object.next_value_seed(Whole { path: &path, findings: self.findings })?;
-            seen.insert(key);
+            object.next_value_seed(Walk { path: &path, report: &mut *self.report })?;
+            others.insert(key);
+        }
+        if others.is_empty() {
+            (self.report)(&self.path.key(&first), Event::SoleKey(&first));
         }
         Ok(())
     }
@@ -71,14 +98,15 @@ impl<'de> Visitor<'de> for Whole<'_> {
     fn visit_seq<A: SeqAccess<'de>>(self, mut array: A) -> Result<(), A::Error> {
         for index in 0.. {
             let path = self.path.index(index);
-            if array.next_element_seed(Whole { path: &path, findings: self.findings })?.is_none() {
+            if array.next_element_seed(Walk { path: &path, report: &mut *self.report })?.is_none() {
                 break;
             }
         }
         Ok(())
     }
 
-    fn visit_str<E>(self, _: &str) -> Result<(), E> {
+    fn visit_str<E>(self, text: &str) -> Result<(), E> {
+        (self.report)(self.path, Event::String(text));
         Ok(())
     }
 
@@ -105,9 +133,8 @@ impl<'de> Visitor<'de> for Whole<'_> {
 
 /// A key that borrows from the document unless it has escapes.
 #[derive(Deserialize)]
-pub(super) struct Key<'a>(#[serde(borrow)] pub(super) Cow<'a, str>);
+struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
 
-/// The six types of JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Null,
@@ -136,7 +163,7 @@ impl fmt::Display for Kind {
 pub(super) struct Node<'a>(&'a str);
 
 impl<'a> Node<'a> {
-    /// As it is written in the document.
+    /// The source text.
     pub(super) fn text(self) -> &'a str {
         self.0
     }
@@ -152,7 +179,7 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// The members of an object, in document order; none of anything else.
+    /// The members of an object, in document order. Empty for other types.
     pub(super) fn members(self) -> Vec<(Cow<'a, str>, Self)> {
         self.read::<Members<'a>>(Kind::Object).map_or_else(Vec::new, |Members(members)| members)
     }
@@ -162,7 +189,7 @@ impl<'a> Node<'a> {
         self.members().into_iter().find(|(name, _)| name == key).map(|(_, node)| node)
     }
 
-    /// The items of an array; none of anything else.
+    /// The items of an array. Empty for other types.
     pub(super) fn items(self) -> Vec<Self> {
         let raw: Vec<&'a RawValue> = self.read(Kind::Array).unwrap_or_default();
         raw.into_iter().map(|item| Self(item.get())).collect()

@@ -1,12 +1,11 @@
-//! Where in a document something is, and how to quote it. Both are cut, so that a finding stays short whatever
-//! the document says.
+//! JSON paths and quotes for findings. Both are truncated, so that a finding stays short.
 
 use std::fmt::{self, Write as _};
 
 /// Characters of a key or a string that a finding shows.
 const SHOWN_CHARS: usize = 60;
 
-/// A place in a document, linked to the place around it: it costs nothing until it is written.
+/// A path as a linked list on the stack. It allocates nothing until it is displayed.
 #[derive(Clone, Copy)]
 pub(super) enum Path<'p> {
     Root,

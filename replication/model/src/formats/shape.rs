@@ -1,6 +1,4 @@
-//! A format's required and optional members and their types, as tables, and the one function that reads them.
-//!
-//! What a table cannot say (references between parts, one type among variants) is code in the format's file.
+//! Schema tables and their checker. Rules that a table cannot express are code in the format's module.
 
 use std::fmt;
 
@@ -8,18 +6,18 @@ use super::Findings;
 use super::json::{Kind, Node};
 use super::path::{Path, Quoted};
 
-/// What a value must look like.
+/// The schema of a value.
 #[derive(Clone, Copy)]
 pub(super) enum Shape {
     /// One of these types.
     Of(&'static [Kind]),
-    /// A number from the first to the second, both included.
+    /// A number in this inclusive range.
     Number(f64, f64),
-    /// A number without fraction and exponent, in the same way.
+    /// A number in this inclusive range, without fraction and exponent.
     Integer(i128, i128),
     /// One of these strings.
     OneOf(&'static [&'static str]),
-    /// A string; one that is not among these is a warning, since newer SDKs may know more.
+    /// A string. An unlisted one is only a warning, because newer SDKs may know it.
     Known(&'static [&'static str]),
     /// An array of such items.
     List(&'static Shape),
@@ -69,7 +67,7 @@ pub(super) const fn optional(name: &'static str, shape: Shape) -> Field {
     Field { name, required: false, shape }
 }
 
-/// The names under which one format's findings are known.
+/// One format's rule names for schema findings.
 pub(super) struct Rules {
     pub(super) missing_key: &'static str,
     pub(super) wrong_type: &'static str,
@@ -78,7 +76,7 @@ pub(super) struct Rules {
 }
 
 impl Rules {
-    /// Checks `node`, and all that `shape` says of what is in it.
+    /// Checks `node` recursively.
     pub(super) fn check(&self, shape: &Shape, node: Node<'_>, path: &Path<'_>, findings: &mut Findings) {
         let kinds = shape.kinds();
         if !kinds.contains(&node.kind()) {
@@ -154,7 +152,6 @@ impl Rules {
 }
 
 impl Shape {
-    /// The types that fit.
     fn kinds(&self) -> &'static [Kind] {
         match self {
             Self::Of(kinds) => kinds,

@@ -1,8 +1,8 @@
-//! Statsig projects: "download config specs", version 2.
+//! Rules for Statsig projects: "download config specs", version 2.
 //!
-//! SDKs drop the whole document for a malformed condition, a missing map or a wrongly typed top-level member, and
-//! drop one gate or config in silence where it is malformed. Both are errors here. `has_updates`, `time` and
-//! `checksum` at the top belong to the server, which overwrites them: whatever they say is accepted.
+//! SDKs drop the whole document for a malformed condition, a missing map or a wrongly typed top-level member.
+//! They silently drop a malformed gate or config. Both are errors here. The top-level `has_updates`, `time`
+//! and `checksum` are not checked, because the server overwrites them.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -91,7 +91,7 @@ const fn rule(value: Shape) -> [Field; 11] {
     ]
 }
 
-/// What a gate or a config may give.
+/// The value of a gate or a config.
 const RETURNABLE: Shape = Shape::Of(&[Kind::Bool, Kind::Object]);
 
 static CONDITION: [Field; 7] = [

@@ -1,4 +1,4 @@
-//! The demands of each format as tables: a valid document, one edit, the findings.
+//! The rules of each format as tables: a valid document, one edit, the expected findings.
 #![allow(clippy::unwrap_used)]
 
 use proptest::prelude::*;
@@ -54,17 +54,21 @@ fn edited(document: &str, pointer: &str, value: Option<&str>) -> String {
     root.to_string()
 }
 
-/// Rows of: pointer, new value or `-` for removal, expected findings.
+/// Each row has a pointer, the new value or `-` for removal, and the expected findings. In those, `@` stands
+/// for the path of the edited value.
 fn check_edits(format: Format, document: &str, rows: &[(&str, &str, &[&str])]) {
     assert_eq!(found(format, document.as_bytes()), Vec::<String>::new(), "the unedited document");
     for (pointer, value, expected) in rows {
         let document = edited(document, pointer, (*value != "-").then_some(*value));
-        assert_eq!(found(format, document.as_bytes()), *expected, "{pointer} = {value}");
+        let step = |key: &str| key.parse::<usize>().map_or(format!(".{key}"), |index| format!("[{index}]"));
+        let path = format!("${}", pointer.split('/').skip(1).map(step).collect::<String>());
+        let expected: Vec<_> = expected.iter().map(|finding| finding.replace('@', &path)).collect();
+        assert_eq!(found(format, document.as_bytes()), expected, "{pointer} = {value}");
     }
 }
 
 #[test]
-fn json() {
+fn json_rules_report_expected_findings() {
     let deep = |levels| format!("{}{}", "[".repeat(levels), "]".repeat(levels));
     let rows: &[(&[u8], &[&str])] = &[
         (b"{}", &[]),
@@ -92,7 +96,7 @@ fn json() {
 }
 
 #[test]
-fn statsig() {
+fn statsig_rules_report_expected_findings() {
     let disabled = r#"{"type": "t", "entity": "e", "salt": "s", "enabled": false, "defaultValue": false,
         "idType": "i", "rules": []}"#;
     let rule = |conditions| {
@@ -107,38 +111,31 @@ fn statsig() {
         ("/has_updates", "false", &[]),
         ("/checksum", "{}", &[]),
         // The top level.
-        ("/feature_gates", "-", &["error statsig/missing-key $.feature_gates"]),
-        ("/dynamic_configs", "null", &["error statsig/wrong-type $.dynamic_configs"]),
-        ("/layer_configs", "[]", &["error statsig/wrong-type $.layer_configs"]),
-        ("/experiment_to_layer", "{\"a\": 1}", &["error statsig/wrong-type $.experiment_to_layer.a"]),
-        ("/sdk_flags", "[]", &["error statsig/wrong-type $.sdk_flags"]),
-        ("/sdk_flags", "{\"a\": 1}", &["error statsig/wrong-type $.sdk_flags.a"]),
-        ("/id_lists", "{\"a\": \"b\"}", &["error statsig/wrong-type $.id_lists.a"]),
-        ("/diagnostics", "{\"a\": \"1\"}", &["error statsig/wrong-type $.diagnostics.a"]),
-        ("/company_id", "1", &["error statsig/wrong-type $.company_id"]),
+        ("/feature_gates", "-", &["error statsig/missing-key @"]),
+        ("/dynamic_configs", "null", &["error statsig/wrong-type @"]),
+        ("/layer_configs", "[]", &["error statsig/wrong-type @"]),
+        ("/experiment_to_layer", "{\"a\": 1}", &["error statsig/wrong-type @.a"]),
+        ("/sdk_flags", "[]", &["error statsig/wrong-type @"]),
+        ("/sdk_flags", "{\"a\": 1}", &["error statsig/wrong-type @.a"]),
+        ("/id_lists", "{\"a\": \"b\"}", &["error statsig/wrong-type @.a"]),
+        ("/diagnostics", "{\"a\": \"1\"}", &["error statsig/wrong-type @.a"]),
+        ("/company_id", "1", &["error statsig/wrong-type @"]),
         (
             "/overrides",
             "{\"a\": [{}]}",
-            &[
-                "error statsig/missing-key $.overrides.a[0].new_config_name",
-                "error statsig/missing-key $.overrides.a[0].rules",
-            ],
+            &["error statsig/missing-key @.a[0].new_config_name", "error statsig/missing-key @.a[0].rules"],
         ),
         ("/sdk_configs", "null", &[]),
         // Specs.
-        ("/feature_gates/g", "true", &["error statsig/wrong-type $.feature_gates.g"]),
-        ("/feature_gates/g/salt", "-", &["error statsig/missing-key $.feature_gates.g.salt"]),
-        ("/feature_gates/g/entity", "null", &["error statsig/wrong-type $.feature_gates.g.entity"]),
-        ("/feature_gates/g/defaultValue", "{}", &["error statsig/wrong-type $.feature_gates.g.defaultValue"]),
-        (
-            "/dynamic_configs/d/defaultValue",
-            "true",
-            &["error statsig/wrong-type $.dynamic_configs.d.defaultValue"],
-        ),
-        ("/dynamic_configs/d/isActive", "1", &["error statsig/wrong-type $.dynamic_configs.d.isActive"]),
-        ("/feature_gates/g/version", "-1", &["error statsig/out-of-range $.feature_gates.g.version"]),
-        ("/feature_gates/g/version", "1.5", &["error statsig/out-of-range $.feature_gates.g.version"]),
-        ("/feature_gates/g/rules", "{}", &["error statsig/wrong-type $.feature_gates.g.rules"]),
+        ("/feature_gates/g", "true", &["error statsig/wrong-type @"]),
+        ("/feature_gates/g/salt", "-", &["error statsig/missing-key @"]),
+        ("/feature_gates/g/entity", "null", &["error statsig/wrong-type @"]),
+        ("/feature_gates/g/defaultValue", "{}", &["error statsig/wrong-type @"]),
+        ("/dynamic_configs/d/defaultValue", "true", &["error statsig/wrong-type @"]),
+        ("/dynamic_configs/d/isActive", "1", &["error statsig/wrong-type @"]),
+        ("/feature_gates/g/version", "-1", &["error statsig/out-of-range @"]),
+        ("/feature_gates/g/version", "1.5", &["error statsig/out-of-range @"]),
+        ("/feature_gates/g/rules", "{}", &["error statsig/wrong-type @"]),
         (
             "/feature_gates/g/enabled",
             "false",
@@ -146,52 +143,29 @@ fn statsig() {
         ),
         ("/feature_gates/a.b", disabled, &[]),
         // Rules.
-        ("/feature_gates/g/rules/0", "[]", &["error statsig/wrong-type $.feature_gates.g.rules[0]"]),
-        ("/feature_gates/g/rules/0/id", "-", &["error statsig/missing-key $.feature_gates.g.rules[0].id"]),
-        (
-            "/feature_gates/g/rules/0/returnValue",
-            "1",
-            &["error statsig/wrong-type $.feature_gates.g.rules[0].returnValue"],
-        ),
+        ("/feature_gates/g/rules/0", "[]", &["error statsig/wrong-type @"]),
+        ("/feature_gates/g/rules/0/id", "-", &["error statsig/missing-key @"]),
+        ("/feature_gates/g/rules/0/returnValue", "1", &["error statsig/wrong-type @"]),
         ("/feature_gates/g/rules/0/passPercentage", "100", &[]),
-        (
-            "/feature_gates/g/rules/0/passPercentage",
-            "100.5",
-            &["error statsig/out-of-range $.feature_gates.g.rules[0].passPercentage"],
-        ),
-        (
-            "/feature_gates/g/rules/0/passPercentage",
-            "-0.1",
-            &["error statsig/out-of-range $.feature_gates.g.rules[0].passPercentage"],
-        ),
+        ("/feature_gates/g/rules/0/passPercentage", "100.5", &["error statsig/out-of-range @"]),
+        ("/feature_gates/g/rules/0/passPercentage", "-0.1", &["error statsig/out-of-range @"]),
         (
             "/feature_gates/g/rules/0/conditions",
             "[\"c\", \"gone\", 7]",
-            &[
-                "error statsig/wrong-type $.feature_gates.g.rules[0].conditions[2]",
-                "error statsig/unknown-condition $.feature_gates.g.rules[0].conditions[1]",
-            ],
+            &["error statsig/wrong-type @[2]", "error statsig/unknown-condition @[1]"],
         ),
-        (
-            "/feature_gates/g/rules/0/conditions",
-            "[]",
-            &["warning statsig/no-conditions $.feature_gates.g.rules[0].conditions"],
-        ),
+        ("/feature_gates/g/rules/0/conditions", "[]", &["warning statsig/no-conditions @"]),
         (
             "/layer_configs/l",
             &disabled.replace("[]", &format!("[{}]", rule("[\"x\"]"))),
             &[
-                "error statsig/wrong-type $.layer_configs.l.defaultValue",
-                "error statsig/wrong-type $.layer_configs.l.rules[0].returnValue",
-                "error statsig/unknown-condition $.layer_configs.l.rules[0].conditions[0]",
-                "warning statsig/disabled-with-rules $.layer_configs.l.rules",
+                "error statsig/wrong-type @.defaultValue",
+                "error statsig/wrong-type @.rules[0].returnValue",
+                "error statsig/unknown-condition @.rules[0].conditions[0]",
+                "warning statsig/disabled-with-rules @.rules",
             ],
         ),
-        (
-            "/override_rules/o/conditions/0",
-            "\"gone\"",
-            &["error statsig/unknown-condition $.override_rules.o.conditions[0]"],
-        ),
+        ("/override_rules/o/conditions/0", "\"gone\"", &["error statsig/unknown-condition @"]),
         // Conditions.
         (
             "/condition_map",
@@ -201,32 +175,16 @@ fn statsig() {
                 "error statsig/unknown-condition $.override_rules.o.conditions[0]",
             ],
         ),
-        ("/condition_map/c/type", "-", &["error statsig/missing-key $.condition_map.c.type"]),
-        ("/condition_map/c/type", "1", &["error statsig/wrong-type $.condition_map.c.type"]),
-        (
-            "/condition_map/c/type",
-            "\"user_feild\"",
-            &["warning statsig/unknown-value $.condition_map.c.type"],
-        ),
-        (
-            "/condition_map/c/operator",
-            "\"anny\"",
-            &["warning statsig/unknown-value $.condition_map.c.operator"],
-        ),
-        ("/condition_map/c/field", "[]", &["error statsig/wrong-type $.condition_map.c.field"]),
-        (
-            "/condition_map/c/additionalValues",
-            "{\"a\": 1}",
-            &["error statsig/wrong-type $.condition_map.c.additionalValues.a"],
-        ),
+        ("/condition_map/c/type", "-", &["error statsig/missing-key @"]),
+        ("/condition_map/c/type", "1", &["error statsig/wrong-type @"]),
+        ("/condition_map/c/type", "\"user_feild\"", &["warning statsig/unknown-value @"]),
+        ("/condition_map/c/operator", "\"anny\"", &["warning statsig/unknown-value @"]),
+        ("/condition_map/c/field", "[]", &["error statsig/wrong-type @"]),
+        ("/condition_map/c/additionalValues", "{\"a\": 1}", &["error statsig/wrong-type @.a"]),
         ("/condition_map/a\"b", "0", &[r#"error statsig/wrong-type $.condition_map["a\"b"]"#]),
         // Parameter stores.
-        ("/param_stores/p", "{}", &["error statsig/missing-key $.param_stores.p.parameters"]),
-        (
-            "/param_stores/p/parameters/a/value",
-            "-",
-            &["error statsig/missing-key $.param_stores.p.parameters.a.value"],
-        ),
+        ("/param_stores/p", "{}", &["error statsig/missing-key @.parameters"]),
+        ("/param_stores/p/parameters/a/value", "-", &["error statsig/missing-key @"]),
         (
             "/param_stores/p/parameters/a/ref_type",
             "\"gate\"",
@@ -236,16 +194,8 @@ fn statsig() {
                 "error statsig/missing-key $.param_stores.p.parameters.a.fail_value",
             ],
         ),
-        (
-            "/param_stores/p/parameters/a/ref_type",
-            "\"x\"",
-            &["error statsig/unknown-value $.param_stores.p.parameters.a.ref_type"],
-        ),
-        (
-            "/param_stores/p/parameters/a/ref_type",
-            "-",
-            &["error statsig/unknown-value $.param_stores.p.parameters.a.ref_type"],
-        ),
+        ("/param_stores/p/parameters/a/ref_type", "\"x\"", &["error statsig/unknown-value @"]),
+        ("/param_stores/p/parameters/a/ref_type", "-", &["error statsig/unknown-value @"]),
     ];
     check_edits(Format::Statsig, PROJECT, rows);
     assert_eq!(found(Format::Statsig, b"[]"), ["error statsig/wrong-type $"]);
@@ -253,67 +203,63 @@ fn statsig() {
 }
 
 #[test]
-fn flagd() {
+fn flagd_rules_report_expected_findings() {
     let rows: &[(&str, &str, &[&str])] = &[
-        ("/flags", "-", &["error flagd/missing-key $.flags"]),
-        ("/flags", "[]", &["error flagd/wrong-type $.flags"]),
-        ("/flags", "{}", &["warning flagd/no-flags $.flags"]),
-        ("/flags/f", "null", &["error flagd/wrong-type $.flags.f"]),
-        ("/flags/f/state", "-", &["error flagd/missing-key $.flags.f.state"]),
-        ("/flags/f/state", "\"on\"", &["error flagd/unknown-value $.flags.f.state"]),
-        ("/flags/f/state", "true", &["error flagd/wrong-type $.flags.f.state"]),
+        ("/flags", "-", &["error flagd/missing-key @"]),
+        ("/flags", "[]", &["error flagd/wrong-type @"]),
+        ("/flags", "{}", &["warning flagd/no-flags @"]),
+        ("/flags/f", "null", &["error flagd/wrong-type @"]),
+        ("/flags/f/state", "-", &["error flagd/missing-key @"]),
+        ("/flags/f/state", "\"on\"", &["error flagd/unknown-value @"]),
+        ("/flags/f/state", "true", &["error flagd/wrong-type @"]),
         ("/flags/f/state", "\"DISABLED\"", &[]),
-        ("/flags/f/variants", "-", &["error flagd/missing-key $.flags.f.variants"]),
-        ("/flags/f/variants", "[]", &["error flagd/wrong-type $.flags.f.variants"]),
-        ("/flags/f/variants", "{}", &["error flagd/no-variants $.flags.f.variants"]),
-        ("/flags/f/variants/on", "true", &["error flagd/mixed-variants $.flags.f.variants.on"]),
+        ("/flags/f/variants", "-", &["error flagd/missing-key @"]),
+        ("/flags/f/variants", "[]", &["error flagd/wrong-type @"]),
+        ("/flags/f/variants", "{}", &["error flagd/no-variants @"]),
+        ("/flags/f/variants/on", "true", &["error flagd/mixed-variants @"]),
         ("/flags/f/defaultVariant", "-", &[]),
         ("/flags/f/defaultVariant", "null", &[]),
-        ("/flags/f/defaultVariant", "true", &["error flagd/wrong-type $.flags.f.defaultVariant"]),
-        ("/flags/f/defaultVariant", "\"On\"", &["error flagd/unknown-variant $.flags.f.defaultVariant"]),
-        ("/flags/f/targeting", "\"on\"", &["error flagd/wrong-type $.flags.f.targeting"]),
+        ("/flags/f/defaultVariant", "true", &["error flagd/wrong-type @"]),
+        ("/flags/f/defaultVariant", "\"On\"", &["error flagd/unknown-variant @"]),
+        ("/flags/f/targeting", "\"on\"", &["error flagd/wrong-type @"]),
         ("/flags/f/targeting", "{}", &[]),
-        ("/flags/f/metadata/team", "[]", &["error flagd/wrong-type $.flags.f.metadata.team"]),
-        ("/flags/f/metadata", "1", &["error flagd/wrong-type $.flags.f.metadata"]),
-        ("/$evaluators", "[]", &["error flagd/wrong-type $.$evaluators"]),
-        ("/metadata/team", "{}", &["error flagd/wrong-type $.metadata.team"]),
+        ("/flags/f/metadata/team", "[]", &["error flagd/wrong-type @"]),
+        ("/flags/f/metadata", "1", &["error flagd/wrong-type @"]),
+        ("/$evaluators", "[]", &["error flagd/wrong-type @"]),
+        ("/metadata/team", "{}", &["error flagd/wrong-type @"]),
         ("/$schema", "\"https://example.org\"", &[]),
-        // What one of the providers rejects, or dies of.
-        ("/metadata", "null", &["error flagd/wrong-type $.metadata"]),
+        // A provider rejects these, or crashes.
+        ("/metadata", "null", &["error flagd/wrong-type @"]),
         ("/metadata/", "1", &["error flagd/empty-key $.metadata[\"\"]"]),
         ("/flags/f/metadata/", "1", &["error flagd/empty-key $.flags.f.metadata[\"\"]"]),
-        ("/flags/f/description", "\"\"", &["error flagd/unknown-key $.flags.f.description"]),
+        ("/flags/f/description", "\"\"", &["error flagd/unknown-key @"]),
         ("/flags/f/source", "\"a.json\"", &[]),
-        ("/flags/f/variants", "{\"on\": null}", &["error flagd/wrong-type $.flags.f.variants.on"]),
+        ("/flags/f/variants", "{\"on\": null}", &["error flagd/wrong-type @.on"]),
         ("/$evaluators/e/in/0", "\"\\\"x\\\"/ $5 $ \"", &[]),
         ("/$evaluators/e/in/0", "\"é\"", &["error flagd/evaluator-text $.$evaluators.e"]),
         ("/$evaluators/e/in/0", "\"a\\nb\"", &["error flagd/evaluator-text $.$evaluators.e"]),
         ("/$evaluators/e/in/0", "\"a\\\\b\"", &["error flagd/evaluator-text $.$evaluators.e"]),
         ("/$evaluators/e/in/0", "\"$&\"", &["error flagd/evaluator-text $.$evaluators.e"]),
-        // What gives everybody the application's default.
+        // Providers return the application's default for these.
         ("/flags/f/targeting/if/0", "{\"$ref\": \"e\"}", &[]),
         (
             "/flags/f/targeting/if/0",
             "{\"!\": [{\"$ref\": \"gone\"}]}",
-            &["error flagd/unknown-evaluator $.flags.f.targeting.if[0][\"!\"][0].$ref"],
+            &["error flagd/unknown-evaluator @[\"!\"][0].$ref"],
         ),
         ("/$evaluators/d", "{\"!\": {\"$ref\": \"e\"}}", &[]),
-        (
-            "/$evaluators/f",
-            "{\"!\": {\"$ref\": \"e\"}}",
-            &["error flagd/unknown-evaluator $.$evaluators.f[\"!\"].$ref"],
-        ),
+        ("/$evaluators/f", "{\"!\": {\"$ref\": \"e\"}}", &["error flagd/unknown-evaluator @[\"!\"].$ref"]),
         (
             "/flags/f/targeting/if/0",
             "{\"startswith\": [\"ab\", \"a\"]}",
-            &["warning flagd/unknown-operator $.flags.f.targeting.if[0].startswith"],
+            &["warning flagd/unknown-operator @.startswith"],
         ),
         ("/flags/f/targeting/if/0", "{\"==\": [{\"a\": 1, \"b\": 2}, null]}", &[]),
-        // The provider for Go dies of it.
+        // The Go provider crashes on this.
         (
             "/flags/f/targeting",
             "{\"?:\": [{\"var\": \"vip\"}, \"on\", \"off\"]}",
-            &["warning flagd/unknown-operator $.flags.f.targeting[\"?:\"]"],
+            &["warning flagd/unknown-operator @[\"?:\"]"],
         ),
     ];
     check_edits(Format::Flagd, FLAGS, rows);
@@ -321,8 +267,8 @@ fn flagd() {
 }
 
 #[test]
-fn the_limit_counts_what_the_server_adds() {
-    for format in [Format::Json, Format::Statsig, Format::Flagd] {
+fn size_bound_includes_server_envelope() {
+    for format in Format::ALL {
         let limit = max_document_bytes(format);
         let padded = |bytes: usize| format!("{}{}", " ".repeat(bytes - 2), "{}");
         let at_limit = found(format, padded(limit).as_bytes());
@@ -330,7 +276,7 @@ fn the_limit_counts_what_the_server_adds() {
         let garbage_over_limit = vec![b'{'; limit + 1];
         assert_eq!(found(format, &garbage_over_limit), ["error document/too-large $"], "{format:?}");
     }
-    assert_eq!(max_document_bytes(Format::Statsig) + STATSIG_ENVELOPE_BYTES, DOCUMENT_BYTES);
+    assert_eq!(max_document_bytes(Format::Statsig) + STATSIG_ENVELOPE_BYTES, MAX_DOCUMENT_BYTES);
 }
 
 #[test]
@@ -351,7 +297,7 @@ fn many_findings_are_counted_not_kept() {
 }
 
 #[test]
-fn a_mistake_in_each_flag_hides_no_other() {
+fn repeated_warning_is_reported_once() {
     let flag = |nth: usize| {
         let operator = if nth == 77 { "endswith" } else { "startswith" };
         format!(
@@ -368,7 +314,7 @@ fn a_mistake_in_each_flag_hides_no_other() {
 }
 
 #[test]
-fn findings_quote_little() {
+fn findings_truncate_quotes() {
     let long = "é\\n".repeat(1_000);
     let document = format!(r#"{{"{long}": 1, "{long}": 2, "flags": {{"f": {{"state": "{long}"}}}}}}"#);
     let report = super::check(Format::Flagd, document.as_bytes());
@@ -380,7 +326,7 @@ fn findings_quote_little() {
 }
 
 #[test]
-fn a_finding_reads_as_a_sentence() {
+fn finding_text_has_path_reason_and_rule() {
     let document = edited(PROJECT, "/feature_gates/g/rules/0/conditions", Some("[\"gone\"]"));
     let report = super::check(Format::Statsig, document.as_bytes());
     assert_eq!(
@@ -434,29 +380,29 @@ fn any_json() -> impl Strategy<Value = Value> {
 
 /// Every format takes these bytes without a panic, and within its bounds.
 fn survives(document: &[u8]) -> Result<(), TestCaseError> {
-    for format in [Format::Json, Format::Statsig, Format::Flagd] {
+    for format in Format::ALL {
         let report = super::check(format, document);
-        prop_assert!(report.errors().count() <= KEPT_PER_SEVERITY + 1);
-        prop_assert!(report.warnings().count() <= KEPT_PER_SEVERITY + 1);
+        prop_assert!(report.errors().count() <= MAX_FINDINGS_PER_SEVERITY + 1);
+        prop_assert!(report.warnings().count() <= MAX_FINDINGS_PER_SEVERITY + 1);
     }
     Ok(())
 }
 
 proptest! {
     #[test]
-    fn any_bytes_survive(document in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn check_survives_any_bytes(document in prop::collection::vec(any::<u8>(), 0..200)) {
         survives(&document)?;
     }
 
     #[test]
-    fn any_json_survives_and_is_json(document in any_json()) {
+    fn check_survives_any_json(document in any_json()) {
         let document = document.to_string();
         prop_assert!(super::check(Format::Json, document.as_bytes()).is_accepted());
         survives(document.as_bytes())?;
     }
 
     #[test]
-    fn a_broken_document_survives(
+    fn check_survives_corrupted_document(
         project in any::<bool>(), at in any::<prop::sample::Index>(), cut in 0..20_usize,
         put in prop::collection::vec(prop_oneof![any::<u8>(), Just(b'"'), Just(b'{'), Just(b'0')], 0..4),
     ) {

@@ -1,7 +1,7 @@
-//! What the audit chain says about a command.
+//! Builds the audit record of each command.
 //!
-//! Each text here is replicated state, and so are those of [`Refusal`](crate::outcome::Refusal): it is hashed. Nodes that
-//! word one differently disagree from then on.
+//! Never reword a text here or in [`Refusal`](crate::outcome::Refusal). The texts are hashed, so nodes with
+//! different wording diverge.
 
 use super::expiry::Credential;
 use super::{Changes, State};
@@ -9,17 +9,17 @@ use crate::audit::{self, DONE, Record, action};
 use crate::command::{Command, Mutation};
 use crate::credential::{Operator, Role, SdkKey};
 use crate::ids::{EnvironmentRef, KeyId, Name, Version};
-use crate::limit::LimitTarget;
 use crate::outcome::Outcome;
+use crate::quota::QuotaTarget;
 use crate::row::RowKey;
 use crate::wire;
 
-/// Who acts when something expires.
+/// The actor of an expiry.
 const CLOCK: &str = "clock";
 
 impl State {
-    /// The record of a command, before it is decided. `None` for ticks: what they take away is recorded one by one.
-    pub(super) fn recorded(&self, command: &Command) -> Option<Record> {
+    /// Drafts a command's record before the decision. `None` for ticks, whose expiries get a record each.
+    pub(super) fn draft_record(&self, command: &Command) -> Option<Record> {
         let about = self.about(&command.mutation)?;
         Some(Record {
             time_ms: command.time_ms,
@@ -30,8 +30,7 @@ impl State {
         })
     }
 
-    /// The record of something that expires.
-    pub(super) fn recorded_expiry(&self, credential: Credential, clock_ms: u64) -> Record {
+    pub(super) fn draft_expiry_record(&self, credential: Credential, clock_ms: u64) -> Record {
         let about = match credential {
             Credential::Key(hash) => self.about_key(action::EXPIRE_KEY, hash.id(), ""),
             Credential::Operator(hash) => self.about_operator(action::EXPIRE_OPERATOR, hash.id(), ""),
@@ -39,7 +38,7 @@ impl State {
         Record { time_ms: clock_ms, actor: CLOCK.to_owned(), ..about }
     }
 
-    /// Adds a record, now that it is known what became of it.
+    /// Completes a record with its outcome and appends it.
     pub(super) fn record(&mut self, record: Record, outcome: &Outcome, changes: &mut Changes) {
         let after_version = match outcome {
             Outcome::Published { version, .. } => Some(*version),
@@ -60,7 +59,7 @@ impl State {
         self.write_row(RowKey::AuditHead, old, Some(new), changes);
     }
 
-    /// What is done to what. The names of actions are kept and shown: never change one.
+    /// The action, subject and detail of a mutation.
     fn about(&self, mutation: &Mutation) -> Option<Record> {
         Some(match mutation {
             Mutation::Tick => return None,
@@ -99,16 +98,16 @@ impl State {
                 )
             }
             Mutation::RevokeOperator { id } => self.about_operator(action::REVOKE_OPERATOR, *id, ""),
-            Mutation::SetLimit { target, quota } => {
+            Mutation::SetQuota { target, quota } => {
                 let (action, detail) = match quota {
                     Some(quota) => (action::SET_LIMIT, quota.to_string()),
                     None => (action::CLEAR_LIMIT, String::new()),
                 };
                 match target {
-                    LimitTarget::Project(project) => {
+                    QuotaTarget::Project(project) => {
                         Record { project: project.to_string(), ..plain(action, target.to_string(), detail) }
                     }
-                    LimitTarget::Key(id) => {
+                    QuotaTarget::Key(id) => {
                         Record { subject: target.to_string(), ..self.about_key(action, *id, &detail) }
                     }
                 }
@@ -128,8 +127,8 @@ impl State {
             }
             Mutation::MovePointer { environment, version, regions } => {
                 let regions: Vec<&str> = regions.iter().map(|region| region.as_str()).collect();
-                let whom = if regions.is_empty() { "every region".to_owned() } else { regions.join(", ") };
-                at(action::MOVE_POINTER, environment, format!("{whom} may serve version {version}"))
+                let regions = if regions.is_empty() { "every region".to_owned() } else { regions.join(", ") };
+                at(action::MOVE_POINTER, environment, format!("{regions} may serve version {version}"))
             }
             Mutation::SetPlacement { regions, repair_after_ms, .. } => {
                 let regions: Vec<&str> = regions.iter().map(|region| region.as_str()).collect();
@@ -141,7 +140,7 @@ impl State {
                 plain(if *undrain { action::UNDRAIN } else { action::DRAIN }, numbers(nodes), "")
             }
             Mutation::Retire { nodes } => plain(action::RETIRE, numbers(nodes), ""),
-            // The request that it settles is the one whose id it carries.
+            // The command's own request id names the settled request.
             Mutation::Settle => plain(action::SETTLE, "request".to_owned(), ""),
             Mutation::Note { text } => plain(action::NOTE, "cluster".to_owned(), text.clone()),
         })
@@ -181,7 +180,7 @@ fn at(action: &str, environment: &EnvironmentRef, detail: impl Into<String>) -> 
     Record { project: environment.project.to_string(), ..plain(action, environment.to_string(), detail) }
 }
 
-// A record's detail is cut at its end: what somebody chose the length of comes last, or it could push out the rest.
+// A detail is truncated at its end. Text chosen by the client comes last, so that it cannot displace facts.
 
 fn key_detail(environment: &EnvironmentRef, prefix: &str, validity: &str, label: &str) -> String {
     joined([&format!("{prefix}… of {environment}"), validity, label])
@@ -195,7 +194,7 @@ fn operator_detail(role: Role, prefix: &str, name: &str, projects: &[Name]) -> S
         count => format!("in {count} projects"),
     };
     let projects: Vec<&str> = projects.iter().map(Name::as_str).collect();
-    let name = audit::cut(name.to_owned(), NAME_BYTES);
+    let name = audit::truncate(name.to_owned(), NAME_BYTES);
     joined([&format!("{role} {scope}"), &format!("{name} ({prefix}…)"), &projects.join(", ")])
 }
 
@@ -203,7 +202,7 @@ fn validity(valid_for_ms: Option<u64>) -> String {
     valid_for_ms.map_or_else(String::new, |ms| format!("valid for {ms} ms"))
 }
 
-/// What there is of these, in this order.
+/// Joins the non-empty parts.
 fn joined<const N: usize>(parts: [&str; N]) -> String {
     parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("; ")
 }

@@ -1,19 +1,18 @@
-//! Deciding who is let in: SDK keys, operators' tokens, and the limits that go with them.
+//! Decides the creation, rotation and revocation of SDK keys and operator tokens.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::expiry::Credential;
 use super::{Changes, State, within};
+use crate::bounds;
 use crate::credential::{Operator, SdkKey};
 use crate::ids::{EnvironmentRef, KeyHash, KeyId, Name};
-use crate::limit::{LimitQuota, LimitTarget};
-use crate::limits;
 use crate::outcome::{Outcome, Refusal};
+use crate::quota::QuotaTarget;
 use crate::row::RowKey;
-use crate::wire;
 
-/// What comes in place of a key or a token.
+/// The new credential of a rotation.
 pub(super) struct Successor {
     pub(super) hash: KeyHash,
     pub(super) prefix: String,
@@ -27,11 +26,11 @@ impl Successor {
         expires_at(self.time_ms, self.valid_for_ms)
     }
 
-    /// When the old one goes, which was to go then. `None`: at once.
+    /// The new expiry of the old credential. `None` means that it is revoked at once.
     fn overlap_ends_at_ms(&self, old_expires_at_ms: Option<u64>) -> Result<Option<u64>, Refusal> {
-        if self.overlap_ms > limits::OVERLAP_MS {
+        if self.overlap_ms > bounds::MAX_OVERLAP_MS {
             let what = "milliseconds of overlap".to_owned();
-            return Err(Refusal::LimitReached { what, limit: limits::OVERLAP_MS });
+            return Err(Refusal::LimitReached { what, limit: bounds::MAX_OVERLAP_MS });
         }
         let ends = self.time_ms.saturating_add(self.overlap_ms);
         let ends = old_expires_at_ms.map_or(ends, |sooner| ends.min(sooner));
@@ -39,16 +38,15 @@ impl Successor {
     }
 }
 
-/// The end of what is valid for so long from now on.
 pub(super) fn expires_at(time_ms: u64, valid_for_ms: Option<u64>) -> Option<u64> {
     Some(time_ms.saturating_add(valid_for_ms?))
 }
 
 impl State {
     pub(super) fn create_key(&mut self, key: SdkKey, changes: &mut Changes) -> Result<Outcome, Refusal> {
-        let owner = self.require(&key.environment)?;
+        let owner = self.require_environment(&key.environment)?;
         self.refuse_taken(&key.hash)?;
-        within(owner.key_count as usize, limits::KEYS_PER_ENVIRONMENT, "keys in one environment")?;
+        within(owner.key_count as usize, bounds::MAX_KEYS_PER_ENVIRONMENT, "keys in one environment")?;
         self.count_keys(&key.environment, |count| count + 1, changes);
         self.put_key(key, changes);
         Ok(Outcome::Done)
@@ -63,12 +61,12 @@ impl State {
         let old = self.require_key(id)?;
         let ends_at_ms = successor.overlap_ends_at_ms(old.expires_at_ms)?;
         self.refuse_taken(&successor.hash)?;
-        let owner = self.require(&old.environment)?;
-        let quota = self.directory.limit(&LimitTarget::Key(id));
+        let owner = self.require_environment(&old.environment)?;
+        let quota = self.directory.quota(&QuotaTarget::Key(id));
         if ends_at_ms.is_some() {
-            within(owner.key_count as usize, limits::KEYS_PER_ENVIRONMENT, "keys in one environment")?;
+            within(owner.key_count as usize, bounds::MAX_KEYS_PER_ENVIRONMENT, "keys in one environment")?;
             if quota.is_some() {
-                within(self.directory.limits.size(), limits::LIMIT_OVERRIDES, "limits of their own")?;
+                self.require_quota_capacity()?;
             }
         }
         let new = SdkKey {
@@ -83,7 +81,7 @@ impl State {
             None => self.drop_key(&old.hash, changes),
         }
         self.count_keys(&new.environment, |count| count + 1, changes);
-        self.put_limit(LimitTarget::Key(new.hash.id()), quota, changes);
+        self.put_quota(QuotaTarget::Key(new.hash.id()), quota, changes);
         self.put_key(new, changes);
         Ok(Outcome::Done)
     }
@@ -94,13 +92,14 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// A key goes, and its limit with it.
+    /// Removes a key and its quota.
     pub(super) fn drop_key(&mut self, hash: &KeyHash, changes: &mut Changes) {
         let Some(key) = self.directory.keys.get(hash).cloned() else { return };
-        self.remove_key(&key, changes);
-        self.put_limit(LimitTarget::Key(hash.id()), None, changes);
+        self.expiring.remove(key.expires_at_ms, Credential::Key(*hash));
+        self.remove_row(RowKey::Key(*hash), changes);
+        self.put_quota(QuotaTarget::Key(hash.id()), None, changes);
         self.count_keys(&key.environment, |count| count.saturating_sub(1), changes);
-        // Open streams find out by looking again.
+        // Makes open streams check their key again.
         changes.touched.push(key.environment.clone());
     }
 
@@ -111,14 +110,12 @@ impl State {
     ) -> Result<Outcome, Refusal> {
         operator.projects.sort_unstable();
         operator.projects.dedup();
-        within(operator.projects.len(), limits::PROJECTS_PER_OPERATOR + 1, "projects of one operator")?;
+        within(operator.projects.len(), bounds::MAX_PROJECTS_PER_OPERATOR + 1, "projects of one operator")?;
         for project in &operator.projects {
-            if self.directory.project(project).is_none() {
-                return Err(Refusal::UnknownProject(project.to_string()));
-            }
+            self.require_project(project)?;
         }
         self.refuse_taken(&operator.hash)?;
-        within(self.directory.operators.size(), limits::OPERATORS, "operators")?;
+        within(self.directory.operators.size(), bounds::MAX_OPERATORS, "operators")?;
         self.put_operator(operator, changes);
         Ok(Outcome::Done)
     }
@@ -133,7 +130,7 @@ impl State {
         let ends_at_ms = successor.overlap_ends_at_ms(old.expires_at_ms)?;
         self.refuse_taken(&successor.hash)?;
         if ends_at_ms.is_some() {
-            within(self.directory.operators.size(), limits::OPERATORS, "operators")?;
+            within(self.directory.operators.size(), bounds::MAX_OPERATORS, "operators")?;
         }
         let new = Operator {
             hash: successor.hash,
@@ -162,8 +159,8 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// Streams that these tokens opened find out by looking again, wherever they are. Once for all that go together: there
-    /// may be a thousand of them, and each may have read everything.
+    /// Makes all streams that these tokens could have opened check their credential again. Takes a batch,
+    /// because a thousand tokens may expire together and each may cover every environment.
     pub(super) fn touch_readable(&self, gone: &[Arc<Operator>], changes: &mut Changes) {
         if gone.is_empty() {
             return;
@@ -175,27 +172,7 @@ impl State {
         changes.touched.extend(readable.cloned());
     }
 
-    pub(super) fn set_limit(
-        &mut self,
-        target: LimitTarget,
-        quota: Option<LimitQuota>,
-        changes: &mut Changes,
-    ) -> Result<Outcome, Refusal> {
-        match &target {
-            LimitTarget::Project(name) if self.directory.project(name).is_none() => {
-                return Err(Refusal::UnknownProject(name.to_string()));
-            }
-            LimitTarget::Key(id) => drop(self.require_key(*id)?),
-            LimitTarget::Project(_) => {}
-        }
-        if quota.is_some() && self.directory.limit(&target).is_none() {
-            within(self.directory.limits.size(), limits::LIMIT_OVERRIDES, "limits of their own")?;
-        }
-        self.put_limit(target, quota, changes);
-        Ok(Outcome::Done)
-    }
-
-    /// A secret opens one door only: keys and tokens share their hashes and ids.
+    /// Keys and tokens share one id space, so that a secret identifies exactly one credential.
     fn refuse_taken(&self, hash: &KeyHash) -> Result<(), Refusal> {
         let id = hash.id();
         if self.directory.key_by_id(id).is_some() {
@@ -207,7 +184,7 @@ impl State {
         Ok(())
     }
 
-    fn require_key(&self, id: KeyId) -> Result<Arc<SdkKey>, Refusal> {
+    pub(super) fn require_key(&self, id: KeyId) -> Result<Arc<SdkKey>, Refusal> {
         let known = self.directory.keys.range(id.hashes()).next().map(|(_, key)| key.clone());
         known.ok_or_else(|| Refusal::UnknownKey(id.to_string()))
     }
@@ -222,52 +199,28 @@ impl State {
         owner.key_count = change(owner.key_count);
         self.put_environment(at.clone(), owner, changes);
     }
-}
 
-/// Each change of a map, together with its stored row and the order of what expires. Nothing else touches the maps.
-impl State {
     fn put_key(&mut self, key: SdkKey, changes: &mut Changes) {
-        let (hash, row) = (key.hash, wire::key_row(&key));
-        let old = self.directory.key(&hash);
-        let (old, old_expires_at_ms) = (old.map(wire::key_row), old.and_then(|key| key.expires_at_ms));
+        let hash = key.hash;
+        let old_expires_at_ms = self.directory.key(&hash).and_then(|old| old.expires_at_ms);
         self.expiring.remove(old_expires_at_ms, Credential::Key(hash));
         self.expiring.add(key.expires_at_ms, Credential::Key(hash));
-        self.directory.keys.insert(key);
-        self.write_row(RowKey::Key(hash), old, Some(row), changes);
-    }
-
-    fn remove_key(&mut self, key: &SdkKey, changes: &mut Changes) {
-        self.expiring.remove(key.expires_at_ms, Credential::Key(key.hash));
-        self.directory.keys.remove(&key.hash);
-        self.write_row(RowKey::Key(key.hash), Some(wire::key_row(key)), None, changes);
+        self.edit_row(RowKey::Key(hash), changes, |directory| directory.keys.insert(key));
     }
 
     fn put_operator(&mut self, operator: Operator, changes: &mut Changes) {
-        let (hash, row) = (operator.hash, wire::operator_row(&operator));
-        let old = self.directory.operator(&hash);
-        let (old, old_expires_at_ms) = (old.map(wire::operator_row), old.and_then(|o| o.expires_at_ms));
+        let hash = operator.hash;
+        let old_expires_at_ms = self.directory.operator(&hash).and_then(|old| old.expires_at_ms);
         self.expiring.remove(old_expires_at_ms, Credential::Operator(hash));
         self.expiring.add(operator.expires_at_ms, Credential::Operator(hash));
-        self.directory.operators.insert_mut(hash, Arc::new(operator));
-        self.write_row(RowKey::Operator(hash), old, Some(row), changes);
+        self.edit_row(RowKey::Operator(hash), changes, |directory| {
+            directory.operators.insert_mut(hash, Arc::new(operator));
+        });
     }
 
-    /// Whoever calls it also says where that token could read, see [`State::touch_readable`].
+    /// The caller must also call [`State::touch_readable`].
     pub(super) fn drop_operator(&mut self, operator: &Operator, changes: &mut Changes) {
         self.expiring.remove(operator.expires_at_ms, Credential::Operator(operator.hash));
-        self.directory.operators.remove_mut(&operator.hash);
-        self.write_row(RowKey::Operator(operator.hash), Some(wire::operator_row(operator)), None, changes);
-    }
-
-    fn put_limit(&mut self, target: LimitTarget, quota: Option<LimitQuota>, changes: &mut Changes) {
-        let old = self.directory.limit(&target);
-        if old == quota {
-            return;
-        }
-        match quota {
-            Some(quota) => self.directory.limits.insert_mut(target.clone(), quota),
-            None => drop(self.directory.limits.remove_mut(&target)),
-        }
-        self.write_row(RowKey::Limit(target), old.map(wire::limit_row), quota.map(wire::limit_row), changes);
+        self.remove_row(RowKey::Operator(operator.hash), changes);
     }
 }

@@ -1,5 +1,5 @@
-//! What readers see of the state: immutable maps that share structure, so that a view costs a few reference
-//! counts and lives as long as its reader wants.
+//! The part of the state that readers see. Its maps are persistent, so a view costs a few reference counts
+//! and can be held for any time.
 
 use std::ops::{Bound, Range};
 use std::sync::Arc;
@@ -12,13 +12,12 @@ use crate::credential::{Operator, SdkKey};
 use crate::document::Format;
 use crate::fleet::Fleet;
 use crate::ids::{EnvironmentRef, KeyHash, KeyId, Name, Version};
-use crate::limit::{LimitQuota, LimitTarget};
 use crate::outcome::Refusal;
-use crate::project::{Environment, Project};
-use crate::release::Release;
+use crate::project::{Environment, Project, Release};
+use crate::quota::{QuotaOverride, QuotaTarget};
 
-/// Projects, environments, releases, credentials, limits, the committed clock, the fleet and the audit chain. Ordered maps:
-/// iteration is the same everywhere.
+/// The maps are ordered, so that all nodes iterate alike. Each kind of row has its own map, because one
+/// shared tree would be deeper and slow down every read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Directory {
     pub(crate) clock_ms: Option<u64>,
@@ -27,19 +26,17 @@ pub struct Directory {
     pub(crate) releases: RedBlackTreeMapSync<(EnvironmentRef, Version), Arc<Release>>,
     pub(crate) keys: Keys,
     pub(crate) operators: RedBlackTreeMapSync<KeyHash, Arc<Operator>>,
-    pub(crate) limits: RedBlackTreeMapSync<LimitTarget, LimitQuota>,
+    pub(crate) quotas: RedBlackTreeMapSync<QuotaTarget, QuotaOverride>,
     pub(crate) fleet: Fleet,
     pub(crate) audit: Chain,
 }
 
 impl Directory {
-    /// The last committed time, Unix milliseconds: everything committed up to then is in here. `None` before the
-    /// first tick.
+    /// The time of the last tick. The directory holds everything committed until then.
     pub fn clock_ms(&self) -> Option<u64> {
         self.clock_ms
     }
 
-    /// What is agreed on about the nodes.
     pub fn fleet(&self) -> &Fleet {
         &self.fleet
     }
@@ -49,22 +46,18 @@ impl Directory {
         self.projects.iter()
     }
 
-    /// How many projects there are.
     pub fn project_count(&self) -> usize {
         self.projects.size()
     }
 
-    /// How many environments all projects have.
     pub fn environment_count(&self) -> usize {
         self.environments.size()
     }
 
-    /// How many SDK keys all environments have.
     pub fn key_count(&self) -> usize {
         self.keys.len()
     }
 
-    /// One project.
     pub fn project(&self, name: &Name) -> Option<&Project> {
         self.projects.get(name)
     }
@@ -81,12 +74,10 @@ impl Directory {
         from_there.take_while(move |(at, _)| at.project == *project)
     }
 
-    /// One environment.
     pub fn environment(&self, at: &EnvironmentRef) -> Option<&Environment> {
         self.environments.get(at).map(Arc::as_ref)
     }
 
-    /// One kept release.
     pub fn release(&self, at: &EnvironmentRef, version: Version) -> Option<&Arc<Release>> {
         self.releases.get(&(at.clone(), version))
     }
@@ -106,13 +97,13 @@ impl Directory {
         self.release(at, self.environment(at)?.served.in_region(region)?)
     }
 
-    /// Whether an environment has a release, whatever a region serves of it.
+    /// Whether the environment has any release.
     pub fn is_published(&self, at: &EnvironmentRef) -> bool {
         self.environment(at).is_some_and(|environment| environment.head > 0)
     }
 
-    /// Where a rollback goes that names no version: the newest release that no rollback took away, and whose document is
-    /// another one than that of the newest. What came before a rollback is what came before the release that it restored.
+    /// The default target of a rollback: the newest release that has a different document and was not itself
+    /// rolled back. The history of a rollback continues before the release that it restored.
     pub fn earlier_version(&self, at: &EnvironmentRef) -> Option<Version> {
         let newest = self.release(at, self.environment(at)?.head)?;
         let mut release = newest;
@@ -122,7 +113,8 @@ impl Directory {
         Some(release.version)
     }
 
-    /// Refuses a document whose format is not that of the newest release: the clients of an environment read one format.
+    /// Refuses a format other than that of the newest release, because an environment's clients read one
+    /// format.
     pub fn must_have_format(&self, at: &EnvironmentRef, asked: Format) -> Result<(), Refusal> {
         let newest = self.environment(at).and_then(|environment| self.release(at, environment.head));
         match newest.map(|release| release.format) {
@@ -138,39 +130,34 @@ impl Directory {
         self.keys.iter().map(|(_, key)| key.as_ref())
     }
 
-    /// One SDK key.
     pub fn key(&self, hash: &KeyHash) -> Option<&SdkKey> {
         self.keys.get(hash).map(Arc::as_ref)
     }
 
-    /// One SDK key, by what operators call it. Two keys never share an id.
     pub fn key_by_id(&self, id: KeyId) -> Option<&SdkKey> {
         self.keys.range(id.hashes()).next().map(|(_, key)| key.as_ref())
     }
 
-    /// All operators of the cluster's own table, by hash.
+    /// All operators stored in the cluster, by hash.
     pub fn operators(&self) -> impl Iterator<Item = &Operator> {
         self.operators.values().map(Arc::as_ref)
     }
 
-    /// One operator.
     pub fn operator(&self, hash: &KeyHash) -> Option<&Operator> {
         self.operators.get(hash).map(Arc::as_ref)
     }
 
-    /// One operator, by the id of their token. Two tokens never share an id.
     pub fn operator_by_id(&self, id: KeyId) -> Option<&Operator> {
         self.operators.range(id.hashes()).next().map(|(_, operator)| operator.as_ref())
     }
 
-    /// All limits that somebody has of their own: projects by name, then keys by id.
-    pub fn limits(&self) -> impl Iterator<Item = (&LimitTarget, LimitQuota)> {
-        self.limits.iter().map(|(target, quota)| (target, *quota))
+    /// All quota overrides: projects by name, then keys by id.
+    pub fn quotas(&self) -> impl Iterator<Item = (&QuotaTarget, QuotaOverride)> {
+        self.quotas.iter().map(|(target, quota)| (target, *quota))
     }
 
-    /// The limit that a project or a key has of its own.
-    pub fn limit(&self, target: &LimitTarget) -> Option<LimitQuota> {
-        self.limits.get(target).copied()
+    pub fn quota(&self, target: &QuotaTarget) -> Option<QuotaOverride> {
+        self.quotas.get(target).copied()
     }
 
     /// Kept audit records after this one, oldest first, each with its number.
@@ -179,12 +166,10 @@ impl Directory {
         self.audit.links.range(after).map(|(sequence, link)| (*sequence, link))
     }
 
-    /// One kept link of the audit chain.
     pub fn audit_link(&self, sequence: u64) -> Option<&Link> {
         self.audit.links.get(&sequence)
     }
 
-    /// Where the audit chain ends.
     pub fn audit_head(&self) -> audit::Head {
         self.audit.head
     }

@@ -1,19 +1,19 @@
-//! The part of a directory that serving readers takes, row by row: for copies that are kept outside of the cluster.
+//! The subset of the state that edges receive.
 //!
-//! It is projects, environments, credentials and limits, and of the releases those that are served. The fleet, the audit and
-//! what was served before are no part of it.
+//! It has projects, environments, credentials, quotas and served releases. It excludes the fleet, the audit
+//! log and older releases.
 
 use std::ops::Bound;
+use std::slice::from_ref;
 
 use super::Directory;
+use crate::credential::SdkKey;
 use crate::ids::{EnvironmentRef, Name};
-use crate::limit::LimitTarget;
+use crate::quota::QuotaTarget;
 use crate::row::{self, RowKey};
-use crate::wire;
 
 impl Directory {
-    /// Keys of the excerpt after this one; from the first one on without it. Those of releases are left out, as
-    /// [`Directory::served`] tells them by environment.
+    /// The keys of the subset after `after`. Releases are omitted, because [`Directory::served`] finds them.
     pub fn excerpt(&self, after: Option<&RowKey>) -> impl Iterator<Item = RowKey> {
         let projects = left(after, row::PROJECT, |key| match key {
             RowKey::Project(name) => Some(name.clone()),
@@ -31,87 +31,61 @@ impl Directory {
             RowKey::Operator(hash) => Some(*hash),
             _ => None,
         });
-        let limits = left(after, row::LIMIT, |key| match key {
-            RowKey::Limit(target) => Some(target.clone()),
+        let quotas = left(after, row::QUOTA, |key| match key {
+            RowKey::Quota(target) => Some(target.clone()),
             _ => None,
         });
         let projects = projects.into_iter().flat_map(|range| self.projects.range(range));
         let environments = environments.into_iter().flat_map(|range| self.environments.range(range));
         let keys = keys.into_iter().flat_map(|range| self.keys.range(range));
         let operators = operators.into_iter().flat_map(|range| self.operators.range(range));
-        let limits = limits.into_iter().flat_map(|range| self.limits.range(range));
+        let quotas = quotas.into_iter().flat_map(|range| self.quotas.range(range));
         projects
             .map(|(name, _)| RowKey::Project(name.clone()))
             .chain(environments.map(|(at, _)| RowKey::Environment(at.clone())))
             .chain(keys.map(|(hash, _)| RowKey::Key(*hash)))
             .chain(operators.map(|(hash, _)| RowKey::Operator(*hash)))
-            .chain(limits.map(|(target, _)| RowKey::Limit(target.clone())))
+            .chain(quotas.map(|(target, _)| RowKey::Quota(target.clone())))
     }
 
-    /// A row of the excerpt as it is stored; `None` if there is none, or it is of another kind.
+    /// Encodes a row. `None` if it does not exist or is not part of the subset.
     pub fn excerpt_row(&self, key: &RowKey) -> Option<Vec<u8>> {
-        match key {
-            RowKey::Project(name) => self.projects.get(name).map(wire::project_row),
-            RowKey::Environment(at) => self.environments.get(at).map(|it| wire::environment_row(it)),
-            RowKey::Release(at, version) => self.release(at, *version).map(|it| wire::release_row(it)),
-            RowKey::Key(hash) => self.keys.get(hash).map(|key| wire::key_row(key)),
-            RowKey::Operator(hash) => self.operators.get(hash).map(|operator| wire::operator_row(operator)),
-            RowKey::Limit(target) => self.limit(target).map(wire::limit_row),
-            RowKey::Clock
-            | RowKey::Request(_)
-            | RowKey::Placement
-            | RowKey::Drained(_)
-            | RowKey::Retired(_)
-            | RowKey::Event(_)
-            | RowKey::Audit(_)
-            | RowKey::AuditHead => None,
-        }
+        self.projects_of(key).and_then(|_| self.row(key))
     }
 
-    /// Takes a row of the excerpt away, which need not be there.
-    pub fn remove_excerpt_row(&mut self, key: &RowKey) {
-        match key {
-            RowKey::Project(name) => drop(self.projects.remove_mut(name)),
-            RowKey::Environment(at) => drop(self.environments.remove_mut(at)),
-            RowKey::Release(at, version) => drop(self.releases.remove_mut(&(at.clone(), *version))),
-            RowKey::Key(hash) => self.keys.remove(hash),
-            RowKey::Operator(hash) => drop(self.operators.remove_mut(hash)),
-            RowKey::Limit(target) => drop(self.limits.remove_mut(target)),
-            RowKey::Clock
-            | RowKey::Request(_)
-            | RowKey::Placement
-            | RowKey::Drained(_)
-            | RowKey::Retired(_)
-            | RowKey::Event(_)
-            | RowKey::Audit(_)
-            | RowKey::AuditHead => {}
-        }
-    }
-
-    /// From now on this is the committed time.
-    pub fn turn_clock(&mut self, time_ms: u64) {
+    pub fn set_clock(&mut self, time_ms: u64) {
         self.clock_ms = Some(time_ms);
     }
 
-    /// Whether a row, if it is there, is about one of these projects; or about any if there is none.
+    /// Whether an edge that serves `projects` gets this row. An empty list means all projects.
     pub fn is_about(&self, key: &RowKey, projects: &[Name]) -> bool {
-        let has = |project: &Name| projects.contains(project);
-        projects.is_empty()
-            || match key {
-                RowKey::Project(project) | RowKey::Limit(LimitTarget::Project(project)) => has(project),
-                RowKey::Environment(at) | RowKey::Release(at, _) => has(&at.project),
-                RowKey::Key(hash) => self.key(hash).is_none_or(|key| has(&key.environment.project)),
-                RowKey::Limit(LimitTarget::Key(id)) => {
-                    self.key_by_id(*id).is_none_or(|key| has(&key.environment.project))
-                }
-                RowKey::Operator(hash) => self
-                    .operator(hash)
-                    .is_none_or(|operator| operator.projects.is_empty() || operator.projects.iter().any(has)),
-                _ => false,
-            }
+        self.projects_of(key).is_some_and(|of| {
+            projects.is_empty() || of.is_empty() || of.iter().any(|project| projects.contains(project))
+        })
     }
 
-    /// Environments whose readers should look again once this row has changed.
+    /// The projects that a row belongs to. `None` if edges never get it. Empty if every edge gets it, which
+    /// includes removed credentials, because their project is no longer known.
+    fn projects_of<'a>(&'a self, key: &'a RowKey) -> Option<&'a [Name]> {
+        let of_key = |key: Option<&'a SdkKey>| key.map_or(&[][..], |key| from_ref(&key.environment.project));
+        Some(match key {
+            RowKey::Project(project) | RowKey::Quota(QuotaTarget::Project(project)) => from_ref(project),
+            RowKey::Environment(at) | RowKey::Release(at, _) => from_ref(&at.project),
+            RowKey::Key(hash) => of_key(self.key(hash)),
+            RowKey::Quota(QuotaTarget::Key(id)) => of_key(self.key_by_id(*id)),
+            RowKey::Operator(hash) => self.operator(hash).map_or(&[][..], |operator| &operator.projects),
+            RowKey::Clock
+            | RowKey::Request(_)
+            | RowKey::Placement
+            | RowKey::Drained(_)
+            | RowKey::Retired(_)
+            | RowKey::Event(_)
+            | RowKey::Audit(_)
+            | RowKey::AuditHead => return None,
+        })
+    }
+
+    /// The environments whose streams must wake up when this row changes.
     pub fn readers_of(&self, key: &RowKey) -> Vec<EnvironmentRef> {
         match key {
             RowKey::Environment(at) | RowKey::Release(at, _) => vec![at.clone()],
@@ -123,12 +97,21 @@ impl Directory {
                 };
                 self.environments.keys().filter(readable).cloned().collect()
             }
-            _ => Vec::new(),
+            RowKey::Project(_)
+            | RowKey::Quota(_)
+            | RowKey::Clock
+            | RowKey::Request(_)
+            | RowKey::Placement
+            | RowKey::Drained(_)
+            | RowKey::Retired(_)
+            | RowKey::Event(_)
+            | RowKey::Audit(_)
+            | RowKey::AuditHead => Vec::new(),
         }
     }
 }
 
-/// What is left of the rows of one kind after this key; `None` if they all stand before it.
+/// The range of one kind's keys after `after`. `None` if they all sort before it.
 fn left<K>(
     after: Option<&RowKey>,
     kind: u8,

@@ -1,25 +1,23 @@
-//! Keys and tokens that go at some tick, in the order in which they go.
+//! The expiry of keys and tokens.
 
 use std::collections::BTreeSet;
 
 use super::{Changes, Directory, State};
+use crate::bounds;
 use crate::ids::KeyHash;
-use crate::limits;
 use crate::outcome::Outcome;
 
-/// What goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Credential {
     Key(KeyHash),
     Operator(KeyHash),
 }
 
-/// Follows from keys and operators, so that a tick looks only at what is due.
+/// An index of credentials by expiry time, so that a tick visits only those that are due.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Expiring(BTreeSet<(u64, Credential)>);
 
 impl Expiring {
-    /// That of a directory whose rows were just read.
     pub(crate) fn of(directory: &Directory) -> Self {
         let keys = directory.keys().map(|key| (key.expires_at_ms, Credential::Key(key.hash)));
         let operators = directory.operators().map(|o| (o.expires_at_ms, Credential::Operator(o.hash)));
@@ -42,12 +40,12 @@ impl Expiring {
 }
 
 impl State {
-    /// Takes away what expired by now, up to [`limits::EXPIRED_PER_TICK`].
+    /// Removes up to [`bounds::MAX_EXPIRED_PER_TICK`] expired credentials.
     pub(super) fn expire(&mut self, clock_ms: u64, changes: &mut Changes) {
         let mut operators = Vec::new();
-        for _ in 0..limits::EXPIRED_PER_TICK {
+        for _ in 0..bounds::MAX_EXPIRED_PER_TICK {
             let Some(credential) = self.expiring.next_due(clock_ms) else { break };
-            let record = self.recorded_expiry(credential, clock_ms);
+            let record = self.draft_expiry_record(credential, clock_ms);
             match credential {
                 Credential::Key(hash) => self.drop_key(&hash, changes),
                 Credential::Operator(hash) => {

@@ -1,4 +1,4 @@
-//! SDK keys, by their hashes: in order, and at once.
+//! The index of SDK keys.
 
 use std::ops::RangeBounds;
 use std::sync::Arc;
@@ -9,8 +9,8 @@ use rpds::{HashTrieMapSync, RedBlackTreeMapSync};
 use crate::credential::SdkKey;
 use crate::ids::KeyHash;
 
-/// Two maps of the same keys. Every request looks for one, and of ten thousand an ordered map finds it in fourteen steps, none of
-/// which is in the processor's cache. What goes through all of them needs an order that is the same everywhere.
+/// Two maps of the same keys. Every request looks up a key, which takes fourteen cache misses in a tree of
+/// ten thousand. Iteration needs the tree, because its order is the same on all nodes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Keys {
     ordered: RedBlackTreeMapSync<KeyHash, Arc<SdkKey>>,

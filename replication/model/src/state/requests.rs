@@ -1,23 +1,23 @@
-//! Outcomes of recent requests, so that a repeat gets the first answer.
+//! Outcomes of recent requests, so that a retry gets the first outcome.
 //!
-//! Part of the replicated state, but not of what readers see: plain maps, owned by `apply`.
+//! They are replicated, but readers do not see them, so plain maps suffice.
 
 use std::collections::{BTreeMap, HashMap};
 
+use crate::bounds::MAX_REMEMBERED_REQUESTS;
 use crate::ids::RequestId;
-use crate::limits::REQUESTS_REMEMBERED;
 use crate::outcome::Outcome;
 
 /// One request and its first outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Remembered {
     pub(crate) id: RequestId,
-    /// Tells a repeat from a reused id.
+    /// Distinguishes a retry from a reused id.
     pub(crate) fingerprint: [u8; 8],
     pub(crate) outcome: Outcome,
 }
 
-/// The last [`REQUESTS_REMEMBERED`] requests, in the order in which they came.
+/// The last [`MAX_REMEMBERED_REQUESTS`] requests, in the order in which they came.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Requests {
     by_sequence: BTreeMap<u64, Remembered>,
@@ -29,22 +29,21 @@ impl Requests {
         self.by_sequence.get(self.by_id.get(&id)?)
     }
 
-    /// Adds the newest request and says its place in the order.
+    /// Appends a request and returns its sequence number.
     pub(crate) fn push(&mut self, request: Remembered) -> u64 {
         let sequence = self.by_sequence.last_key_value().map_or(1, |(last, _)| last.saturating_add(1));
         self.restore(sequence, request);
         sequence
     }
 
-    /// Puts a request back where it was.
     pub(crate) fn restore(&mut self, sequence: u64, request: Remembered) {
         self.by_id.insert(request.id, sequence);
         self.by_sequence.insert(sequence, request);
     }
 
-    /// Forgets the oldest request when there is one too many.
+    /// Removes the oldest request past the bound.
     pub(crate) fn overflow(&mut self) -> Option<(u64, Remembered)> {
-        if self.by_sequence.len() <= REQUESTS_REMEMBERED {
+        if self.by_sequence.len() <= MAX_REMEMBERED_REQUESTS {
             return None;
         }
         let (sequence, oldest) = self.by_sequence.pop_first()?;

@@ -1,29 +1,26 @@
-//! A digest of the stored rows that is kept up to date row by row.
+//! An incremental digest of the stored rows.
 
 use std::fmt;
 
 use crate::checksum::{self, Checksum};
 
-/// Digest and number of the stored rows. Equal sets of rows have equal tallies, whatever the order of the changes.
+/// The digest and count of the stored rows, independent of the order of changes.
 ///
-/// The digest is the exclusive or of the checksum of each row. A key occurs once, so nothing cancels out. It finds
-/// accidents and divergence; it is no defence against somebody who chooses rows to collide.
+/// Checksums do not cancel out, because each key occurs once. The tally detects accidents and divergence, but
+/// not deliberate collisions.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub struct Tally {
     /// Exclusive or of the rows' checksums.
     pub digest: Checksum,
-    /// How many rows there are.
     pub rows: u64,
 }
 
 impl Tally {
-    /// Counts a row in.
     pub fn add(&mut self, key: &[u8], value: &[u8]) {
         self.toggle(key, value);
         self.rows = self.rows.wrapping_add(1);
     }
 
-    /// Counts a row out.
     pub fn remove(&mut self, key: &[u8], value: &[u8]) {
         self.toggle(key, value);
         self.rows = self.rows.wrapping_sub(1);

@@ -1,4 +1,4 @@
-//! Model ↔ stored rows, in pairs. A row that is written again is written with the same bytes: the tally rests on it.
+//! Encoders and decoders of stored rows. Encoding must be deterministic, because the tally depends on it.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use meridian_proto::raft as pb;
 use prost::Message as _;
 
 use super::{
-    Malformed, array, format_from_proto, format_to_proto, names, outcome_from_proto, outcome_to_proto,
+    DecodeError, array, format_from_proto, format_to_proto, names, outcome_from_proto, outcome_to_proto,
     quota_from_proto, quota_to_proto, request_id_from_proto, request_id_to_proto, role_from_proto,
     role_to_proto,
 };
@@ -15,16 +15,15 @@ use crate::audit::{Head, Link, Record};
 use crate::credential::{Operator, SdkKey};
 use crate::fleet::{Event, Placement};
 use crate::ids::{Digest, EnvironmentRef, KeyHash, Name, RequestId, Version};
-use crate::limit::LimitQuota;
-use crate::project::{Environment, Project, ServedPointer};
-use crate::release::Release;
+use crate::project::{Environment, Project, Release, ServedPointer};
+use crate::quota::QuotaOverride;
 use crate::state::Remembered;
 
 pub(crate) fn clock_row(time_ms: u64) -> Vec<u8> {
     pb::ClockRow { time_ms }.encode_to_vec()
 }
 
-pub(crate) fn read_clock_row(row: &[u8]) -> Result<u64, Malformed> {
+pub(crate) fn read_clock_row(row: &[u8]) -> Result<u64, DecodeError> {
     Ok(pb::ClockRow::decode(row)?.time_ms)
 }
 
@@ -32,7 +31,7 @@ pub(crate) fn project_row(project: &Project) -> Vec<u8> {
     pb::ProjectRow { created_at_ms: project.created_at_ms }.encode_to_vec()
 }
 
-pub(crate) fn read_project_row(row: &[u8]) -> Result<Project, Malformed> {
+pub(crate) fn read_project_row(row: &[u8]) -> Result<Project, DecodeError> {
     Ok(Project { created_at_ms: pb::ProjectRow::decode(row)?.created_at_ms })
 }
 
@@ -46,14 +45,14 @@ pub(crate) fn environment_row(environment: &Environment) -> Vec<u8> {
         created_at_ms: environment.created_at_ms,
         head_version: environment.head,
         last_time_ms: environment.last_time_ms,
-        served_everywhere: served.everywhere(),
-        served_by_region: served.by_region().iter().map(pointer).collect(),
+        served_everywhere: served.everywhere,
+        served_by_region: served.by_region.iter().map(pointer).collect(),
         key_count: environment.key_count,
     }
     .encode_to_vec()
 }
 
-pub(crate) fn read_environment_row(row: &[u8]) -> Result<Environment, Malformed> {
+pub(crate) fn read_environment_row(row: &[u8]) -> Result<Environment, DecodeError> {
     let row = pb::EnvironmentRow::decode(row)?;
     let mut by_region = BTreeMap::new();
     for pointer in row.served_by_region {
@@ -63,7 +62,7 @@ pub(crate) fn read_environment_row(row: &[u8]) -> Result<Environment, Malformed>
         created_at_ms: row.created_at_ms,
         head: row.head_version,
         last_time_ms: row.last_time_ms,
-        served: ServedPointer::new(row.served_everywhere, by_region),
+        served: ServedPointer { everywhere: row.served_everywhere, by_region },
         key_count: row.key_count,
     })
 }
@@ -81,7 +80,7 @@ pub(crate) fn release_row(release: &Release) -> Vec<u8> {
     .encode_to_vec()
 }
 
-pub(crate) fn read_release_row(version: Version, row: &[u8]) -> Result<Release, Malformed> {
+pub(crate) fn read_release_row(version: Version, row: &[u8]) -> Result<Release, DecodeError> {
     let row = pb::ReleaseRow::decode(row)?;
     Ok(Release {
         version,
@@ -107,7 +106,7 @@ pub(crate) fn key_row(key: &SdkKey) -> Vec<u8> {
     .encode_to_vec()
 }
 
-pub(crate) fn read_key_row(hash: KeyHash, row: &[u8]) -> Result<SdkKey, Malformed> {
+pub(crate) fn read_key_row(hash: KeyHash, row: &[u8]) -> Result<SdkKey, DecodeError> {
     let row = pb::KeyRow::decode(row)?;
     Ok(SdkKey {
         hash,
@@ -131,7 +130,7 @@ pub(crate) fn operator_row(operator: &Operator) -> Vec<u8> {
     .encode_to_vec()
 }
 
-pub(crate) fn read_operator_row(hash: KeyHash, row: &[u8]) -> Result<Operator, Malformed> {
+pub(crate) fn read_operator_row(hash: KeyHash, row: &[u8]) -> Result<Operator, DecodeError> {
     let row = pb::OperatorRow::decode(row)?;
     Ok(Operator {
         hash,
@@ -144,12 +143,12 @@ pub(crate) fn read_operator_row(hash: KeyHash, row: &[u8]) -> Result<Operator, M
     })
 }
 
-pub(crate) fn limit_row(quota: LimitQuota) -> Vec<u8> {
+pub(crate) fn quota_row(quota: QuotaOverride) -> Vec<u8> {
     pb::LimitRow { quota: Some(quota_to_proto(quota)) }.encode_to_vec()
 }
 
-pub(crate) fn read_limit_row(row: &[u8]) -> Result<LimitQuota, Malformed> {
-    pb::LimitRow::decode(row)?.quota.map(quota_from_proto).ok_or(Malformed::Field("quota"))
+pub(crate) fn read_quota_row(row: &[u8]) -> Result<QuotaOverride, DecodeError> {
+    pb::LimitRow::decode(row)?.quota.map(quota_from_proto).ok_or(DecodeError::Field("quota"))
 }
 
 pub(crate) fn placement_row(placement: &Placement) -> Vec<u8> {
@@ -161,7 +160,7 @@ pub(crate) fn placement_row(placement: &Placement) -> Vec<u8> {
     .encode_to_vec()
 }
 
-pub(crate) fn read_placement_row(row: &[u8]) -> Result<Placement, Malformed> {
+pub(crate) fn read_placement_row(row: &[u8]) -> Result<Placement, DecodeError> {
     let row = pb::PlacementRow::decode(row)?;
     Ok(Placement {
         version: row.version,
@@ -174,7 +173,7 @@ pub(crate) fn drained_row(since_ms: u64) -> Vec<u8> {
     pb::DrainedRow { since_ms }.encode_to_vec()
 }
 
-pub(crate) fn read_drained_row(row: &[u8]) -> Result<u64, Malformed> {
+pub(crate) fn read_drained_row(row: &[u8]) -> Result<u64, DecodeError> {
     Ok(pb::DrainedRow::decode(row)?.since_ms)
 }
 
@@ -182,7 +181,7 @@ pub(crate) fn retired_row(at_ms: u64) -> Vec<u8> {
     pb::RetiredRow { at_ms }.encode_to_vec()
 }
 
-pub(crate) fn read_retired_row(row: &[u8]) -> Result<u64, Malformed> {
+pub(crate) fn read_retired_row(row: &[u8]) -> Result<u64, DecodeError> {
     Ok(pb::RetiredRow::decode(row)?.at_ms)
 }
 
@@ -191,7 +190,7 @@ pub(crate) fn event_row(event: &Event) -> Vec<u8> {
     pb::EventRow { time_ms, actor, text }.encode_to_vec()
 }
 
-pub(crate) fn read_event_row(row: &[u8]) -> Result<Event, Malformed> {
+pub(crate) fn read_event_row(row: &[u8]) -> Result<Event, DecodeError> {
     let pb::EventRow { time_ms, actor, text } = pb::EventRow::decode(row)?;
     Ok(Event { time_ms, actor, text })
 }
@@ -205,9 +204,9 @@ pub(crate) fn request_row(request: &Remembered) -> Vec<u8> {
     .encode_to_vec()
 }
 
-pub(crate) fn read_request_row(row: &[u8]) -> Result<Remembered, Malformed> {
+pub(crate) fn read_request_row(row: &[u8]) -> Result<Remembered, DecodeError> {
     let row = pb::RequestRow::decode(row)?;
-    let outcome = row.outcome.and_then(|outcome| outcome.result).ok_or(Malformed::Field("outcome"))?;
+    let outcome = row.outcome.and_then(|outcome| outcome.result).ok_or(DecodeError::Field("outcome"))?;
     Ok(Remembered {
         id: RequestId(array(&row.request_id, "request_id")?),
         fingerprint: array(&row.fingerprint, "fingerprint")?,
@@ -215,7 +214,6 @@ pub(crate) fn read_request_row(row: &[u8]) -> Result<Remembered, Malformed> {
     })
 }
 
-/// A link of the audit chain as it is stored.
 pub fn audit_row(link: &Link) -> Vec<u8> {
     pb::AuditRow {
         previous_hash: Bytes::copy_from_slice(&link.previous_hash),
@@ -224,23 +222,21 @@ pub fn audit_row(link: &Link) -> Vec<u8> {
     .encode_to_vec()
 }
 
-/// Reads [`audit_row`] back. That it is no more than a link is checked: a byte that nobody reads could be changed unseen.
-pub fn read_audit_row(row: &[u8]) -> Result<Link, Malformed> {
+/// Rejects a row with extra bytes, because a change to them would go unnoticed.
+pub fn read_audit_row(row: &[u8]) -> Result<Link, DecodeError> {
     let decoded = pb::AuditRow::decode(row)?;
     let link = Link {
         previous_hash: array(&decoded.previous_hash, "previous_hash")?,
         record: decoded.record.as_ref().into(),
     };
-    if audit_row(&link) == row { Ok(link) } else { Err(Malformed::Field("record")) }
+    if audit_row(&link) == row { Ok(link) } else { Err(DecodeError::Field("record")) }
 }
 
-/// The end of the audit chain as it is stored.
 pub fn audit_head_row(head: Head) -> Vec<u8> {
     pb::AuditHeadRow { sequence: head.sequence, hash: Bytes::copy_from_slice(&head.hash) }.encode_to_vec()
 }
 
-/// Reads [`audit_head_row`] back.
-pub fn read_audit_head_row(row: &[u8]) -> Result<Head, Malformed> {
+pub fn read_audit_head_row(row: &[u8]) -> Result<Head, DecodeError> {
     let row = pb::AuditHeadRow::decode(row)?;
     Ok(Head { sequence: row.sequence, hash: array(&row.hash, "hash")? })
 }
@@ -264,7 +260,7 @@ pub(crate) fn encode_record(record: &Record) -> Vec<u8> {
     .encode_to_vec()
 }
 
-pub(crate) fn decode_record(bytes: &[u8]) -> Result<Record, Malformed> {
+pub(crate) fn decode_record(bytes: &[u8]) -> Result<Record, DecodeError> {
     let record = pb::AuditRecord::decode(bytes)?;
     Ok(Record {
         request_id: request_id_from_proto(&record.request_id)?,
@@ -282,13 +278,13 @@ pub(crate) fn decode_record(bytes: &[u8]) -> Result<Record, Malformed> {
     })
 }
 
-/// `AuditRecord` with nothing but this field: the others are passed over.
+/// Decodes one field of an `AuditRecord` and skips the others.
 #[derive(prost::Message)]
 struct ProjectOfRecord {
     #[prost(string, tag = "6")]
     project: String,
 }
 
-pub(crate) fn decode_record_project(bytes: &[u8]) -> Result<String, Malformed> {
+pub(crate) fn decode_record_project(bytes: &[u8]) -> Result<String, DecodeError> {
     Ok(ProjectOfRecord::decode(bytes)?.project)
 }

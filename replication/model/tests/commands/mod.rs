@@ -1,9 +1,9 @@
-//! Commands of every kind, as tests make them up.
+//! Proptest strategies for commands of every kind.
 #![allow(dead_code, unreachable_pub)]
 
 use meridian_model::{
-    Command, Document, EnvironmentRef, Format, KeyHash, LimitQuota, LimitTarget, Mutation, Name, RequestId,
-    Role,
+    Command, Document, EnvironmentRef, Format, KeyHash, Mutation, Name, QuotaOverride, QuotaTarget,
+    RequestId, Role,
 };
 use proptest::prelude::*;
 
@@ -24,7 +24,7 @@ fn nodes() -> impl Strategy<Value = Vec<u64>> {
 
 fn mutation() -> impl Strategy<Value = Mutation> {
     let expected = prop::option::weighted(0.3, 0..6u64);
-    // Few, so that keys and operators are found again, and take each other's.
+    // Few hashes, so that commands hit existing credentials and collide.
     let hash = || (0..6u8).prop_map(|n| KeyHash([n; 32]));
     let id = || hash().prop_map(|hash| hash.id());
     let soon = || prop::option::of(0..3_000u64);
@@ -32,11 +32,12 @@ fn mutation() -> impl Strategy<Value = Mutation> {
     let projects = prop::sample::subsequence(&["p0", "p1"][..], 0..=2)
         .prop_map(|names| names.iter().map(|name| name.parse().unwrap()).collect::<Vec<Name>>());
     let target = prop_oneof![
-        (0..2u8).prop_map(|n| LimitTarget::Project(format!("p{n}").parse().unwrap())),
-        id().prop_map(LimitTarget::Key),
+        (0..2u8).prop_map(|n| QuotaTarget::Project(format!("p{n}").parse().unwrap())),
+        id().prop_map(QuotaTarget::Key),
     ];
     let quota = prop::option::of(
-        (1..9u64, 1..9u32).prop_map(|(requests_per_1000_s, burst)| LimitQuota { requests_per_1000_s, burst }),
+        (1..9u64, 1..9u32)
+            .prop_map(|(requests_per_1000_s, burst)| QuotaOverride { requests_per_1000_s, burst }),
     );
     let regions = prop::sample::subsequence(&REGIONS[..], 0..=2)
         .prop_map(|names| names.iter().map(|name| name.parse().unwrap()).collect::<Vec<Name>>());
@@ -58,7 +59,7 @@ fn mutation() -> impl Strategy<Value = Mutation> {
             Mutation::RotateOperator { id, hash, prefix: "token-bb".into(), overlap_ms, valid_for_ms }
         }),
         1 => id().prop_map(|id| Mutation::RevokeOperator { id }),
-        2 => (target, quota).prop_map(|(target, quota)| Mutation::SetLimit { target, quota }),
+        2 => (target, quota).prop_map(|(target, quota)| Mutation::SetQuota { target, quota }),
         6 => (environment(), document(), expected.clone(), any::<bool>()).prop_map(
             |(environment, document, expect_version, keep_format)| {
                 Mutation::Publish { environment, document, expect_version, message: "m".into(), keep_format }
@@ -82,7 +83,7 @@ fn mutation() -> impl Strategy<Value = Mutation> {
     ]
 }
 
-/// Few ids, so that they repeat; leaders' clocks that jump both ways.
+/// Request ids repeat, and the clock jumps both ways.
 pub fn command() -> impl Strategy<Value = Command> {
     (0..200u8, 0..5_000u64, mutation()).prop_map(|(id, time_ms, mutation)| Command {
         request_id: (!matches!(mutation, Mutation::Tick)).then_some(RequestId([id; 16])),

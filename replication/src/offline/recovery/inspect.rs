@@ -237,8 +237,8 @@ fn describe(command: &Command) -> Option<Unconfirmed> {
         Mutation::CreateOperator { name, hash, .. } => format!("create operator {name}, token {}", hash.id()),
         Mutation::RotateOperator { id, hash, .. } => format!("rotate operator's token {id} to {}", hash.id()),
         Mutation::RevokeOperator { id } => format!("revoke operator's token {id}"),
-        Mutation::SetLimit { target, quota: Some(quota) } => format!("limit {target} to {quota}"),
-        Mutation::SetLimit { target, quota: None } => format!("clear the limit of {target}"),
+        Mutation::SetQuota { target, quota: Some(quota) } => format!("limit {target} to {quota}"),
+        Mutation::SetQuota { target, quota: None } => format!("clear the limit of {target}"),
         Mutation::Publish { environment, .. } => format!("publish {environment}"),
         Mutation::Rollback { environment, .. } => format!("roll back {environment}"),
         Mutation::MovePointer { environment, version, .. } => {

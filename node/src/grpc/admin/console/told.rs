@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_ctl::json;
-use meridian_model::{LimitTarget, Name};
+use meridian_model::{Name, QuotaTarget};
 use meridian_proto::admin::TailEventsResponse;
 use meridian_proto::admin::diagnosis::Severity;
 use meridian_proto::raft::refused_often::Who;
@@ -90,7 +90,7 @@ impl Caller {
         let common = self.shared().access.admission.common();
         let rate = |quota: Option<Quota>| quota.map(|quota| quota.rate_per_s());
         let view = self.handle().catalog().view();
-        let own = |target| view.directory.limit(&target).map(|quota| quota.requests_per_second());
+        let own = |target| view.directory.quota(&target).map(|quota| quota.requests_per_second());
         match who {
             Who::Peer(address) => {
                 let told = ("address", address.clone(), rate(common.peer));
@@ -99,13 +99,13 @@ impl Caller {
             Who::Project(name) => {
                 let project: Name = name.parse().ok()?;
                 let is_seen = self.sees(&project);
-                let allowed = own(LimitTarget::Project(project)).or(rate(common.project));
+                let allowed = own(QuotaTarget::Project(project)).or(rate(common.project));
                 is_seen.then(|| ("project", name.clone(), allowed))
             }
             Who::Key(id) => {
                 let id = id.parse().ok()?;
                 let at = &view.directory.key_by_id(id)?.environment;
-                let allowed = own(LimitTarget::Key(id)).or(rate(common.key));
+                let allowed = own(QuotaTarget::Key(id)).or(rate(common.key));
                 self.sees(&at.project).then(|| ("key", format!("{id} of {at}"), allowed))
             }
         }

@@ -1,6 +1,6 @@
 #![allow(clippy::unwrap_used)]
 
-use meridian_model::{Format, validate};
+use meridian_model::{Format, formats};
 
 use super::*;
 
@@ -75,13 +75,13 @@ fn the_checksum_changes_with_content_and_with_time() {
 #[test]
 fn a_document_at_the_limit_renders_within_the_limit_of_sdks() {
     let published = SAMPLE.trim_end().strip_suffix('}').unwrap();
-    let room = validate::max_document_bytes(Format::Statsig) - published.len() - r#","pad":""}"#.len();
+    let room = formats::max_document_bytes(Format::Statsig) - published.len() - r#","pad":""}"#.len();
     let published = format!(r#"{published},"pad":"{}"}}"#, "x".repeat(room));
-    let report = validate::check(Format::Statsig, published.as_bytes());
+    let report = formats::check(Format::Statsig, published.as_bytes());
     assert_eq!(report.findings(), []);
 
     let rendered = render(published.as_bytes(), u64::MAX).unwrap();
-    assert!(rendered.len() <= meridian_model::limits::DOCUMENT_BYTES);
+    assert!(rendered.len() <= meridian_model::bounds::MAX_DOCUMENT_BYTES);
 }
 
 #[test]
@@ -111,13 +111,13 @@ fn what_is_no_project_is_an_error() {
 
 #[test]
 fn the_sample_project_is_without_findings() {
-    let report = validate::check(Format::Statsig, SAMPLE.as_bytes());
+    let report = formats::check(Format::Statsig, SAMPLE.as_bytes());
     assert_eq!(report.findings(), []);
 }
 
 #[test]
 fn the_empty_project_is_valid_and_older_than_any_release() {
-    assert_eq!(validate::check(Format::Statsig, EMPTY.as_bytes()).findings(), []);
+    assert_eq!(formats::check(Format::Statsig, EMPTY.as_bytes()).findings(), []);
     let empty: serde_json::Value = serde_json::from_str(EMPTY).unwrap();
     assert_eq!(empty["time"], EMPTY_TIME_MS);
     assert_eq!(empty["has_updates"], true);

@@ -1,5 +1,5 @@
-//! Reads a config all the while and says once a second what it got, so that one can watch what the loss of a region
-//! does to an application: nothing.
+//! Reads a config continuously and prints a line each second, to show how a lost region affects an
+//! application.
 //!
 //! ```sh
 //! cargo run -p meridian-client --example keep_reading -- \
@@ -7,9 +7,8 @@
 //!     --token "$MERIDIAN_TOKEN" --environment shop/live --cache-file /tmp/shop.cache
 //! ```
 //!
-//! Two ways of reading are shown side by side. `held` is what most applications want: a [`Subscription`], which
-//! answers from memory. `asked` sends a request for each of its reads, a hundred a second, to whichever node is best,
-//! and so shows what failover costs. Both count what fails, and what goes back to a lower version.
+//! `held` is a [`Subscription`], which answers from memory and suits most applications. `asked` sends a
+//! hundred requests a second to show the cost of failover. It counts failed reads and version regressions.
 
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
@@ -26,10 +25,8 @@ const USAGE: &str = "usage: keep_reading --endpoints [REGION=]https://HOST:PORT,
                      [--environment PROJECT/ENV] [--path PATH] [--cache-file FILE] [--seconds N] [--ca FILE] \
                      [--client-certificate FILE --client-key FILE]";
 
-/// Reads that are sent, of `asked`: one every so often, whether or not those before are answered.
 const READ_EVERY: Duration = Duration::from_millis(10);
 
-/// What the command line says.
 struct Arguments {
     options: Options,
     project: String,
@@ -40,16 +37,14 @@ struct Arguments {
     seconds: u64,
 }
 
-/// What came of the reads that were sent.
 #[derive(Default)]
 struct Tally {
     answered: AtomicU64,
     failed: AtomicU64,
     backwards: AtomicU64,
-    /// Of the present second.
+    /// Reset each second.
     slowest_us: AtomicU64,
     newest: AtomicU64,
-    /// Of the last answer.
     region: Mutex<String>,
 }
 

@@ -1,4 +1,4 @@
-//! The calls about who may do what and how much, and who did: operators, limits, the audit.
+//! Admin calls for operators and the audit log.
 
 use meridian_proto::admin::{
     CreateOperatorRequest, ListAuditRequest, ListAuditResponse, ListOperatorsRequest, Operator,
@@ -13,9 +13,8 @@ use crate::line::Line;
 use crate::read::Manner;
 use crate::{Client, Endpoint};
 
-/// What any node answers.
 impl Client {
-    /// Whom the token of this client belongs to.
+    /// Returns the operator that this client's token belongs to.
     pub fn who_am_i(&self) -> Answer<'_, Operator> {
         Box::pin(async move {
             let send = |line: Line, request| async move { line.admin().who_am_i(request).await };
@@ -23,7 +22,7 @@ impl Client {
         })
     }
 
-    /// The operators that the caller may see, and those in the configuration of the node that answers.
+    /// Lists the operators that the caller may see, including those configured on the responding node.
     pub fn operators(&self) -> Answer<'_, Vec<Operator>> {
         Box::pin(async move {
             let send = |line: Line, request| async move { line.admin().list_operators(request).await };
@@ -31,7 +30,7 @@ impl Client {
         })
     }
 
-    /// A page of the audit, oldest first: after a record, or the newest ones.
+    /// Returns a page of the audit log, oldest first: the records after a given one, or the newest.
     pub fn list_audit(&self, message: ListAuditRequest) -> Answer<'_, ListAuditResponse> {
         Box::pin(async move {
             let send = |line: Line, request| async move { line.admin().list_audit(request).await };
@@ -39,10 +38,10 @@ impl Client {
         })
     }
 
-    /// Lets this one node read its audit from its disk again and check the chain; `at_sequence` also asks for the hash
-    /// at that record, 0 for the one at the newest. A long audit takes a while: an attempt may take as long as the call.
+    /// Makes one node read its audit log from disk and verify the hash chain. The response has the hash at
+    /// `at_sequence`, or at the newest record for 0. The attempt may use the whole deadline.
     ///
-    /// The node need not be among the endpoints of the options, of which [`Client::cluster_status`] names the addresses.
+    /// The node need not be a configured endpoint. [`Client::cluster_status`] lists all addresses.
     pub fn verify_audit<'a>(
         &'a self,
         node: &'a Endpoint,
@@ -56,9 +55,8 @@ impl Client {
     }
 }
 
-/// What only the leader decides.
 impl Client {
-    /// Gives an operator a token that the caller made.
+    /// Registers an operator with a token that the caller generated.
     pub fn create_operator(&self, mut message: CreateOperatorRequest) -> Answer<'_, Operator> {
         Box::pin(async move {
             let id = request_id(&mut message.request_id);
@@ -67,7 +65,7 @@ impl Client {
         })
     }
 
-    /// Ends an operator's token.
+    /// Revokes an operator's token.
     pub fn revoke_operator(&self, mut message: RevokeOperatorRequest) -> Answer<'_, Operator> {
         Box::pin(async move {
             let id = request_id(&mut message.request_id);
@@ -76,8 +74,7 @@ impl Client {
         })
     }
 
-    /// Gives an operator a new token, which the caller made, in place of one that stays valid for a while: the new one,
-    /// then the old one as it is from now on.
+    /// Replaces a token, and returns the new and the old one. The old one stays valid during the overlap.
     pub fn rotate_operator(&self, mut message: RotateOperatorRequest) -> Answer<'_, (Operator, Operator)> {
         Box::pin(async move {
             let id = request_id(&mut message.request_id);

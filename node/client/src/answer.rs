@@ -1,4 +1,4 @@
-//! Answers whose parts are known to be there.
+//! Responses whose required fields are present.
 
 use std::pin::Pin;
 
@@ -11,22 +11,21 @@ use meridian_proto::config::{Freshness, GetConfigResponse, Release, WatchConfigR
 
 use crate::Error;
 
-/// A call that is under way. Boxed, because an `async fn` is compiled where it is awaited: every program would compile all
-/// calls again.
+/// A call in flight. It is boxed because each crate that awaits an `async fn` compiles it again.
 pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send + 'a>>;
 
 /// A config as a node serves it now.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Config {
-    /// Which release it is.
+    /// The release's metadata.
     pub release: Release,
-    /// What the answer rests on; zeros where the node did not say.
+    /// The freshness of the responding node; zeros if it reported none.
     pub freshness: Freshness,
     /// The bytes as published.
     pub document: Bytes,
 }
 
-/// What a fetch brought.
+/// The result of a fetch.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Fetched {
     /// A newer config than the caller holds.
@@ -38,46 +37,46 @@ pub enum Fetched {
 /// A release out of the history.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StoredRelease {
-    /// Which one.
+    /// The release's metadata.
     pub release: Release,
     /// The bytes as published.
     pub document: Bytes,
 }
 
-/// A committed publish or rollback, or what a dry run would make.
+/// The result of a publish, a rollback or a dry run.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Published {
     /// The release. Its time is 0 after a dry run.
     pub release: Release,
-    /// Remarks that did not stop it.
+    /// Findings that did not block the publish.
     pub warnings: Vec<Finding>,
     /// A node whose revision is at least this serves the release.
     pub revision: u64,
 }
 
-/// What became of a change.
+/// The outcome of a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Nobody has decided it. An attempt that is still on its way may be.
+    /// The log has no decision. An attempt that is still in flight may yet commit.
     Undecided {
-        /// Holds everything that was decided up to here.
+        /// The lookup covers the log up to this revision.
         revision: u64,
     },
-    /// It was made.
+    /// The change is committed.
     Done {
-        /// What a publish or rollback made; 0 for other changes.
+        /// The version that a publish or rollback created; 0 for other changes.
         version: u64,
         /// When, in Unix milliseconds by the leader's clock.
         time_ms: u64,
     },
-    /// It was decided against.
+    /// The cluster refused the change.
     Refused {
         /// Stable name, e.g. `version-conflict`.
         reason: String,
-        /// For people.
+        /// Human-readable description.
         message: String,
     },
-    /// It was settled: it was not made, and never will be.
+    /// The request is settled: the change was not made and never will be.
     Abandoned,
 }
 
@@ -108,7 +107,7 @@ impl TryFrom<GetConfigResponse> for Fetched {
 }
 
 impl Config {
-    /// The config in a pushed message; `None` where it only says that there is nothing newer.
+    /// Extracts the config from a stream message; `None` for a "not modified" message.
     pub(crate) fn pushed(message: WatchConfigResponse) -> Option<Self> {
         let release = message.release.filter(|_| !message.not_modified)?;
         Some(Self { release, freshness: message.freshness.unwrap_or_default(), document: message.document })
@@ -141,7 +140,7 @@ impl TryFrom<RollbackResponse> for Published {
     }
 }
 
-/// A part without which the answer says nothing.
+/// Fails with [`Error::Malformed`] if a field is missing.
 pub(crate) fn required<T>(part: Option<T>) -> Result<T, Error> {
     part.ok_or(Error::Malformed { missing: std::any::type_name::<T>().rsplit("::").next().unwrap_or("part") })
 }

@@ -12,27 +12,27 @@ use crate::limit::Pause;
 use crate::peer::Peer;
 use crate::verdict::Verdict;
 
-/// With less time than this before the deadline no further attempt is made: it would end in doubt, not in an answer.
+/// No attempt starts with less time left, because its outcome would probably be unknown.
 const LEAST_ATTEMPT: Duration = Duration::from_millis(50);
 
-/// Endpoints whose last failure is told in an error: enough to see what is wrong, few enough to read.
+/// Keeps the list of failed endpoints in an error readable.
 const NOTES: usize = 16;
 
 pub(crate) struct Call {
     pub(crate) deadline: Instant,
     patience: Duration,
     backoff: Backoff,
-    /// What came of the last attempt at each endpoint; at most [`NOTES`].
+    /// The last failure at each endpoint.
     notes: Vec<(Arc<str>, String)>,
-    /// The best of the nodes that could not prove what was demanded.
+    /// The freshest node that missed the consistency requirement.
     stale: Option<Box<Stale>>,
-    /// What a node said that may only be behind.
+    /// A denial from a node that may only be lagging.
     denied: Option<Error>,
-    /// Of the times at which a node wants to be asked again, the first that is not over.
+    /// The earliest retry-after time that has not passed.
     back_at: Option<Instant>,
-    /// A node cannot be spoken with.
+    /// A handshake failed permanently.
     met_unfit: bool,
-    /// Of another one there is something else to say.
+    /// An attempt failed for another reason.
     met_other: bool,
 }
 
@@ -51,12 +51,11 @@ impl Call {
         }
     }
 
-    /// When an attempt that begins now is over.
     pub(crate) fn attempt_ends(&self) -> Instant {
         self.deadline.min(Instant::now() + self.patience)
     }
 
-    /// Takes down what came of an attempt; an attempt that got no answer in time lets the next one have more of it.
+    /// Records a failed attempt. A timeout doubles the next attempt's timeout.
     pub(crate) fn note(&mut self, peer: &Peer, verdict: Verdict) {
         if verdict == Verdict::Silent {
             self.patience = self.patience.saturating_mul(2);
@@ -82,7 +81,7 @@ impl Call {
         }
     }
 
-    /// Whether waiting cannot help: no node that was asked can be spoken with.
+    /// Whether all attempts failed in the handshake, so that a retry cannot help.
     pub(crate) fn is_hopeless(&self) -> bool {
         self.met_unfit && !self.met_other
     }
@@ -92,7 +91,7 @@ impl Call {
         self.back_at = Some(self.back_at.filter(|back_at| *back_at > now).map_or(at, |other| other.min(at)));
     }
 
-    /// Whether a node said no that may only be behind, and none was found that knows more.
+    /// Whether a node denied the request and no other node knows the environment.
     pub(crate) fn is_denied(&self) -> bool {
         self.denied.is_some() && self.stale.is_none()
     }
@@ -110,7 +109,6 @@ impl Call {
         }
     }
 
-    /// Takes down the endpoints behind which no node is known.
     pub(crate) fn note_unresolved(&mut self, unresolved: Vec<(crate::Endpoint, String)>) {
         for (endpoint, why) in unresolved {
             self.note_text(&endpoint.to_string().into(), why);
@@ -128,7 +126,7 @@ impl Call {
         self.wait_until(until).await
     }
 
-    /// Waits until a node may be asked again; false, and at once, when the deadline leaves no time for it.
+    /// Waits for a retry-after time. Returns false at once if that would pass the deadline.
     pub(crate) async fn wait_out(&mut self, pause: Pause) -> bool {
         let until = pause.spread(Instant::now());
         self.comes_back_at(pause.until);
@@ -144,13 +142,12 @@ impl Call {
         true
     }
 
-    /// What came of the last attempt at each endpoint.
     pub(crate) fn summary(&self) -> String {
         let notes: Vec<_> = self.notes.iter().map(|(label, why)| format!("{label}: {why}")).collect();
         notes.join("; ")
     }
 
-    /// How a read ends that nobody answered.
+    /// The error of a read that no node answered.
     pub(crate) fn unanswered(self) -> Error {
         let message = self.summary();
         match self.stale {
@@ -163,7 +160,7 @@ impl Call {
         }
     }
 
-    /// How a call ends of which it is certain that nothing was done.
+    /// The error of a call that certainly had no effect.
     pub(crate) fn undone(&self) -> Error {
         let message = self.summary();
         let back_in = self.back_at.map(|at| at.saturating_duration_since(Instant::now()));
@@ -175,7 +172,7 @@ impl Call {
     }
 }
 
-/// Newest version first; then the one that is complete up to the latest.
+/// Orders by version, then by freshness.
 fn rank(stale: &Stale) -> (u64, u64) {
     (stale.version, stale.freshness.as_ref().map_or(0, |freshness| freshness.fresh_as_of_ms))
 }

@@ -1,4 +1,4 @@
-//! A copy of the cluster's data on its way to the caller.
+//! Downloads a backup.
 
 use std::time::Duration;
 
@@ -11,11 +11,10 @@ use crate::Error;
 use crate::line::Messages;
 use crate::verdict::judge;
 
-/// A backup that a node is sending: what it holds, then its bytes. It comes from one node and is not resumed; begin
-/// anew when it is cut short.
+/// A backup that one node is streaming. It cannot be resumed: start again if it is cut short.
 ///
-/// Guarantees that [`Backup::next`] ends with `None` only after as many bytes as were announced. Whether they are the
-/// right ones, the file's own checksum tells: `meridian restore` checks it.
+/// [`Backup::next`] returns `None` only after exactly the announced number of bytes. `meridian restore`
+/// verifies the checksum.
 #[derive(Debug)]
 pub struct Backup {
     header: BackupHeader,
@@ -35,12 +34,12 @@ impl Backup {
         }
     }
 
-    /// Of which cluster, up to where, how large.
+    /// The backup's cluster, revision and size.
     pub fn header(&self) -> &BackupHeader {
         &self.header
     }
 
-    /// The next bytes; `None` at the end. [`Error::CutShort`] if that came too early or too late.
+    /// Returns the next chunk, or `None` at the end. Fails with [`Error::CutShort`] if the size is wrong.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         loop {
             let part = match self.stream.next().await {

@@ -1,7 +1,4 @@
-//! How many requests a client may add to those it was asked for.
-//!
-//! Retries and hedges make a struggling cluster struggle more. A bucket gives each of them a share of the calls, so that
-//! what is added stays in proportion, whatever fails.
+//! Limits retries and hedges to a share of the calls, because they add load to a cluster that is struggling.
 
 use std::sync::Mutex;
 
@@ -9,8 +6,7 @@ use tokio::time::Instant;
 
 use crate::sync::lock;
 
-/// A token bucket. Over any time in which `n` calls are made, at most `capacity + n * share + seconds * rate` tokens
-/// are taken.
+/// A token bucket. For `n` calls it grants at most `capacity + n * share + seconds * rate` tokens.
 pub(crate) struct Budget {
     share: f64,
     rate: f64,
@@ -24,15 +20,13 @@ struct State {
 }
 
 impl Budget {
-    /// Second attempts at calls that may still be answered. One call in ten; the burst is what a region that falls
-    /// silent under a thousand calls a second needs until it is seen. Few to begin with, so that a short run keeps the
-    /// proportion too.
+    /// Allows one hedge per ten calls. The capacity covers the time to detect a silent region at 1,000 calls
+    /// a second. The bucket starts almost empty, so that short runs keep the ratio too.
     pub(crate) fn of_hedges() -> Self {
         Self::new(0.1, 0.0, 200.0, 10.0)
     }
 
-    /// Attempts after a failed one. One call in five; and ten a second, so that a client which makes few calls may
-    /// repeat each of them.
+    /// Allows one retry per five calls, plus ten a second so that a quiet client can retry every call.
     pub(crate) fn of_retries() -> Self {
         Self::new(0.2, 10.0, 200.0, 200.0)
     }
@@ -41,7 +35,6 @@ impl Budget {
         Self { share, rate, capacity, state: Mutex::new(State { tokens, filled_at: Instant::now() }) }
     }
 
-    /// A call was made.
     pub(crate) fn earn(&self) {
         self.change(|tokens| *tokens = (*tokens + self.share).min(self.capacity));
     }
@@ -74,9 +67,9 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// `true` is a call, `false` a wish for a token.
+        /// `true` is a call, and `false` tries to take a token.
         #[test]
-        fn no_stretch_of_calls_gets_more_than_its_share(steps in prop::collection::vec(any::<bool>(), 1..3_000)) {
+        fn budget_never_exceeds_its_share(steps in prop::collection::vec(any::<bool>(), 1..3_000)) {
             let budget = Budget::new(0.1, 0.0, 5.0, 2.0);
             let (mut calls, mut taken) = (0_u32, 0_u32);
             for call in steps {
@@ -92,7 +85,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn tokens_come_with_time_up_to_the_capacity() {
+    async fn budget_refills_up_to_capacity() {
         let budget = Budget::new(0.0, 10.0, 3.0, 0.0);
         assert!(!budget.take());
         tokio::time::advance(std::time::Duration::from_millis(150)).await;

@@ -1,5 +1,4 @@
-//! A config in a signed file: for an application that has to start where no node can be reached, and has never been able to
-//! reach one.
+//! A config in a signed file, for an application whose first start must work without a reachable node.
 //!
 //! A bundle is three lines and the document behind them, as it was published:
 //!
@@ -9,11 +8,11 @@
 //! 5c0d6f…
 //! ```
 //!
-//! The third line is the Ed25519 signature of the first two, line ends included, in hex. The document is bound by its SHA-256,
-//! which is in the second. So `head`, `tail` and `openssl` can verify one too.
+//! The third line is the Ed25519 signature of the first two, including line ends, in hex. The second line
+//! holds the document's SHA-256. So `head`, `tail` and `openssl` can verify a bundle too.
 //!
-//! Nodes sign with a key of their operator's. Which public keys count, whoever opens a bundle says: several while keys are
-//! exchanged, and a key that is not among them counts no more.
+//! Nodes sign with the operator's key. The reader lists the public keys that it trusts: several during a key
+//! rotation.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -31,41 +30,41 @@ mod key;
 
 pub use key::{KeyError, PublicKey, Signer};
 
-/// Begins every bundle; the number rises with the format.
+/// The first line of a bundle, with the format version.
 const MAGIC: &str = "meridian-bundle 1";
 
-/// A config, and whose it is.
+/// A config and its origin.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Bundle {
     /// The cluster that published it.
     pub cluster_id: String,
-    /// Where it was published.
+    /// The project that it belongs to.
     pub project: String,
-    /// See `project`.
+    /// The environment that it belongs to.
     pub environment: String,
-    /// As the node served it. How stale that node was is not kept: it says nothing any more.
+    /// The config as the node served it, without the node's staleness.
     pub config: Config,
 }
 
 /// Why a bundle is not used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The file system said no.
+    /// A file operation failed.
     #[error("it cannot be read: {0}")]
     Unread(String),
-    /// Another kind of file, or one that lacks its end.
+    /// The file is truncated or is not a bundle.
     #[error("it is not a complete bundle: {0}")]
     Malformed(&'static str),
-    /// It may be another cluster's, or signed with a key that was retired.
+    /// The signing key is not trusted. It may be retired or belong to another cluster.
     #[error("it is signed with {signer}, which is none of the keys that count here")]
     Untrusted {
         /// The key that it names.
         signer: String,
     },
-    /// The signature is of something else.
+    /// The signature does not match the header.
     #[error("its signature does not fit: it was changed after it was signed")]
     Forged,
-    /// The document is another one, or not all of it.
+    /// The document does not match its digest.
     #[error("its document is not the one that was signed: it was changed, or broke off")]
     Document,
 }
@@ -82,7 +81,7 @@ struct Header {
 }
 
 impl Bundle {
-    /// The file.
+    /// Returns the contents of the signed file.
     pub fn sign(&self, signer: &Signer) -> Bytes {
         let header = serde_json::to_string(&Header::of(self, signer.public_key()));
         let header = header.expect("strings and numbers are always JSON");
@@ -103,7 +102,7 @@ impl Bundle {
         Self::open(&bytes.into(), keys)
     }
 
-    /// What a file holds, and with which of these keys it was signed. Nothing of it is believed before that is known.
+    /// Verifies and parses a bundle. Also returns the key that signed it.
     pub fn open(file: &Bytes, keys: &[PublicKey]) -> Result<(Self, PublicKey), Error> {
         let mut lines = file.splitn(4, |byte| *byte == b'\n');
         if lines.next() != Some(MAGIC.as_bytes()) {
@@ -150,7 +149,6 @@ impl Header {
     }
 }
 
-/// Begins the names of formats in the contract.
 const FORMAT: &str = "FORMAT_";
 
 #[cfg(test)]
@@ -190,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_signed_comes_back() {
+    fn bundle_round_trips() {
         let (ours, next) = (signer(1), signer(2));
         let keys = [next.public_key(), ours.public_key()];
         for document in [&b"{}"[..], b"", b"\n\n\0\xff\n"] {
@@ -201,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn each_flipped_byte_and_each_missing_end_is_noticed() {
+    fn bundle_flipped_or_truncated_is_refused() {
         let ours = signer(1);
         let keys = [ours.public_key()];
         let good = bundle(br#"{"a":1}"#).sign(&ours);
@@ -224,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_does_not_count_is_named() {
+    fn bundle_with_untrusted_key_names_the_key() {
         let (ours, theirs) = (signer(1), signer(2));
         let file = bundle(b"{}").sign(&theirs);
         let signer = theirs.public_key().to_string();
@@ -237,7 +235,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_make_it_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
+        fn bundle_arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
             let keys = [signer(1).public_key()];
             for begin in [&b""[..], b"meridian-bundle 1\n", b"meridian-bundle 1\n{}\n00\n"] {
                 prop_assert!(Bundle::open(&[begin, &bytes].concat().into(), &keys).is_err());

@@ -1,10 +1,9 @@
-//! The last config known, in a file, for the day on which no node can be reached.
+//! Stores the last known config in a file, for starts without a reachable node.
 //!
-//! A file is `meridian-config 1`, a line of JSON that says which release of which environment it is, the document, and
-//! the SHA-256 of all that. It is replaced as a whole and is on the disk before [`Cache::save`] returns: after a crash
-//! there is the old file or the new one. What is not exactly what was written is refused, and never handed out.
+//! The file holds `meridian-config 1`, a JSON header line, the document, and the SHA-256 of all three. It is
+//! replaced atomically, so a crash leaves the old or the new file. A damaged file is never served.
 //!
-//! One file belongs to one process; two that share one would overwrite each other's.
+//! Processes must not share a file, because they would overwrite each other's writes.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read as _, Write as _};
@@ -18,59 +17,56 @@ use sha2::{Digest as _, Sha256};
 use crate::Config;
 use crate::metadata::{MAX_FILE_BYTES, Metadata};
 
-/// Begins every file.
 fn magic() -> Vec<u8> {
     format!("meridian-config {CONFIG_CACHE}\n").into_bytes()
 }
 
 const CHECKSUM_BYTES: usize = 32;
 
-/// Why a cached config is not used, or not kept.
+/// The cache file cannot be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The file system said no.
+    /// A file operation failed.
     #[error("cannot {action} the config cache {}: {source}", path.display())]
     Io {
         /// `read` or `write`.
         action: &'static str,
         /// The file.
         path: PathBuf,
-        /// What it said.
+        /// The underlying error.
         source: io::Error,
     },
-    /// Not what was written: bytes flipped, the end missing, or another kind of file.
+    /// The file is corrupt, truncated or of another kind.
     #[error("the config cache {} is damaged and not used ({what}); the next config that arrives replaces it", path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The defect.
         what: &'static str,
     },
-    /// The file belongs to somebody else. It is not used, and not written either.
+    /// The file belongs to another environment. The client neither uses nor overwrites it.
     #[error("the config cache {} holds {holds}, not {wanted}: give each environment a file of its own", path.display())]
     Foreign {
         /// The file.
         path: PathBuf,
-        /// Whose config it holds.
+        /// The environment in the file.
         holds: String,
-        /// Whose was wanted.
+        /// The subscribed environment.
         wanted: String,
     },
 }
 
-/// Where the config of one environment is kept.
 #[derive(Clone, Debug)]
 pub(crate) struct Cache {
     pub(crate) path: PathBuf,
     pub(crate) owner: Owner,
 }
 
-/// Whose config it is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Owner {
     pub(crate) project: String,
     pub(crate) environment: String,
-    /// Where both are empty, because the credential names them: the first 16 hex digits of its SHA-256.
+    /// The first 16 hex digits of the credential's SHA-256, if the credential selects the environment.
     pub(crate) credential: String,
 }
 
@@ -84,7 +80,7 @@ struct Header {
 }
 
 impl Cache {
-    /// The config kept, if there is one. Blocks.
+    /// Blocks on file I/O.
     pub(crate) fn load(&self) -> Result<Option<Config>, Error> {
         let io = |source| Error::Io { action: "read", path: self.path.clone(), source };
         let file = match File::open(&self.path) {
@@ -104,7 +100,7 @@ impl Cache {
         Ok(Some(header.metadata.into_config(header.format, document, "read from the cache on disk")))
     }
 
-    /// Replaces what is kept. Blocks until it is on the disk.
+    /// Blocks until the file is synced.
     pub(crate) fn save(&self, config: &Config) -> Result<(), Error> {
         self.replace(&encode(self.owner.clone(), config)).map_err(|source| Error::Io {
             action: "write",
@@ -131,7 +127,7 @@ impl Cache {
     }
 }
 
-/// Configs may hold what is nobody else's business.
+/// Only the owner may read the file, because configs may be confidential.
 fn new_file(path: &Path) -> io::Result<File> {
     let mut options = OpenOptions::new();
     options.write(true).create(true).truncate(true);
@@ -162,7 +158,7 @@ fn decode(bytes: &[u8]) -> Result<(Header, &[u8]), &'static str> {
     let at = body.iter().position(|byte| *byte == b'\n').ok_or("it has no header")?;
     let header: Header = serde_json::from_slice(&body[..at]).map_err(|_| "its header has another format")?;
     let document = &body[at + 1..];
-    // Beyond the checksum: that it was written whole does not say that it was the right thing.
+    // The checksum proves a complete write, but not that the right document was written.
     if header.metadata.version == 0 || hex::encode(Sha256::digest(document)) != header.metadata.digest {
         return Err("its document is not the one that its digest names");
     }
@@ -170,7 +166,6 @@ fn decode(bytes: &[u8]) -> Result<(Header, &[u8]), &'static str> {
 }
 
 impl Owner {
-    /// Whose config a credential may read: the named environment's, or the one that the credential names.
     pub(crate) fn new(project: &str, environment: &str, credential: Option<&[u8]>) -> Self {
         let credential = match credential {
             Some(credential) if project.is_empty() && environment.is_empty() => {
@@ -230,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_kept_comes_back() {
+    fn cache_round_trips() {
         let directory = tempfile::tempdir().unwrap();
         let cache = cache(&directory);
         assert!(cache.load().unwrap().is_none());
@@ -247,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn each_flipped_byte_and_each_missing_end_is_noticed() {
+    fn cache_flipped_or_truncated_is_refused() {
         let directory = tempfile::tempdir().unwrap();
         let cache = cache(&directory);
         cache.save(&config(1, br#"{"a":1}"#)).unwrap();
@@ -273,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn the_config_of_another_environment_is_refused() {
+    fn cache_of_other_environment_is_refused() {
         let directory = tempfile::tempdir().unwrap();
         let ours = cache(&directory);
         ours.save(&config(1, b"{}")).unwrap();
@@ -290,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_document_that_its_digest_does_not_name_is_refused() {
+    fn cache_with_wrong_digest_is_refused() {
         let config = Config { document: "{ }".into(), ..config(1, b"{}") };
         assert!(decode(&encode(Owner::new("shop", "live", None), &config)).is_err());
     }
@@ -303,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_cannot_be_written_or_read_is_named() {
+    fn cache_io_error_names_the_file() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("file/below");
         fs::write(directory.path().join("file"), "not a directory").unwrap();
@@ -317,7 +312,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_make_it_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
+        fn cache_arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
             let checksum = Sha256::digest(&bytes);
             let _ = decode(&bytes);
             let _ = decode(&[&bytes[..], &checksum].concat());

@@ -1,4 +1,4 @@
-//! One call: its time, its attempts, and what to say when time runs out. Whom it asks is for `read` and `change`.
+//! Sends single attempts and records their effect on a node's health. `read` and `change` choose the nodes.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -23,24 +23,23 @@ use crate::pool::Pool;
 use crate::refusal::Refusal;
 use crate::verdict::{Verdict, judge};
 
-/// A node is told to stop working for us a little after we stop waiting, so that the two never race.
+/// The node's timeout ends this long after the client's, so that the two never race.
 const NODE_SLACK: Duration = Duration::from_millis(100);
 
-/// Who is called, and with how much patience. Shared by all calls of a client.
+/// The state that all calls of a client share.
 pub(crate) struct Caller {
     pub(crate) pool: Pool,
     pub(crate) authorization: Option<MetadataValue<Ascii>>,
     pub(crate) traceparent: Option<MetadataValue<Ascii>>,
     pub(crate) deadline: Duration,
     pub(crate) attempt_timeout: Duration,
-    /// Shut while what this client asks with has used up what it may ask for.
+    /// Pauses all calls while the project or key is over its quota.
     pub(crate) gate: Gate,
     pub(crate) hedges: Budget,
     pub(crate) retries: Budget,
     pub(crate) tally: Tally,
 }
 
-/// What a client has sent, since it was made.
 #[derive(Default)]
 pub(crate) struct Tally {
     pub(crate) reads: AtomicU64,
@@ -53,12 +52,10 @@ pub(crate) struct Tally {
     pub(crate) misfits: AtomicU64,
 }
 
-/// A request that is sent again with each attempt, within the time that the attempt has. The kind of it is hidden, so that
-/// asking, waiting and asking again are compiled once, and not once for each of thirty calls.
+/// Sends a request with a timeout. The type is erased, so that the retry loops are compiled only once.
 pub(crate) type Question =
     Arc<dyn Fn(Line, Duration) -> BoxFuture<'static, Result<Answer, Status>> + Send + Sync>;
 
-/// What a [`Question`] brings: [`answer`] takes it out.
 pub(crate) type Answer = Box<dyn Any + Send>;
 
 pub(crate) fn question<M, T>(
@@ -81,7 +78,7 @@ pub(crate) fn answer<T: 'static>(answer: Answer) -> T {
     *answer.downcast().expect("the question decides what kind its answer is")
 }
 
-/// Sends one kind of request over a line. Requests are repeated, so it is called once for each attempt.
+/// Sends one kind of request. It is called once per attempt.
 pub(crate) trait Ask<M, T>: Fn(Line, Request<M>) -> Self::Answer {
     type Answer: Future<Output = Result<Response<T>, Status>> + 'static;
 }
@@ -95,14 +92,14 @@ where
 }
 
 impl Caller {
-    /// A line to this node. The verdict says why there is none; nothing was sent then.
+    /// Connects to a node. After an error it is certain that no request was sent.
     pub(crate) async fn line(&self, peer: &Peer) -> Result<Line, Verdict> {
         let connection = peer.connect().await?;
         let (authorization, traceparent) = (self.authorization.clone(), self.traceparent.clone());
         Ok(Line { connection, authorization, traceparent })
     }
 
-    /// One attempt. Remembers of the node what is certain whatever was asked: that it answered, or did not.
+    /// Makes one attempt, and records in the node's health whether it responded.
     pub(crate) async fn attempt(
         &self,
         peer: &Peer,
@@ -147,7 +144,7 @@ impl Caller {
         Err(verdict)
     }
 
-    /// Opens a stream to this node, once. Remembers of it what [`Caller::attempt`] does.
+    /// Makes one attempt to open a stream, and records the result like [`Caller::attempt`].
     pub(crate) async fn open<M, T>(
         &self,
         peer: &Peer,
@@ -184,8 +181,8 @@ impl Caller {
         Err(verdict)
     }
 
-    /// Remembers that a node did not take a stream, or no longer does, and says why. One that is too stale for it, limits
-    /// its load or ends old streams has not failed.
+    /// Records that a node refused or ended a stream, and returns the reason. Staleness, backpressure and the
+    /// maximum stream age do not count as failures.
     pub(crate) fn lost(&self, peer: &Peer, verdict: Verdict) -> String {
         self.heed(peer, &verdict);
         let is_well = matches!(verdict, Verdict::Stale(_) | Verdict::Limited { .. } | Verdict::Aged { .. });
@@ -196,7 +193,7 @@ impl Caller {
         why
     }
 
-    /// Asks this node, once.
+    /// Calls one node, without retries.
     pub(crate) async fn ask_one(&self, peer: &Peer, question: Question) -> Result<Answer, Error> {
         let mut call = Call::new(self.deadline, self.deadline);
         if let Some(pause) = self.pause(peer)
@@ -214,7 +211,7 @@ impl Caller {
         }
     }
 
-    /// The document that a patch makes out of the one held; `None` if it does not fit.
+    /// Applies a patch to the held document; `None` if that fails.
     pub(crate) fn patched(&self, held: &[u8], patch: &[u8], release: &Release) -> Option<Bytes> {
         match patch::apply(held, patch, release) {
             Ok(document) => {
@@ -230,7 +227,7 @@ impl Caller {
         }
     }
 
-    /// Leaves alone whom a node asked to leave alone.
+    /// Starts the pause that a node asked for.
     pub(crate) fn heed(&self, peer: &Peer, verdict: &Verdict) {
         let Verdict::Limited { limited: Limited { scope, wait }, why } = verdict else { return };
         let gate = match scope {
@@ -245,14 +242,14 @@ impl Caller {
         });
     }
 
-    /// What keeps this client from asking a node now, if anything does.
+    /// The pause of the whole client or of this node, if one is in force.
     pub(crate) fn pause(&self, peer: &Peer) -> Option<Pause> {
         let now = Instant::now();
         self.gate.pause(now).or_else(|| peer.gate.pause(now))
     }
 }
 
-/// Judges the status of an attempt. What the node said of the connection itself goes before what came of that.
+/// Classifies a status. A handshake failure takes precedence over the transport error that it caused.
 pub(crate) fn judge_on(status: &Status, refusal: &Refusal) -> Verdict {
     match (judge(status), refusal.why()) {
         (Verdict::Unreachable { .. } | Verdict::Ambiguous { is_broken: true, .. }, Some(why)) => {

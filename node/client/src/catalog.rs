@@ -1,4 +1,4 @@
-//! The calls about projects, environments, keys and releases, one method per RPC.
+//! Admin calls for projects, environments, keys and releases.
 
 use meridian_proto::admin::{
     CreateEnvironmentRequest, CreateKeyRequest, CreateProjectRequest, Environment, GetReleaseRequest,
@@ -14,10 +14,10 @@ use crate::line::Line;
 use crate::read::Manner;
 use crate::{Client, Published, StoredRelease};
 
-/// Metadata in which a publish names what it [accepts](Accept).
+/// The metadata key that carries [`Accept`].
 const ACCEPT: &str = "meridian-accept";
 
-/// What a publish does only where the caller accepts it.
+/// An effect that a publish has only if the caller accepts it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Accept {
@@ -25,7 +25,6 @@ pub enum Accept {
     Format,
 }
 
-/// Projects, environments, keys and releases: what any node answers.
 impl Client {
     /// All projects with their environments.
     pub fn projects(&self) -> Answer<'_, Vec<Project>> {
@@ -60,9 +59,8 @@ impl Client {
     }
 }
 
-/// And what only the leader decides.
 impl Client {
-    /// Makes a project.
+    /// Creates a project.
     pub fn create_project(&self, mut message: CreateProjectRequest) -> Answer<'_, Project> {
         Box::pin(async move {
             let id = request_id(&mut message.request_id);
@@ -71,7 +69,7 @@ impl Client {
         })
     }
 
-    /// Makes an environment in a project.
+    /// Creates an environment in a project.
     pub fn create_environment(&self, mut message: CreateEnvironmentRequest) -> Answer<'_, Environment> {
         Box::pin(async move {
             let id = request_id(&mut message.request_id);
@@ -89,7 +87,7 @@ impl Client {
         })
     }
 
-    /// Ends an SDK key.
+    /// Revokes an SDK key.
     pub fn revoke_key(&self, mut message: RevokeKeyRequest) -> Answer<'_, SdkKey> {
         Box::pin(async move {
             let id = request_id(&mut message.request_id);
@@ -98,8 +96,7 @@ impl Client {
         })
     }
 
-    /// Makes an SDK key, whose secret the caller made, in place of one that stays valid for a while: the new one, then
-    /// the old one as it is from now on.
+    /// Replaces a key, and returns the new and the old one. The old one stays valid during the overlap.
     pub fn rotate_key(&self, mut message: RotateKeyRequest) -> Answer<'_, (SdkKey, SdkKey)> {
         Box::pin(async move {
             let id = request_id(&mut message.request_id);
@@ -109,12 +106,12 @@ impl Client {
         })
     }
 
-    /// Publishes a document, or with `validate_only` says what a publish would answer.
+    /// Publishes a document, or only checks it if `validate_only` is set.
     pub fn publish(&self, message: PublishRequest) -> Answer<'_, Published> {
         self.publish_accepting(message, &[])
     }
 
-    /// Publishes as [`Client::publish`] does, also where that would be refused for one of these reasons.
+    /// Like [`Client::publish`], but allows the listed effects.
     pub fn publish_accepting(
         &self,
         mut message: PublishRequest,
@@ -144,7 +141,7 @@ impl Client {
     }
 }
 
-/// The id of a change: the one its message carries, or a new one, which it carries from then on.
+/// Returns the request id of a change, after generating one if the field is empty.
 pub(crate) fn request_id(field: &mut String) -> String {
     if field.is_empty() {
         *field = uuid::Uuid::new_v4().to_string();

@@ -1,4 +1,4 @@
-//! Changes: what the leader alone decides.
+//! Sends changes to the leader, and retries them where that is safe.
 
 use std::sync::Arc;
 
@@ -12,22 +12,22 @@ use crate::verdict::Verdict;
 /// Leader hints followed without a pause. Two nodes may name each other while leadership moves.
 const HINTS_IN_A_ROW: u32 = 2;
 
-/// What a call can leave behind.
+/// The side effect of a call, which decides whether a retry is safe.
 #[derive(Clone, Copy)]
 pub(crate) enum Effect<'a> {
-    /// Nothing: a dry run, a question.
+    /// A dry run or a query.
     None,
-    /// A change, known to the cluster by this request id: a repeat does nothing more.
+    /// A change that the cluster deduplicates by this request id.
     Change(&'a str),
-    /// A state that was asked for: asking again for what is already so does nothing more. An attempt may take as long
-    /// as the call. What a repeat is refused for says nothing of the attempt before it, which may still be under way.
+    /// An idempotent change without a request id. One attempt may use the whole deadline. A refused retry
+    /// proves nothing, because the earlier attempt may still be running.
     State,
-    /// A step that a repeat would take once more: none follows an attempt that may have had its effect.
+    /// A change that is not idempotent. It is never retried after an ambiguous attempt.
     Step,
 }
 
 impl Effect<'_> {
-    /// Whether this answer ends a call of which an earlier attempt stayed open.
+    /// Whether this error also settles an earlier, ambiguous attempt.
     fn is_settled_by(self, error: &Error) -> bool {
         match self {
             Self::None => true,
@@ -38,7 +38,7 @@ impl Effect<'_> {
 }
 
 impl Caller {
-    /// Follows the leader until it answers or the deadline passes. The message carries the id that `effect` names.
+    /// Follows leader hints until a response or the deadline. The message must carry the id in `effect`.
     pub(crate) async fn change<M, T>(
         &self,
         effect: Effect<'_>,
@@ -60,7 +60,7 @@ impl Caller {
         let mut rotation = Rotation::default();
         let mut hints_in_a_row = 0;
         let mut in_doubt = false;
-        // Until the others have voted they name a leader that is gone.
+        // Followers keep naming a dead leader until the election ends.
         let mut lost: Option<Arc<Peer>> = None;
         let mut next = self.pool.leader();
         loop {
@@ -94,7 +94,7 @@ impl Caller {
                 Err(Verdict::Final(error)) if !in_doubt || effect.is_settled_by(&error) => {
                     return Err(error);
                 }
-                // It did nothing, and may have time for the repeat soon.
+                // The node did nothing, and may have capacity soon.
                 Err(verdict @ Verdict::Final(Error::Busy { .. })) => {
                     call.note(&peer, verdict);
                     None
@@ -103,13 +103,13 @@ impl Caller {
                     call.note(&peer, verdict);
                     return Err(give_up(&call, effect, in_doubt));
                 }
-                // It may be the only one that can do this; others know who is.
+                // Stay with a known leader, because no other node can make the change.
                 Err(verdict @ Verdict::Limited { .. }) => {
                     call.note(&peer, verdict);
                     next = self.pool.leader();
                     continue;
                 }
-                // A node that only does not lead is as good as any for reads: it has not failed.
+                // A follower has not failed: it still serves reads.
                 Err(Verdict::Elsewhere { leader, why }) => {
                     call.note_text(&peer.label, why);
                     leader

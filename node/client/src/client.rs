@@ -1,4 +1,4 @@
-//! A client and what applications do with it: read and follow configs.
+//! The client and its calls for reading configs.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -18,10 +18,10 @@ use crate::pool::Pool;
 use crate::read::Manner;
 use crate::{Endpoint, Error, Fetched, Options, Secret, Upstream, Watch};
 
-/// A client of one cluster. Cheap to clone; clones share connections and what they know of the nodes.
+/// A client of one cluster. Clones are cheap, and share connections and node health.
 ///
-/// Every call ends within [`Options::deadline`]. A change keeps the request id of its message, so that one whose
-/// outcome stayed [`Error::Unknown`] can be repeated; where it is empty, a new one is made.
+/// Every call ends within [`Options::deadline`]. A change uses the request id in its message, or a new one if
+/// that is empty. Repeat a change with the same id after [`Error::Unknown`].
 #[derive(Clone)]
 pub struct Client {
     pub(crate) caller: Arc<Caller>,
@@ -30,8 +30,8 @@ pub struct Client {
 impl Client {
     /// A client of these endpoints. Connects on first use.
     ///
-    /// Fails with [`Error::Options`] if the options hold no endpoint or too many, or a token or trace that cannot be sent; with
-    /// [`Error::Tls`] if the certificates or the key cannot be used.
+    /// Fails with [`Error::Options`] for no or too many endpoints, or a token or trace that is not a valid
+    /// header. Fails with [`Error::Tls`] for an unusable certificate or key.
     pub fn new(options: Options) -> Result<Self, Error> {
         if options.endpoints.is_empty() {
             return Err(Error::Options("no endpoint was given"));
@@ -59,21 +59,20 @@ impl Client {
         Ok(Self { caller: Arc::new(caller) })
     }
 
-    /// The config served now, if it is newer than the one the caller holds. Hedged: a node that is slow to answer does
-    /// not make the caller wait.
+    /// Fetches the current config, if it is newer than `since_version`. The request is hedged.
     ///
-    /// Any node's word is taken, and one that is behind may answer with an older version than another one did before,
-    /// unless the message says with `since_version` what the caller holds. [`Client::reader`] does that.
+    /// Without `since_version`, a lagging node may return an older version than an earlier call did.
+    /// [`Client::reader`] prevents that.
     ///
-    /// With a `demand`, nodes that cannot prove it are passed by; [`Error::Stale`] when nobody can until the deadline.
-    /// That a node does not know the environment or the key is believed then only if no sound node knows better.
+    /// With a `demand`, the client skips nodes that cannot meet it, and fails with [`Error::Stale`] if none
+    /// can. It then reports an unknown environment or key only if no healthy node knows it.
     ///
-    /// The document comes whole, whatever `takes_patch` says.
+    /// The document always comes whole, regardless of `takes_patch`.
     pub async fn get_config(&self, message: GetConfigRequest) -> Result<Fetched, Error> {
         self.fetch(message, None).await?.try_into()
     }
 
-    /// As [`Client::get_config`], as the node said it. A caller who has the document of `since_version` may be sent less.
+    /// Fetches a config, as a patch if the caller holds the document of `since_version`.
     pub(crate) async fn fetch(
         &self,
         mut message: GetConfigRequest,
@@ -104,13 +103,12 @@ impl Client {
         Watch::new(self.caller.clone(), project, environment, since_version)
     }
 
-    /// Follows everything that the token reads, as nodes keep it. See [`Upstream`].
+    /// Streams all state that the token may read, as an edge does. See [`Upstream`].
     pub fn upstream(&self) -> Upstream {
         Upstream::new(self.caller.clone())
     }
 
-    /// What this client thinks of each node behind its endpoints, most preferred first; endpoints behind which no node
-    /// is known stand at the end.
+    /// Returns the health of each node, most preferred first. Unresolved endpoints come last.
     pub fn nodes(&self) -> Vec<NodeHealth> {
         let now = Instant::now();
         let known = self.caller.pool.peers().map(|peer| {
@@ -133,7 +131,7 @@ impl Client {
         known.chain(unresolved).collect()
     }
 
-    /// What this client and its clones have sent so far.
+    /// Returns the request counters of this client and its clones.
     pub fn counts(&self) -> Counts {
         let tally = &self.caller.tally;
         Counts {
@@ -152,36 +150,36 @@ impl Client {
 /// One node, as a client sees it.
 #[derive(Clone, Debug)]
 pub struct NodeHealth {
-    /// Where it is. An endpoint whose host is a name may stand here once for each of its addresses.
+    /// The node's endpoint. A host name appears once for each of its addresses.
     pub endpoint: Endpoint,
-    /// Whether it is asked.
+    /// The state of its circuit breaker.
     pub circuit: Circuit,
-    /// Nothing has come back for suspiciously long.
+    /// Requests to it have gone unanswered for unusually long.
     pub is_silent: bool,
-    /// 95 of 100 of its last answers took no longer; absent before the first 16.
+    /// The 95th percentile of its recent latency; `None` before 16 responses.
     pub p95: Option<Duration>,
     /// Why it failed last, if it did not serve since.
     pub last_failure: Option<String>,
 }
 
-/// Requests of a client. All rise from 0; `hedges + retries` is what failover added to the reads.
+/// Request counters of a client. `hedges + retries` is the load that failover added to the reads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Reads that were asked for.
+    /// Reads that the application started.
     pub reads: u64,
     /// Requests that went out, for reads and changes.
     pub attempts: u64,
-    /// Those of them that brought what was asked for.
+    /// Attempts that succeeded.
     pub answered: u64,
     /// Reads for which a second node was asked before the first one had answered.
     pub hedges: u64,
     /// Attempts at reads after one that failed.
     pub retries: u64,
-    /// Retries that had to wait, because those before them had used the budget up.
+    /// Times that a retry waited for the retry budget.
     pub held_back: u64,
-    /// Configs of which only what was different came.
+    /// Configs that arrived as a patch.
     pub patches: u64,
-    /// Times that this did not fit, so that the whole document had to be asked for.
+    /// Patches that did not apply, so that the client fetched the whole document.
     pub misfits: u64,
 }
 

@@ -1,4 +1,4 @@
-//! The calls about the cluster itself, one method per RPC.
+//! Admin calls for the cluster itself.
 
 use meridian_proto::admin::{
     BackupRequest, ChangeMembersRequest, ChangeMembersResponse, ClusterStatusRequest, ClusterStatusResponse,
@@ -14,9 +14,8 @@ use crate::line::{Line, Messages};
 use crate::read::Manner;
 use crate::{Backup, Client, Outcome};
 
-/// What any node answers.
 impl Client {
-    /// What the node that answers knows of every node.
+    /// Returns the status of every node, as the responding node sees it.
     pub fn cluster_status(&self) -> Answer<'_, ClusterStatusResponse> {
         Box::pin(async move {
             let send = |line: Line, request| async move { line.admin().cluster_status(request).await };
@@ -24,7 +23,7 @@ impl Client {
         })
     }
 
-    /// How well all nodes keep what readers and operators were promised, as the node that answers puts it together.
+    /// Returns the service level objectives, and the levels that all nodes measured.
     pub fn service_levels(&self) -> Answer<'_, GetServiceLevelsResponse> {
         Box::pin(async move {
             let send = |line: Line, request| async move { line.admin().get_service_levels(request).await };
@@ -32,7 +31,7 @@ impl Client {
         })
     }
 
-    /// Where leaders should be.
+    /// Returns the placement policy for the leader.
     pub fn placement(&self) -> Answer<'_, Placement> {
         Box::pin(async move {
             let send = |line: Line, request| async move { line.admin().get_placement(request).await };
@@ -40,7 +39,7 @@ impl Client {
         })
     }
 
-    /// Kept changes of the cluster itself, newest first; at most `limit`, of which 0 means 50 and 1000 is the most.
+    /// Lists the cluster's journal, newest first. A `limit` of 0 means 50, and the maximum is 1000.
     pub fn events(&self, limit: u32) -> Answer<'_, Vec<Event>> {
         Box::pin(async move {
             let send = |line: Line, request| async move { line.admin().list_events(request).await };
@@ -48,8 +47,8 @@ impl Client {
         })
     }
 
-    /// Begins, renews or ends the part of one node in a drill. Other nodes refuse: ask with a client whose only endpoint
-    /// is that node's. Repeating it is harmless.
+    /// Starts, renews or ends one node's drill lease. Idempotent. Use a client whose only endpoint is that
+    /// node, because other nodes refuse.
     pub fn hold_drill(&self, message: HoldDrillRequest) -> Answer<'_, ()> {
         Box::pin(async move {
             let send = |line: Line, request| async move { line.admin().hold_drill(request).await };
@@ -57,8 +56,8 @@ impl Client {
         })
     }
 
-    /// A consistent copy of everything. See [`Backup`]. Making it takes a node a while: give it a long
-    /// [`Options::deadline`](crate::Options::deadline), which ends with the first bytes.
+    /// Starts a consistent [`Backup`]. Set a long [`Options::deadline`](crate::Options::deadline), because it
+    /// covers the time until the first bytes.
     pub fn backup(&self) -> Answer<'_, Backup> {
         Box::pin(async move {
             let send = |line: Line, request| async move {
@@ -72,13 +71,11 @@ impl Client {
     }
 }
 
-/// What only the leader decides or knows.
 impl Client {
-    /// What became of a change that ended [`Error::Unknown`].
+    /// Looks up a change that ended with [`Error::Unknown`](crate::Error::Unknown). Idempotent.
     ///
-    /// With `settle`, a change that is not decided yet is decided now: it never will be made, [`Outcome::Abandoned`].
-    /// Without, [`Outcome::Undecided`] leaves open that an attempt is still on its way. Asking changes nothing else, so
-    /// it may be repeated; [`Error::MaybeDone`] when it stayed unknown whether it was settled.
+    /// With `settle`, an undecided change becomes [`Outcome::Abandoned`] and can never commit.
+    /// [`Error::MaybeDone`](crate::Error::MaybeDone) means that the settling itself is uncertain.
     pub fn outcome<'a>(&'a self, request_id: &'a str, settle: bool) -> Answer<'a, Outcome> {
         Box::pin(async move {
             let message = GetOutcomeRequest { request_id: request_id.to_owned(), settle };
@@ -90,8 +87,8 @@ impl Client {
 
     /// Adds, promotes, demotes, removes or replaces members. Ends when the change is committed.
     ///
-    /// [`Error::Refused`] lists each rule that speaks against it as a finding. [`Error::MaybeDone`] when a broken
-    /// connection left open whether it was done: asking for what is already so changes nothing, so ask again.
+    /// A refusal lists each violated rule as a finding. Call again after
+    /// [`Error::MaybeDone`](crate::Error::MaybeDone), because the change is idempotent.
     pub fn change_members(&self, message: ChangeMembersRequest) -> Answer<'_, ChangeMembersResponse> {
         Box::pin(async move {
             let effect = if message.validate_only { Effect::None } else { Effect::State };
@@ -100,10 +97,10 @@ impl Client {
         })
     }
 
-    /// Lets another voter lead, and ends when it does: its id. 0 asks for the one that the placement prefers.
+    /// Transfers leadership and returns the new leader's id. 0 selects the voter that the placement prefers.
     ///
-    /// [`Error::MaybeDone`] when it stayed open whether it was done. With 0 nothing is repeated then, as leadership would
-    /// move once more: look at the status.
+    /// After [`Error::MaybeDone`](crate::Error::MaybeDone), check the status. The client does not retry with
+    /// 0, because leadership would move twice.
     pub fn transfer_leader(&self, to: u64) -> Answer<'_, u64> {
         Box::pin(async move {
             let effect = if to == 0 { Effect::Step } else { Effect::State };
@@ -115,8 +112,8 @@ impl Client {
         })
     }
 
-    /// Takes nodes out of service, or puts them back. Ends when that is committed, not when it has happened:
-    /// [`Client::cluster_status`] says how far each node is.
+    /// Drains or undrains nodes. Returns when the request is committed; [`Client::cluster_status`] shows the
+    /// progress.
     pub fn drain(&self, mut message: DrainRequest) -> Answer<'_, DrainResponse> {
         Box::pin(async move {
             let id = request_id(&mut message.request_id);
@@ -125,7 +122,7 @@ impl Client {
         })
     }
 
-    /// Says where leaders should be, and whether lost voters are replaced.
+    /// Sets the preferred regions for the leader, and whether lost voters are replaced.
     pub fn set_placement(&self, mut message: SetPlacementRequest) -> Answer<'_, Placement> {
         Box::pin(async move {
             let id = request_id(&mut message.request_id);

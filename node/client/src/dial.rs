@@ -1,10 +1,10 @@
-//! Opening a connection: TCP, then TLS where it is asked for, and listening for the node's first bytes.
+//! Opens a connection: TCP, then TLS if needed.
 //!
-//! Whatever shows that the two sides do not fit is left in a [`Refusal`]. That may come after the connection is open: a
-//! node that misses a client certificate says so in its first record after the handshake.
+//! A permanent mismatch is recorded in a [`HandshakeFailure`]. It can appear after the connection is open,
+//! because a node reports a missing client certificate in its first record after the handshake.
 //!
-//! Where it is not said whether a node speaks TLS, it is tried first, and no request is sent before the node has shown that
-//! it speaks plaintext.
+//! Without a scheme the client tries TLS first. It sends no request in plaintext until the node has responded
+//! in plaintext.
 
 use std::io;
 use std::net::SocketAddr;
@@ -28,27 +28,24 @@ use crate::endpoint::Scheme;
 use crate::refusal::Refusal;
 use crate::tls::{self, Ready};
 
-/// A TCP connection across the world takes a third of a second, and TLS as long again; one lost SYN is repeated after
-/// one second.
+/// Covers TCP and TLS across the world (a third of a second each), or one lost SYN (one second).
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
 
-/// How HTTP/2 begins on the client's side: its preface and empty settings.
+/// The HTTP/2 client preface and an empty SETTINGS frame.
 const GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
-/// When an open connection is taken for lost. After `interval` without a byte a ping goes out; after another `timeout`
-/// without an answer to it the connection is given up, and everything on it goes elsewhere.
+/// HTTP/2 keepalive. The client closes a connection whose ping is not answered, and moves its calls.
 ///
-/// Pings are sent only while a call or a watch is open. An idle connection would cost every node a packet each way
-/// for every client, several times a second, and nobody waits for anything on it; the first request on it pings at
-/// once. A watch is one open call, so a client with a watch always knows within `interval + timeout`.
+/// Pings are sent only while a call or watch is open, because idle clients would otherwise load every node.
+/// The first request on an idle connection pings at once. A watch detects a loss within `interval + timeout`.
 ///
-/// The timeout must exceed the longest round trip. Nodes answer any number of pings; where a proxy of another kind
-/// stands between and closes connections for too many of them, lengthen the interval.
+/// The timeout must exceed the longest round trip. Nodes answer any number of pings. Lengthen the interval if
+/// a proxy in between limits them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Keepalive {
-    /// Without a byte for so long, ask.
+    /// The silence after which the client sends a ping.
     pub interval: Duration,
-    /// Without an answer for so long, give up.
+    /// The time to wait for the ping's answer.
     pub timeout: Duration,
 }
 
@@ -59,19 +56,18 @@ impl Default for Keepalive {
     }
 }
 
-/// How connections are made. Shared by all nodes of a client.
+/// The connection settings that all nodes of a client share.
 pub(crate) struct Dialer {
     pub(crate) keepalive: Keepalive,
-    /// There if TLS was asked for, by the options or by one of the endpoints.
+    /// Set if the options or an endpoint ask for TLS.
     pub(crate) tls: Option<Ready>,
-    /// Of endpoints that have none.
+    /// The scheme for endpoints that have none.
     pub(crate) scheme: Scheme,
 }
 
-/// Where a connection leads.
 #[derive(Clone)]
 pub(crate) struct Target {
-    /// Absent: the operating system looks the host up.
+    /// With `None` the operating system resolves the host.
     address: Option<SocketAddr>,
     endpoint: Endpoint,
     security: Security,
@@ -89,7 +85,6 @@ enum Security {
 }
 
 impl Dialer {
-    /// The error says why there can be no connection.
     pub(crate) fn target(&self, endpoint: &Endpoint, address: Option<SocketAddr>) -> Result<Target, String> {
         let is_local = address.map_or_else(|| endpoint.is_local(), |address| address.ip().is_loopback());
         let security = match (endpoint.scheme().or(self.scheme), &self.tls) {
@@ -110,13 +105,13 @@ impl Dialer {
 }
 
 impl Target {
-    /// As requests name it, once a connection was open.
+    /// The scheme for requests. Valid after the first connection.
     pub(crate) fn scheme(&self) -> Scheme {
         if matches!(self.security, Security::Plaintext) { Scheme::Http } else { Scheme::Https }
     }
 
-    /// Connects. Whatever is found out about the two sides not fitting, now or later, is left in `refusal`. What the node speaks
-    /// on this connection, it has to speak on later ones of this target.
+    /// Connects, and records a permanent mismatch in `handshake`. Later connections of this target keep the
+    /// first one's choice of TLS or plaintext.
     pub(crate) async fn dial(&mut self, refusal: Refusal) -> io::Result<Stream> {
         let opened = timeout(CONNECT_TIMEOUT, self.open(&refusal)).await;
         let inner =
@@ -131,7 +126,7 @@ impl Target {
             Security::Tls { config, name } => (config.clone(), name.clone()),
             Security::Unsaid => {
                 let address = socket.peer_addr()?.ip();
-                // Docker's names need not be what certificates can be for.
+                // Docker's host names are not always valid server names.
                 let name = tls::server_name(self.endpoint.host()).unwrap_or_else(|_| address.into());
                 (tls::system_config(), name)
             }
@@ -164,14 +159,14 @@ impl Target {
     async fn is_plaintext(&self, error: &io::Error) -> bool {
         match error.get_ref().and_then(|inner| inner.downcast_ref()) {
             Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)) => true,
-            // What the node said was TLS, such as a certificate that is not trusted.
+            // The node speaks TLS, for example with an untrusted certificate.
             Some(_) => false,
-            // It hung up. So do nodes that speak TLS and have no room for a client.
+            // The node closed the connection. An overloaded TLS node does that too.
             None => self.greets_back().await.unwrap_or(false),
         }
     }
 
-    /// Whether the node answers HTTP/2 in plaintext. It hears no credential.
+    /// Probes for plaintext HTTP/2, without sending a credential.
     async fn greets_back(&self) -> io::Result<bool> {
         let mut socket = self.socket().await?;
         socket.write_all(GREETING).await?;
@@ -182,7 +177,7 @@ impl Target {
     }
 }
 
-/// Once in a process: the first node tells how the cluster is set up.
+/// Warns once per process, because the nodes of a cluster share their setup.
 fn warn_of_plaintext(endpoint: &Endpoint) {
     static WARNED: Once = Once::new();
     WARNED.call_once(|| {
@@ -193,7 +188,7 @@ fn warn_of_plaintext(endpoint: &Endpoint) {
     });
 }
 
-/// An open connection, of which it is known whether the node has said anything.
+/// A connection that inspects the node's first bytes for a protocol mismatch.
 pub(crate) struct Stream {
     inner: Box<dyn Socket>,
     is_tls: bool,
@@ -206,9 +201,9 @@ trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
 
 impl Stream {
-    /// What the first bytes say, if it is not HTTP/2.
+    /// Fails if the first bytes show a protocol other than HTTP/2.
     fn first_words(&self, bytes: &[u8]) -> io::Result<()> {
-        // A record with an alert: what a TLS library answers to plaintext.
+        // A TLS server answers plaintext with an alert record.
         let is_alert = !self.is_tls && bytes.starts_with(&[0x15, 0x03]);
         if is_alert {
             Err(self.refusal.set("the node speaks TLS at this port: write https://".to_owned()))
@@ -219,8 +214,7 @@ impl Stream {
         }
     }
 
-    /// A node that hangs up without having said what it wants may have said why: that is read before the failed write
-    /// is told.
+    /// Reads before it reports an early write error, because the node may have sent a reason before closing.
     fn written<T>(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -305,7 +299,7 @@ mod tests {
 
     use super::*;
 
-    /// What a node does with the first bytes of a client.
+    /// A node's reaction to the first bytes of a client.
     #[derive(Clone, Copy, PartialEq)]
     enum Node {
         /// Sends its settings to each client that connects, as HTTP/2 servers do.
@@ -318,7 +312,8 @@ mod tests {
         Silent,
     }
 
-    /// Connects without being told what the node speaks. The answer is how that ended, and what the node heard on each connection.
+    /// Connects without a scheme. Returns the result, and the first bytes that the node got on each
+    /// connection.
     async fn dial(node: Node) -> (Result<Scheme, String>, Vec<Vec<u8>>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -362,7 +357,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn plaintext_is_spoken_to_nodes_that_answer_in_plaintext() {
+    async fn dial_plaintext_node_falls_back() {
         for node in [Node::Plaintext, Node::Strict] {
             let (opened, heard) = dial(node).await;
             assert!(matches!(opened, Ok(Scheme::Http)), "{:?}", opened.err());
@@ -371,7 +366,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_that_speaks_tls_never_hears_plaintext() {
+    async fn dial_tls_node_never_sends_plaintext() {
         let (opened, heard) = dial(Node::Tls).await;
         let why = opened.err().unwrap();
         assert!(why.contains("authority that is not trusted"), "{why}");
@@ -379,14 +374,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_that_hangs_up_hears_no_request() {
+    async fn dial_closing_node_sends_no_request() {
         let (opened, heard) = dial(Node::HangsUp).await;
         assert!(opened.is_err());
         assert_eq!(heard[1..], [GREETING]);
     }
 
     #[tokio::test]
-    async fn a_silent_node_is_waited_for_once() {
+    async fn dial_silent_node_times_out_once() {
         let began = Instant::now();
         let (opened, heard) = dial(Node::Silent).await;
         assert!(opened.is_err() && began.elapsed() < 2 * CONNECT_TIMEOUT);

@@ -1,4 +1,4 @@
-//! Where a node is reached.
+//! Parses and prints node addresses.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -7,15 +7,13 @@ use std::sync::Arc;
 
 use tonic::transport::Uri;
 
-/// Host and port of a node's public gRPC listener, and the region it stands in, where that is known.
+/// The host and port of a node's public gRPC listener, with an optional region. Cheap to clone.
 ///
-/// Written `host:port`, `[::1]:port`, `https://host:port` or `http://host:port`, with the region before it:
-/// `eu-west=https://host:7400`. White space around it is ignored. A host that is a name may stand for several
-/// addresses: each is a node of its own, and all of them have certificates for the name.
+/// The syntax is `[region=][http[s]://]host:port`, such as `eu-west=https://host:7400` or `[::1]:7400`.
+/// Surrounding white space is ignored. Each address of a host name is a separate node, and needs a
+/// certificate for that name.
 ///
-/// Write the scheme. What is spoken without one is for the client to find out: see [`Options::tls`](crate::Options::tls).
-///
-/// Cheap to clone.
+/// Prefer an explicit scheme. [`Options::tls`](crate::Options::tls) describes the behaviour without one.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Endpoint {
     scheme: Scheme,
@@ -24,7 +22,6 @@ pub struct Endpoint {
     region: Option<Arc<str>>,
 }
 
-/// What an endpoint says of TLS.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Scheme {
     Unsaid,
@@ -33,7 +30,6 @@ pub(crate) enum Scheme {
 }
 
 impl Scheme {
-    /// The other one, if this says nothing.
     pub(crate) fn or(self, other: Self) -> Self {
         if self == Self::Unsaid { other } else { self }
     }
@@ -45,7 +41,7 @@ pub enum EndpointError {
     /// Not a host and a port.
     #[error("{0:?} is not an endpoint: write host:port or https://host:port, for example 127.0.0.1:7400")]
     Malformed(String),
-    /// What stands before the `=` cannot be a region.
+    /// The text before `=` is not a region.
     #[error("{0:?} names no region: write region=host:port, for example eu-west=127.0.0.1:7400")]
     Region(String),
 }
@@ -53,14 +49,14 @@ pub enum EndpointError {
 /// Longest host name of DNS is 253 characters; a port adds 6.
 const AUTHORITY_BYTES: usize = 260;
 
-/// Longest name of a region, as DNS labels have it.
+/// The maximum length of a DNS label.
 const REGION_BYTES: usize = 63;
 
-/// Input that is quoted in an error must not become its size.
+/// Keeps an error short when the input is huge.
 const QUOTED_CHARACTERS: usize = 60;
 
 impl Endpoint {
-    /// Where the node stands, if that was said.
+    /// The node's region, if one was given.
     pub fn region(&self) -> Option<&str> {
         self.region.as_deref()
     }
@@ -84,12 +80,11 @@ impl Endpoint {
         self.scheme
     }
 
-    /// The same with this scheme, unless it has one.
+    /// Sets the scheme, unless the endpoint has one.
     pub(crate) fn with(self, scheme: Scheme) -> Self {
         Self { scheme: self.scheme.or(scheme), ..self }
     }
 
-    /// As a URI, for the transport.
     pub(crate) fn uri(&self, scheme: Scheme) -> Uri {
         let scheme = if scheme == Scheme::Https { "https" } else { "http" };
         format!("{scheme}://{}", self.authority)
@@ -97,12 +92,11 @@ impl Endpoint {
             .expect("an authority was parsed out of a URI of this shape")
     }
 
-    /// The address, if the host is one; otherwise it is a name, to be looked up.
+    /// `None` if the host is a name.
     pub(crate) fn address(&self) -> Option<SocketAddr> {
         self.authority.parse().ok()
     }
 
-    /// The host as a resolver takes it, and the port.
     pub(crate) fn host_and_port(&self) -> (&str, u16) {
         self.authority
             .rsplit_once(':')
@@ -156,7 +150,6 @@ impl From<SocketAddr> for Endpoint {
     }
 }
 
-/// As it is parsed.
 impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(region) = &self.region {
@@ -183,7 +176,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hosts_and_ports_are_endpoints() {
+    fn endpoint_parses_host_and_port() {
         for (text, shown) in [
             ("127.0.0.1:7400", "127.0.0.1:7400"),
             ("http://127.0.0.1:7400", "http://127.0.0.1:7400"),
@@ -199,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_region_may_stand_before_it() {
+    fn endpoint_parses_region_prefix() {
         for (text, region, authority) in [
             ("eu-west=host:7400", Some("eu-west"), "host:7400"),
             (" a = http://[::1]:1/ ", Some("a"), "[::1]:1"),
@@ -217,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_else_is_refused() {
+    fn endpoint_malformed_is_refused() {
         for text in [
             "",
             "host",
@@ -239,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_huge_endpoint_is_refused_with_a_short_text() {
+    fn endpoint_huge_gives_short_error() {
         let error = "x".repeat(10 << 20).parse::<Endpoint>().unwrap_err().to_string();
         assert!(error.len() < 200, "{} bytes", error.len());
     }

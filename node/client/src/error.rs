@@ -1,4 +1,4 @@
-//! How a call can fail, by what the caller can do about it.
+//! The errors of a call, grouped by how the caller can react.
 
 use std::time::Duration;
 
@@ -7,119 +7,117 @@ use meridian_proto::config::Freshness;
 
 use crate::tls;
 
-/// Reasons of a node that refused a change without asking the log.
+/// Refusal reasons that a node gives before the change reaches the log.
 const AT_THE_DOOR: [&str; 6] =
     ["configured-operator", "edge", "invalid-document", "none-would-serve", "unknown-node", "unknown-region"];
 
-/// Why a call brought no result.
+/// The failure of a call.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Error {
-    /// The cluster decided against the change; nothing was done.
+    /// The cluster refused the change, which had no effect.
     #[error("{message}")]
     Refused {
         /// Stable name, e.g. `version-conflict`; empty where the node gave none.
         reason: String,
-        /// For people.
+        /// Human-readable description.
         message: String,
-        /// What is wrong with the document, where that is the reason.
+        /// The defects of the document, if it is the reason.
         findings: Vec<Finding>,
         /// With `version-conflict`: the newest version.
         current_version: u64,
     },
-    /// The thing named is not there.
+    /// The named resource does not exist.
     #[error("{message}")]
     NotFound {
         /// Stable name, e.g. `unknown-project`; empty where the node gave none.
         reason: String,
-        /// For people.
+        /// Human-readable description.
         message: String,
     },
     /// The request itself is wrong, e.g. a name with forbidden characters.
     #[error("{message}")]
     Invalid {
-        /// For people.
+        /// Human-readable description.
         message: String,
     },
-    /// No credential was given, or nobody knows it.
+    /// The credential is missing or unknown.
     #[error("{message}")]
     Unauthenticated {
-        /// For people.
+        /// Human-readable description.
         message: String,
     },
     /// The credential is known and does not allow this.
     #[error("{message}")]
     PermissionDenied {
-        /// For people.
+        /// Human-readable description.
         message: String,
     },
-    /// The cluster limits its load, or the project or the key has used up what it may ask for. Nothing was done, and
-    /// the call's time ended before the one to come back. Until then this client sends nothing to whom it was told to
-    /// leave alone.
+    /// The cluster sheds load, or the project or key is over its quota. The call had no effect, and its
+    /// deadline ends before the retry-after time. The client sends no affected requests until then.
     #[error("the cluster is busy: {message}")]
     Busy {
-        /// For people.
+        /// Human-readable description.
         message: String,
-        /// When it makes sense to come back, where that was said.
+        /// The time to wait, if the node gave one.
         retry_after: Option<Duration>,
     },
-    /// The way to talk to each node was not agreed on: an unknown authority, a certificate for another name, TLS here
-    /// and plaintext there. Waiting does not help, so nothing was repeated. It is certain that nothing was done.
+    /// The handshake failed with every node, for example on an untrusted certificate or TLS against
+    /// plaintext. The call had no effect, and a retry cannot help.
     #[error("no node could be spoken with: {message}")]
     Handshake {
-        /// What came of the last attempt at each endpoint.
+        /// The last failure at each endpoint.
         message: String,
     },
-    /// Nobody could answer in time, and it is certain that nothing was done.
+    /// No node responded in time. The call had no effect.
     #[error("no node could answer: {message}")]
     Unavailable {
-        /// What came of the last attempt at each endpoint.
+        /// The last failure at each endpoint.
         message: String,
     },
-    /// No node that could be reached proved what the reader demands; the best of them stands here. A reader who can do
-    /// with that repeats the call without the demand.
+    /// No reachable node met the consistency requirement. The fields describe the freshest node. Repeat the
+    /// call without the requirement to accept stale data.
     #[error("no node could prove what was demanded: {message}")]
     Stale {
-        /// What came of the last attempt at each endpoint.
+        /// The last failure at each endpoint.
         message: String,
         /// The newest version that a node would have served; 0 for none.
         version: u64,
-        /// The stamp of that node.
+        /// The freshness of that node.
         freshness: Box<Freshness>,
     },
-    /// Time ran out after an attempt that may have been committed. Repeating the change under the same request id is
-    /// safe and answers the first outcome; [`Client::outcome`](crate::Client::outcome) tells it without repeating, and
-    /// can decide that the change shall never be made.
+    /// The deadline passed after an attempt that may have committed. A retry with the same request id is safe
+    /// and returns the first outcome. [`Client::outcome`](crate::Client::outcome) looks it up or settles it.
     #[error("the outcome of request {request_id} is unknown: {message}")]
     Unknown {
         /// The id of all attempts.
         request_id: String,
-        /// What came of the last attempt at each endpoint.
+        /// The last failure at each endpoint.
         message: String,
     },
-    /// Time ran out after an attempt that may have had its effect, at something that has no request id because asking
-    /// for what is already so changes nothing: members, who leads. Look at the cluster's status, or ask again.
+    /// The deadline passed after an ambiguous attempt at a change without a request id, such as a membership
+    /// change. Check the cluster's status, or call again.
     #[error("it may have been done, look at the status or ask again: {message}")]
     MaybeDone {
-        /// What came of the last attempt at each endpoint.
+        /// The last failure at each endpoint.
         message: String,
     },
-    /// A stream ended before its end.
+    /// A stream ended early.
     #[error("cut short after {received_bytes} of {expected_bytes} bytes: {message}")]
     CutShort {
-        /// What came.
+        /// The size received.
         received_bytes: u64,
-        /// What was announced.
+        /// The size announced.
         expected_bytes: u64,
-        /// What happened.
+        /// The cause.
         message: String,
     },
-    /// A node answered with a part missing; it does not speak this version of the contract.
+    /// A response lacks a required field, so the node speaks another version of the protocol.
     #[error("a node's answer lacks its {missing}: it speaks another version of the protocol")]
     Malformed {
-        /// The part.
+        /// The missing field.
         missing: &'static str,
     },
-    /// The options cannot make a client.
+    /// The options are invalid.
     #[error("{0}")]
     Options(&'static str),
     /// The certificates or the key in the options cannot be used.
@@ -150,9 +148,8 @@ impl Error {
         }
     }
 
-    /// Whether this answer to a repeated change also tells what became of the attempts before it. The log remembers
-    /// by request id what it decided, and always gives a reason; what a node says at its door it says of the last
-    /// attempt only.
+    /// Whether this response to a retry also settles the earlier attempts. Only decisions of the log do,
+    /// because the log deduplicates by request id. They always have a reason.
     pub(crate) fn is_decision(&self) -> bool {
         match self {
             Self::Refused { reason, .. } | Self::NotFound { reason, .. } => {
@@ -162,7 +159,7 @@ impl Error {
         }
     }
 
-    /// Whether a node that is behind says this of what it does not know yet: an environment, a key.
+    /// Whether a lagging node gives this error for an environment or key that it has not received yet.
     pub(crate) fn may_be_outdated(&self) -> bool {
         matches!(self, Self::NotFound { .. } | Self::PermissionDenied { .. } | Self::Unauthenticated { .. })
     }

@@ -1,4 +1,4 @@
-//! What happens in a project, as it happens.
+//! Streams the live events of a project.
 
 use meridian_proto::admin::{EventPosition, TailEventsRequest, TailEventsResponse};
 
@@ -7,10 +7,10 @@ use crate::read::Manner;
 use crate::verdict::{Verdict, judge};
 use crate::{Client, Error};
 
-/// The last events of a project on all nodes, and those that come. Told by whichever node answers.
+/// The recent and future events of a project, from all nodes.
 ///
-/// When a stream breaks off, the next one goes on where it ended: nothing is told twice, and what nodes have forgotten
-/// meanwhile is counted as skipped.
+/// A broken stream resumes at its last position, without duplicates. Events that the nodes have dropped in
+/// the meantime count as skipped.
 pub struct LiveEvents {
     client: Client,
     project: String,
@@ -19,15 +19,15 @@ pub struct LiveEvents {
 }
 
 impl Client {
-    /// Follows what happens in a project. See [`LiveEvents`].
+    /// Streams the events of a project. See [`LiveEvents`].
     pub fn live_events(&self, project: impl Into<String>) -> LiveEvents {
         LiveEvents { client: self.clone(), project: project.into(), after: Vec::new(), stream: None }
     }
 }
 
 impl LiveEvents {
-    /// What came since the last call; the first one is answered at once. After an error that
-    /// [may pass](Error::is_retryable) call it again, a little later.
+    /// Returns the events since the last call. The first call returns at once. After a
+    /// [retryable](Error::is_retryable) error, pause and call again.
     pub async fn next(&mut self) -> Result<TailEventsResponse, Error> {
         let stream = match &mut self.stream {
             Some(stream) => stream,

@@ -1,9 +1,9 @@
-//! What is remembered of a node's health, and what follows from it. Decides only; time is given.
+//! A circuit breaker for one node. It is pure: the caller passes the time in.
 //!
-//! Two signs speak against a node. *Failure* is definite: the connection broke, or the node said that it does not
-//! serve. It opens the node's circuit: the node is asked last, until a pause is over that doubles with each failure
-//! in a row; then one request tries it again. *Silence* is a suspicion: requests went out and nothing came back for
-//! longer than its answers usually take. It lasts until anything comes back, or the connection is given up.
+//! A *failure* is a broken connection or a refusal to serve. It opens the circuit: the node comes last until
+//! a pause ends that doubles with each consecutive failure. Then one trial request goes to it.
+//!
+//! *Silence* is only a suspicion: requests are unanswered for longer than usual. Any response ends it.
 
 use std::time::Duration;
 
@@ -11,44 +11,43 @@ use tokio::time::Instant;
 
 use crate::latency::Latency;
 
-/// First pause after a failure: long enough that a node which restarts is not asked by every call meanwhile.
+/// Keeps most calls away from a node that is restarting.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 
-/// Longest pause: a region that came back is found by its clients within this time.
+/// Clients find a recovered region within this time.
 const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 
-/// A trial that said nothing after so long does not keep the next one from being made.
+/// A trial without a result blocks the next trial for this long.
 const TRIAL: Duration = Duration::from_secs(3);
 
-/// What a node is taken to need before there were answers: somewhat more than a round trip across an ocean.
+/// The assumed latency before any response: somewhat more than a round trip across an ocean.
 const UNKNOWN_P95: Duration = Duration::from_millis(100);
 
-/// When a second node is asked: after the first one's 95th percentile, within these bounds. Sooner, a busy scheduler
-/// would look like a lost node; later, a reader would notice the loss.
+/// Bounds the hedge delay, which is the node's p95. With less, a busy scheduler would look like a lost node.
+/// With more, a reader would notice the loss.
 const HEDGE_AFTER: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(150)];
 
-/// When silence is suspicious: after three times the 95th percentile, within these bounds.
+/// Bounds the time after which a node counts as silent, which is three times its p95.
 const SILENT_AFTER: [Duration; 2] = [Duration::from_millis(60), Duration::from_secs(1)];
 
-/// Longest reason that is kept: it is for one line of an error.
+/// A reason must fit one line of an error.
 const REASON_BYTES: usize = 300;
 
-/// Whether a node is asked.
+/// The state of a node's circuit breaker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Circuit {
-    /// It serves, as far as is known.
+    /// The node has no known failure.
     Closed,
-    /// It failed some time ago: the next request that would prefer it tries it.
+    /// The pause after a failure is over. The next request that prefers the node tries it.
     HalfOpen,
-    /// It failed just now, and is asked only when all others fail too.
+    /// The node failed recently. The client uses it only if all others fail too.
     Open,
 }
 
-/// One node's health.
 #[derive(Default)]
 pub(crate) struct Health {
     latency: Latency,
-    /// When the first request went out of those that went out since something came back.
+    /// The send time of the first request since the last response.
     waiting_since: Option<Instant>,
     heard_at: Option<Instant>,
     failure: Option<Failure>,
@@ -57,46 +56,43 @@ pub(crate) struct Health {
 struct Failure {
     at: Instant,
     why: String,
-    /// Failures without an answer in between.
     in_a_row: u32,
     until: Instant,
     trial_at: Option<Instant>,
 }
 
 impl Health {
-    /// A request goes out.
     pub(crate) fn asked(&mut self, now: Instant) {
         self.waiting_since.get_or_insert(now);
     }
 
-    /// Something came back, whatever it says.
+    /// Records any response, even a refusal.
     pub(crate) fn heard(&mut self, now: Instant) {
         self.heard_at = Some(now);
         self.waiting_since = None;
     }
 
-    /// The node serves.
+    /// Records a success, which closes the circuit.
     pub(crate) fn served(&mut self, now: Instant) {
         self.heard(now);
         self.failure = None;
     }
 
-    /// An answer took so long.
     pub(crate) fn took(&mut self, latency: Duration) {
         self.latency.add(latency);
     }
 
-    /// The node did not serve. `jitter` is between 0 and 1.
+    /// `jitter` is between 0 and 1.
     pub(crate) fn failed(&mut self, now: Instant, why: &str, jitter: f64) {
         self.waiting_since = None;
         let why = why[..why.floor_char_boundary(REASON_BYTES)].to_owned();
         match &mut self.failure {
-            // One loss is told by every call that was under way; it is one failure all the same.
+            // All calls in flight report the same loss. It counts as one failure.
             Some(failure) if now < failure.until => (failure.at, failure.why) = (now, why),
             failure => {
                 let in_a_row = failure.as_ref().map_or(0, |failure| failure.in_a_row).saturating_add(1);
                 let longest = FIRST_PAUSE.saturating_mul(1 << (in_a_row - 1).min(10)).min(LONGEST_PAUSE);
-                // At least half of it: a pause of nothing would be no pause.
+                // Jitter takes at most half, so that the pause is never zero.
                 let until = now + longest.mul_f64(0.5 + jitter / 2.0);
                 *failure = Some(Failure { at: now, why, in_a_row, until, trial_at: None });
             }
@@ -111,7 +107,7 @@ impl Health {
         }
     }
 
-    /// Whether the next request shall try a node that failed. True once, until that request ends or [`TRIAL`] is over.
+    /// Claims the trial request for a failed node. True once, until that request ends or times out.
     pub(crate) fn try_again(&mut self, now: Instant) -> bool {
         match &mut self.failure {
             Some(failure) if now >= failure.until => {
@@ -125,18 +121,15 @@ impl Health {
         }
     }
 
-    /// Requests went out, and nothing came back for a suspiciously long time.
     pub(crate) fn is_silent(&self, now: Instant) -> bool {
         let patience = (self.p95() * 3).clamp(SILENT_AFTER[0], SILENT_AFTER[1]);
         self.waiting_since.is_some_and(|since| now.duration_since(since) > patience)
     }
 
-    /// Whether anything came back after `then`.
     pub(crate) fn was_heard_since(&self, then: Instant) -> bool {
         self.heard_at.is_some_and(|heard_at| heard_at >= then)
     }
 
-    /// How long a request waits before another node is asked as well.
     pub(crate) fn hedge_after(&self) -> Duration {
         self.p95().clamp(HEDGE_AFTER[0], HEDGE_AFTER[1])
     }
@@ -145,7 +138,6 @@ impl Health {
         self.latency.p95().unwrap_or(UNKNOWN_P95)
     }
 
-    /// `None` before there were enough answers.
     pub(crate) fn measured_p95(&self) -> Option<Duration> {
         self.latency.p95()
     }
@@ -155,7 +147,6 @@ impl Health {
         self.failure.as_ref().map(|failure| failure.at)
     }
 
-    /// Why it failed, if that was after `then`.
     pub(crate) fn failure_since(&self, then: Instant) -> Option<String> {
         self.failure.as_ref().filter(|failure| failure.at > then).map(|failure| failure.why.clone())
     }
@@ -176,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_opens_the_circuit_for_a_pause_that_doubles_up_to_a_bound() {
+    fn circuit_pause_doubles_to_cap() {
         let mut now = Instant::now();
         let mut health = Health::default();
         for longest in [500, 1_000, 2_000, 4_000, 8_000, 10_000, 10_000] {
@@ -194,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn one_request_at_a_time_tries_a_node_that_failed() {
+    fn circuit_half_open_allows_one_trial() {
         let now = Instant::now();
         let mut health = Health::default();
         assert!(!health.try_again(now), "it did not fail");
@@ -206,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_counts_from_the_first_request_without_an_answer() {
+    fn silence_starts_at_first_unanswered_request() {
         let now = Instant::now();
         let mut health = Health::default();
         assert!(!health.is_silent(now + ms(10_000)), "nobody asked");
@@ -246,7 +237,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_node_is_never_given_up(steps in steps()) {
+        fn circuit_always_allows_a_later_trial(steps in steps()) {
             let mut now = Instant::now();
             let mut health = Health::default();
             for step in steps {

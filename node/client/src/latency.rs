@@ -1,23 +1,20 @@
-//! How long a node takes to answer, as far as the last answers tell.
+//! Tracks the 95th percentile of a node's recent latency.
 
 use std::time::Duration;
 
-/// Answers remembered: enough for a 95th percentile, few enough to follow a change within seconds.
+/// Enough samples for a 95th percentile, and few enough to follow a change within seconds.
 const REMEMBERED: usize = 128;
 
-/// Below this many answers a percentile says nothing.
 const MEANINGFUL: usize = 16;
 
-/// Sorting takes a microsecond; once for so many answers is often enough.
+/// Amortises the sort.
 const RENEWED_EVERY: usize = 16;
 
-/// The 95th percentile of a node's last answers. Slow answers must be told too, also those that came after somebody
-/// else's was taken: otherwise the percentile would sink below itself.
+/// Callers must also add responses that lost to a hedge. Otherwise the percentile would keep falling.
 #[derive(Default)]
 pub(crate) struct Latency {
     /// A ring, in microseconds.
     answers: Vec<u32>,
-    /// How many answers there were.
     count: usize,
     p95: Option<Duration>,
 }
@@ -56,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn the_percentile_is_of_the_last_answers() {
+    fn p95_covers_recent_samples() {
         let micros = |micros| Some(Duration::from_micros(micros));
         for (answers, p95) in [
             ((0..15).collect::<Vec<_>>(), None),

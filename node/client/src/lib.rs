@@ -1,8 +1,8 @@
-//! Reaches a Meridian cluster from outside, through whichever node can answer.
+//! The client library of Meridian, with failover between nodes and regions.
 //!
 //! # An application that reads its config
 //!
-//! Say where the nodes are and which region is your own, then subscribe. Everything else goes on in the background:
+//! List the nodes, name your own region, and subscribe. Updates arrive in the background:
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -28,13 +28,13 @@
 //! # let _: u64 = timeout_ms; Ok(()) }
 //! ```
 //!
-//! [`Subscription`] says what it guarantees, and how to hear of changes. `examples/keep_reading.rs` is a whole program.
+//! [`Subscription`] lists its guarantees. `examples/keep_reading.rs` is a complete program.
 //!
 //! # One read at a time
 //!
-//! [`Client::reader`] sends a request for each read and never falls back to a lower version; [`Client::get_config`] is
-//! the bare call. Both take a [`Demand`](proto::config::Demand) where an answer must prove how fresh it is: to read
-//! what was just published, demand its version.
+//! [`Client::reader`] sends a request for each read and never returns a lower version than before.
+//! [`Client::get_config`] is the bare call. Both take a [consistency requirement](proto::config::Demand), for
+//! example to read your own write:
 //!
 //! ```no_run
 //! # async fn example(client: meridian_client::Client) -> Result<(), meridian_client::Error> {
@@ -47,30 +47,39 @@
 //! # Ok(()) }
 //! ```
 //!
-//! # What happens when nodes are lost
+//! # Failure handling
 //!
-//! | what | how it is noticed | what follows |
-//! |---|---|---|
-//! | a process dies | its connections break | reads and watches go on at the next node at once |
-//! | a network falls silent | nothing comes back for three times the usual latency | new reads go elsewhere at once; the connection is given up within 0.9 s ([`Keepalive`]) |
-//! | a node limits its load | it says so, and for how long | others are asked; nobody comes back earlier than told. Where the project or the key has used up its share, all wait; past the deadline: [`Error::Busy`] |
-//! | the two sides do not fit | a certificate, or TLS here and plaintext there | nothing is repeated that cannot help: [`Error::Handshake`] says what to change |
-//! | one answer is slow | it takes longer than 95 of 100 others | another region is asked as well, within the budget below |
-//! | a node does not serve | it says so | it is asked last, tried again after 0.25 to 10 s ([`Circuit`]) |
-//! | a name's addresses change | it is looked up every 30 s, and when its nodes fail | new nodes are used, old ones forgotten |
-//! | a preferred region returns | reads try it again; watches look for it about every 20 s | they move back |
-//! | everything fails | each endpoint is tried | [`Error::Unavailable`] names each with its reason; second attempts stay within 10 % of the reads (hedges), and 20 % and a burst (retries; ten a second at least) |
+//! - **A process dies.** Its connections break, and reads and watches move to the next node at once.
 //!
-//! # What is sent
+//! - **The network goes silent.** New reads avoid the node after three times its usual latency. [`Keepalive`]
+//!   closes the connection within 0.9 s.
 //!
-//! Documents come compressed. [`Reader`] and [`Subscription`] hold the newest one, and so get of the next what is different:
-//! some hundred bytes instead of a hundred thousand. The result is checked against the digest of its release; where it is not
-//! right, the whole document is asked for. A [`Watch`] does so if [`Watch::patched`] lets it keep the document. [`Counts`]
-//! tells how often.
+//! - **A node sheds load.** The client uses other nodes until the retry-after time. If the project or key is
+//!   over its quota, all calls wait, or fail with [`Error::Busy`].
+//!
+//! - **The handshake fails.** The client does not retry, and [`Error::Handshake`] says how to fix it.
+//!
+//! - **A response is slower than the node's p95.** The client hedges the read in another region.
+//!
+//! - **A node refuses to serve.** It comes last, and is tried again after 0.25 to 10 s ([`Circuit`]).
+//!
+//! - **A name's addresses change.** The client resolves it every 30 s, and when its nodes fail.
+//!
+//! - **A preferred region returns.** Reads move back. Watches check for it about every 20 s.
+//!
+//! - **All nodes fail.** [`Error::Unavailable`] names each with its reason. Hedges stay within 10 % of the
+//!   reads. Retries stay within 20 %, plus a burst and ten a second.
+//!
+//! # Compression and patches
+//!
+//! Documents arrive compressed. [`Reader`], [`Subscription`] and a [patched](Watch::patched) [`Watch`] keep
+//! the newest document and receive the next one as a patch. The client checks the result against the
+//! release's digest, and fetches the whole document on a mismatch. [`Counts`] reports both cases.
 //!
 //! # TLS
 //!
-//! Write endpoints with `https://`: without it, a client uses nodes that do not speak TLS too ([`Options::tls`]). Nodes whose certificates come from an authority of your own take a [`Tls`]:
+//! Write endpoints with `https://`, because the client otherwise accepts plaintext nodes too
+//! ([`Options::tls`]). For a private certificate authority, pass a [`Tls`]:
 //!
 //! ```no_run
 //! # fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -84,12 +93,10 @@
 //!
 //! # Changes
 //!
-//! Changes follow the leader: one request id and one deadline span all attempts, so that a repeat has at most one
-//! effect. `Ok` means that it is committed; [`Error::Unavailable`] that nothing was done; [`Error::Unknown`] that it may
-//! have been, and names the request id under which it may be repeated safely, or asked for with [`Client::outcome`].
-//! Every other error is the cluster's definite answer.
-//!
-//! Left to others: what a config means, and what to tell an operator (`meridian-ctl`).
+//! Changes go to the leader. All attempts share one request id and one deadline, so a change takes effect at
+//! most once. `Ok` means committed, and [`Error::Unavailable`] means no effect. [`Error::Unknown`] carries
+//! the request id for a safe retry or for [`Client::outcome`]. Every other error is the cluster's definite
+//! response.
 
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
@@ -141,8 +148,8 @@ fn planted(bug: &str) -> bool {
     std::env::var_os("MERIDIAN_PLANTED").is_some_and(|named| named == bug)
 }
 
-// New public structs and enums are `#[non_exhaustive]`. Released ones are not changed: applications build and match them, as
-// `tests/released.rs` does.
+// New public structs and enums are `#[non_exhaustive]`. Released ones never change, because applications
+// construct and match them, as `tests/released.rs` does.
 pub use answer::{Answer, Config, Fetched, Outcome, Published, StoredRelease};
 pub use backup::Backup;
 pub use catalog::Accept;

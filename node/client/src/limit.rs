@@ -1,9 +1,7 @@
-//! Refusals of nodes that limit their load: how long to stay away, and whom from.
+//! Honours the retry-after of nodes that refuse load.
 //!
-//! A node that has no room is left alone for as long as it says, and others are asked. A project or a key that has used
-//! up what it may ask for would hear the same everywhere, and what it asks elsewhere would come out of the same
-//! allowance: all of this client waits. Nobody comes back earlier than told; what waits for the same moment comes back
-//! spread out after it.
+//! An overloaded node is skipped for the time that it gives. An exhausted project or key quota pauses the
+//! whole client, because other nodes would refuse too. Jitter only ever lengthens a pause.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -15,60 +13,56 @@ use tonic_types::StatusExt as _;
 use crate::sync::lock;
 use crate::{Endpoint, Options};
 
-/// Of the reasons in [`tonic_types::ErrorInfo`] that are ours.
+/// Meridian's domain in [`tonic_types::ErrorInfo`].
 pub(crate) const DOMAIN: &str = "meridian";
 
-/// gRPC's own way to say when to come back. Negative: not at all.
+/// gRPC's standard retry-after header. A negative value forbids a retry.
 const PUSHBACK_MS: &str = "grpc-retry-pushback-ms";
 
-/// Where a node says that it limits its load, and not for how long.
 const UNSAID: Duration = Duration::from_secs(1);
 
-/// Nobody comes back at once, whatever a node says.
+/// Prevents a busy loop when a node asks for no pause.
 const SHORTEST: Duration = Duration::from_millis(20);
 
-/// Those who were told the same moment come within a quarter of the wait after it, and within this.
+/// Caps the jitter, which is up to a quarter of the wait.
 const LONGEST_SPREAD: Duration = Duration::from_secs(1);
 
-/// Who has no room.
+/// The reach of a pause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scope {
-    /// The node that said so.
+    /// The responding node is overloaded.
     Node,
-    /// What this client asks with, its project or its key.
+    /// The client's project or key is over its quota.
     Client,
 }
 
-/// What a node said.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Limited {
     pub(crate) scope: Scope,
     pub(crate) wait: Duration,
 }
 
-/// A time to stay away, and what was said.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Pause {
     pub(crate) until: Instant,
-    /// Who said so.
+    /// The node that asked for the pause.
     pub(crate) endpoint: Endpoint,
-    /// As errors name it.
     pub(crate) label: Arc<str>,
     pub(crate) why: String,
 }
 
 impl Pause {
-    /// When one of those who wait for its end is to go on.
+    /// The end of the pause, plus jitter.
     pub(crate) fn spread(&self, now: Instant) -> Instant {
         let wait = self.until.saturating_duration_since(now);
         self.until + (wait / 4).min(LONGEST_SPREAD).mul_f64(fastrand::f64())
     }
 }
 
-/// What a node says with a status that is about its load; `None` if the refusal is final as far as the node says.
+/// Parses the retry-after of a status; `None` if the refusal is final.
 pub(crate) fn limited(status: &Status) -> Option<Limited> {
     let pushback = match status.metadata().get(PUSHBACK_MS) {
-        // Not a number from 0 on: the caller is told not to come back.
+        // A negative or malformed value forbids a retry.
         Some(ms) => Some(Duration::from_millis(ms.to_str().ok()?.parse().ok()?)),
         None => None,
     };
@@ -90,7 +84,7 @@ pub(crate) fn limited(status: &Status) -> Option<Limited> {
 pub(crate) struct Gate(Mutex<Option<Pause>>);
 
 impl Gate {
-    /// Stays shut for this pause at least.
+    /// Starts a pause, unless a longer one is in force.
     pub(crate) fn shut(&self, pause: Pause) {
         let mut held = lock(&self.0);
         if held.as_ref().is_none_or(|held| held.until < pause.until) {
@@ -98,7 +92,6 @@ impl Gate {
         }
     }
 
-    /// Why and until when it is shut; `None` if it is open.
     pub(crate) fn pause(&self, now: Instant) -> Option<Pause> {
         lock(&self.0).clone().filter(|pause| pause.until > now)
     }
@@ -132,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn each_reason_says_whom_to_leave_alone_and_for_how_long() {
+    fn retry_after_parses_scope_and_wait() {
         let client = |ms| Some((Scope::Client, ms));
         let node = |ms| Some((Scope::Node, ms));
         for (reason, delay_ms, pushback, expected) in [
@@ -160,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gate_is_shut_until_the_latest_time_it_was_told() {
+    fn throttle_keeps_longest_pause() {
         let (gate, now) = (Gate::default(), Instant::now());
         let after = |ms| now + Duration::from_millis(ms);
         assert!(gate.is_open(now) && gate.pause(now).is_none());
@@ -172,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_goes_on_before_the_end_and_not_all_at_once() {
+    fn pause_jitter_only_lengthens() {
         let now = Instant::now();
         let pause = pause(now + Duration::from_secs(2));
         let times: Vec<_> = (0..100).map(|_| pause.spread(now)).collect();

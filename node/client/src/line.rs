@@ -1,4 +1,4 @@
-//! An open connection, ready for requests.
+//! The gRPC stubs of an open connection.
 
 use meridian_proto::admin::admin_service_client::AdminServiceClient;
 use meridian_proto::config::config_service_client::ConfigServiceClient;
@@ -10,10 +10,10 @@ use tonic::{Request, Status, Streaming};
 
 use crate::peer::Connection;
 
-/// Largest message taken in: a document is at most 4.2 MB, a page of 1,000 releases with messages of 1 KB is 2 MB.
+/// A document has at most 4.2 MB, and a page of 1,000 releases with 1 KB messages has 2 MB.
 pub(crate) const MESSAGE_BYTES: usize = 16 << 20;
 
-/// A connection to a node, and the credential and the trace that go with each request on it.
+/// A connection, with the headers for each request on it.
 pub(crate) struct Line {
     pub(crate) connection: Connection,
     pub(crate) authorization: Option<MetadataValue<Ascii>>,
@@ -47,9 +47,8 @@ impl Line {
     }
 }
 
-/// The messages of one call, and the connection that they come on. With nobody left who could send on that, the transport
-/// takes it for idle and no longer asks whether the node is there: on a link that falls silent, they would be awaited for
-/// ever.
+/// A response stream that keeps its channel alive. Without a channel the transport considers the connection
+/// idle and stops pinging, so a silent link would hang the stream forever.
 #[derive(Debug)]
 pub(crate) struct Messages<T> {
     stream: Streaming<T>,
@@ -61,7 +60,6 @@ impl<T> Messages<T> {
         Self { stream, _connection: connection }
     }
 
-    /// The next one; `None` when the node has ended the call.
     pub(crate) async fn next(&mut self) -> Result<Option<T>, Status> {
         self.stream.message().await
     }

@@ -1,4 +1,4 @@
-//! What a client is told at its start.
+//! The options of a client.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::{Endpoint, Error, Resolver, Secret, Tls};
 pub struct Options {
     /// Nodes, in the order of preference; 1 to [`Options::MAX_ENDPOINTS`], duplicates are dropped.
     ///
-    /// Endpoints that name the same region are taken in random order, so that many clients spread over its nodes.
+    /// Endpoints of one region are shuffled, so that clients spread over its nodes.
     pub endpoints: Vec<Endpoint>,
     /// The region this client runs in: its endpoints come first, whatever their place in the list.
     pub region: Option<String>,
@@ -23,49 +23,47 @@ pub struct Options {
     /// Patience with the first attempt of a call. It doubles after each attempt that runs out of it, so that a slow
     /// link is served in the end. At most [`Options::MAX_DEADLINE`].
     pub attempt_timeout: Duration,
-    /// How nodes are recognised, and how this client shows who it is.
+    /// The trusted authorities and the client certificate.
     ///
-    /// TLS is spoken to endpoints that are written with `https://`, and never to those with `http://`: then the token is sent in
-    /// the clear.
+    /// `https://` endpoints always use TLS. `http://` endpoints never do, and get the token in the clear.
     ///
-    /// Endpoints without a scheme, and leaders that nodes name, are spoken to by TLS if any endpoint has `https://` or this is
-    /// given, and in plaintext if all have `http://` or the node is on this machine. Otherwise TLS is tried first. A node that
-    /// does not speak it is used in plaintext, and a warning is logged. An attacker who controls the network can feign such a node.
+    /// Endpoints without a scheme and leader hints use TLS if this is set or any endpoint has `https://`.
+    /// They use plaintext if all endpoints have `http://` or the node is local. Otherwise the client tries
+    /// TLS, and falls back to plaintext with a warning. An attacker on the network can force that fallback.
     pub tls: Option<Tls>,
-    /// How a connection that went silent is found out.
+    /// Detects dead connections.
     pub keepalive: Keepalive,
     /// Looks up endpoints whose host is a name.
     pub resolver: Resolver,
-    /// W3C `traceparent` of what this client is for: goes with each request, so that nodes add their part to that trace.
+    /// A W3C `traceparent` to send with each request, so that nodes add their spans to that trace.
     pub traceparent: Option<String>,
 }
 
 impl Options {
-    /// Most endpoints of one client: each is a connection, and a list that is longer holds a mistake.
+    /// The most endpoints of one client. Each needs a connection.
     pub const MAX_ENDPOINTS: usize = 64;
 
     /// Alias of [`Options::MAX_ENDPOINTS`].
     pub const ENDPOINTS: usize = Self::MAX_ENDPOINTS;
 
-    /// Longest deadline, one day: what waits longer has been forgotten.
+    /// The longest deadline: one day.
     pub const MAX_DEADLINE: Duration = Duration::from_secs(24 * 60 * 60);
 
     /// Alias of [`Options::MAX_DEADLINE`].
     pub const LONGEST: Duration = Self::MAX_DEADLINE;
 
-    /// Whether nothing but TLS is spoken to this endpoint, which need not be one of those given.
+    /// Whether the client uses only TLS with this endpoint, which need not be a configured one.
     pub fn speaks_tls(&self, endpoint: &Endpoint) -> bool {
         endpoint.scheme().or(self.scheme()) == Scheme::Https
     }
 
-    /// An endpoint with the scheme that these options give to endpoints without one. It stays without one if a connection is to
-    /// show what its node speaks.
+    /// Adds the scheme that these options imply, if they imply one and the endpoint has none.
     pub fn with_scheme(&self, endpoint: Endpoint) -> Endpoint {
         endpoint.with(self.scheme())
     }
 
-    /// An endpoint with the scheme that its node speaks, for callers that open connections of their own. Connects if these options
-    /// do not tell, and sends no credential.
+    /// Adds the scheme that the node speaks, for callers that open their own connections. Connects if the
+    /// options imply none, without sending a credential.
     pub async fn find_scheme(&self, endpoint: Endpoint) -> Result<Endpoint, Error> {
         let endpoint = self.with_scheme(endpoint);
         if endpoint.scheme() != Scheme::Unsaid {
@@ -86,7 +84,7 @@ impl Options {
         }
     }
 
-    /// Of endpoints that have none.
+    /// The scheme for endpoints that have none.
     fn scheme(&self) -> Scheme {
         let has = |scheme| move |endpoint: &Endpoint| endpoint.scheme() == scheme;
         if self.tls.is_some() || self.endpoints.iter().any(has(Scheme::Https)) {
@@ -106,7 +104,7 @@ impl Options {
         Ok(Dialer { keepalive: self.keepalive, tls, scheme })
     }
 
-    /// These endpoints, no region, no token, TLS as the endpoints say, 10 s for a call, 2 s for its first attempt.
+    /// The defaults: no region, no token, TLS by scheme, 10 s for a call and 2 s for its first attempt.
     pub fn new(endpoints: impl IntoIterator<Item = Endpoint>) -> Self {
         Self {
             endpoints: endpoints.into_iter().collect(),

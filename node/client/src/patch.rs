@@ -1,4 +1,4 @@
-//! A newer document out of the one that is held and what a node sent instead of the whole.
+//! Applies a zstd patch to the document that the client holds.
 
 use std::io;
 
@@ -9,10 +9,9 @@ use zstd::zstd_safe::{DCtx, get_error_name};
 
 use crate::line::MESSAGE_BYTES;
 
-/// Why a patch gives no document. The whole one has to be asked for.
+/// After this error the client fetches the whole document.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Misfit {
-    /// Nothing was allocated for it.
     #[error("it claims to make {0} bytes, more than any document has")]
     TooLarge(u64),
     #[error("it does not decompress")]
@@ -22,7 +21,7 @@ pub(crate) enum Misfit {
     WrongDigest,
 }
 
-/// The document of `release`. Takes no more memory than the release says that it has.
+/// Returns the document of `release`. Allocates no more than the release's size.
 pub(crate) fn apply(held: &[u8], patch: &[u8], release: &Release) -> Result<Bytes, Misfit> {
     let size = usize::try_from(release.size_bytes).ok().filter(|size| *size <= MESSAGE_BYTES);
     let size = size.ok_or(Misfit::TooLarge(release.size_bytes))?;
@@ -57,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn a_patch_fits_the_document_that_it_was_made_for() {
+    fn patch_applies_only_to_its_base() {
         let old: Vec<u8> = (0..100_000_u32).flat_map(|n| n.wrapping_mul(n).to_le_bytes()).collect();
         let new = [&old[..200_000], b"changed", &old[200_000..]].concat();
         let patch = patch(&old, &new);
@@ -70,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_patch_that_inflates_is_refused() {
+    fn patch_decompression_bomb_is_refused() {
         let huge = vec![0; 64 << 20];
         let bomb = patch(b"{}", &huge);
         assert!(bomb.len() < 10_000);
@@ -80,7 +79,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_make_it_panic(held: Vec<u8>, bytes: Vec<u8>, size_bytes in 0..1_000_u64) {
+        fn patch_arbitrary_bytes_do_not_panic(held: Vec<u8>, bytes: Vec<u8>, size_bytes in 0..1_000_u64) {
             let release = Release { size_bytes, ..Release::default() };
             let framed = [&[0x28, 0xb5, 0x2f, 0xfd][..], &bytes].concat();
             for patch in [bytes, framed] {

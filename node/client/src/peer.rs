@@ -1,6 +1,6 @@
-//! One node: the connection to it, and what is remembered of its health.
+//! One node's connection and health.
 //!
-//! Connecting is kept apart from sending, so that it is known of every attempt whether anything left this process.
+//! Connecting is separate from sending, so that each attempt knows whether its request left the process.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -20,7 +20,7 @@ use crate::refusal::Refusal;
 use crate::sync::lock;
 use crate::verdict::{Verdict, root_cause};
 
-/// A document takes 4 MB on a path that may hold megabytes: a smaller window would cost round trips.
+/// A smaller window would cost extra round trips for a 4 MB document.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 
@@ -33,16 +33,16 @@ pub(crate) struct Peer {
     /// The endpoint, and which of its addresses if its host is a name.
     pub(crate) label: Arc<str>,
     pub(crate) address: Option<SocketAddr>,
-    /// Nodes of equal rank stand in one region; lower ranks are preferred.
+    /// Nodes of one region have the same rank. Lower ranks are preferred.
     pub(crate) rank: usize,
     dialer: Arc<Dialer>,
     connection: Mutex<Option<Connection>>,
-    /// The last attempt to connect ended with a [`Refusal`].
+    /// The last attempt to connect ended with a [`HandshakeFailure`].
     is_unfit: AtomicBool,
     /// Held while connecting, so that callers share one attempt; counts the connections made.
     connecting: tokio::sync::Mutex<u64>,
     health: Mutex<Health>,
-    /// Shut while the node has asked to be left alone.
+    /// Holds the node's retry-after.
     pub(crate) gate: Gate,
 }
 
@@ -50,9 +50,9 @@ pub(crate) struct Peer {
 #[derive(Clone)]
 pub(crate) struct Connection {
     pub(crate) channel: Channel,
-    /// Which of the peer's connections it is.
+    /// Distinguishes the successive connections to one node.
     pub(crate) number: u64,
-    /// What the node may say right after it is open.
+    /// May be set just after the connection opens.
     pub(crate) refusal: Refusal,
 }
 
@@ -80,7 +80,7 @@ impl Peer {
         }
     }
 
-    /// An open connection. The verdict says why there is none; nothing was sent then.
+    /// Returns the shared connection, and opens it if necessary. After an error no request was sent.
     pub(crate) async fn connect(&self) -> Result<Connection, Verdict> {
         let open = || lock(&self.connection).clone();
         if let Some(connection) = open() {
@@ -91,7 +91,7 @@ impl Peer {
         if let Some(connection) = open() {
             return Ok(connection);
         }
-        // Whoever waited while another caller failed takes that answer: a queue of callers must not try in turn.
+        // Waiting callers share the failure, so that they do not each try in turn.
         if let Some(why) = self.health().failure_since(asked) {
             return Err(self.unconnected(why));
         }
@@ -120,10 +120,9 @@ impl Peer {
         if self.is_unfit.load(Relaxed) { Verdict::Unfit { why } } else { Verdict::Unreachable { why } }
     }
 
-    /// Connects in the background, if there is no connection: whoever turns to this node in need shall not wait for two
-    /// more round trips.
+    /// Connects in the background, which saves a later hedge two round trips.
     pub(crate) fn warm_up(self: &Arc<Self>) {
-        // Held by whoever is at it already.
+        // A held lock means that another task is connecting.
         if lock(&self.connection).is_some() || self.connecting.try_lock().is_err() {
             return;
         }
@@ -137,10 +136,10 @@ impl Peer {
 
     /// The channel dials the target again when its connection is gone.
     async fn open(&self, mut target: Target, refusal: Refusal) -> Result<Channel, String> {
-        // It shows what the node speaks, which each request names.
+        // The first connection determines the scheme that requests carry.
         let mut opened = Some(target.dial(refusal).await.map_err(|error| root_cause(&error))?);
         let keepalive = self.dialer.keepalive;
-        // The transport takes a URI for a wish to do TLS itself; the origin alone goes into requests.
+        // An https URI would make tonic do TLS itself. Requests carry only the origin.
         let transport = tonic::transport::Endpoint::from(self.endpoint.uri(Scheme::Http))
             .origin(self.endpoint.uri(target.scheme()))
             .http2_keep_alive_interval(keepalive.interval)
@@ -154,7 +153,7 @@ impl Peer {
             async move {
                 match opened {
                     Some(stream) => Ok(stream),
-                    // What a later connection is told says nothing of the requests on this one.
+                    // A failed later handshake proves nothing about requests on the first connection.
                     None => target.dial(Refusal::default()).await,
                 }
                 .map(TokioIo::new)
@@ -163,12 +162,11 @@ impl Peer {
         transport.connect_with_connector(dial).await.map_err(|error| root_cause(&error))
     }
 
-    /// A request goes out.
     pub(crate) fn asked(&self) {
         self.health().asked(Instant::now());
     }
 
-    /// The node gave an answer, whatever it was, to a request that was sent then.
+    /// Records a definite response and its latency.
     pub(crate) fn answered(&self, sent: Instant) {
         let now = Instant::now();
         let mut health = self.health();
@@ -176,23 +174,23 @@ impl Peer {
         health.took(now.duration_since(sent));
     }
 
-    /// The node said something without being asked.
+    /// Records a stream message.
     pub(crate) fn pushed(&self) {
         self.health().served(Instant::now());
     }
 
-    /// The node answered that it does not do what was asked; it may do other things.
+    /// Records a response that is neither a success nor a failure of the node.
     pub(crate) fn heard(&self) {
         self.health().heard(Instant::now());
     }
 
-    /// The node did not serve; it is asked last for a while.
+    /// Opens the node's circuit.
     pub(crate) fn failed(&self, why: &str) {
         self.health().failed(Instant::now(), why, fastrand::f64());
     }
 
-    /// This connection broke. Of all calls that were under way on it, one tells that the node failed. The next call
-    /// opens a new connection; calls that are still on the old one go on.
+    /// Drops a broken connection. Only the first caller records the failure. Calls on the old connection go
+    /// on.
     pub(crate) fn broke(&self, number: u64, why: &str) {
         let was_current = lock(&self.connection).take_if(|connection| connection.number == number).is_some();
         if was_current {
@@ -200,8 +198,7 @@ impl Peer {
         }
     }
 
-    /// A request that was sent then was not answered in time. Where others were, the request is to blame and not the
-    /// connection.
+    /// Records a timeout. The connection is dropped only if it carried no other response since `sent`.
     pub(crate) fn kept_silent(&self, number: u64, sent: Instant, why: &str) {
         if !self.health().was_heard_since(sent) {
             self.broke(number, why);
@@ -216,7 +213,7 @@ impl Peer {
         self.answers_at(Circuit::Closed, now)
     }
 
-    /// Whether this is its circuit, and nothing else speaks against it.
+    /// Whether the node has this circuit state, and is neither paused nor silent.
     pub(crate) fn answers_at(&self, circuit: Circuit, now: Instant) -> bool {
         let health = self.health();
         self.gate.is_open(now) && health.circuit(now) == circuit && !health.is_silent(now)

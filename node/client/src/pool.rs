@@ -1,8 +1,7 @@
-//! The nodes a client knows, and whom it asks first.
+//! Orders the known nodes: healthy before silent before failed, and then by region preference.
 //!
-//! The order: nodes that serve before nodes that are suspicious before nodes that failed; among those, the client's own
-//! region before the others, as they were given. What failed is never left out, as it may be all there is; who asked to
-//! be left alone is, until its time.
+//! Failed nodes stay in the list, because they may be the only ones. Nodes in a retry-after pause are left
+//! out.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -18,26 +17,25 @@ use crate::site::Site;
 use crate::sync::lock;
 use crate::{Endpoint, Resolver};
 
-/// Leaders learnt from hints, beyond the endpoints given: more than a cluster has voters.
+/// Bounds the nodes known only from leader hints. It exceeds the number of voters in a cluster.
 const HINTED: usize = 16;
 
-/// All known nodes.
 pub(crate) struct Pool {
     /// In order of rank.
     sites: Vec<Arc<Site>>,
     dialer: Arc<Dialer>,
     /// Newest last.
     hinted: Mutex<VecDeque<Arc<Peer>>>,
-    /// Whoever last made a change for us.
+    /// The node that made this client's last change.
     leader: Mutex<Option<Arc<Peer>>>,
 }
 
-/// Each known node once, in the order in which they are to be asked.
+/// Each usable node once, in the order to try them.
 pub(crate) struct Round {
     pub(crate) peers: VecDeque<Arc<Peer>>,
-    /// Endpoints behind which no node is known, and why.
+    /// Endpoints without a known address, and the reason.
     pub(crate) unresolved: Vec<(Endpoint, String)>,
-    /// Of the nodes that asked to be left alone, what the one said that may be asked first.
+    /// The retry-after pause that ends first.
     pub(crate) limited: Option<Pause>,
 }
 
@@ -56,18 +54,18 @@ impl Pool {
         Self { sites, dialer, hinted: Mutex::default(), leader: Mutex::default() }
     }
 
-    /// Whom to ask, in which order. Waits a moment for names that were never looked up. Lets the preferred node that
-    /// failed be tried again when its time has come: it is the first then.
+    /// Orders the nodes, after a short wait for first DNS lookups. A preferred node that is due for a trial
+    /// comes first.
     pub(crate) async fn round(&self, deadline: Instant) -> Round {
         self.sites.iter().for_each(Site::refresh);
         join_all(self.sites.iter().map(|site| site.first_look_up(deadline))).await;
-        // In this order: nodes may be found meanwhile, and an endpoint must not be missing from both.
+        // The order matters: a lookup may finish in between, and an endpoint must not miss both lists.
         let unresolved = self.unresolved();
         let (peers, limited) = self.order(Instant::now());
         Round { peers, unresolved, limited }
     }
 
-    /// The nodes that may be asked; and of the others, what the one said that may be asked first.
+    /// Returns the usable nodes, and the pause that ends first among the others.
     fn order(&self, now: Instant) -> (VecDeque<Arc<Peer>>, Option<Pause>) {
         let mut limited: Option<Pause> = None;
         let mut peers = Vec::new();
@@ -80,7 +78,7 @@ impl Pool {
                 Some(_) => {}
             }
         }
-        // Stable: within one urgency the order of the sites stays, which is that of the ranks.
+        // The sort is stable, so nodes of equal health stay in rank order.
         peers.sort_by_key(|(urgency, _)| *urgency);
         let best = peers.first().filter(|(urgency, _)| urgency.0 == 0).map(|(_, peer)| peer.rank);
         let mut peers: VecDeque<_> = peers.into_iter().map(|(_, peer)| peer).collect();
@@ -93,7 +91,7 @@ impl Pool {
         (peers, limited)
     }
 
-    /// A node that is preferred to this rank and serves, or is due to be tried again.
+    /// Finds a node of a better rank that is healthy or due for a trial.
     pub(crate) fn better_than(&self, rank: usize) -> Option<Arc<Peer>> {
         let now = Instant::now();
         self.peers()
@@ -101,7 +99,7 @@ impl Pool {
             .find(|peer| peer.is_sound(now) || peer.gate.is_open(now) && peer.health().try_again(now))
     }
 
-    /// The node at this endpoint, which a hint may name without its being among those given.
+    /// Returns the node at this endpoint, and adds it if it is known only from a hint.
     pub(crate) fn at(&self, endpoint: Endpoint) -> Arc<Peer> {
         let is_there = |peer: &Arc<Peer>| {
             peer.endpoint.authority() == endpoint.authority()
@@ -122,7 +120,6 @@ impl Pool {
         peer
     }
 
-    /// Who leads, as far as this client knows.
     pub(crate) fn leader(&self) -> Option<Arc<Peer>> {
         lock(&self.leader).clone()
     }
@@ -136,14 +133,14 @@ impl Pool {
         self.sites.iter().flat_map(|site| site.peers())
     }
 
-    /// Endpoints behind which no node is known, and why.
+    /// Endpoints without a known address, and the reason.
     pub(crate) fn unresolved(&self) -> Vec<(Endpoint, String)> {
         let unresolved = |site: &Arc<Site>| Some((site.endpoint.clone(), site.problem()?));
         self.sites.iter().filter_map(unresolved).collect()
     }
 }
 
-/// How far back a node stands: those of the lowest urgency come first.
+/// Lower keys come first.
 fn urgency(peer: &Peer, now: Instant) -> (u8, Option<Instant>) {
     let health = peer.health();
     match health.circuit(now) {
@@ -155,8 +152,8 @@ fn urgency(peer: &Peer, now: Instant) -> (u8, Option<Instant>) {
     }
 }
 
-/// The endpoints without duplicates, those of the own region first, each with the rank of its region. The order within
-/// a region is random; an endpoint without a region is one of its own.
+/// Deduplicates the endpoints and ranks them by region, the client's own first. The order within a region is
+/// random. An endpoint without a region gets a rank of its own.
 fn ranked(endpoints: Vec<Endpoint>, own: Option<&str>) -> Vec<(Endpoint, usize)> {
     let mut regions: Vec<Vec<Endpoint>> = Vec::new();
     for endpoint in endpoints {
@@ -180,14 +177,14 @@ fn ranked(endpoints: Vec<Endpoint>, own: Option<&str>) -> Vec<(Endpoint, usize)>
     ranked
 }
 
-/// The given nodes over and over, each time round in order of health.
+/// Cycles through the nodes, and orders them by health for each round.
 #[derive(Default)]
 pub(crate) struct Rotation {
     round: VecDeque<Arc<Peer>>,
 }
 
 impl Rotation {
-    /// The next node. The error is a round without nodes: it says why there are none.
+    /// Returns the next node. The error is an empty round, with the reasons.
     pub(crate) async fn next(&mut self, pool: &Pool, deadline: Instant) -> Result<Arc<Peer>, Round> {
         if let Some(peer) = self.round.pop_front() {
             return Ok(peer);
@@ -198,7 +195,6 @@ impl Rotation {
         Ok(first)
     }
 
-    /// Whether the last node of a round has been given out.
     pub(crate) fn is_round_over(&self) -> bool {
         self.round.is_empty()
     }
@@ -228,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn the_own_region_comes_first_and_the_rest_as_given() {
+    fn ranking_puts_own_region_first() {
         let given = ["b=h:1", "a=h:2", "h:3", "c=h:4", "h:5", "a=h:6", "b=h:1"];
         for (own, regions) in [
             (None, "b a a - c -"),
@@ -246,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_spread_over_the_nodes_of_a_region() {
+    fn ranking_shuffles_within_region() {
         let given: Vec<_> = (1..=8).map(|port| endpoint(&format!("a=h:{port}"))).collect();
         let firsts: std::collections::HashSet<_> =
             (0..200).map(|_| ranked(given.clone(), None)[0].0.clone()).collect();
@@ -254,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn failed_nodes_come_last_and_the_preferred_one_is_tried_again() {
+    fn order_puts_failed_nodes_last_until_trial() {
         let pool = pool(&["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"], None);
         let peers: Vec<_> = pool.peers().collect();
         let start = Instant::now();
@@ -274,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_node_comes_after_those_that_answer() {
+    fn order_puts_silent_node_after_healthy() {
         let pool = pool(&["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"], None);
         let peers: Vec<_> = pool.peers().collect();
         let start = Instant::now();
@@ -287,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn who_asked_to_be_left_alone_is_until_its_time() {
+    fn order_omits_paused_nodes() {
         let pool = pool(&["127.0.0.1:1", "127.0.0.1:2"], None);
         let peers: Vec<_> = pool.peers().collect();
         let start = Instant::now();
@@ -304,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn the_way_home_leads_to_a_better_region_that_serves() {
+    fn failback_finds_healthy_preferred_node() {
         let pool = pool(&["a=127.0.0.1:1", "b=127.0.0.1:2", "b=127.0.0.1:3"], None);
         let home = pool.peers().next().unwrap();
         let better = |rank| pool.better_than(rank).map(|peer| peer.endpoint.to_string());

@@ -10,7 +10,7 @@ use crate::line::Line;
 use crate::read::Manner;
 
 impl Client {
-    /// Limits of projects and keys of their own, and what counts for everybody else on the node that answers.
+    /// Lists the quotas of projects and keys, and the defaults of the responding node.
     pub fn list_limits(&self) -> Answer<'_, ListLimitsResponse> {
         Box::pin(async move {
             let send = |line: Line, request| async move { line.admin().list_limits(request).await };
@@ -18,7 +18,7 @@ impl Client {
         })
     }
 
-    /// Gives a project or an SDK key a limit of its own, or takes it away. The answer is what counts from now on.
+    /// Sets or clears the quota of a project or an SDK key, and returns the quota in force.
     pub fn set_limit(&self, mut message: SetLimitRequest) -> Answer<'_, Limit> {
         Box::pin(async move {
             let id = request_id(&mut message.request_id);

@@ -1,8 +1,8 @@
-//! Reads: whichever node gives a definite answer first.
+//! Sends reads to any node, and takes the first definite response.
 //!
-//! A read asks one node. If that has not answered after the time in which it nearly always does, a second one is asked
-//! as well, in another region if there is one, and the first answer counts (a *hedge*). If a node fails, the next one
-//! is asked at once (a *retry*). Both are rationed by a [`Budget`](crate::budget::Budget).
+//! If a node is slower than its p95, the client also asks a second one, preferably in another region (a
+//! *hedge*). If a node fails, it asks the next at once (a *retry*). A [`Budget`](crate::budget::Budget)
+//! limits both.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,27 +18,25 @@ use crate::health::Circuit;
 use crate::peer::Peer;
 use crate::verdict::Verdict;
 
-/// What a read that failed at some nodes is to say of them.
 type Failures = Vec<(Arc<Peer>, Verdict)>;
 
-/// How a read is made.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Manner {
-    /// One node at a time: for what is costly to answer, and for operators, who ask seldom and can wait.
+    /// One node at a time, for costly calls and for operators.
     Plain,
     /// One node at a time, and each may take as long as the call.
     Patient,
-    /// A second node is asked while the first has not answered: for what applications wait for.
+    /// For reads that applications wait for.
     Hedged {
-        /// The answer must prove something. A node that is behind cannot, so its word that it knows neither the
-        /// environment nor the key does not end the read.
+        /// With a consistency requirement, an unknown environment or key does not end the read, because the
+        /// node may be lagging.
         is_demanding: bool,
     },
 }
 
 impl Caller {
-    /// Asks the nodes in order until one gives a definite answer, and again until the deadline; but not again when none
-    /// of them accepts a connection.
+    /// Tries the nodes in rounds until a definite response or the deadline. Gives up after a round in which
+    /// no node accepts a connection.
     pub(crate) async fn read<M, T, F>(
         self: &Arc<Self>,
         manner: Manner,
@@ -82,7 +80,7 @@ impl Caller {
                 {
                     return Err(call.unanswered());
                 }
-                // It has asked to be left alone since the round began.
+                // The node has asked for a pause since the round began.
                 if !peer.gate.is_open(Instant::now()) {
                     reached = true;
                     continue;
@@ -104,7 +102,7 @@ impl Caller {
                 for (peer, verdict) in failures {
                     match &verdict {
                         Verdict::Final(error) if !error.may_be_outdated() => end = Some(error.clone()),
-                        // It answers, and does not serve readers.
+                        // The node responds, but does not serve reads.
                         Verdict::Elsewhere { why, .. } | Verdict::Ambiguous { why, is_broken: false } => {
                             peer.failed(why);
                         }
@@ -139,8 +137,8 @@ impl Caller {
         true
     }
 
-    /// Asks a node, and after a while another one as well. Attempts that lose go on for themselves until their deadline:
-    /// what becomes of them tells how the node is, and cutting slow answers off would make it look faster than it is.
+    /// Makes an attempt, and hedges it if it is slow. Losing attempts keep running, because cancelling slow
+    /// responses would make a node look faster than it is.
     async fn race(
         &self,
         manner: Manner,
@@ -163,7 +161,8 @@ impl Caller {
         if let Ok(answer) = timeout(patience, first.end()).await {
             return answer.map_err(|verdict| vec![(first.peer, verdict)]);
         }
-        // Whoever tries a node that failed does so for all others, and must not pay for it. Those are few.
+        // A trial may also use the retry budget, because it takes a risk for all other reads. Trials are
+        // rare.
         let is_trial = circuit != Circuit::Closed;
         let may_hedge = |_: &usize| self.hedges.take() || is_trial && self.retries.take();
         let backup = backup(others, &first.peer).filter(may_hedge);
@@ -176,8 +175,8 @@ impl Caller {
         self.either(first, second, start, others).await
     }
 
-    /// The first answer that counts; or what became of all, when none does. Whoever fails is replaced while the other one
-    /// keeps silent: the hedge may have met a connection that died unseen, and was to make up for such a one.
+    /// Returns the first success, or all failures. A failed attempt is replaced while the other one is
+    /// silent, because the hedge may have hit a dead connection too.
     async fn either(
         &self,
         mut one: Attempt,
@@ -218,7 +217,7 @@ impl Caller {
     }
 }
 
-/// An attempt that goes on whether or not anybody waits for it.
+/// An attempt that keeps running when it is dropped.
 struct Attempt {
     peer: Arc<Peer>,
     task: JoinHandle<Result<Answer, Verdict>>,
@@ -231,7 +230,7 @@ impl Attempt {
     }
 }
 
-/// An answer, after nodes that said that they do not serve: those are asked last for a while.
+/// Returns the response, and opens the circuits of the nodes that refused to serve.
 fn despite(failures: Failures, answer: Answer) -> Answer {
     for (peer, verdict) in failures {
         if let Verdict::Elsewhere { why, .. } = verdict {
@@ -246,10 +245,10 @@ fn any_is_sound(peers: &VecDeque<Arc<Peer>>) -> bool {
     peers.iter().any(|peer| peer.is_sound(now))
 }
 
-/// Who is asked as well: the next one in another region, or else the next one; nobody who keeps silent or failed just now.
+/// Picks the hedge target: the next healthy node, preferably in another region.
 ///
-/// Where none is known to serve, it is one that failed a while ago. While the first node serves nobody else is asked, so
-/// whoever failed once would stay out of the question for ever, and with all regions gone once there would be no way out.
+/// Falls back to a half-open node. Such a node gets no trial while a better one serves, so without the
+/// fallback one old failure would exclude it forever.
 fn backup(others: &VecDeque<Arc<Peer>>, first: &Peer) -> Option<usize> {
     let now = Instant::now();
     [Circuit::Closed, Circuit::HalfOpen].into_iter().find_map(|circuit| {

@@ -1,4 +1,4 @@
-//! Reading one environment again and again, with a memory.
+//! Monotonic reads of one environment.
 
 use std::sync::Arc;
 
@@ -7,14 +7,12 @@ use meridian_proto::config::{Demand, Freshness, GetConfigRequest};
 
 use crate::{Client, Config, Error, Fetched};
 
-/// Reads the config of one environment whenever it is asked to, from whichever node answers.
+/// Reads the config of one environment, with a request for each read.
 ///
-/// Guarantees that versions never fall: a node that is behind what this reader has handed out is answered over with
-/// what the reader holds. It fetches a document once; later reads ask only whether there is a newer one, and what is
-/// different in it.
+/// Versions never decrease: if a node lags, the reader returns the config that it holds. After the first read
+/// it fetches only patches.
 ///
-/// Cheap to clone; clones share what they hold. Applications that want the config at hand without a request for each
-/// look want a [`Subscription`](crate::Subscription).
+/// Clones are cheap and share the config. A [`Subscription`](crate::Subscription) reads without requests.
 #[derive(Clone)]
 pub struct Reader {
     client: Client,
@@ -23,7 +21,7 @@ pub struct Reader {
 }
 
 impl Client {
-    /// Reads the config of an environment again and again, and never a lower version than before. See [`Reader`].
+    /// Creates a [`Reader`], whose reads never return a lower version than before.
     ///
     /// Both names may be empty when the credential is an SDK key: the key names its environment.
     pub fn reader(&self, project: &str, environment: &str) -> Reader {
@@ -45,7 +43,7 @@ impl Reader {
         self.consistency(demand)
     }
 
-    /// The newest config that the node which answered or this reader knows. Its freshness is that of the answer.
+    /// Returns the newer of the node's config and the held one, with the freshness of this response.
     pub async fn read(&self) -> Result<Arc<Config>, Error> {
         let held = self.held.load_full();
         let since_version = held.as_ref().map_or(0, |held| held.release.version);
@@ -75,8 +73,8 @@ enum Answer {
 }
 
 impl Answer {
-    /// The newer of this and what is held, with the freshness of this: whatever it does not lack, a newer config does
-    /// not lack either. Another read may have brought that one meanwhile, whose stamp says nothing about this moment.
+    /// Picks the newer config, but always this response's freshness. That freshness holds for any newer
+    /// config too, while the freshness from a concurrent read describes another moment.
     fn over(&self, held: Option<&Arc<Config>>) -> Option<Arc<Config>> {
         let freshness = match (self, held) {
             #[cfg(feature = "simulation")]
@@ -105,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn each_read_has_the_stamp_of_its_own_answer() {
+    fn reader_keeps_freshness_of_each_response() {
         for (answer, held, expected) in [
             (Answer::Config(config(5, 10)), None, Some(config(5, 10))),
             (Answer::Config(config(5, 10)), Some(config(4, 20)), Some(config(5, 10))),

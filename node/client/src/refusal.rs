@@ -1,15 +1,14 @@
-//! Why this side and a node will not speak with each other: a certificate nobody vouches for, TLS met by plaintext.
+//! Recognises permanent handshake failures, such as an untrusted certificate or TLS against plaintext.
 //!
-//! Such a disagreement does not pass by itself, and it is certain that nothing was done: that sets it apart from a
-//! network that fails.
+//! Unlike after a network failure, a retry cannot help and the request certainly had no effect.
 
 use std::io;
 use std::sync::{Arc, OnceLock};
 
 use rustls::{AlertDescription, CertificateError, InvalidMessage};
 
-/// The disagreement over one connection, once it is known. Set only before the node has spoken, so that no request on
-/// this connection had an effect.
+/// The permanent failure of one connection, once it is known. It is set only before the node's first
+/// response, so no request on the connection had an effect.
 #[derive(Clone, Default)]
 pub(crate) struct Refusal(Arc<OnceLock<String>>);
 
@@ -22,7 +21,7 @@ impl Refusal {
         io::Error::other(self.0.get_or_init(|| why).clone())
     }
 
-    /// The error, in words; and if it is of the kind that does not pass, it is remembered.
+    /// Records and explains a permanent TLS error. Passes other errors through.
     pub(crate) fn take_in(&self, error: io::Error) -> io::Error {
         let Some(tls) = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) else {
             return error;
@@ -34,7 +33,7 @@ impl Refusal {
     }
 }
 
-/// What a failed handshake means, where it means that the two sides do not fit.
+/// Explains a TLS error, if it is permanent.
 fn words(error: &rustls::Error) -> Option<String> {
     use rustls::Error::{AlertReceived, InvalidCertificate, InvalidMessage as Invalid, PeerIncompatible};
     Some(match error {

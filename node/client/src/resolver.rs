@@ -1,4 +1,4 @@
-//! How the names of endpoints become addresses.
+//! Pluggable name resolution.
 
 use std::fmt;
 use std::io;
@@ -9,14 +9,13 @@ use futures::future::BoxFuture;
 
 type Lookup = dyn Fn(String, u16) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> + Send + Sync;
 
-/// Looks names up. The default asks the operating system; another one serves where names come from elsewhere, such as
-/// a service registry or a simulation.
+/// Resolves host names. The default asks the operating system; replace it to use a service registry.
 #[derive(Clone)]
 pub struct Resolver(Arc<Lookup>);
 
 impl Resolver {
-    /// Looks a host and its port up with `lookup`. Each name is asked for at most once at a time, about every 30 s
-    /// while it is in use, and at most once a second while its addresses fail.
+    /// Resolves with `lookup`. Each name has at most one lookup in flight. The client repeats it about every
+    /// 30 s while the name is in use, and at most once a second while its addresses fail.
     pub fn new<F, Fut>(lookup: F) -> Self
     where
         F: Fn(String, u16) -> Fut + Send + Sync + 'static,
@@ -30,7 +29,6 @@ impl Resolver {
     }
 }
 
-/// The operating system's.
 impl Default for Resolver {
     fn default() -> Self {
         Self::new(

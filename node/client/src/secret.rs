@@ -1,13 +1,13 @@
-//! A credential that does not show itself in logs.
+//! A credential that is hidden in logs.
 
 use std::fmt;
 
-/// An operator token or an SDK key. `Debug` hides it, and there is no `Display`: showing it takes [`Secret::expose`].
+/// An operator token or an SDK key. `Debug` hides it, and it has no `Display`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(String);
 
 impl Secret {
-    /// The secret itself. Whoever calls this decides where it goes.
+    /// Returns the secret. The caller must keep it out of logs.
     pub fn expose(&self) -> &str {
         &self.0
     }
@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn debug_hides_it() {
+    fn secret_is_hidden_in_debug() {
         let shown = format!("{:?}", Some(Secret::from("secret-visible")));
         assert_eq!(shown, "Some(Secret(hidden))");
     }

@@ -1,4 +1,4 @@
-//! One endpoint as it was given, and the nodes behind it: one where its host is an address, several where it is a name.
+//! A configured endpoint and its nodes: one for an IP address, or one for each address of a host name.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -12,19 +12,17 @@ use crate::peer::Peer;
 use crate::sync::lock;
 use crate::{Endpoint, Resolver};
 
-/// Addresses of one name that are used: each may become a connection.
+/// Bounds the connections for one name.
 const ADDRESSES: usize = 16;
 
-/// Names are looked up again after so long, while they are in use.
 const LOOKED_UP_EVERY: Duration = Duration::from_secs(30);
 
-/// And after so long when a look-up failed, or a node behind the name did.
+/// Applies after a lookup or one of the name's nodes has failed.
 const LOOKED_UP_IN_DOUBT: Duration = Duration::from_secs(1);
 
-/// How long calls wait for the first look-up before they make do with other endpoints. The look-up goes on.
+/// Calls wait this long for the first lookup, and then use other endpoints. The lookup continues.
 const FIRST_WAIT: Duration = Duration::from_millis(1_500);
 
-/// An endpoint and its nodes.
 pub(crate) struct Site {
     pub(crate) endpoint: Endpoint,
     rank: usize,
@@ -36,16 +34,14 @@ pub(crate) struct Site {
 /// A host that is not an address.
 struct Name {
     resolver: Resolver,
-    /// How often it was looked up, to the end.
     lookups: watch::Sender<u64>,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    /// At most one look-up goes on at a time: a resolver that hangs must not collect threads.
+    /// Only one lookup runs at a time, so that a hanging resolver cannot pile up threads.
     is_under_way: bool,
-    /// When it was looked up for the first time.
     began_at: Option<Instant>,
     ended_at: Option<Instant>,
     failure: Option<String>,
@@ -63,7 +59,6 @@ impl Site {
         Self { endpoint, rank, dialer, peers: Mutex::new(peers), name }
     }
 
-    /// The nodes known now.
     pub(crate) fn peers(&self) -> Vec<Arc<Peer>> {
         lock(&self.peers).clone()
     }
@@ -117,7 +112,7 @@ impl Site {
         };
         let failure = found.map(|addresses| self.take(addresses)).err();
         if let Some(why) = &failure {
-            // Addresses that were found before go on to be used.
+            // The addresses from earlier lookups stay in use.
             tracing::debug!(endpoint = %self.endpoint, why, "look-up failed");
         }
         {
@@ -129,7 +124,7 @@ impl Site {
         name.lookups.send_modify(|count| *count += 1);
     }
 
-    /// Nodes whose address is still there stay, with their connections; new ones follow in random order.
+    /// Keeps nodes whose address remains, with their connections. Adds new ones in random order.
     fn take(&self, mut addresses: Vec<SocketAddr>) {
         addresses.sort_unstable();
         addresses.dedup();

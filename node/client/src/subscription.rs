@@ -1,19 +1,18 @@
-//! The config of one environment, always at hand.
+//! Keeps the config of one environment in memory.
 //!
-//! A [`Subscription`] is what an application holds on to. It follows the environment in the background and answers
-//! from memory: reading takes no lock, sends nothing and never waits.
+//! A [`Subscription`] receives updates in the background. A read takes no lock, sends no request and never
+//! waits.
 //!
-//! What is guaranteed:
+//! # Guarantees
 //!
-//! - **Versions only rise**, across lost nodes, regions that are behind, and restarts of the application if it has a
-//!   cache file: a config is in the file before it is handed out. A rollback is a new, higher version with an old
-//!   document; its release says so in `rollback_of`.
-//! - **It starts with everything down**, from the cache file, or else from the defaults in the code, and
-//!   [`Builder::init`] says which.
-//! - **A damaged cache file is never served**, and one of another environment neither.
-//! - **A node that is cut off from its leader** is left only if [`Builder::max_staleness`] is set: its stream goes on,
-//!   and says nothing new.
-//! - **Nothing ends it** but dropping its last clone. Lost streams are replaced; while none can be had, it polls.
+//! - **Versions only rise**, across failovers and lagging regions. With a cache file this holds across
+//!   restarts, because a config is saved before it is served. A rollback is a higher version with
+//!   `rollback_of` set.
+//! - **It starts without a reachable node**, from the cache file or the defaults. [`Builder::init`] says
+//!   which.
+//! - **It never serves a damaged cache file**, or one of another environment.
+//! - **It leaves a partitioned node** only if [`Builder::max_staleness`] is set.
+//! - **It runs until its last clone is dropped.** It replaces lost streams, and polls while it has none.
 //!
 //! ```no_run
 //! # async fn example(client: meridian_client::Client) {

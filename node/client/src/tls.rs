@@ -1,7 +1,6 @@
-//! What a client needs for TLS, and what is made of it: one rustls configuration that all its connections share.
+//! Builds the rustls configuration that all connections of a client share.
 //!
-//! Certificates and keys are read once, when the client is made, so that a wrong file is told then and not by the
-//! first call. Left to others: the handshake itself and what becomes of it (`dial`).
+//! Certificates and keys are parsed when the client is created, so that a wrong file fails early.
 
 use std::fmt;
 use std::sync::{Arc, LazyLock};
@@ -10,16 +9,14 @@ use rustls::pki_types::pem::{Error as PemError, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, ConfigBuilder, RootCertStore, WantsVerifier};
 
-/// How nodes are recognised, and how this client shows who it is. The default trusts the system's certificate
-/// authorities and shows nothing.
+/// The TLS settings of a client. The default trusts the system's authorities and has no client certificate.
 #[derive(Clone, Debug, Default)]
 pub struct Tls {
-    /// Certificates of the authorities that are trusted, in PEM, and no others then; `None`: those of the system.
+    /// The only trusted authorities, in PEM. With `None` the client trusts those of the system.
     pub ca_pem: Option<Vec<u8>>,
     /// Shown to nodes that ask for a client certificate.
     pub identity: Option<Identity>,
-    /// What the certificates of all nodes must be for: a DNS name or an IP address. `None`: the host of the endpoint,
-    /// which also holds where that is a name that stands for several addresses.
+    /// The DNS name or IP address that all node certificates must match. The default is the endpoint's host.
     pub server_name: Option<String>,
 }
 
@@ -44,9 +41,9 @@ pub enum Error {
     /// There is no certificate in the PEM, or none that can be read.
     #[error("the {what} cannot be used: {why}")]
     Pem {
-        /// Which of them.
+        /// The certificate or key that is affected.
         what: &'static str,
-        /// What is wrong with it.
+        /// The defect.
         why: String,
     },
     /// No authority of the system can be used.
@@ -69,7 +66,7 @@ pub(crate) struct Ready {
 }
 
 impl Tls {
-    /// The same as a rustls configuration, for those who open connections of their own. Protocols are left to them.
+    /// Builds a rustls configuration without ALPN, for callers that open their own connections.
     pub fn rustls(&self) -> Result<ClientConfig, Error> {
         let config = builder().with_root_certificates(self.roots()?);
         match &self.identity {
@@ -115,8 +112,8 @@ fn builder() -> ConfigBuilder<ClientConfig, WantsVerifier> {
         .expect("the provider's own cipher suites fit its protocol versions")
 }
 
-/// For nodes that may or may not speak TLS. If the system has no authorities, no certificate is trusted, but a handshake still shows
-/// what a node speaks.
+/// The configuration for endpoints without a scheme. Even with no system authorities, a handshake shows
+/// whether the node speaks TLS.
 pub(crate) fn system_config() -> Arc<ClientConfig> {
     static CONFIG: LazyLock<Arc<ClientConfig>> = LazyLock::new(|| {
         let roots = Tls::default().roots().unwrap_or_else(|_| RootCertStore::empty());
@@ -127,13 +124,13 @@ pub(crate) fn system_config() -> Arc<ClientConfig> {
     CONFIG.clone()
 }
 
-/// What the certificate of a host must be for; the host is written as in an endpoint.
+/// Converts the host of an endpoint to the name that its certificate must match.
 pub fn server_name(host: &str) -> Result<ServerName<'static>, Error> {
     let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     ServerName::try_from(bare.to_owned()).map_err(|_| Error::ServerName(host.to_owned()))
 }
 
-/// At least one.
+/// Fails unless the PEM holds at least one certificate.
 fn certificates(what: &'static str, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Error> {
     let certificates = CertificateDer::pem_slice_iter(pem)
         .collect::<Result<Vec<_>, _>>()
@@ -144,7 +141,7 @@ fn certificates(what: &'static str, pem: &[u8]) -> Result<Vec<CertificateDer<'st
     Ok(certificates)
 }
 
-/// Without quoting what was read, as the parser's own text does: it may be a key.
+/// Avoids the parser's own message, because that quotes the input, which may be a key.
 fn malformed(what: &'static str, error: &PemError) -> Error {
     let why = match error {
         PemError::NoItemsFound => "it holds none in PEM",
@@ -171,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_files_are_told_apart() {
+    fn tls_wrong_files_give_distinct_errors() {
         let ((certificate, key), (_, other_key)) = (pair(), pair());
         let ca_pem = Some(certificate.clone().into_bytes());
         let good =
@@ -194,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_malformed_is_not_quoted() {
+    fn tls_malformed_pem_is_not_quoted() {
         let (certificate, key) = pair();
         // Keys whose line ends were lost on the way: all of it is the first line.
         let (joined, cut) = (key.replace('\n', ""), key.replace('\n', "").replace("-----END", "END"));
@@ -217,14 +214,14 @@ mod tests {
     }
 
     #[test]
-    fn hosts_are_names_or_addresses() {
+    fn server_name_accepts_names_and_addresses() {
         for host in ["node.test", "127.0.0.1", "[::1]", "::1"] {
             assert!(server_name(host).is_ok(), "{host}");
         }
     }
 
     #[test]
-    fn debug_hides_the_key() {
+    fn identity_is_hidden_in_debug() {
         let (certificate, key) = pair();
         let tls = Tls { identity: identity(&certificate, &key), ..Tls::default() };
         assert_eq!(

@@ -1,4 +1,4 @@
-//! Following the state itself, as an edge does: one stream for everything that the token reads.
+//! The stream through which an edge copies all state that its token may read.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -14,36 +14,36 @@ use crate::sync::lock;
 use crate::verdict::Verdict;
 use crate::{Endpoint, Error};
 
-/// What comes from upstream.
+/// An event of an [`Upstream`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum News {
-    /// A node has accepted the stream. What it says begins with a whole copy.
+    /// A node has accepted the stream, which begins with a full copy.
     Connected {
-        /// Which node.
+        /// The node.
         endpoint: Endpoint,
     },
     /// Its next message.
     Message(Box<FollowResponse>),
     /// The stream ended or could not be opened; another node is asked next.
     Disconnected {
-        /// Which node.
+        /// The node.
         endpoint: Endpoint,
-        /// What happened.
+        /// The cause.
         why: String,
-        /// Until then.
+        /// The pause before the next attempt.
         retry_in: Duration,
     },
 }
 
-/// Follows the state for as long as [`Upstream::next`] is called, from one node at a time. A lost node is replaced by another;
-/// who ended up in another region than the preferred one goes back there when it can.
+/// Streams the state from one node at a time while [`Upstream::next`] is called. It replaces a lost node, and
+/// returns to a preferred region when one is available.
 pub struct Upstream {
     stream: ReconnectingStream<FollowResponse>,
-    /// Who is followed, for those who ask.
+    /// The connected node, shared with each [`FreshnessProver`].
     followed: Arc<Mutex<Option<Arc<Peer>>>>,
 }
 
-/// Asks the node that is followed how complete its copy is. Cheap to clone.
+/// Asks the connected upstream node for a proof of freshness. Cheap to clone.
 #[derive(Clone)]
 pub struct Witness {
     caller: Arc<Caller>,
@@ -55,7 +55,7 @@ impl Upstream {
         Self { stream: ReconnectingStream::new(caller), followed: Arc::default() }
     }
 
-    /// Who can say how complete the copy is.
+    /// Returns a handle that proves how fresh the copy is.
     pub fn prover(&self) -> Witness {
         Witness { caller: self.stream.caller.clone(), followed: self.followed.clone() }
     }
@@ -65,10 +65,10 @@ impl Upstream {
         self.prover()
     }
 
-    /// What comes next. `ask` makes the request for a stream that is opened. Dropping the future loses nothing.
+    /// Returns the next event. `ask` builds the request when a stream is opened. Cancel safe.
     ///
-    /// An error is a node's definite answer, e.g. that the token may not follow. A caller who expects that to change may call
-    /// again: the next attempt, at another node if there is one, comes after a pause.
+    /// An error is a node's definite response, such as a token without the edge role. Another call retries
+    /// after a pause, at the next node.
     pub async fn next(&mut self, ask: impl FnOnce() -> FollowRequest) -> Result<News, Error> {
         let send = |line: Line, request| async move { line.relay().follow(request).await };
         let end = match self.stream.next(ask, &send, None).await {
@@ -89,7 +89,7 @@ impl Upstream {
         end.map(disconnected)
     }
 
-    /// Turns to another node, if there is one that can be asked.
+    /// Closes the open stream, if any, and prefers other nodes for the next one.
     pub fn leave(&mut self, why: &str) -> Option<News> {
         lock(&self.followed).take()?;
         self.stream.close(elsewhere(why)).ok().map(disconnected)
@@ -101,12 +101,12 @@ fn disconnected(Disconnect { endpoint, why, retry_in }: Disconnect) -> News {
 }
 
 impl Witness {
-    /// Which node it is, if any.
+    /// The connected node, if any.
     pub fn endpoint(&self) -> Option<Endpoint> {
         lock(&self.followed).as_ref().map(|peer| peer.endpoint.clone())
     }
 
-    /// Asks once, for as long as `patience`. The answer is about the moment of this call.
+    /// Requests a proof for the moment of this call, without retries.
     pub async fn prove(&self, confirm: bool, patience: Duration) -> Result<ProveResponse, Error> {
         let unavailable = |message: String| Error::Unavailable { message };
         let peer = lock(&self.followed)

@@ -1,4 +1,4 @@
-//! What one failed attempt means for the next one. Decides only; the loop in `call` acts.
+//! Classifies a failed attempt, so that `read` and `change` can decide whether to retry.
 
 use std::error::Error as _;
 
@@ -12,43 +12,40 @@ use crate::endpoint::Scheme;
 use crate::limit::{self, Limited};
 use crate::{Endpoint, Error};
 
-/// Metadata in which a node that does not lead names the one that does.
+/// The metadata key of a follower's leader hint.
 const LEADER: &str = "meridian-leader";
 
 /// Last part of the type URL of a [`Refusal`] among the status details.
 const REFUSAL: &str = "/meridian.admin.v1.Refusal";
 
-/// And of a [`Stale`].
 const STALE: &str = "/meridian.config.v1.Stale";
 
 /// Reason in the details of a stream that ends because of its age.
 const STREAM_AGE: &str = "STREAM_AGE";
 
-/// What a failed attempt says.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Verdict {
-    /// A definite answer: another node would say the same.
+    /// A definite response, which another node would repeat.
     Final(Error),
-    /// Nothing was sent: there is no connection.
+    /// There is no connection, so the request was not sent.
     Unreachable { why: String },
-    /// Nothing was done: this side and the node do not fit, and waiting does not help.
+    /// The handshake failed permanently. The request had no effect.
     Unfit { why: String },
-    /// The node did nothing, and has said when to come back.
+    /// The node did nothing and gave a retry-after.
     Limited { limited: Limited, why: String },
-    /// A stream has lived for as long as streams may. The node is well.
+    /// The stream has reached its maximum age. The node is healthy.
     Aged { why: String },
     /// The node did nothing; another one may do it.
     Elsewhere { leader: Option<Endpoint>, why: String },
-    /// The node cannot prove what the reader demands; another one may.
+    /// The node cannot meet the consistency requirement; another one may.
     Stale(Box<Stale>),
-    /// A change may have been committed all the same.
+    /// A change may have committed. `is_broken` means that the connection is unusable.
     Ambiguous { why: String, is_broken: bool },
-    /// Nothing came back in time: as ambiguous, and the node may be out of reach.
+    /// The attempt timed out. A change may have committed.
     Silent,
 }
 
 impl Verdict {
-    /// For people.
     pub(crate) fn why(self) -> String {
         match self {
             Self::Final(error) => error.to_string(),
@@ -64,9 +61,9 @@ impl Verdict {
     }
 }
 
-/// Judges the status of an attempt that was sent over an open connection.
+/// Classifies the status of a request that was sent.
 pub(crate) fn judge(status: &Status) -> Verdict {
-    // The transport gives the statuses it makes itself a source; those that a node sent have none.
+    // Only statuses from the transport have a source.
     if status.source().is_some() {
         let why = root_cause(status);
         return if causes(status).any(|cause| cause.is::<tonic::ConnectError>()) {
@@ -131,7 +128,7 @@ fn causes(error: &Dyn) -> impl Iterator<Item = &Dyn> {
 
 type Dyn = dyn std::error::Error + 'static;
 
-/// A hint without a scheme: no node has a say in whether this client speaks TLS.
+/// Accepts only a hint without a scheme, because a node must not decide whether the client uses TLS.
 fn leader(status: &Status) -> Option<Endpoint> {
     let hint: Endpoint = status.metadata().get(LEADER)?.to_str().ok()?.parse().ok()?;
     (hint.scheme() == Scheme::Unsaid).then_some(hint)
@@ -168,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_is_decoded() {
+    fn classify_decodes_refusal() {
         let finding = Finding { path: "$.a".into(), rule: "json/x".into(), ..Finding::default() };
         let refusal =
             Refusal { reason: "version-conflict".into(), findings: vec![finding], current_version: 7 };
@@ -189,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_cannot_prove_a_demand_shows_its_stamp() {
+    fn classify_decodes_stale() {
         let stale = Stale { version: 7, reason: "behind".into(), ..Stale::default() };
         let status = detailed(Code::FailedPrecondition, "no", STALE, stale.encode_to_vec());
         assert_eq!(judge(&status), Verdict::Stale(Box::new(stale.clone())));
@@ -198,13 +195,13 @@ mod tests {
     }
 
     #[test]
-    fn garbage_in_the_details_is_no_refusal() {
+    fn classify_ignores_malformed_details() {
         let status = Status::with_details(Code::InvalidArgument, "no", vec![0xff; 40].into());
         assert_eq!(judge(&status), Verdict::Final(Error::Invalid { message: "no".into() }));
     }
 
     #[test]
-    fn each_code_says_what_to_do_next() {
+    fn classify_maps_each_code() {
         for (code, expected) in [
             (Code::Unavailable, "elsewhere"),
             (Code::Unimplemented, "elsewhere"),
@@ -232,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_hint_is_read_if_it_is_an_endpoint() {
+    fn leader_hint_needs_endpoint_without_scheme() {
         for (hint, expected) in [
             ("10.0.0.1:7400", Some("10.0.0.1:7400")),
             ("https://x:1", None),
@@ -247,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_that_reached_its_age_says_nothing_against_its_node() {
+    fn classify_recognises_stream_age() {
         for (domain, is_ours) in [("meridian", true), ("elsewhere", false)] {
             let reason = tonic_types::ErrorDetails::with_error_info(STREAM_AGE, domain, []);
             let status = Status::with_error_details(Code::Unavailable, "too old", reason);
@@ -256,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_is_told_from_being_busy() {
+    fn classify_separates_retry_after_from_busy() {
         let retry = tonic_types::ErrorDetails::with_retry_info(Some(std::time::Duration::from_secs(2)));
         let limited = Status::with_error_details(Code::ResourceExhausted, "slow down", retry);
         assert!(matches!(judge(&limited), Verdict::Limited { why, .. } if why == "slow down"));
@@ -265,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn what_broke_under_way_is_ambiguous_and_what_never_left_is_not() {
+    fn classify_separates_broken_from_unsent() {
         let broken = Status::from_error(Box::new(std::io::Error::from(std::io::ErrorKind::ConnectionReset)));
         assert!(matches!(judge(&broken), Verdict::Ambiguous { is_broken: true, .. }));
         let refused = std::io::Error::from(std::io::ErrorKind::ConnectionRefused);

@@ -1,7 +1,4 @@
-//! Following an environment: one stream at a time, to whichever node serves it.
-//!
-//! A watch that ended up in another region than the preferred one goes back there when it can, and opens the new stream
-//! before it leaves the old one.
+//! Streams the config of one environment. On failback the new stream opens before the old one closes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,38 +13,37 @@ use crate::peer::Peer;
 use crate::stream::{Disconnect, ReconnectingStream, Step, elsewhere};
 use crate::{Config, Endpoint, Error};
 
-/// A stream that was promised a message at an interval is given up after so many of them without one: the connection
-/// lives, as its pings tell, but whoever should write to it does not.
+/// A stream is closed after this many missed heartbeats. Pings cannot detect a stuck handler on a live
+/// connection.
 const MISSED_STAMPS: u32 = 5;
 
-/// Longest wait for the first message of a stream, unless the patience with attempts is longer.
+/// Caps the wait for a stream's first message, unless the attempt timeout is longer.
 const FIRST_PATIENCE: Duration = Duration::from_secs(60);
 
-/// What a watch tells.
+/// An event of a [`Watch`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event {
     /// A newer config than all before it.
     Config(Config),
-    /// A node has accepted the watch; one that was connected before is left. What it serves follows, if that is newer.
+    /// A node has accepted the watch and replaces any earlier one. Its config follows if that is newer.
     Connected {
-        /// Which node.
+        /// The node.
         endpoint: Endpoint,
     },
     /// The stream ended or could not be opened; another node is asked next.
     Disconnected {
-        /// Which node.
+        /// The node.
         endpoint: Endpoint,
-        /// What happened.
+        /// The cause.
         why: String,
-        /// Until then.
+        /// The pause before the next attempt.
         retry_in: Duration,
     },
 }
 
-/// What a node said on a stream.
 pub(crate) enum Said {
     Event(Event),
-    /// Nothing new; the node's stamp.
+    /// A message without a new config.
     Stamp {
         freshness: Freshness,
         /// The version that the node last said it serves, on this stream.
@@ -57,21 +53,19 @@ pub(crate) enum Said {
 
 /// Follows the config of one environment for as long as [`Watch::next`] is called.
 ///
-/// - Versions only rise: a node that is behind is never heard.
+/// - Versions only rise: the watch ignores older configs from a lagging node.
 /// - A reader that is slow gets the newest config; those between are skipped.
-/// - A lost node is replaced by another after a short random pause; one that falls silent, within
-///   [`Keepalive`](crate::Keepalive). Nothing ends a watch but dropping it.
-/// - A node that asks to be left alone is, for as long as it says; so are all, where the project or the key has used up
-///   what it may ask for.
+/// - A lost node is replaced after a short random pause. [`Keepalive`](crate::Keepalive) detects a silent
+///   one.
+/// - The watch honours retry-after, for one node or, over quota, for all.
 pub struct Watch {
     stream: ReconnectingStream<WatchConfigResponse>,
     message: WatchConfigRequest,
     /// Whether the newest document is kept, so that the next one may come as a patch.
     is_patched: bool,
-    /// That of `since_version`, if it is kept and was not held elsewhere.
+    /// The document of `since_version`, as the base for a patch.
     document: Option<Bytes>,
-    /// With a stream that has said nothing yet. Doubles each time, so that a large config comes over a slow link in the
-    /// end.
+    /// Doubles after each timeout, so that a large config eventually arrives over a slow link.
     first_patience: Duration,
     progress: Progress,
 }
@@ -79,11 +73,11 @@ pub struct Watch {
 /// The state of the open stream.
 #[derive(Default)]
 struct Progress {
-    /// Whether a message came: the first one may look like a stamp.
+    /// The first message can look like a heartbeat without being one.
     has_spoken: bool,
-    /// Whether the node has shown that it sends stamps.
+    /// Whether the node has shown that it sends heartbeats.
     is_stamped: bool,
-    /// When something must have come, if anything must.
+    /// The deadline for the next message.
     due: Option<Instant>,
     /// The version of the last release that came.
     serves: Option<u64>,
@@ -104,8 +98,8 @@ impl Watch {
         }
     }
 
-    /// Only from nodes that prove this when the stream opens, and `max_staleness_ms` for as long as it lives. A node
-    /// that cannot is left for another one. A stream takes a `max_staleness_ms` of 1000 and more.
+    /// Uses only nodes that meet this requirement when the stream opens. `max_staleness_ms` applies for the
+    /// life of the stream, and must be at least 1000.
     pub fn consistency(mut self, consistency: Demand) -> Self {
         self.message.demand = Some(consistency);
         self
@@ -116,8 +110,8 @@ impl Watch {
         self.consistency(demand)
     }
 
-    /// Keeps the newest document, at most 4.2 MB, so that nodes need only send what is different in the next one. `held` is what
-    /// the reader has already: only newer ones come.
+    /// Keeps the newest document (at most 4.2 MB), so that nodes can send patches. With `held`, only newer
+    /// versions arrive.
     pub fn patched(mut self, held: Option<&Config>) -> Self {
         self.is_patched = true;
         if let Some(held) = held {
@@ -126,13 +120,13 @@ impl Watch {
         self
     }
 
-    /// Asks for a stamp after so long without news.
+    /// Asks for a heartbeat after this long without a message.
     pub(crate) fn stamped(mut self, interval_ms: u32) -> Self {
         self.message.stamp_interval_ms = interval_ms;
         self
     }
 
-    /// The reader has got this config, here or elsewhere.
+    /// Records that the reader has this config.
     pub(crate) fn hold(&mut self, config: &Config) {
         if config.release.version >= self.message.since_version {
             self.message.since_version = config.release.version;
@@ -140,10 +134,10 @@ impl Watch {
         }
     }
 
-    /// The next event. Dropping the future loses none.
+    /// Returns the next event. Cancel safe.
     ///
-    /// An error is a node's definite answer, e.g. that the environment does not exist or that the key was revoked.
-    /// A caller who expects that to change may call again: the next attempt comes after a pause.
+    /// An error is a node's definite response, such as an unknown environment or a revoked key. Another call
+    /// retries after a pause.
     pub async fn next(&mut self) -> Result<Event, Error> {
         loop {
             if let Said::Event(event) = self.listen().await? {
@@ -152,7 +146,7 @@ impl Watch {
         }
     }
 
-    /// As [`Watch::next`], with the stamps.
+    /// Like [`Watch::next`], but includes heartbeats.
     pub(crate) async fn listen(&mut self) -> Result<Said, Error> {
         let send = |line: Line, request| async move { line.config().watch_config(request).await };
         let Disconnect { endpoint, why, retry_in } = loop {
@@ -188,8 +182,8 @@ impl Watch {
         Said::Event(Event::Connected { endpoint: peer.endpoint.clone() })
     }
 
-    /// What a message says, unless it is behind what the reader holds. With a patch that does not fit, the stream is left for
-    /// one that begins with the whole document.
+    /// Handles a message; `None` if it is outdated. A failed patch restarts the stream to get the whole
+    /// document.
     fn take(&mut self, mut message: WatchConfigResponse) -> Option<Said> {
         let progress = &mut self.progress;
         let is_stamp = message.not_modified && progress.has_spoken && self.message.stamp_interval_ms > 0;
@@ -216,7 +210,7 @@ impl Watch {
                 self.hold(&config);
                 Some(Said::Event(Event::Config(config)))
             }
-            // The stamp of another version says nothing of the one that the reader holds.
+            // The freshness of an older version does not apply to the held one.
             Some(_) => None,
             None => freshness.map(|freshness| Said::Stamp { freshness, serves }),
         }

@@ -1,7 +1,6 @@
-//! What was released of this library stays: an application that names every field, every variant and every function still
-//! compiles. That it does is the test.
+//! Pins the released API: this file names every field, variant and function, and must compile.
 //!
-//! Lines are added here with each release, and none is changed: an error here is one in the applications of others.
+//! Each release adds lines and changes none, because a compile error here also breaks applications.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -112,7 +111,7 @@ fn structs_have_the_fields_that_they_had() {
     assert_eq!((status.fresh_as_of_ms(), status.region()), (0, ""));
 }
 
-/// Every enum, matched without a wildcard: a variant or a field more would break who did so.
+/// Matches every enum without a wildcard, because a new variant or field would break such a match.
 #[test]
 fn enums_have_the_variants_that_they_had() {
     fn error(error: Error) -> &'static str {
@@ -212,7 +211,7 @@ fn enums_have_the_variants_that_they_had() {
     };
 }
 
-/// Every function, with what it takes and gives. The calls are made, and those that would ask a node are not waited for.
+/// Names every signature. Calls that need a node are not awaited.
 #[tokio::test]
 async fn functions_take_and_give_what_they_did() {
     let endpoint: Endpoint = "eu-west=http://127.0.0.1:1".parse().expect("it is an endpoint");

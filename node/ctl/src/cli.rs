@@ -17,27 +17,27 @@ use crate::output::{End, Output};
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum Command {
-    /// Make and list projects
+    /// Create and list projects
     #[command(subcommand)]
     Project(projects::ProjectCommand),
 
-    /// Make environments
+    /// Create environments
     #[command(subcommand)]
     Env(projects::EnvCommand),
 
-    /// Make, list, rotate and revoke the keys with which SDKs read an environment
+    /// Create, list, rotate and revoke SDK keys
     #[command(subcommand)]
     Key(keys::KeyCommand),
 
-    /// Make, list, rotate and revoke the tokens of operators, each with a role
+    /// Create, list, rotate and revoke operator tokens
     #[command(subcommand)]
     Operator(operators::OperatorCommand),
 
-    /// Show whose token this is, and what it may do
+    /// Show the operator and role of the current token
     #[command(name = "whoami", after_help = examples!("meridian whoami"))]
     WhoAmI,
 
-    /// Say how much a project or a key may ask for
+    /// Show and set the request quotas of projects and SDK keys
     #[command(subcommand, visible_alias = "quota")]
     Limit(quota::QuotaCommand),
 
@@ -50,8 +50,8 @@ pub enum Command {
 
     /// Print the document that an environment serves, byte for byte
     ///
-    /// Whatever the node that answers holds, unless you ask for proof. What it rests on is in the JSON form; if the
-    /// node may have missed something, stderr says so.
+    /// By default the responding node returns the version that it holds. The JSON output includes its
+    /// freshness. A note on stderr says if the node may be stale.
     #[command(after_help = examples!(
         "meridian get shop/production | jq .feature_gates",
         "meridian get shop/production --version 41 > before.json",
@@ -59,7 +59,7 @@ pub enum Command {
     ))]
     Get(get::Get),
 
-    /// Follow an environment: a line for each version, as it is served; with json, the document too
+    /// Stream an environment: print a line for each version, with the document in JSON output
     #[command(after_help = examples!(
         "meridian watch shop/production",
         "meridian watch shop/production --max-staleness 30s",
@@ -70,24 +70,24 @@ pub enum Command {
     /// List the versions of an environment, newest first
     #[command(after_help = examples!("meridian history shop/production --limit 5"))]
     History {
-        /// Which environment
+        /// The environment
         #[arg(value_name = "PROJECT/ENV")]
         environment: EnvironmentName,
-        /// At most so many
+        /// Maximum number of versions
         #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=100_000))]
         limit: u32,
     },
 
-    /// Show what changed between two versions, as a unified diff of the formatted documents
+    /// Show a unified diff between the formatted documents of two versions
     #[command(after_help = examples!("meridian diff shop/production 41 42"))]
     Diff {
-        /// Which environment
+        /// The environment
         #[arg(value_name = "PROJECT/ENV")]
         environment: EnvironmentName,
-        /// The version before
+        /// The old version
         #[arg(value_parser = clap::value_parser!(u64).range(1..))]
         from: u64,
-        /// The version after
+        /// The new version
         #[arg(value_parser = clap::value_parser!(u64).range(1..))]
         to: u64,
     },
@@ -99,41 +99,42 @@ pub enum Command {
     ))]
     Rollback(publish::Rollback),
 
-    /// Show what a directory of configs would change, and for whom
+    /// Show the changes that a directory of configs would make
     ///
-    /// Changes nothing; the role `reader` is enough. Documents are checked as a publish would. Exit codes of its own: 0 the
-    /// cluster is as the directory says, 2 it is not (or the command line is wrong, which prints no plan).
+    /// Validates the documents and changes nothing, so the role `reader` is enough. Exits with 0 if the
+    /// cluster matches the directory, and with 2 if it differs. A usage error also exits with 2, but prints
+    /// no plan.
     #[command(after_help = examples!(
         "meridian plan configs",
         "meridian plan configs --message 'checkout on' --output json > plan.json"
     ))]
     Plan(gitops::PlanArgs),
 
-    /// Publish what a directory of configs has changed, or what was planned
+    /// Publish the changes in a directory of configs or in a saved plan
     ///
-    /// One environment after the other, and each only on top of the version that the plan was made for. If one of them has
-    /// moved since, nothing is published at all. Doing it again is safe.
+    /// Publishes one environment at a time, each only on top of the planned version. Publishes nothing if an
+    /// environment has changed since the plan. It is safe to run again.
     #[command(after_help = examples!("meridian apply --plan plan.json", "meridian apply configs --message 'checkout on'"))]
     Apply(gitops::Apply),
 
-    /// Show what was published without the directory of configs, and by whom
+    /// Show releases that bypassed a directory of configs, and their authors
     ///
-    /// Run it on what was applied last. Exit codes of its own: 0 nothing, 2 something.
+    /// Run it on the directory as it was last applied. Exits with 0 without drift, and with 2 with drift.
     #[command(after_help = examples!("meridian drift configs"))]
     Drift(gitops::Configs),
 
-    /// Ask what became of a change whose outcome stayed unknown
+    /// Look up a change whose outcome is unknown
     ///
-    /// Exit codes of its own: 0 it was done, 1 it was not and never will be, 8 nobody has decided it yet.
+    /// Exits with 0 if the change is committed, with 1 if it never will be, and with 8 if it is undecided.
     #[command(after_help = examples!(
         "meridian outcome 3f1c2f4e-8a53-4b5e-9d0c-2f9f8a1b7c66",
         "meridian outcome 3f1c2f4e-8a53-4b5e-9d0c-2f9f8a1b7c66 --settle"
     ))]
     Outcome(outcome::OutcomeArgs),
 
-    /// Show every node: problems first, then who leads, who serves, how far each is and how fresh
+    /// Show the cluster's problems, and the role, health, lag and staleness of each node
     ///
-    /// Any node answers, from what it sees: endpoints that do not answer are passed over.
+    /// The first reachable node answers from its own view of the cluster.
     #[command(after_help = examples!(
         "meridian status",
         "meridian status --check || page-on-call",
@@ -142,30 +143,30 @@ pub enum Command {
     ))]
     Status(status::StatusArgs),
 
-    /// Show how well readers and operators are served, against what they were promised
+    /// Show service levels against their objectives
     ///
-    /// By region: how much was good in 30 days, what is left of the errors that they may have, and how many times faster than
-    /// allowed errors come. With json, the busiest projects too.
+    /// Lists for each region the share of good events in 30 days, the remaining error budget and the burn
+    /// rates. The JSON output includes the busiest projects.
     #[command(after_help = examples!("meridian slo", "meridian slo --projects", "meridian slo rules > meridian.rules.yml"))]
     Slo(slo::Slo),
 
-    /// List the members, let nodes in, give and take votes, take nodes out
+    /// List, add, promote, demote, remove and replace members
     #[command(subcommand)]
     Member(members::MemberCommand),
 
-    /// Show who leads, or let another voter lead
+    /// Show the leader, or transfer leadership
     #[command(subcommand)]
     Leader(placement::LeaderCommand),
 
-    /// Say in which regions the leader should be, and whether lost voters are replaced
+    /// Set the preferred regions for the leader, and whether lost voters are replaced
     #[command(subcommand)]
     Placement(placement::PlacementCommand),
 
-    /// Take nodes out of service, so that they can be stopped and no reader notices
+    /// Take nodes out of service, so that they can stop without client errors
     ///
-    /// A drained node does not lead, says that it is not ready, and ends its streams one by one with UNAVAILABLE, so that
-    /// clients go elsewhere. It keeps its vote, and stays drained over restarts until `undrain`. This command ends when
-    /// every node named is drained: then it is safe to stop.
+    /// A drained node gives up leadership and reports that it is not ready. It closes its streams gradually
+    /// with UNAVAILABLE, so that clients move. It keeps its vote, and stays drained across restarts until
+    /// `undrain`. The command returns when all named nodes are safe to stop.
     #[command(after_help = examples!(
         "meridian drain 2",
         "meridian drain --region us-east --timeout 5m"
@@ -173,38 +174,37 @@ pub enum Command {
     Drain {
         #[command(flatten)]
         change: drain::DrainArgs,
-        /// Do it although nobody would be left to serve
+        /// Drain even if no serving node would remain
         #[arg(long)]
         force: bool,
     },
 
-    /// Put drained nodes back into service; ends when they serve
+    /// Put drained nodes back into service, and wait until they serve
     #[command(after_help = examples!("meridian undrain 2", "meridian undrain --region us-east"))]
     Undrain(drain::DrainArgs),
 
-    /// Make a fault on the live cluster, a harmless one, and see whether anybody notices
+    /// Inject a controlled fault into the live cluster and report client errors
     ///
-    /// Applications read in every region meanwhile, and the fault is undone at the end, when they fail, after Ctrl-C, and by
-    /// the nodes themselves when this command is gone. Refused when the cluster could not bear it, or when readers have had
-    /// more failures lately than they were promised. Ends with 1 if somebody would have noticed.
+    /// Probe clients read in every region during the fault. The command undoes the fault at the end, when the
+    /// probes fail, or on Ctrl-C. If the command dies, the nodes undo it. A drill is refused if the cluster
+    /// cannot tolerate the fault or the error budget is low. Exits with 1 if clients would have noticed.
     #[command(subcommand)]
     Drill(drill::DrillCommand),
 
-    /// Show what happens in a project: changes, clients, and the events that SDKs send
+    /// Show a project's live events: changes, client connections and SDK events
     #[command(subcommand)]
     Events(events::EventsCommand),
 
-    /// List what was changed about the cluster itself, newest first: members, placement, drains, repairs
+    /// List changes to the cluster itself, newest first: members, placement, drains, repairs
     #[command(after_help = examples!("meridian journal --limit 20"))]
     Journal {
-        /// At most so many
+        /// Maximum number of entries
         #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1_000))]
         limit: u32,
     },
 }
 
-/// Runs a command to its end, printing results to stdout and problems to stderr. Needs a tokio runtime with time and
-/// I/O. The answer is one of [`crate::exit`].
+/// Runs a command and returns its [exit code](crate::exit). Needs a tokio runtime with time and I/O.
 pub fn run(global: Global, command: Command) -> Pin<Box<dyn Future<Output = ExitCode> + Send>> {
     let output = Output::new(global.output);
     Box::pin(async move { output.finish(dispatch(global, command, output).await) })
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn the_command_line_is_sound() {
+    fn cli_definition_is_valid() {
         Cli::command().debug_assert();
         let about = Cli::command().get_about().map(ToString::to_string);
         assert_eq!(
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn each_command_teaches_by_an_example_that_parses() {
+    fn help_examples_parse() {
         fn visit(command: &clap::Command, taught: &mut usize) {
             for sub in command.get_subcommands().filter(|sub| sub.get_name() != "help") {
                 if sub.has_subcommands() {
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn defaults_are_those_of_the_manual() {
+    fn flags_have_documented_defaults() {
         let cli = parse("get shop/live").unwrap();
         assert_eq!(cli.global.output, OutputFormat::Text);
         assert_eq!(cli.global.deadline, Duration::from_secs(10));
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn what_must_be_proved_goes_into_the_demand() {
+    fn consistency_flags_reach_request() {
         let cli = parse("get shop/live --max-staleness 5s --at-least-version 7 --linearizable").unwrap();
         let Command::Get(get) = cli.command else { panic!("{:?}", cli.command) };
         let demand = get.proof.demand().unwrap();
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn credentials_are_made_for_a_while() {
+    fn rotate_parses_expiry_and_overlap() {
         let day = Duration::from_secs(86_400);
         for (line, expires, overlap) in [
             ("key rotate 9f86d081884c7d65", None, day),
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_lines_are_refused_with_the_way_out() {
+    fn invalid_arguments_give_advice() {
         for (line, told) in [
             ("get shop", "write PROJECT/ENV"),
             ("get shop/live --version 0", "0 is not in 1.."),
@@ -420,7 +420,7 @@ mod tests {
     }
 
     #[test]
-    fn a_huge_argument_is_not_quoted_whole() {
+    fn huge_argument_gives_short_error() {
         let huge = "x".repeat(10 << 20);
         for line in
             [format!("get shop/{huge}"), format!("key revoke {huge}"), format!("status --endpoints {huge}")]

@@ -1,4 +1,4 @@
-//! What went wrong, and what to do next.
+//! The error of a command, with its hint and exit code.
 
 use std::fmt::Write as _;
 
@@ -9,7 +9,7 @@ use serde::Serialize;
 use crate::exit;
 use crate::text::{clean, millis, span};
 
-/// Findings told in text; JSON has all of them.
+/// Applies to text only. JSON lists all findings.
 const FINDINGS_SHOWN: usize = 30;
 
 /// A failed command. As JSON, `{"error": {…}}`.
@@ -21,7 +21,7 @@ pub(crate) struct Problem {
     hint: String,
     findings: Box<[FindingView]>,
     request_id: Option<Box<str>>,
-    /// With `busy`: when to come back, where that was said.
+    /// Set with `busy`, if the node gave a time.
     retry_after_ms: Option<u64>,
 }
 
@@ -77,7 +77,7 @@ impl Kind {
     }
 }
 
-/// A remark of a document check.
+/// A finding of document validation.
 #[derive(Debug, Serialize)]
 pub(crate) struct FindingView {
     severity: &'static str,
@@ -116,7 +116,7 @@ impl Problem {
         }
     }
 
-    /// Something on this side, before or after the cluster was asked.
+    /// A general failure, with exit code 1.
     pub(crate) fn local(message: impl Into<String>) -> Self {
         Self::new(Kind::Failed, message)
     }
@@ -133,12 +133,11 @@ impl Problem {
         Self { reason: reason.into(), ..self }
     }
 
-    /// Says what it is about.
+    /// Prefixes the message with its subject.
     pub(crate) fn about(self, subject: &str) -> Self {
         Self { message: format!("{subject}: {}", self.message), ..self }
     }
 
-    /// Says what to do next.
     pub(crate) fn hint(self, hint: impl Into<String>) -> Self {
         Self { hint: hint.into(), ..self }
     }
@@ -147,10 +146,10 @@ impl Problem {
         self.code.exit_code()
     }
 
-    /// For people, without a line end.
+    /// The text form, without a line end.
     pub(crate) fn text(&self) -> String {
         let mut text = format!("error: {}", clean(&self.message));
-        // What is not about a document stands in the message already.
+        // Findings without a path are already in the message.
         let findings = || self.findings.iter().filter(|finding| !finding.path.is_empty());
         for finding in findings().take(FINDINGS_SHOWN) {
             let _ = write!(text, "\n  {}", finding.text());
@@ -164,7 +163,7 @@ impl Problem {
         text
     }
 
-    /// For programs, one line without its end.
+    /// The JSON form, without a line end.
     pub(crate) fn json(&self) -> String {
         let body = serde_json::to_string(self).expect("strings and numbers are always JSON");
         format!(r#"{{"error":{body}}}"#)
@@ -197,7 +196,7 @@ impl From<Error> for Problem {
                         let hint = "`meridian history PROJECT/ENV` shows what there is; name a version with `--to`";
                         (Kind::Failed, hint.to_owned())
                     }
-                    // The other rules are absolute, and each says what to do instead.
+                    // Other rules cannot be forced, and their messages contain their own advice.
                     "member-rules" if message.contains("(can be forced)") => {
                         let hint = "`--force` does it all the same, unless a rule without that mark speaks against it";
                         (Kind::Failed, hint.to_owned())
@@ -295,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_proved_says_what_could_be_had() {
+    fn stale_error_names_best_version() {
         for (staleness_ms, told) in
             [(Some(7_200), "version 4, up to 7.2s old;"), (None, "version 4, of unknown age;")]
         {
@@ -334,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn findings_and_the_way_out_are_told() {
+    fn error_prints_findings_and_hint() {
         let problem =
             Problem::from(refused("invalid-document", vec![finding("$.a\u{1b}[0m", Severity::Error)]));
         assert_eq!(
@@ -350,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_limited_hears_when_to_come_back() {
+    fn busy_error_prints_retry_after() {
         let busy =
             |retry_after| Problem::from(Error::Busy { message: "key k is over".to_owned(), retry_after });
         let told = busy(Some(Duration::from_millis(2_499)));
@@ -361,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_about_members_is_told_once() {
+    fn member_rule_error_prints_once() {
         let reason = "member-rules".to_owned();
         let message = "4 voters are an even number (can be forced)".to_owned();
         let findings = vec![finding("", Severity::Error)];
@@ -374,14 +373,14 @@ mod tests {
     }
 
     #[test]
-    fn many_findings_are_counted() {
+    fn error_truncates_many_findings() {
         let problem = Problem::from(refused("invalid-document", vec![finding("$", Severity::Error); 100]));
         assert_eq!(problem.text().lines().count(), 1 + FINDINGS_SHOWN + 1 + 1);
         assert!(problem.text().contains("and 70 more"));
     }
 
     #[test]
-    fn an_unknown_outcome_names_the_id_to_repeat_with() {
+    fn unknown_outcome_names_request_id() {
         let problem =
             Problem::from(Error::Unknown { request_id: "id-7".into(), message: "no answer".into() });
         assert!(problem.text().contains("--request-id id-7"), "{}", problem.text());

@@ -1,13 +1,11 @@
-//! How the process ends, as a number that scripts may rest on.
+//! Exit codes. They are a contract with scripts.
 
-/// Done.
 pub const OK: u8 = 0;
-/// Refused, or failed for a reason without a number of its own.
+/// Any failure without a code of its own.
 pub const FAILED: u8 = 1;
 /// The command line is wrong; nothing was tried.
 pub const USAGE: u8 = 2;
-/// `plan` and `drift`: the cluster is not as the directory says. As other tools that plan have it, and told from
-/// [`USAGE`] by the result on stdout.
+/// `plan` and `drift` found differences, as in other planning tools. Unlike [`USAGE`] it comes with output.
 pub const DIFFERENT: u8 = 2;
 /// The project, environment, key or version is not there.
 pub const NOT_FOUND: u8 = 3;
@@ -21,13 +19,13 @@ pub const NOT_ALLOWED: u8 = 6;
 pub const UNAVAILABLE: u8 = 7;
 /// Time ran out, and the change may have been made.
 pub const OUTCOME_UNKNOWN: u8 = 8;
-/// No node could prove that what it holds is as fresh as was asked for.
+/// No node meets the consistency requirement.
 pub const STALE: u8 = 9;
-/// `status --check` found problems, or nobody leads.
+/// `status --check` found problems, or there is no leader.
 pub const UNHEALTHY: u8 = 10;
-/// What was waited for did not come in time. What was asked for before the wait stays in force.
+/// A wait timed out. The requested change stays in force.
 pub const NOT_IN_TIME: u8 = 11;
-/// A limit of the cluster, the project or the key; nothing was changed. Stderr says when to come back.
+/// A rate limit refused the call, which had no effect. Stderr has the retry-after.
 pub const BUSY: u8 = 12;
 
 /// Builds the end of a command's help: its examples and the exit codes.

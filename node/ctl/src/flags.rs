@@ -12,15 +12,15 @@ use crate::text::millis;
 const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
 
-/// Longest overlap, as the cluster has it.
+/// Matches the cluster's bound.
 const OVERLAP_DAYS: u64 = 90;
 
-/// Longest time for which a credential is made: what shall live for longer is made without an end.
+/// A credential that must live longer is created without an expiry.
 const VALIDITY_DAYS: u64 = 3_650;
 
 #[derive(Clone, Debug, Default, Args)]
 pub struct Repeat {
-    /// Repeat a change whose outcome stayed unknown: give the id that was told, and the same arguments
+    /// Retry a change whose outcome is unknown: pass the reported id and the same arguments
     #[arg(long, value_name = "UUID")]
     pub request_id: Option<Uuid>,
 }
@@ -34,7 +34,7 @@ impl Repeat {
 
 #[derive(Clone, Copy, Debug, Args)]
 pub struct Validity {
-    /// How long it is good for, e.g. 90d, 10w; without it, until it is revoked
+    /// Lifetime, e.g. 90d, 10w [default: until revoked]
     #[arg(long, value_name = "TIME", value_parser = up_to_ten_years)]
     pub expires: Option<Duration>,
 }
@@ -59,38 +59,35 @@ pub(crate) fn secret(text: &str) -> Result<Secret, Infallible> {
     Ok(text.into())
 }
 
-/// Parses a time with its unit, between 1 ms and 1 h: `10s`, `500ms`, `2m`. For flags; the error says how to write one.
+/// Parses a duration from 1 ms to one hour, such as `10s` or `500ms`.
 pub fn up_to_an_hour(text: &str) -> Result<Duration, String> {
     time(text, HOUR_MS)
         .ok_or_else(|| "write a number and ms, s or m, at most one hour: 10s, 500ms, 2m".to_owned())
 }
 
-/// How long a drill lasts.
 pub(crate) fn up_to_five_minutes(text: &str) -> Result<Duration, String> {
     time(text, HOUR_MS / 12)
         .ok_or_else(|| "write a number and ms, s or m, at most five minutes: 30s, 2m".to_owned())
 }
 
-/// A time with its unit, between 1 ms and 24 h.
 pub(crate) fn up_to_a_day(text: &str) -> Result<Duration, String> {
     time(text, DAY_MS)
         .ok_or_else(|| "write a number and ms, s, m or h, at most one day: 5s, 500ms, 2m, 1h".to_owned())
 }
 
-/// Parses a time with its unit, from a minute to ten years: for how long a credential is good, or how old something may be.
+/// Parses a duration from one minute to ten years.
 pub fn up_to_ten_years(text: &str) -> Result<Duration, String> {
     lifetime(text, VALIDITY_DAYS)
         .filter(|time| *time >= Duration::from_secs(60))
         .ok_or_else(|| "write a number and m, h, d or w, from 1m to ten years: 90d, 10w, 24h, 30m".to_owned())
 }
 
-/// For how long two credentials are good beside each other.
 pub(crate) fn overlap(text: &str) -> Result<Duration, String> {
     lifetime(text, OVERLAP_DAYS)
         .ok_or_else(|| "write a number and s, m, h, d or w, at most 90 days: 24h, 7d, 2w, 30m".to_owned())
 }
 
-/// A limit's rate, which is never nothing: the way to stop a key is to revoke it.
+/// A rate cannot be zero: revoke a key to stop it.
 pub(crate) fn rate(text: &str) -> Result<f64, String> {
     text.parse()
         .ok()
@@ -98,7 +95,7 @@ pub(crate) fn rate(text: &str) -> Result<f64, String> {
         .ok_or_else(|| "write requests a second, 0.001 to 1000000".to_owned())
 }
 
-/// A time that names its unit: what is meant in days must not be taken for seconds.
+/// Requires a unit, so that a number of days is never read as seconds.
 fn lifetime(text: &str, most_days: u64) -> Option<Duration> {
     let has_unit = text.ends_with(|c: char| c.is_ascii_alphabetic());
     time(text, most_days * DAY_MS).filter(|_| has_unit)
@@ -125,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_have_units() {
+    fn duration_parses_units() {
         for (text, ms) in [("10s", 10_000), ("7", 7_000), ("250ms", 250), ("2m", 120_000), ("1h", HOUR_MS)] {
             assert_eq!(up_to_an_hour(text), Ok(Duration::from_millis(ms)), "{text}");
             assert_eq!(up_to_a_day(text), Ok(Duration::from_millis(ms)), "{text}");
@@ -138,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn no_time_at_all_and_too_much_of_it_are_refused() {
+    fn duration_out_of_range_is_refused() {
         for text in ["0", "0ms", "61m", "2h", "-1s", "1d", "s", "", "99999999999999999999m"] {
             assert!(up_to_an_hour(text).is_err(), "{text}");
         }

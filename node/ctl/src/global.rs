@@ -1,4 +1,4 @@
-//! What every command takes: whom to ask, how to be recognised, and how results are printed.
+//! The flags that every command takes: endpoints, credentials and output format.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -13,14 +13,12 @@ use crate::names::Parsed;
 use crate::output::Output;
 use crate::view::OutputFormat;
 
-/// Keeps what every command takes apart from what one takes.
 const GLOBAL: &str = "Cluster and output";
 
-/// What every command takes.
 #[derive(Clone, Debug, Args)]
 pub struct Global {
-    /// Nodes to ask, in the order of preference, separated by commas: https://host:port, or http://host:port without TLS. If
-    /// neither is written, TLS is tried first, except on this machine
+    /// Nodes in order of preference, separated by commas: https://host:port, or http://host:port for
+    /// plaintext. Without a scheme TLS is tried first, except on this machine
     #[arg(
         long,
         global = true,
@@ -33,7 +31,7 @@ pub struct Global {
     )]
     pub endpoints: Vec<Endpoint>,
 
-    /// Operator token, or for reading an SDK key
+    /// Operator token, or an SDK key for reads
     #[arg(long, global = true, help_heading = GLOBAL, env = "MERIDIAN_TOKEN", hide_env_values = true, value_parser = secret)]
     pub token: Option<Secret>,
 
@@ -45,40 +43,40 @@ pub struct Global {
     #[arg(long, global = true, help_heading = GLOBAL, env = "MERIDIAN_DEADLINE", default_value = "10s", value_name = "TIME", value_parser = up_to_an_hour)]
     pub deadline: Duration,
 
-    /// Certificates of the authorities that nodes are trusted by, in PEM; without it, those of the system. Giving it
-    /// asks for TLS wherever an endpoint does not say http://
+    /// Trusted CA certificates in PEM [default: those of the system]. Enables TLS for all endpoints without
+    /// http://
     #[arg(long, global = true, help_heading = GLOBAL, env = "MERIDIAN_CA", value_name = "FILE", value_parser = file())]
     pub ca: Option<PathBuf>,
 
-    /// Certificate to show to nodes that ask for one, in PEM
+    /// Client certificate in PEM, for nodes that require one
     #[arg(long, global = true, help_heading = GLOBAL, env = "MERIDIAN_CLIENT_CERTIFICATE", value_name = "FILE", value_parser = file())]
     pub client_certificate: Option<PathBuf>,
 
-    /// Its private key, in PEM
+    /// Private key of the client certificate, in PEM
     #[arg(long, global = true, help_heading = GLOBAL, env = "MERIDIAN_CLIENT_KEY", value_name = "FILE", value_parser = file())]
     pub client_key: Option<PathBuf>,
 
-    /// Name that the certificates of the nodes must be for, where it is not the host of the endpoint
+    /// Name that the nodes' certificates must match [default: the endpoint's host]
     #[arg(long, global = true, help_heading = GLOBAL, env = "MERIDIAN_SERVER_NAME", value_name = "NAME")]
     pub server_name: Option<String>,
 }
 
 impl Global {
-    /// A client as the flags say. Reads the files that they name.
+    /// Builds a client from the flags, and reads the files that they name.
     pub fn client(&self) -> Result<Client, Error> {
         Client::new(self.options()?)
     }
 
-    /// As [`Global::client`], for those who change something of it. From then on stderr shows what clients warn of.
+    /// Builds the options of [`Global::client`]. Also starts to print the client's warnings on stderr.
     pub fn options(&self) -> Result<Options, Error> {
         Output::new(self.output).show_warnings();
-        // A variable that is set to nothing means the same as one that is not set.
+        // An empty variable counts as unset.
         let token = self.token.clone().filter(|token| !token.expose().is_empty());
         let options = Options::new(self.endpoints.iter().cloned());
         Ok(Options { token, deadline: self.deadline, tls: self.tls()?, ..options })
     }
 
-    /// `None` if no flag is about TLS: then the endpoints say whether it is spoken.
+    /// Returns `None` without TLS flags, so that the endpoints' schemes decide.
     fn tls(&self) -> Result<Option<Tls>, Error> {
         fn given(path: &Option<PathBuf>) -> Option<&Path> {
             path.as_deref().filter(|path| !path.as_os_str().is_empty())
@@ -104,7 +102,7 @@ impl Global {
     }
 }
 
-/// Takes an empty path, which clap's own parser does not: a variable may be set to nothing.
+/// Unlike clap's parser this accepts an empty path, because a variable may be empty.
 fn file() -> impl TypedValueParser<Value = PathBuf> {
     OsStringValueParser::new().map(PathBuf::from)
 }

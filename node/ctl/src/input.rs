@@ -1,4 +1,4 @@
-//! What a command reads from a file or from stdin.
+//! Bounded reads from files and stdin.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -28,7 +28,7 @@ pub(crate) fn document(path: &str) -> Result<Bytes, Problem> {
     })
 }
 
-/// What `plan --output json` printed, in this file, or on stdin for `-`.
+/// Reads the output of `plan --output json` from a file, or from stdin for `-`.
 pub(crate) fn plan<T: serde::de::DeserializeOwned>(path: &str) -> Result<T, Problem> {
     let text = file(path, PLAN_BYTES)?
         .ok_or_else(|| Problem::local(format!("{path:?} is over {PLAN_BYTES} bytes: is it a plan?")))?;
@@ -39,7 +39,7 @@ pub(crate) fn plan<T: serde::de::DeserializeOwned>(path: &str) -> Result<T, Prob
     })
 }
 
-/// What a file holds, or stdin for `-`, unless it is more than `limit` bytes.
+/// Reads a file, or stdin for `-`. Returns `None` if it exceeds `limit` bytes.
 fn file(path: &str, limit: u64) -> Result<Option<Vec<u8>>, Problem> {
     let bytes = match path {
         "-" => take(io::stdin().lock(), limit),
@@ -64,7 +64,6 @@ pub(crate) fn secret(given: &Secret) -> Result<Secret, Problem> {
     Ok(text.trim_end_matches(['\r', '\n']).into())
 }
 
-/// All there is to read, unless it is more than `limit` bytes.
 fn take(from: impl Read, limit: u64) -> io::Result<Option<Vec<u8>>> {
     let mut bytes = Vec::new();
     from.take(limit + 1).read_to_end(&mut bytes)?;
@@ -78,7 +77,7 @@ mod tests {
     use crate::exit;
 
     #[test]
-    fn a_document_is_read_exactly_up_to_the_limit() {
+    fn document_over_size_bound_is_refused() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("document.json");
         let path = path.to_str().unwrap();
@@ -92,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_named() {
+    fn document_unreadable_names_path() {
         let folder = tempfile::tempdir().unwrap();
         let absent = folder.path().join("absent.json");
         for path in [absent.as_path(), folder.path()] {

@@ -1,4 +1,4 @@
-//! Answers of a cluster in the JSON form that the commands print with `--output json`, for whoever shows them elsewhere.
+//! The JSON output of commands, for the console and the node's HTTP routes.
 
 use meridian_client::proto::admin::{ClusterStatusResponse, Diagnosis, GetServiceLevelsResponse, LiveEvent};
 use serde::Serialize;
@@ -22,7 +22,7 @@ pub fn event(event: LiveEvent) -> Value {
     value(&events::LiveEvent::from(event))
 }
 
-/// How well promises are kept, as JSON: what nodes answer to `GET /slo`.
+/// The body of `GET /slo`, as `meridian slo` prints it.
 pub fn service_levels(levels: GetServiceLevelsResponse) -> String {
     serde_json::to_string(&slo::ServiceLevels::new(levels, true)).expect("it has no keys but texts")
 }

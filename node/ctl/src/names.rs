@@ -1,4 +1,4 @@
-//! Names as they stand on the command line. Only their shape is checked here: which names are good, the cluster says.
+//! Parses names on the command line. It checks only their shape, because the cluster validates them.
 
 use std::ffi::OsStr;
 use std::fmt;
@@ -15,38 +15,27 @@ pub struct Name(String);
 /// One environment, written `PROJECT/ENV`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EnvironmentName {
-    /// The project.
     pub project: Name,
-    /// The environment in it.
     pub environment: Name,
 }
 
 /// Why a text is not a name. Quotes at most the beginning of what was given.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
-    /// Nothing was given.
     #[error("a name is missing: {0:?}")]
     Empty(String),
-    /// Longer than any name.
     #[error("{shown:?}… is too long for a name: {length} bytes, and at most {NAME_BYTES} may be")]
-    TooLong {
-        /// The beginning.
-        shown: String,
-        /// Of all of it, in bytes.
-        length: usize,
-    },
-    /// Holds what no name holds.
+    TooLong { shown: String, length: usize },
     #[error("{0:?} is not a name: spaces, slashes and control characters cannot be in one")]
     Characters(String),
-    /// No project and environment.
     #[error("{0:?} is not an environment: write PROJECT/ENV, for example shop/production")]
     NoEnvironment(String),
 }
 
-/// Longer than the cluster allows: this keeps megabytes off the wire, not bad names.
+/// Exceeds the cluster's bound. It only keeps megabytes off the wire.
 const NAME_BYTES: usize = 256;
 
-/// Input that is quoted in an error must not become its size.
+/// Keeps an error short when the input is huge.
 const QUOTED_CHARACTERS: usize = 60;
 
 fn beginning(text: &str) -> String {
@@ -54,7 +43,6 @@ fn beginning(text: &str) -> String {
 }
 
 impl Name {
-    /// As text.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -108,7 +96,7 @@ impl fmt::Display for EnvironmentName {
     }
 }
 
-/// Parses a `T` by [`FromStr`]; the error is that of `T`, which quotes with measure.
+/// Parses by [`FromStr`]. Unlike clap's parser it does not quote the whole value in an error.
 #[derive(Clone)]
 pub struct Parsed<T>(PhantomData<fn() -> T>);
 
@@ -163,14 +151,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_environment_is_a_project_and_a_name() {
+    fn environment_name_round_trips() {
         let name: EnvironmentName = "shop/production".parse().unwrap();
         assert_eq!((name.project.as_str(), name.environment.as_str()), ("shop", "production"));
         assert_eq!(name.to_string(), "shop/production");
     }
 
     #[test]
-    fn bad_names_are_told_apart() {
+    fn name_invalid_gives_distinct_errors() {
         for (text, told) in [
             ("shop", "write PROJECT/ENV"),
             ("", "write PROJECT/ENV"),
@@ -188,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_huge_name_is_refused_with_a_short_text() {
+    fn name_huge_gives_short_error() {
         let huge = "x".repeat(10 << 20);
         for text in [huge.clone(), format!("{huge}/live"), format!("shop/{huge}")] {
             let error = text.parse::<EnvironmentName>().unwrap_err().to_string();

@@ -28,7 +28,7 @@ impl<E: Into<Problem>> From<E> for End {
     }
 }
 
-/// Tells of a failed call as the commands here do. The answer is one of [`crate::exit`].
+/// Prints a failed call as the commands do, and returns the exit code.
 pub fn tell(error: Error, format: OutputFormat) -> ExitCode {
     Output::new(format).problem(&error.into()).into()
 }
@@ -58,20 +58,20 @@ impl Output {
         Ok(())
     }
 
-    /// From now on shows what the client library warns of. Once per process: later calls change nothing.
+    /// Starts to print the warnings of the client library. Only the first call in a process has an effect.
     pub(crate) fn show_warnings(self) {
         let _ = tracing::subscriber::set_global_default(Warnings(self.format));
     }
 
-    /// Something for people that is no result.
+    /// Prints a remark on stderr, in text mode only.
     pub(crate) fn note(self, text: &str) {
         if self.format == OutputFormat::Text {
-            // Nobody is left to be told when stderr is closed.
+            // A closed stderr cannot be reported anywhere.
             let _ = writeln!(io::stderr().lock(), "{text}");
         }
     }
 
-    /// Tells what went wrong. The answer is the exit code.
+    /// Prints an error and returns its exit code.
     pub(crate) fn problem(self, problem: &Problem) -> u8 {
         let text = match self.format {
             OutputFormat::Text => problem.text(),
@@ -91,11 +91,11 @@ impl Output {
     }
 }
 
-/// What programs have not been told yet. They hear it after a result, because they expect nothing but the error on the stderr of a
-/// command that fails.
+/// Warnings held back in JSON mode until a result is printed, because scripts expect only the error on the
+/// stderr of a failed command.
 static WARNINGS: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
-/// Listens to what the client library logs.
+/// Collects the warnings of the client library.
 struct Warnings(OutputFormat);
 
 impl Subscriber for Warnings {
@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn programs_are_told_what_the_client_warns_of() {
+    fn json_output_collects_client_warnings() {
         tracing::subscriber::with_default(Warnings(OutputFormat::Json), || {
             tracing::warn!(target: "meridian_client::dial", version = 1, "no TLS");
             tracing::info!(target: "meridian_client::dial", "connected");

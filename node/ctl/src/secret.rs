@@ -1,4 +1,4 @@
-//! Makes the secrets of SDK keys and the tokens of operators.
+//! Generates SDK keys and tokens.
 
 use meridian_client::Secret;
 
@@ -7,11 +7,11 @@ const CHARACTERS: usize = 32;
 
 const ALPHABET: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 
-/// Bytes from here on are thrown away: with them the first letters would come more often.
+/// Bytes from this value on are discarded to avoid modulo bias.
 const UNBIASED: u8 = 248;
 
-/// What a secret is for. Its start lets people and secret scanners tell. SDK keys begin as Statsig's do, because its SDKs write
-/// their key into logs and mask only what follows `secret-`.
+/// Selects the prefix, which helps people and secret scanners. SDK keys use `secret-`, because Statsig's SDKs
+/// log their key and mask only the text after that prefix.
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
     SdkKey,
@@ -21,7 +21,7 @@ pub enum Kind {
     JoinToken,
 }
 
-/// A new secret, its kind and 32 random characters. Fails where the system has no randomness to give.
+/// Generates a prefix and 32 random characters. Fails if the system has no source of randomness.
 pub fn generate(kind: Kind) -> Result<Secret, getrandom::Error> {
     let start = match kind {
         Kind::SdkKey => "secret-",

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Text of others, with control characters made visible: a message in the history must not drive the terminal.
+/// Escapes control characters, so that untrusted text cannot control the terminal.
 pub(crate) fn clean(text: &str) -> Cow<'_, str> {
     if !text.contains(char::is_control) {
         return Cow::Borrowed(text);
@@ -12,7 +12,7 @@ pub(crate) fn clean(text: &str) -> Cow<'_, str> {
     Cow::Owned(text.chars().map(escaped).collect())
 }
 
-/// How long ago, in one unit; `-` for never. The clocks of two machines differ a little: the future is now.
+/// Formats an age in one unit; `-` for never. A future time is `now`, because clocks differ slightly.
 pub(crate) fn age(now_ms: u64, then_ms: u64) -> String {
     if then_ms == 0 {
         return "-".to_owned();
@@ -27,8 +27,7 @@ pub(crate) fn age(now_ms: u64, then_ms: u64) -> String {
     }
 }
 
-/// How long until then, in one unit; `-` for never. What is past by the clock of this machine is over as soon as the
-/// cluster's clock says so too.
+/// Formats the time until an expiry in one unit; `-` for never, and `now` for a past time.
 pub(crate) fn until(now_ms: u64, then_ms: Option<u64>) -> String {
     let Some(then_ms) = then_ms else { return "-".to_owned() };
     let ms = match then_ms.saturating_sub(now_ms) {
@@ -41,7 +40,7 @@ pub(crate) fn until(now_ms: u64, then_ms: Option<u64>) -> String {
         7_200_000..172_800_000 => 3_600_000,
         _ => 86_400_000,
     };
-    // To the nearest: what was made for 90 days a second ago ends in 90 days, not in 89.
+    // Rounds to the nearest unit, so that a new 90-day key shows 90 days and not 89.
     format!("in {}", span(ms.saturating_add(unit / 2) / unit * unit))
 }
 
@@ -110,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn ends_have_one_unit() {
+    fn expiries_have_one_unit() {
         let now = 1_000_000_000_000;
         for (ms, shown) in [
             (0, "now"),
@@ -150,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn control_characters_are_shown_not_sent() {
+    fn control_characters_are_escaped() {
         assert_eq!(clean("plain ä"), "plain ä");
         assert_eq!(clean("a\u{1b}[31mb\nc"), "a\\u{1b}[31mb\\nc");
     }

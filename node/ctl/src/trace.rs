@@ -1,17 +1,16 @@
-//! The trace that a command is a part of, as the W3C writes it: `00-<trace>-<caller>-<flags>`.
+//! The W3C trace context of a command: `00-<trace>-<caller>-<flags>`.
 
 use uuid::Uuid;
 
 /// Lengths of the four parts, all of them lower-case hex.
 const PARTS: [usize; 4] = [2, 32, 16, 2];
 
-/// Where a command belongs.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Trace(String);
 
 impl Trace {
-    /// The trace that was given, if it is one: whoever started this may have set anything. Else a new one, which asks to be
-    /// followed.
+    /// Joins the given trace if it is valid, and starts a sampled one otherwise. The variable may hold
+    /// anything.
     pub(crate) fn given_or_new(given: Option<String>) -> Self {
         given.filter(|given| is_traceparent(given)).map_or_else(Self::new, Self)
     }
@@ -21,12 +20,10 @@ impl Trace {
         Self(format!("00-{trace}-{caller:016x}-01"))
     }
 
-    /// What goes with each request.
     pub(crate) fn traceparent(&self) -> String {
         self.0.clone()
     }
 
-    /// What people look for.
     pub(crate) fn id(&self) -> &str {
         self.0.split('-').nth(1).unwrap_or_default()
     }
@@ -47,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_trace_that_was_given_goes_on() {
+    fn trace_joins_only_valid_parent() {
         const GIVEN: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-00";
         let trace = Trace::given_or_new(Some(GIVEN.to_owned()));
         assert_eq!((trace.traceparent().as_str(), trace.id()), (GIVEN, "4bf92f3577b34da6a3ce929d0e0e4736"));

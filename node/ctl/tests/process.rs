@@ -115,7 +115,7 @@ fn each_failure_has_its_exit_code(runtime: &tokio::runtime::Runtime) {
         (Act::Hang, "member promote 4 5", exit::OUTCOME_UNKNOWN),
         (Act::Hang, "leader transfer", exit::OUTCOME_UNKNOWN),
         (Act::Hang, "placement set a,b", exit::UNAVAILABLE),
-        // It knows of no nodes: nobody leads, none is drained.
+        // The scripted status has no nodes, so none leads and none is drained.
         (Act::Serve, "leader show", exit::UNHEALTHY),
         (Act::Serve, "drain 1 --timeout 400ms", exit::NOT_IN_TIME),
         (Act::Serve, "drain 1 --no-wait", exit::OK),

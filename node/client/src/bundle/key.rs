@@ -1,4 +1,4 @@
-//! The keys of bundles: one signs, many may verify.
+//! Ed25519 keys that sign and verify bundles.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,20 +7,19 @@ use aws_lc_rs::signature::{ED25519, Ed25519KeyPair, KeyPair as _, UnparsedPublic
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::pki_types::pem::PemObject as _;
 
-/// How the text of a public key begins.
 const ALGORITHM: &str = "ed25519:";
 
 const KEY_BYTES: usize = 32;
 
-/// What is no key.
+/// A key cannot be parsed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
-    /// Of a public key.
+    /// The public key is malformed.
     #[error(
         "is no public key of a bundle: write ed25519: and 64 hex digits, as `meridian bundle key` shows it"
     )]
     Public,
-    /// Of a private key. Says nothing of what is there instead.
+    /// The private key is malformed. The message never quotes the input.
     #[error("holds no private key of Ed25519 in PEM (PKCS #8): make one with `meridian bundle key`")]
     Private,
 }
@@ -69,7 +68,7 @@ impl Signer {
         Ok(Self(pair.map_err(|_| KeyError::Private)?))
     }
 
-    /// What verifies its signatures.
+    /// The key that verifies its signatures.
     pub fn public_key(&self) -> PublicKey {
         let key = self.0.public_key().as_ref().try_into();
         PublicKey(key.expect("public keys of Ed25519 have 32 bytes"))
@@ -107,7 +106,7 @@ mod tests {
     const PUBLIC: &str = "ed25519:b440866e03e4e72f56211b9aa90cfa1a671af422954d43db3717ae87e6747be4";
 
     #[test]
-    fn a_key_of_openssl_signs() {
+    fn signer_accepts_openssl_key() {
         let signer = Signer::from_pem(PEM.as_bytes()).unwrap();
         assert_eq!(signer.public_key().to_string(), PUBLIC);
         let signature = signer.sign(b"message");
@@ -116,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_key_is_told() {
+    fn key_malformed_is_refused() {
         let key = signer(1).public_key();
         assert_eq!(format!(" {key}\n").parse(), Ok(key));
         for text in ["", "ed25519:", "ed25519:00", &key.to_string()[8..], &format!("{key}00"), "rsa:00"] {

@@ -1,4 +1,4 @@
-//! How a subscription begins.
+//! Configures and starts a subscription.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -17,14 +17,12 @@ use crate::bundle::{Bundle, PublicKey};
 use crate::cache::{Cache, Error as CacheError, Owner};
 use crate::{Client, Config, Options};
 
-/// How long [`Builder::init`] waits for a node unless it is told otherwise: a region that is silent is noticed, and
-/// another one asked, within it.
+/// Long enough to detect a silent region and try another one.
 const WAIT: Duration = Duration::from_secs(3);
 
-/// How often nodes are polled while no stream can be had, unless told otherwise.
 const POLL_EVERY: Duration = Duration::from_secs(5);
 
-/// What a subscription is to be. Made with [`Client::subscribe`].
+/// The settings of a subscription, from [`Client::subscribe`].
 #[must_use = "a subscription begins with `init`"]
 pub struct Builder {
     client: Client,
@@ -39,8 +37,8 @@ pub struct Builder {
 }
 
 impl Client {
-    /// Keeps the config of an environment at hand, whatever happens to the cluster: what an application wants. See
-    /// [`Subscription`](crate::Subscription).
+    /// Starts to build a [`Subscription`](crate::Subscription), which keeps a config in memory through
+    /// outages.
     ///
     /// Both names may be empty when the credential is an SDK key: the key names its environment.
     pub fn subscribe(&self, project: &str, environment: &str) -> Builder {
@@ -59,26 +57,25 @@ impl Client {
 }
 
 impl Builder {
-    /// Keeps the newest config in this file, and starts from it when no node can be reached. Directories are made.
-    /// None by default: then nothing is remembered over a restart.
+    /// Saves the newest config in this file, and starts from it when no node is reachable. Creates missing
+    /// directories. By default there is no cache.
     ///
-    /// One file for one environment and one process. After the cluster was set up anew its versions begin at 1 again:
-    /// remove the file then, or the lower versions are not taken.
+    /// Use one file per environment and process. Delete it after the cluster is rebuilt from scratch, because
+    /// versions restart at 1 and the subscription ignores lower versions.
     pub fn cache_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.cache_file = Some(path.into());
         self
     }
 
-    /// Starts from this [bundle](crate::bundle) when no node can be reached and nothing newer is in the cache file, if it was
-    /// signed with one of these keys. It must be of this environment, whose names must have been given. Once it was used,
-    /// no older version is taken from a node either.
+    /// Starts from this [bundle](crate::bundle) if it is newer than the cache file and signed with one of
+    /// these keys. The subscription must name the bundle's project and environment. It then ignores older
+    /// versions from nodes too.
     pub fn bundle(mut self, path: impl Into<PathBuf>, keys: impl IntoIterator<Item = PublicKey>) -> Self {
         self.bundle = Some((path.into(), keys.into_iter().collect()));
         self
     }
 
-    /// Values for what the config lacks, and for as long as there is none. The same can be said at each
-    /// [`Subscription::get_or`]; this is for those who read with [`Subscription::get`], or have many.
+    /// Sets values for paths that the config lacks, and for the time before the first config.
     pub fn defaults(mut self, defaults: Value) -> Self {
         self.defaults = defaults;
         self
@@ -90,26 +87,25 @@ impl Builder {
         self
     }
 
-    /// How often a node is asked while no stream can be had; 5 s by default, half of it to one and a half. From
-    /// 100 ms to one day.
+    /// Sets the poll interval for times without a stream: 100 ms to one day, 5 s by default, with ±50 %
+    /// jitter.
     pub fn poll_every(mut self, interval: Duration) -> Self {
         self.poll_every = interval.clamp(Duration::from_millis(100), Options::MAX_DEADLINE);
         self
     }
 
-    /// Takes configs only from nodes that have missed nothing older than this, as they can prove, and leaves a node
-    /// that no longer can. Without it, a node that is cut off from its leader is not left while it answers. Streams take
-    /// 1 s and more: less is refused. What is held goes on being served when no node can: [`Subscription::status`] tells.
+    /// Uses only nodes whose staleness is within this bound, which must be at least 1 s. By default the
+    /// subscription stays with a partitioned node that still responds. If no node qualifies, it keeps serving
+    /// its config, and [`Subscription::status`] reports the problem.
     pub fn max_staleness(mut self, max_staleness: Duration) -> Self {
         self.max_staleness = Some(max_staleness);
         self
     }
 
-    /// Reads the cache file and the bundle, begins to follow, and waits until a node has answered or the wait is over.
+    /// Loads the cache file and the bundle, starts the updates, and waits for a node. Needs a tokio runtime.
     ///
-    /// Never fails: it says what there is. [`Status::problem`](super::Status::problem) has the reason when that is not
-    /// [`Source::Live`], naming each endpoint, and [`Status::cache_problem`](super::Status::cache_problem) if the file
-    /// was refused, as [`Status::bundle_problem`](super::Status::bundle_problem) has it of the bundle. Must be called within a tokio runtime.
+    /// Never fails. If the source is not [`Source::Live`], the [`Status`](super::Status) has the reasons in
+    /// `problem`, `cache_problem` and `bundle_problem`.
     pub async fn init(self) -> (Subscription, Source) {
         let authorization = self.client.caller.authorization.as_ref();
         let owner = Owner::new(&self.project, &self.environment, authorization.map(|value| value.as_bytes()));
@@ -175,7 +171,7 @@ async fn read(
     Ok(bundle.config)
 }
 
-/// What the file holds. A file that belongs to somebody else is left alone.
+/// Loads the cache. Returns no `Cache` for another environment's file, so that it is never overwritten.
 async fn open(cache: Cache) -> (Option<Cache>, Option<Config>, Option<String>) {
     let opened = cache.clone();
     // The task only ends otherwise when the runtime is shut down.

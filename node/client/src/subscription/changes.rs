@@ -1,4 +1,4 @@
-//! The snapshots to come.
+//! Change notifications.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use super::Snapshot;
 
-/// Each new version of a config, as it comes. A reader that is slow gets the newest; those between are skipped.
+/// Yields each new version of a config. A slow reader skips to the newest.
 pub struct Changes {
     receiver: watch::Receiver<Arc<Snapshot>>,
     /// The version that the reader has.

@@ -1,6 +1,6 @@
-//! The two tasks behind a subscription: one follows a stream, the other polls while there is none.
+//! Updates a subscription from a stream, and polls while there is none.
 //!
-//! They end with the subscription, which aborts them. Neither fails: what goes wrong is in the status.
+//! Dropping the subscription aborts the task. Errors appear in its status.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,10 +13,10 @@ use super::state::State;
 use crate::watch::Said;
 use crate::{Client, Event, Fetched};
 
-/// How often a stream says that it lives, which is how fresh the status can be.
+/// The heartbeat interval of the stream, which bounds the age of the status.
 const STAMP_INTERVAL_MS: u32 = 1_000;
 
-/// Without a stream for so long, poll: long enough for one to be moved to another node.
+/// Gives a lost stream time to move to another node before polling starts.
 const POLL_AFTER: Duration = Duration::from_secs(1);
 
 pub(super) struct Follow {

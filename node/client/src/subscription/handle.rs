@@ -9,8 +9,8 @@ use tokio::task::AbortHandle;
 use super::state::State;
 use super::{Changes, Snapshot, Status, ValueError};
 
-/// The config of one environment. Made with [`Client::subscribe`](crate::Client::subscribe); see the
-/// [module](self) for what it guarantees.
+/// The config of one environment, from [`Client::subscribe`](crate::Client::subscribe). The [module](super)
+/// lists the guarantees.
 ///
 /// Cheap to clone. It follows the environment until the last clone is dropped.
 #[derive(Clone)]
@@ -30,22 +30,22 @@ impl Drop for Inner {
 }
 
 impl Subscription {
-    /// What is served now.
+    /// Returns the current snapshot.
     pub fn current(&self) -> Arc<Snapshot> {
         self.inner.state.current()
     }
 
-    /// [`Snapshot::get`] of what is served now.
+    /// Calls [`Snapshot::get`] on the current snapshot.
     pub fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ValueError> {
         self.inner.state.glance().get(path)
     }
 
-    /// [`Snapshot::get_or`] of what is served now.
+    /// Calls [`Snapshot::get_or`] on the current snapshot.
     pub fn get_or<T: DeserializeOwned>(&self, path: &str, default: T) -> T {
         self.inner.state.glance().get_or(path, default)
     }
 
-    /// Where it stands: what is served, how fresh it is, and over which node it comes.
+    /// Returns the current version, its freshness, and the state of the connection.
     pub fn status(&self) -> Status {
         self.inner.state.status()
     }
@@ -55,10 +55,10 @@ impl Subscription {
         self.inner.state.changes()
     }
 
-    /// Calls `callback` with each snapshot that follows the one served now, on a task of its own. While it runs,
-    /// newer ones replace each other: it gets the newest next. One that panics is called again.
+    /// Calls `callback` on its own task with each new snapshot. A slow callback skips to the newest one. A
+    /// panic does not stop later calls.
     ///
-    /// It goes on until the subscription ends or the handle that this returns is told to abort.
+    /// The calls end with the subscription, or when the returned handle is aborted.
     pub fn on_change(&self, mut callback: impl FnMut(&Snapshot) + Send + 'static) -> AbortHandle {
         let mut changes = self.changes();
         let calls = async move {

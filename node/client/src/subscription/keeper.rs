@@ -1,4 +1,4 @@
-//! Keeps the newest config on disk, however long the disk takes.
+//! Writes the cache file in the background.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -11,15 +11,14 @@ use crate::Config;
 use crate::cache::Cache;
 use crate::sync::lock;
 
-/// A config waits so long for the disk at most; then it is handed out, and a restart before the save ends falls behind
-/// it.
+/// After this time a config is served unsaved. A restart before the save ends then serves an older version.
 const SAVE_WAIT: Duration = Duration::from_secs(1);
 
-/// Saves one config at a time. Of those that come meanwhile the newest is saved next.
+/// Saves one config at a time, and then skips to the newest waiting one.
 pub(super) struct Keeper {
     cache: Option<Cache>,
     progress: Mutex<Progress>,
-    /// The version last saved, or tried to.
+    /// The version of the last finished save, successful or not.
     settled: watch::Sender<u64>,
 }
 
@@ -30,19 +29,17 @@ struct Progress {
 }
 
 impl Keeper {
-    /// Without a cache nothing is kept, and the problem stays.
+    /// Without a cache the writer does nothing and keeps reporting `problem`.
     pub(super) fn new(cache: Option<Cache>, problem: Option<String>) -> Self {
         let progress = Progress { waiting: None, is_saving: false, problem };
         Self { cache, progress: Mutex::new(progress), settled: watch::Sender::new(0) }
     }
 
-    /// Why the file is not used or not kept.
     pub(super) fn problem(&self) -> Option<String> {
         lock(&self.progress).problem.clone()
     }
 
-    /// Saves a config that is newer than all before it, and waits a while for that. The save goes on when the wait is
-    /// over, and when the caller is gone.
+    /// Saves a config that is newer than all before it. The save continues after a timeout or cancellation.
     pub(super) async fn keep(self: &Arc<Self>, config: Config) {
         let Some(cache) = &self.cache else { return };
         let version = config.release.version;
@@ -57,7 +54,7 @@ impl Keeper {
         let mut settled = self.settled.subscribe();
         if timeout(SAVE_WAIT, settled.wait_for(|settled| *settled >= version)).await.is_err() {
             let mut progress = lock(&self.progress);
-            // Under the lock, so that the end of the save has the last word.
+            // Checked under the lock, so that the result of a finished save is never overwritten.
             if *self.settled.borrow() < version {
                 progress.problem = Some("the disk takes too long to write it".to_owned());
                 tracing::warn!(version, "the config is handed out before it is on disk");
@@ -107,9 +104,9 @@ mod tests {
         Config { release, freshness: Freshness::default(), document: "{}".into() }
     }
 
-    /// The temporary file is a pipe that nobody reads: opening it waits, as a disk does that hangs.
+    /// The temporary file is a FIFO without a reader, so opening it blocks like a hanging disk.
     #[tokio::test]
-    async fn a_disk_that_hangs_gets_the_newest_config_when_it_is_back() {
+    async fn cache_writer_after_hang_saves_newest() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("file");
         let pipe = directory.path().join("file.new");

@@ -11,15 +11,14 @@ use crate::Config;
 /// Where a config comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Source {
-    /// From nowhere: no node was reached and nothing was cached. The application's own defaults answer.
+    /// The application's defaults: no node has responded and there is no cached config.
     Defaults,
-    /// From a [bundle](crate::bundle): signed by a cluster, and delivered with the application or its machine. No node has
-    /// confirmed it since this process started.
+    /// A signed [bundle](crate::bundle). No node has confirmed it since this process started.
     Bundled,
     /// From the cache on disk; no node has confirmed it since this process started.
     Cached,
-    /// From a node, since this process started. It stays so when the node is lost; how old it is then,
-    /// [`Status`](super::Status) says.
+    /// A node. The source stays `Live` when the node is lost; [`Status`](super::Status) reports the
+    /// staleness.
     Live,
 }
 
@@ -34,39 +33,38 @@ impl std::fmt::Display for Source {
     }
 }
 
-/// Why a value cannot be had.
+/// A value cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ValueError {
-    /// Nothing stands there.
+    /// The path does not exist.
     #[error("the config has no {path:?}")]
     Missing {
-        /// What was asked for.
+        /// The requested path.
         path: String,
     },
-    /// Something else stands there.
+    /// The value has another type.
     #[error("{path:?} in the config is of another type: {why}")]
     Type {
-        /// What was asked for.
+        /// The requested path.
         path: String,
-        /// What was expected, and what is there.
+        /// The expected and the actual type.
         why: String,
     },
-    /// The document is no JSON, and so has no paths.
+    /// The document is not JSON, so it has no paths.
     #[error("the config is not JSON: {why}")]
     NotJson {
-        /// Where it stops being JSON.
+        /// The parse error.
         why: String,
     },
 }
 
-/// One version of a config, or the defaults. It never changes; a reader that needs several values that fit together
-/// takes them from one snapshot.
+/// One immutable version of a config, or the defaults. Read related values from the same snapshot.
 ///
 /// # Paths
 ///
-/// `checkout.timeout_ms` is the member `timeout_ms` of the object `checkout`; `hosts.0` is the first element of the
-/// array `hosts`. A member whose own name is the rest of the path comes first, so that names with dots can be reached:
-/// in `{"a.b": 1, "a": {"b": 2}}`, `a.b` is 1. What the document lacks, the defaults given at the start may have.
+/// `checkout.timeout_ms` is a member of the object `checkout`, and `hosts.0` is the first element of an
+/// array. A member whose name contains dots takes precedence: in `{"a.b": 1, "a": {"b": 2}}`, `a.b` is 1. A
+/// path that the document lacks is looked up in the defaults.
 #[derive(Debug)]
 pub struct Snapshot {
     source: Source,
@@ -75,7 +73,7 @@ pub struct Snapshot {
     document: Result<Value, String>,
     defaults: Arc<Value>,
     mismatches: Arc<AtomicU64>,
-    /// How many of those this snapshot has had: the first is logged.
+    /// The mismatches of this snapshot alone. The first is logged.
     own_mismatches: AtomicU64,
 }
 
@@ -109,12 +107,12 @@ impl Snapshot {
         self.source
     }
 
-    /// The release, its stamp when it came, and the bytes as published; `None` while the defaults answer.
+    /// The release, its freshness on arrival, and the document; `None` for the defaults.
     pub fn config(&self) -> Option<&Config> {
         self.config.as_ref()
     }
 
-    /// 0 while the defaults answer.
+    /// The version; 0 for the defaults.
     pub fn version(&self) -> u64 {
         self.config.as_ref().map_or(0, |config| config.release.version)
     }
@@ -132,8 +130,8 @@ impl Snapshot {
             .map_err(|error| ValueError::Type { path: path.to_owned(), why: error.to_string() })
     }
 
-    /// The value at a path, or this one where the config has none. Where the config has one of another type, too:
-    /// that is counted in [`Status::mismatches`](super::Status::mismatches) and logged once for each version.
+    /// Returns the value at a path, or `default` if it is missing or has another type. Type errors are
+    /// counted in [`Status::mismatches`](super::Status::mismatches) and logged once per version.
     pub fn get_or<T: DeserializeOwned>(&self, path: &str, default: T) -> T {
         match self.get(path) {
             Ok(value) => value,
@@ -153,7 +151,7 @@ impl Snapshot {
     }
 }
 
-/// The value at a path. The depth of a document bounds the depth of the search: `serde_json` parses 128 levels.
+/// The recursion is bounded, because `serde_json` parses at most 128 levels.
 fn find<'a>(value: &'a Value, path: &str) -> Option<&'a Value> {
     let child = |name: &str| match value {
         Value::Object(members) => members.get(name),
@@ -184,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_lead_to_values() {
+    fn snapshot_resolves_paths() {
         let document = json!({
             "checkout": {"timeout_ms": 800, "name": "x", "nothing": null},
             "hosts": [{"port": 1}, {"port": 2}],
@@ -212,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn types_are_those_of_the_caller() {
+    fn snapshot_deserializes_caller_types() {
         #[derive(serde::Deserialize, PartialEq, Debug)]
         struct Checkout {
             timeout_ms: u32,
@@ -228,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_of_another_type_leaves_the_default_and_is_counted() {
+    fn snapshot_type_mismatch_uses_default_and_counts() {
         let snapshot = snapshot(r#"{"n": "800", "big": 3000000000, "negative": -1}"#);
         assert_eq!(snapshot.get_or("n", 5), 5);
         assert_eq!(snapshot.get_or("big", 5_i32), 5);
@@ -238,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_document_that_is_no_json_leaves_the_defaults() {
+    fn snapshot_of_non_json_uses_defaults() {
         let snapshot = snapshot("not json");
         assert_eq!(snapshot.get_or("checkout.retries", 0), 3, "those given at the start");
         assert_eq!(snapshot.get_or("other", 9), 9);

@@ -1,4 +1,4 @@
-//! What a subscription holds, and the one way in which it changes.
+//! The shared state of a subscription.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -14,21 +14,21 @@ use crate::cache::Cache;
 use crate::sync::lock;
 use crate::{Config, Endpoint};
 
-/// Read by everybody, written by the two tasks of [`follow`](super::follow).
+/// Read by the application, and written by [`follow`](super::follow).
 pub(super) struct State {
     current: ArcSwap<Snapshot>,
-    /// The same, for those who wait.
+    /// Mirrors `current` for waiting tasks.
     changed: watch::Sender<Arc<Snapshot>>,
-    /// Whether a stream has said something and lives.
+    /// Whether a stream is open and has delivered a message.
     streaming: watch::Sender<bool>,
     contact: Mutex<Contact>,
-    /// Held while a config is taken in.
+    /// Serialises updates.
     taking: tokio::sync::Mutex<()>,
     keeper: Arc<Keeper>,
     bundle_problem: Option<String>,
 }
 
-/// What is known of the nodes.
+/// The last contact with a node.
 struct Contact {
     link: Link,
     endpoint: Option<Endpoint>,
@@ -75,18 +75,17 @@ impl State {
         Changes::new(self.changed.subscribe())
     }
 
-    /// Whether a stream has said something and lives, for those who wait for that.
     pub(super) fn streaming(&self) -> watch::Receiver<bool> {
         self.streaming.subscribe()
     }
 
-    /// Ends when the config served is a node's.
+    /// Waits until a node has supplied or confirmed the config.
     pub(super) async fn live(&self) {
         // The sender is in `self`, so there is no error.
         let _ = self.changed.subscribe().wait_for(|snapshot| snapshot.source() == Source::Live).await;
     }
 
-    /// Before any node was heard. What is held already may be newer; what is taken is on the disk first, as from a node.
+    /// Uses a bundle's config at the start, unless the cached one is at least as new.
     pub(super) async fn begin_with_bundled(&self, config: Config) {
         let _taking = self.taking.lock().await;
         if config.release.version > self.glance().version() {
@@ -96,23 +95,22 @@ impl State {
         }
     }
 
-    /// A node says that this is its config. Takes it if it is newer than the one held: first to the disk, so that no
-    /// restart falls behind what was handed out, then to the readers.
+    /// Takes a node's config if it is newer. Saves it before serving it, so that a restart cannot go back.
     pub(super) async fn offer(&self, config: Config, link: Link, endpoint: Option<&Endpoint>) {
         let _taking = self.taking.lock().await;
         let is_newer = config.release.version > self.glance().version();
         if is_newer {
             self.keeper.keep(config.clone()).await;
         }
-        // Before the readers: whoever waits for the config finds a status that knows where it came from.
+        // The status is updated first, so that a reader woken by the config sees its origin.
         self.heard(&config.freshness, link, endpoint);
         if is_newer {
             self.replace(self.glance().next(Source::Live, config));
         }
     }
 
-    /// A node has nothing newer than what is held. Only one that `serves` the very same confirms what came from a
-    /// file; another one may be behind.
+    /// Handles "not modified". A config from a file becomes live only if the node `serves` the same version,
+    /// because the node may be lagging.
     pub(super) async fn confirm(
         &self,
         serves: Option<u64>,
@@ -152,7 +150,7 @@ impl State {
         }
     }
 
-    /// There is no stream.
+    /// Records that the stream is lost.
     pub(super) fn lost(&self, problem: String) {
         let mut contact = lock(&self.contact);
         if contact.link == Link::Streaming {
@@ -163,7 +161,7 @@ impl State {
         self.streaming.send_if_modified(|streaming| std::mem::replace(streaming, false));
     }
 
-    /// Nor did a poll bring an answer.
+    /// Records a failed poll.
     pub(super) fn unheard(&self, problem: String) {
         let mut contact = lock(&self.contact);
         if contact.link != Link::Streaming {

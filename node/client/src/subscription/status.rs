@@ -1,4 +1,4 @@
-//! What a subscription tells of itself.
+//! The status of a subscription.
 
 use std::time::Duration;
 
@@ -7,18 +7,18 @@ use meridian_proto::config::Freshness;
 use super::Source;
 use crate::Endpoint;
 
-/// How configs come, at a moment.
+/// How updates arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Link {
     /// A node pushes them.
     Streaming,
-    /// No stream can be had; the last poll was answered.
+    /// No stream is open, and the last poll succeeded.
     Polling,
-    /// No node is heard.
+    /// No node responds.
     Down,
 }
 
-/// Where a subscription stands, at a moment.
+/// The state of a subscription at one moment.
 #[derive(Clone, Debug)]
 pub struct Status {
     /// Where the config served comes from.
@@ -27,31 +27,30 @@ pub struct Status {
     pub version: u64,
     /// The SHA-256 of its document, in hex; empty while the defaults answer.
     pub digest: String,
-    /// How configs come.
+    /// How updates arrive.
     pub link: Link,
     /// The node that pushes; `None` unless streaming.
     pub endpoint: Option<Endpoint>,
-    /// What the last answer rested on, or, before there was one, what the cache remembers.
+    /// The freshness from the last response, or from the cache before the first response.
     pub freshness: Freshness,
-    /// How long ago a node was last heard, by this machine's stopwatch; `None` if never. Nodes that push are heard
-    /// about every second.
+    /// The time since the last message from a node; `None` before the first. Streams send about one a second.
     pub last_heard: Option<Duration>,
-    /// For how long the config may have missed a change: the age that the node gave, and the time since. No clock of
-    /// another machine enters. `None` if no node has said.
+    /// How long the config may have missed changes: the node's staleness plus `last_heard`. It does not
+    /// depend on synchronised clocks. `None` if no node has reported it.
     pub staleness: Option<Duration>,
     /// Why there is no stream; `None` while there is one.
     pub problem: Option<String>,
-    /// Why the cache file is not used or not kept; `None` while it is, or if there is none.
+    /// Why the cache file cannot be read or written.
     pub cache_problem: Option<String>,
-    /// Why the bundle was refused; `None` if it was not, though something newer may have been used, or if there is none.
+    /// Why the bundle was refused.
     pub bundle_problem: Option<String>,
     /// How often a default was used because the config had a value of another type.
     pub mismatches: u64,
 }
 
 impl Status {
-    /// Unix milliseconds, by the leader's clock: the config held everything that was committed up to here. 0 if no
-    /// node has said.
+    /// The config includes all commits up to this time, in Unix milliseconds by the leader's clock; 0 if
+    /// unknown.
     pub fn fresh_as_of_ms(&self) -> u64 {
         self.freshness.fresh_as_of_ms
     }

@@ -1,4 +1,4 @@
-//! A start from a bundle: when it is used, when something newer is, and what is refused.
+//! Starts from a bundle.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -16,7 +16,7 @@ fn signer(pem: &str) -> Signer {
     Signer::from_pem(pem.as_bytes()).unwrap()
 }
 
-/// Of `shop/live`, with this version.
+/// Writes a bundle of `shop/live`.
 fn write(directory: &tempfile::TempDir, version: u64, pem: &str) -> PathBuf {
     let pushed = pushed(version).unwrap();
     let config = Config {
@@ -39,7 +39,7 @@ fn version(subscription: &Subscription) -> i64 {
 }
 
 #[tokio::test]
-async fn it_is_used_where_nothing_newer_is_and_nothing_goes_below_it() {
+async fn bundle_if_newest_sets_version_floor() {
     let directory = tempfile::tempdir().unwrap();
     let (cache, keys) = (directory.path().join("shop.cache"), [signer(OURS).public_key()]);
     let bundle = write(&directory, 5, OURS);
@@ -72,7 +72,7 @@ async fn it_is_used_where_nothing_newer_is_and_nothing_goes_below_it() {
 }
 
 #[tokio::test]
-async fn what_is_not_good_is_told_and_not_used() {
+async fn bundle_invalid_is_reported_and_unused() {
     let directory = tempfile::tempdir().unwrap();
     let (ours, theirs) = (signer(OURS).public_key(), signer(THEIRS).public_key());
     let start = async |environment: &str, bundle: &Path, keys: &[PublicKey]| {
@@ -84,7 +84,7 @@ async fn what_is_not_good_is_told_and_not_used() {
     let (source, problem) = start("live", &bundle, &[ours]).await;
     assert_eq!(source, Source::Defaults);
     assert!(problem.contains("shop.bundle") && problem.contains(&theirs.to_string()), "{problem}");
-    // While keys are exchanged both count.
+    // During a key rotation both keys are trusted.
     assert_eq!(start("live", &bundle, &[ours, theirs]).await, (Source::Bundled, String::new()));
 
     let (source, problem) = start("test", &bundle, &[theirs]).await;

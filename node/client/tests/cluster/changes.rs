@@ -1,4 +1,4 @@
-//! Changes follow the leader under one request id, and never claim to know what they cannot.
+//! Changes follow the leader under one request id, and report unknown outcomes as unknown.
 
 use futures::future::join_all;
 use meridian_client::proto::admin::{CreateProjectRequest, PublishRequest};
@@ -12,7 +12,7 @@ fn message() -> PublishRequest {
 }
 
 #[tokio::test]
-async fn a_leader_hint_is_followed_even_out_of_the_list() {
+async fn change_follows_hint_to_unlisted_leader() {
     let leader = Node::start(Act::Serve).await;
     let follower = Node::start(Act::Follow(Some(leader.endpoint.to_string()))).await;
     let client = client([follower.endpoint.clone()]);
@@ -28,7 +28,7 @@ async fn a_leader_hint_is_followed_even_out_of_the_list() {
 }
 
 #[tokio::test]
-async fn two_followers_that_name_each_other_are_not_asked_in_a_spin() {
+async fn change_with_circular_hints_backs_off() {
     let first = Node::start(Act::Serve).await;
     let second = Node::start(Act::Follow(Some(first.endpoint.to_string()))).await;
     first.will(Act::Follow(Some(second.endpoint.to_string())));
@@ -38,7 +38,7 @@ async fn two_followers_that_name_each_other_are_not_asked_in_a_spin() {
     assert!(asked < 100, "asked {asked} times in 1.5 s, which is more than the pauses allow");
 }
 
-/// A change over these endpoints, of which the last comes to lead once the one before it was asked.
+/// Publishes through `first` and a follower that then becomes leader. Returns the given and the received id.
 async fn change_after(first: Endpoint) -> (String, String) {
     let survivor = Node::start(Act::Follow(None)).await;
     let client = client([first, survivor.endpoint.clone()]);
@@ -49,7 +49,7 @@ async fn change_after(first: Endpoint) -> (String, String) {
 }
 
 #[tokio::test]
-async fn a_change_is_repeated_elsewhere_under_the_same_id() {
+async fn change_retries_with_same_request_id() {
     let hanging = Node::start(Act::Hang).await;
     for first in [nobody().await, dying().await, hanging.endpoint.clone()] {
         let (given, sent) = change_after(first).await;
@@ -59,7 +59,7 @@ async fn a_change_is_repeated_elsewhere_under_the_same_id() {
 }
 
 #[tokio::test]
-async fn a_leader_that_dies_is_replaced() {
+async fn change_survives_leader_death() {
     let mut old = Node::start(Act::Serve).await;
     let survivor = Node::start(Act::Follow(Some(old.endpoint.to_string()))).await;
     let client = client([survivor.endpoint.clone()]);
@@ -70,7 +70,7 @@ async fn a_leader_that_dies_is_replaced() {
 }
 
 #[tokio::test]
-async fn callers_share_connections_even_when_all_lose_patience() {
+async fn callers_timing_out_share_connections() {
     let node = Node::start(Act::Hang).await;
     let client = client([node.endpoint.clone()]);
     assert!(join_all((0..100).map(|_| client.publish(message()))).await.iter().all(Result::is_err));
@@ -86,7 +86,7 @@ async fn endings(endpoints: Vec<Endpoint>) -> Vec<Error> {
 }
 
 #[tokio::test]
-async fn an_outcome_is_unknown_exactly_when_a_request_went_out_unanswered() {
+async fn outcome_is_unknown_only_after_unanswered_request() {
     let follower = Node::start(Act::Follow(None)).await;
     for error in endings(vec![nobody().await, follower.endpoint.clone()]).await {
         assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
@@ -109,7 +109,7 @@ async fn an_outcome_is_unknown_exactly_when_a_request_went_out_unanswered() {
 }
 
 #[tokio::test]
-async fn doubt_stays_until_the_log_has_decided() {
+async fn outcome_stays_unknown_until_log_decides() {
     for (answer, is_decided) in [
         (Status::unauthenticated("who are you"), false),
         (Status::invalid_argument("what is this"), false),
@@ -132,14 +132,14 @@ async fn doubt_stays_until_the_log_has_decided() {
 }
 
 #[tokio::test]
-async fn in_doubt_a_busy_node_is_asked_again() {
+async fn change_in_doubt_retries_busy_node() {
     let busy = Node::start(Act::Say(Status::resource_exhausted("too many"))).await;
     let client = client([dying().await, busy.endpoint.clone()]);
     tokio::join!(client.publish(message()), busy.serve_after(2)).0.unwrap();
 }
 
 #[tokio::test]
-async fn a_dry_run_leaves_no_doubt() {
+async fn dry_run_timeout_is_unavailable() {
     let hanging = Node::start(Act::Hang).await;
     let dry_run = PublishRequest { validate_only: true, ..message() };
     let error = client([hanging.endpoint.clone()]).publish(dry_run).await.unwrap_err();
@@ -147,7 +147,7 @@ async fn a_dry_run_leaves_no_doubt() {
 }
 
 #[tokio::test]
-async fn an_answer_without_its_release_is_an_error() {
+async fn response_without_release_is_malformed() {
     let node = Node::start(Act::Serve).await;
     let client = client([node.endpoint.clone()]);
     assert!(client.create_project(CreateProjectRequest::default()).await.is_ok());
@@ -156,7 +156,7 @@ async fn an_answer_without_its_release_is_an_error() {
 }
 
 #[test]
-fn options_that_cannot_work_are_refused() {
+fn options_invalid_are_refused() {
     let endpoint: Endpoint = "127.0.0.1:1".parse().unwrap();
     let no_endpoint = Options::new([]);
     let too_many = Options::new(vec![endpoint.clone(); Options::ENDPOINTS + 1]);

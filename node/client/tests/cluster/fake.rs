@@ -1,4 +1,4 @@
-//! A node that does as told. It speaks the real contracts on a real socket and remembers what it was asked.
+//! A scripted node. It serves the real contracts on a real socket and records its requests.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -21,7 +21,7 @@ use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::{Code, Request, Response, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
-/// What a node does with a unary call.
+/// A node's reaction to a call.
 #[derive(Clone, Default)]
 pub(crate) enum Act {
     /// Answers; a publish is version 1.
@@ -29,7 +29,7 @@ pub(crate) enum Act {
     Serve,
     /// Answers after a while.
     Late(Duration),
-    /// Says that it does not lead, and who does.
+    /// Refuses as a follower, with an optional leader hint.
     Follow(Option<String>),
     /// Never answers.
     Hang,
@@ -37,7 +37,6 @@ pub(crate) enum Act {
     Say(Status),
 }
 
-/// What a node was asked.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Asked {
     pub(crate) call: &'static str,
@@ -45,14 +44,14 @@ pub(crate) struct Asked {
     pub(crate) authorization: Option<String>,
 }
 
-/// What is pushed at watchers; an error ends the stream.
+/// A stream message. An error ends the stream.
 pub(crate) type Push = Result<WatchConfigResponse, Status>;
 
 pub(crate) struct Node {
     pub(crate) endpoint: Endpoint,
     pub(crate) address: SocketAddr,
     state: Arc<State>,
-    /// Its own, so that stopping it drops every socket at once, as the death of a process does.
+    /// A runtime of its own drops every socket at once when it stops, like a dying process.
     runtime: Option<tokio::runtime::Runtime>,
 }
 
@@ -61,10 +60,8 @@ struct State {
     act: Mutex<Act>,
     asked: Mutex<Vec<Asked>>,
     since: Mutex<Vec<u64>>,
-    /// What it sends instead of documents to readers who take that.
     patch: Mutex<Bytes>,
     connections: AtomicUsize,
-    /// What it serves, and where it stands.
     config: Mutex<(u64, Bytes)>,
     region: Mutex<String>,
     demands: Mutex<Vec<Demand>>,
@@ -78,7 +75,6 @@ impl Node {
         Self::start_at("127.0.0.1:0".parse().unwrap(), act).await
     }
 
-    /// As [`Node::start`], where another one has been.
     pub(crate) async fn start_at(address: SocketAddr, act: Act) -> Self {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
@@ -99,13 +95,12 @@ impl Node {
         Self { endpoint: address.into(), address, state, runtime: Some(runtime) }
     }
 
-    /// Its endpoint, in a region.
     pub(crate) fn in_region(&self, region: &str) -> Endpoint {
         *self.state.region.lock().unwrap() = region.to_owned();
         format!("{region}={}", self.address).parse().unwrap()
     }
 
-    /// What it serves to those who ask, rather than watch.
+    /// Sets the config that fetches return.
     pub(crate) fn serves(&self, version: u64, document: impl Into<Bytes>) {
         *self.state.config.lock().unwrap() = (version, document.into());
     }
@@ -135,7 +130,6 @@ impl Node {
         self.state.asked.lock().unwrap().clone()
     }
 
-    /// How often it was connected to.
     pub(crate) fn connections(&self) -> usize {
         self.state.connections.load(Ordering::Relaxed)
     }
@@ -145,7 +139,6 @@ impl Node {
         self.state.since.lock().unwrap().clone()
     }
 
-    /// What readers and watchers wanted proved.
     pub(crate) fn demands(&self) -> Vec<Demand> {
         self.state.demands.lock().unwrap().clone()
     }
@@ -176,7 +169,7 @@ pub(crate) async fn listen() -> (TcpListener, SocketAddr) {
     (listener, address)
 }
 
-/// An address at which nobody listens.
+/// An address without a listener.
 pub(crate) async fn nobody() -> Endpoint {
     listen().await.1.into()
 }
@@ -199,7 +192,7 @@ pub(crate) async fn dying() -> Endpoint {
     address.into()
 }
 
-/// A client with little patience.
+/// A client with short timeouts.
 pub(crate) fn client(endpoints: impl IntoIterator<Item = Endpoint>) -> Client {
     Client::new(Options {
         token: Some("operator-token".into()),
@@ -231,20 +224,19 @@ pub(crate) fn stamp(staleness_ms: u64) -> Push {
     Ok(WatchConfigResponse { freshness, not_modified: true, ..WatchConfigResponse::default() })
 }
 
-/// What a node says that cannot prove a demand and has this version.
+/// The refusal of a node at this version that misses a consistency requirement.
 pub(crate) fn stale(version: u64) -> Status {
     let freshness = Freshness { fresh_as_of_ms: version * 1_000, ..Freshness::default() };
     let stale = Stale { freshness: Some(freshness), version, reason: format!("only at {version}") };
     detailed(Code::FailedPrecondition, "meridian.config.v1.Stale", &stale)
 }
 
-/// A refusal for this reason.
 pub(crate) fn refused(code: Code, reason: &str) -> Status {
     let refusal = Refusal { reason: reason.to_owned(), ..Refusal::default() };
     detailed(code, "meridian.admin.v1.Refusal", &refusal)
 }
 
-/// What a node says that limits its load, in the name of one of its limits.
+/// A refusal with a retry-after.
 pub(crate) fn limited(reason: &str, retry_after: Duration) -> Status {
     let mut details = ErrorDetails::with_error_info(reason, "meridian", []);
     details.set_retry_info(Some(retry_after));
@@ -258,7 +250,6 @@ fn detailed(code: Code, name: &str, message: &impl prost::Message) -> Status {
     Status::with_details(code, "no", details.encode_to_vec().into())
 }
 
-/// Waits for something that will happen.
 pub(crate) async fn eventually(what: &str, mut happened: impl FnMut() -> bool) {
     let deadline = tokio::time::Instant::now() + Duration::from_secs(20);
     while !happened() {

@@ -1,4 +1,4 @@
-//! Second attempts: where they go, and that there are few.
+//! Hedges and retries: their targets and budgets.
 
 use std::time::{Duration, Instant};
 
@@ -14,7 +14,7 @@ async fn read_at_once(client: &Client, count: usize) -> Vec<bool> {
 }
 
 #[tokio::test]
-async fn a_slow_answer_is_asked_for_in_another_region_too() {
+async fn slow_read_hedges_to_other_region() {
     let slow = Node::start(Act::Late(Duration::from_millis(1_500))).await;
     let (neighbour, far) = (Node::start(Act::Serve).await, Node::start(Act::Serve).await);
     let endpoints = [slow.in_region("a"), neighbour.in_region("b"), far.in_region("c")];
@@ -28,7 +28,7 @@ async fn a_slow_answer_is_asked_for_in_another_region_too() {
 }
 
 #[tokio::test]
-async fn the_connection_for_a_hedge_is_there_before_it_is_needed() {
+async fn hedge_target_is_connected_ahead() {
     let (near, far) = (Node::start(Act::Serve).await, Node::start(Act::Serve).await);
     let client = Client::new(Options::new([near.endpoint.clone(), far.endpoint.clone()])).unwrap();
     assert_eq!(read_at_once(&client, 1).await, [true]);
@@ -39,7 +39,7 @@ async fn the_connection_for_a_hedge_is_there_before_it_is_needed() {
 
 /// Each region has been gone once, and then the own one falls silent.
 #[tokio::test]
-async fn a_node_that_came_back_is_a_way_out_again() {
+async fn hedge_uses_recovered_node() {
     const READS: usize = 5;
     let near = Node::start(Act::Serve).await;
     let (_, far) = listen().await;
@@ -61,7 +61,7 @@ async fn a_node_that_came_back_is_a_way_out_again() {
 }
 
 #[tokio::test]
-async fn a_hedge_that_fails_leaves_the_first_attempt_its_time() {
+async fn hedge_failure_leaves_first_attempt_running() {
     for failure in [Act::Follow(None), Act::Say(tonic::Status::not_found("no such environment"))] {
         let slow = Node::start(Act::Late(Duration::from_millis(500))).await;
         let other = Node::start(failure).await;
@@ -72,12 +72,12 @@ async fn a_hedge_that_fails_leaves_the_first_attempt_its_time() {
 }
 
 #[tokio::test]
-async fn a_hedge_that_fails_is_replaced_while_the_first_attempt_keeps_silent() {
+async fn hedge_failure_is_replaced_while_first_is_silent() {
     let silent = Node::start(Act::Hang).await;
     let (failing, serving) = (Node::start(Act::Follow(None)).await, Node::start(Act::Serve).await);
     let endpoints = [silent.in_region("a"), failing.in_region("b"), serving.in_region("c")];
     let options = Options { region: Some("a".to_owned()), ..Options::new(endpoints) };
-    // Whoever waits for the silent one waits until the end.
+    // The silent attempt never times out, so only a replacement can answer.
     let client = Client::new(Options { attempt_timeout: options.deadline, ..options }).unwrap();
     assert_eq!(read_at_once(&client, 1).await, [true]);
     assert_eq!((silent.asked().len(), failing.asked().len(), serving.asked().len()), (1, 1, 1));
@@ -87,7 +87,7 @@ async fn a_hedge_that_fails_is_replaced_while_the_first_attempt_keeps_silent() {
 
 /// One read has to find out whether a node that failed serves again.
 #[tokio::test]
-async fn a_read_that_tries_a_node_again_is_hedged_though_nothing_is_left_for_hedges() {
+async fn trial_read_hedges_without_hedge_budget() {
     let near = Node::start(Act::Late(Duration::from_millis(200))).await;
     let far = Node::start(Act::Serve).await;
     let endpoints = [near.in_region("a"), far.in_region("b")];
@@ -111,7 +111,7 @@ async fn a_read_that_tries_a_node_again_is_hedged_though_nothing_is_left_for_hed
 
 #[tokio::test]
 async fn hedges_stay_within_a_tenth_of_the_reads() {
-    // Longer than any hedge waits, so that each read would be hedged; shorter than what is taken for silence.
+    // Longer than the hedge delay, and shorter than the silence threshold.
     let slow = Node::start(Act::Late(Duration::from_millis(200))).await;
     let other = Node::start(Act::Serve).await;
     let client = Client::new(Options::new([slow.endpoint.clone(), other.endpoint.clone()])).unwrap();
@@ -124,7 +124,7 @@ async fn hedges_stay_within_a_tenth_of_the_reads() {
 }
 
 #[tokio::test]
-async fn when_all_fail_retries_stay_within_their_budget() {
+async fn retries_in_outage_stay_within_budget() {
     let nodes = [Node::start(Act::Follow(None)).await, Node::start(Act::Follow(None)).await];
     let client = client(nodes.iter().map(|node| node.endpoint.clone()));
     let began = Instant::now();

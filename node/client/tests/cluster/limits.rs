@@ -1,4 +1,4 @@
-//! Nodes that limit their load are left alone for as long as they say.
+//! The client honours retry-after.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ use crate::fake::{Act, Node, client, eventually, limited, pushed};
 const SHORT: Duration = Duration::from_millis(400);
 const LONG: Duration = Duration::from_secs(600);
 
-/// Of limits that another node need not have reached, and of those that it has.
+/// Reasons that pause one node, and reasons that pause the whole client.
 const OF_THE_NODE: [&str; 6] =
     ["LIMIT_TOTAL", "LIMIT_PEER", "LIMIT_DELIVERIES", "LIMIT_STREAMS", "LIMIT_PRESSURE", "LIMIT_NEW"];
 const OF_THE_CLIENT: [&str; 2] = ["LIMIT_PROJECT", "LIMIT_KEY"];
@@ -32,7 +32,7 @@ fn assert_busy(error: &Error, told: Duration) {
 }
 
 #[tokio::test]
-async fn a_read_goes_elsewhere_if_that_helps_and_the_node_is_left_alone() {
+async fn read_skips_overloaded_node() {
     for reason in OF_THE_NODE {
         let (first, second, client) = pair(Act::Say(limited(reason, LONG))).await;
         for _ in 0..3 {
@@ -44,7 +44,7 @@ async fn a_read_goes_elsewhere_if_that_helps_and_the_node_is_left_alone() {
 }
 
 #[tokio::test]
-async fn nobody_is_asked_in_the_name_of_a_key_that_has_used_up_its_share() {
+async fn exhausted_quota_pauses_all_calls() {
     for reason in OF_THE_CLIENT {
         let (first, second, client) = pair(Act::Say(limited(reason, LONG))).await;
         let begun = Instant::now();
@@ -59,7 +59,7 @@ async fn nobody_is_asked_in_the_name_of_a_key_that_has_used_up_its_share() {
 }
 
 #[tokio::test]
-async fn calls_wait_as_told_and_then_succeed() {
+async fn calls_succeed_after_retry_after() {
     for reason in ["LIMIT_TOTAL", "LIMIT_KEY"] {
         let node = Node::start(Act::Say(limited(reason, SHORT))).await;
         let client = client([node.endpoint.clone()]);
@@ -75,7 +75,7 @@ async fn calls_wait_as_told_and_then_succeed() {
 }
 
 #[tokio::test]
-async fn a_wait_that_the_deadline_has_no_time_for_is_told_at_once() {
+async fn retry_after_past_deadline_fails_at_once() {
     for reason in OF_THE_NODE {
         let node = Node::start(Act::Say(limited(reason, LONG))).await;
         let client = client([node.endpoint.clone()]);
@@ -88,7 +88,7 @@ async fn a_wait_that_the_deadline_has_no_time_for_is_told_at_once() {
 }
 
 #[tokio::test]
-async fn a_change_waits_for_the_leader() {
+async fn change_waits_for_overloaded_leader() {
     let leader = Node::start(Act::Serve).await;
     let follower = Node::start(Act::Follow(Some(leader.endpoint.to_string()))).await;
     let client = client([follower.endpoint.clone()]);
@@ -101,7 +101,7 @@ async fn a_change_waits_for_the_leader() {
 }
 
 #[tokio::test]
-async fn a_watch_waits_or_goes_elsewhere_as_told() {
+async fn watch_honours_retry_after() {
     for (reason, goes_on) in [("LIMIT_STREAMS", true), ("LIMIT_KEY", false)] {
         let (_first, second, client) = pair(Act::Say(limited(reason, LONG))).await;
         second.next_stream().send(pushed(1)).await.unwrap();
@@ -112,7 +112,7 @@ async fn a_watch_waits_or_goes_elsewhere_as_told() {
             assert!(matches!(watch.next().await, Ok(Event::Connected { .. })));
         }
     }
-    // With nobody else to ask, it waits as well.
+    // Without another node, the watch waits too.
     let node = Node::start(Act::Say(limited("LIMIT_STREAMS", LONG))).await;
     let mut watch = client([node.endpoint.clone()]).watch("shop", "live", 0);
     watch.next().await.unwrap();
@@ -122,7 +122,7 @@ async fn a_watch_waits_or_goes_elsewhere_as_told() {
 }
 
 #[tokio::test]
-async fn a_subscription_serves_what_it_has_while_it_waits() {
+async fn subscription_keeps_serving_while_paused() {
     let node = Node::start(Act::Serve).await;
     let stream = node.next_stream();
     stream.send(pushed(1)).await.unwrap();
@@ -146,7 +146,7 @@ async fn a_subscription_serves_what_it_has_while_it_waits() {
 }
 
 #[tokio::test]
-async fn a_stream_that_reached_its_age_is_opened_again_at_the_same_node() {
+async fn aged_stream_reopens_at_same_node() {
     let (first, second, client) = pair(Act::Serve).await;
     let (stream, rest) = (first.next_stream(), first.next_stream());
     stream.send(pushed(1)).await.unwrap();

@@ -10,7 +10,7 @@ use meridian_client::{Client, Endpoint, Error, Options, Resolver};
 
 use crate::fake::{Act, Node, eventually, nobody};
 
-/// What a name stands for, which may change.
+/// Changeable DNS records.
 #[derive(Clone, Default)]
 struct Records {
     addresses: Arc<Mutex<Vec<SocketAddr>>>,
@@ -47,7 +47,7 @@ impl Records {
 }
 
 #[tokio::test]
-async fn each_address_of_a_name_is_a_node() {
+async fn name_resolves_to_one_node_per_address() {
     let (mut first, mut second) = (Node::start(Act::Serve).await, Node::start(Act::Serve).await);
     let records = Records::of([first.address, second.address, first.address]);
     let client = records.client(&["a=nodes.test:7400"]);
@@ -62,7 +62,7 @@ async fn each_address_of_a_name_is_a_node() {
 }
 
 #[tokio::test]
-async fn a_name_is_looked_up_again_when_its_nodes_fail() {
+async fn name_resolves_again_after_failure() {
     let node = Node::start(Act::Serve).await;
     let gone = nobody().await;
     let records = Records::of([gone.to_string().parse().unwrap()]);
@@ -87,7 +87,7 @@ async fn a_name_is_looked_up_again_when_its_nodes_fail() {
 }
 
 #[tokio::test]
-async fn a_name_without_addresses_leaves_the_other_endpoints() {
+async fn name_unresolved_leaves_other_endpoints_usable() {
     let node = Node::start(Act::Serve).await;
     let records = Records::of([]);
     let client = records.client(&["nodes.test:7400", &node.endpoint.to_string()]);
@@ -108,7 +108,7 @@ async fn a_name_without_addresses_leaves_the_other_endpoints() {
 }
 
 #[tokio::test]
-async fn a_resolver_that_hangs_holds_nobody_up_for_long() {
+async fn resolver_hang_does_not_block_calls() {
     let node = Node::start(Act::Serve).await;
     let resolver = Resolver::new(|_, _| std::future::pending());
     let endpoints: [Endpoint; 2] = ["hangs.test:1".parse().unwrap(), node.endpoint.clone()];
@@ -121,7 +121,7 @@ async fn a_resolver_that_hangs_holds_nobody_up_for_long() {
 }
 
 #[tokio::test]
-async fn the_operating_system_is_asked_by_default() {
+async fn resolver_defaults_to_operating_system() {
     let node = Node::start(Act::Serve).await;
     let endpoint: Endpoint = format!("localhost:{}", node.address.port()).parse().unwrap();
     assert!(Client::new(Options::new([endpoint])).unwrap().projects().await.is_ok());

@@ -1,4 +1,4 @@
-//! The calls about the cluster itself: who is asked, and what may be repeated.
+//! Admin calls: their routing and their retries.
 
 use bytes::Bytes;
 use meridian_client::proto::admin::{
@@ -10,7 +10,7 @@ use tonic::{Code, Status};
 use crate::fake::{Act, Node, client, dying, refused};
 
 #[tokio::test]
-async fn questions_are_answered_by_any_node_and_decisions_by_the_leader() {
+async fn cluster_calls_read_anywhere_and_change_at_leader() {
     let leader = Node::start(Act::Serve).await;
     let follower = Node::start(Act::Serve).await;
     let client = client([follower.endpoint.clone()]);
@@ -34,14 +34,14 @@ async fn questions_are_answered_by_any_node_and_decisions_by_the_leader() {
         assert!(uuid::Uuid::parse_str(&change.request_id).is_ok(), "{change:?}");
     }
 
-    // Who leads now, another node knows.
+    // After a transfer the client asks a follower for the leader again.
     let before = follower.asked().len();
     client.drain(DrainRequest::default()).await.unwrap();
     assert_eq!(follower.asked().len(), before + 1);
 }
 
 #[tokio::test]
-async fn who_may_do_what_is_asked_of_any_node_and_decided_by_the_leader() {
+async fn access_calls_read_anywhere_and_change_at_leader() {
     let leader = Node::start(Act::Serve).await;
     let follower = Node::start(Act::Serve).await;
     let client = client([follower.endpoint.clone()]);
@@ -69,7 +69,7 @@ async fn who_may_do_what_is_asked_of_any_node_and_decided_by_the_leader() {
 }
 
 #[tokio::test]
-async fn the_node_that_was_named_is_the_only_one_to_verify_its_audit() {
+async fn verify_audit_calls_only_named_node() {
     let node = Node::start(Act::Serve).await;
     let client = client([node.endpoint.clone()]);
     let gone = crate::fake::nobody().await;
@@ -82,7 +82,7 @@ async fn the_node_that_was_named_is_the_only_one_to_verify_its_audit() {
 }
 
 #[tokio::test]
-async fn a_change_of_members_is_repeated_after_a_broken_connection() {
+async fn member_change_retries_after_broken_connection() {
     let survivor = Node::start(Act::Serve).await;
     let client = client([dying().await, survivor.endpoint.clone()]);
     client.change_members(ChangeMembersRequest::default()).await.unwrap();
@@ -90,7 +90,7 @@ async fn a_change_of_members_is_repeated_after_a_broken_connection() {
 }
 
 #[tokio::test]
-async fn without_a_request_id_doubt_is_told_as_such() {
+async fn ambiguous_change_without_id_is_maybe_done() {
     let error = client([dying().await]).change_members(ChangeMembersRequest::default()).await.unwrap_err();
     assert!(matches!(error, Error::MaybeDone { .. }), "{error:?}");
     let error = client([dying().await]).transfer_leader(1).await.unwrap_err();
@@ -103,7 +103,7 @@ async fn without_a_request_id_doubt_is_told_as_such() {
 }
 
 #[tokio::test]
-async fn no_refusal_of_a_repeat_settles_what_has_no_request_id() {
+async fn refused_retry_without_id_stays_maybe_done() {
     for answer in [
         refused(Code::Aborted, "change-under-way"),
         refused(Code::FailedPrecondition, "member-rules"),
@@ -118,7 +118,7 @@ async fn no_refusal_of_a_repeat_settles_what_has_no_request_id() {
 }
 
 #[tokio::test]
-async fn leadership_without_a_target_is_not_moved_twice() {
+async fn leader_transfer_without_target_is_not_retried() {
     for (to, times) in [(0, 0), (2, 1)] {
         let node = Node::start(Act::Serve).await;
         let answer = client([dying().await, node.endpoint.clone()]).transfer_leader(to).await;
@@ -128,9 +128,9 @@ async fn leadership_without_a_target_is_not_moved_twice() {
 }
 
 #[tokio::test]
-async fn what_takes_long_is_not_asked_twice() {
+async fn member_change_slow_is_not_retried() {
     let slow = Node::start(Act::Late(std::time::Duration::from_millis(700))).await;
-    // Twice the patience of this client with the first attempt of other calls.
+    // The delay is over twice the client's normal attempt timeout.
     client([slow.endpoint.clone()]).change_members(ChangeMembersRequest::default()).await.unwrap();
     assert_eq!(slow.asked().len(), 1);
 }
@@ -157,7 +157,7 @@ async fn back_up(parts: Vec<Result<BackupPart, Status>>) -> Result<Vec<Bytes>, E
 }
 
 #[tokio::test]
-async fn a_backup_is_whole_or_an_error() {
+async fn backup_incomplete_is_an_error() {
     assert_eq!(back_up(vec![header(5), chunk(b"ab"), chunk(b"cde")]).await.unwrap(), ["ab", "cde"]);
     for (parts, received) in [
         (vec![header(5), chunk(b"ab")], 2),
@@ -175,7 +175,7 @@ async fn a_backup_is_whole_or_an_error() {
 }
 
 #[tokio::test]
-async fn live_events_go_on_where_they_broke_off() {
+async fn live_events_resume_after_break() {
     let node = Node::start(Act::Serve).await;
     let mut events = client([node.endpoint.clone()]).live_events("shop");
     for told in 1..=2 {

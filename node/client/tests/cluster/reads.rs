@@ -17,7 +17,7 @@ async fn read_with_first(first: Endpoint) -> usize {
 }
 
 #[tokio::test]
-async fn a_read_goes_on_where_a_node_cannot_serve() {
+async fn read_fails_over_to_next_node() {
     assert_eq!(read_with_first(nobody().await).await, 1, "nobody listens");
     assert_eq!(read_with_first(dying().await).await, 1, "the connection breaks");
     let (silent, address) = listen().await;
@@ -33,7 +33,7 @@ async fn a_read_goes_on_where_a_node_cannot_serve() {
 }
 
 #[tokio::test]
-async fn a_definite_answer_ends_a_read() {
+async fn read_stops_at_definite_response() {
     for (code, check) in [
         (Code::NotFound, (|e| matches!(e, Error::NotFound { .. })) as fn(&Error) -> bool),
         (Code::InvalidArgument, |e| matches!(e, Error::Invalid { .. })),
@@ -50,7 +50,7 @@ async fn a_definite_answer_ends_a_read() {
 }
 
 #[tokio::test]
-async fn a_node_that_failed_is_asked_last() {
+async fn read_tries_failed_node_last() {
     let hanging = Node::start(Act::Hang).await;
     let healthy = Node::start(Act::Serve).await;
     let client = client([hanging.endpoint.clone(), healthy.endpoint.clone()]);
@@ -62,7 +62,7 @@ async fn a_node_that_failed_is_asked_last() {
 }
 
 #[tokio::test]
-async fn nodes_that_are_not_ready_are_asked_again_until_the_deadline() {
+async fn read_retries_unready_node() {
     let node = Node::start(Act::Follow(None)).await;
     let client = client([node.endpoint.clone()]);
     let (answer, ()) = tokio::join!(client.projects(), node.serve_after(2));
@@ -70,7 +70,7 @@ async fn nodes_that_are_not_ready_are_asked_again_until_the_deadline() {
 }
 
 #[tokio::test]
-async fn when_nobody_listens_a_read_says_so_at_once() {
+async fn read_without_listeners_fails_at_once() {
     let endpoints = [nobody().await, nobody().await];
     let began = Instant::now();
     let error = client(endpoints.clone()).projects().await.unwrap_err();
@@ -82,7 +82,7 @@ async fn when_nobody_listens_a_read_says_so_at_once() {
 }
 
 #[tokio::test]
-async fn a_read_ends_at_the_deadline() {
+async fn read_ends_at_deadline() {
     let nodes = [Node::start(Act::Hang).await, Node::start(Act::Hang).await];
     let began = Instant::now();
     let error = client(nodes.iter().map(|node| node.endpoint.clone())).projects().await.unwrap_err();
@@ -91,7 +91,7 @@ async fn a_read_ends_at_the_deadline() {
 }
 
 #[tokio::test]
-async fn large_documents_arrive_and_the_token_is_sent() {
+async fn read_sends_token_and_takes_large_document() {
     let node = Node::start(Act::Serve).await;
     // Larger than the 4 MB at which gRPC libraries stop by default.
     node.serves(1, vec![b'x'; 5 << 20]);
@@ -102,7 +102,7 @@ async fn large_documents_arrive_and_the_token_is_sent() {
 }
 
 #[tokio::test]
-async fn what_one_node_does_not_know_another_may_when_proof_is_demanded() {
+async fn consistent_read_tries_next_node_after_denial() {
     let demanding = GetConfigRequest { demand: Some(Demand::default()), ..GetConfigRequest::default() };
     for code in [Code::NotFound, Code::PermissionDenied, Code::Unauthenticated] {
         let behind = Node::start(Act::Say(Status::new(code, "never heard of it"))).await;
@@ -123,7 +123,7 @@ async fn what_one_node_does_not_know_another_may_when_proof_is_demanded() {
 }
 
 #[tokio::test]
-async fn where_a_patch_does_not_fit_the_whole_document_is_asked_for() {
+async fn read_with_bad_patch_fetches_whole_document() {
     let node = Node::start(Act::Serve).await;
     let client = client([node.endpoint.clone()]);
     let reader = client.reader("shop", "live");

@@ -1,4 +1,4 @@
-//! The own region first, the others when it is lost, and back.
+//! Failover between regions, and failback.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,6 @@ use meridian_client::{Circuit, Client, Config, Endpoint, Error, Event, Fetched, 
 use crate::fake::{Act, Node, client, dying, eventually, nobody, pushed, stale};
 use crate::relay::Relay;
 
-/// A client in a region.
 fn client_in(region: &str, endpoints: impl IntoIterator<Item = Endpoint>) -> Client {
     Client::new(Options { region: Some(region.to_owned()), ..Options::new(endpoints) }).unwrap()
 }
@@ -21,7 +20,6 @@ async fn read(client: &Client) -> Result<Config, Error> {
     }
 }
 
-/// The region that answers.
 async fn region(client: &Client) -> String {
     read(client).await.unwrap().freshness.region
 }
@@ -36,7 +34,7 @@ async fn until_region(client: &Client, wanted: &str) {
 }
 
 #[tokio::test]
-async fn the_own_region_is_preferred_lost_and_found_again() {
+async fn reads_fail_over_and_back_to_own_region() {
     let (a, mut b, c) =
         (Node::start(Act::Serve).await, Node::start(Act::Serve).await, Node::start(Act::Serve).await);
     let client = client_in("b", [a.in_region("a"), b.in_region("b"), c.in_region("c")]);
@@ -64,7 +62,7 @@ async fn the_own_region_is_preferred_lost_and_found_again() {
 }
 
 #[tokio::test]
-async fn a_node_that_fails_is_left_alone_and_tried_again() {
+async fn circuit_opens_on_failure_and_closes_on_recovery() {
     let (a, b) = (Node::start(Act::Follow(None)).await, Node::start(Act::Serve).await);
     let client = client_in("a", [a.in_region("a"), b.in_region("b")]);
     let began = Instant::now();
@@ -85,7 +83,7 @@ async fn a_node_that_fails_is_left_alone_and_tried_again() {
 }
 
 #[tokio::test]
-async fn a_region_that_falls_silent_fails_no_read() {
+async fn silent_region_fails_no_read() {
     let (a, b) = (Node::start(Act::Serve).await, Node::start(Act::Serve).await);
     a.in_region("a");
     let relay = Relay::to(a.address).await;
@@ -107,7 +105,7 @@ async fn a_region_that_falls_silent_fails_no_read() {
 }
 
 #[tokio::test]
-async fn a_silent_partition_under_a_watch_is_noticed() {
+async fn watch_detects_silent_partition() {
     let (a, b) = (Node::start(Act::Serve).await, Node::start(Act::Serve).await);
     let relay = Relay::to(a.address).await;
     let (stream, _rest) = (a.next_stream(), b.next_stream());
@@ -124,7 +122,7 @@ async fn a_silent_partition_under_a_watch_is_noticed() {
 }
 
 #[tokio::test]
-async fn a_watch_notices_silence_after_a_read_gave_its_connection_up() {
+async fn watch_detects_silence_after_read_drops_connection() {
     let node = Node::start(Act::Serve).await;
     let relay = Relay::to(node.address).await;
     let stream = node.next_stream();
@@ -140,7 +138,7 @@ async fn a_watch_notices_silence_after_a_read_gave_its_connection_up() {
 }
 
 #[tokio::test]
-async fn live_events_notice_silence_as_well() {
+async fn live_events_detect_silence() {
     let node = Node::start(Act::Serve).await;
     let relay = Relay::to(node.address).await;
     let client = client([relay.address.into()]);
@@ -154,7 +152,7 @@ async fn live_events_notice_silence_as_well() {
 }
 
 #[tokio::test]
-async fn when_all_endpoints_are_wrong_each_is_named_with_the_reason() {
+async fn unavailable_error_names_each_endpoint() {
     let wrong = [nobody().await, dying().await, "no-such-host.invalid:7400".parse().unwrap()];
     let error = read(&client(wrong.clone())).await.unwrap_err();
     let Error::Unavailable { message } = error else { panic!("{error:?}") };
@@ -165,7 +163,7 @@ async fn when_all_endpoints_are_wrong_each_is_named_with_the_reason() {
 }
 
 #[tokio::test]
-async fn a_demand_that_one_node_cannot_prove_is_taken_to_the_next() {
+async fn consistent_read_skips_stale_node() {
     let (a, b) = (Node::start(Act::Say(stale(3))).await, Node::start(Act::Serve).await);
     let client = client([a.endpoint.clone(), b.endpoint.clone()]);
     let demand = Demand { max_staleness_ms: Some(500), at_least_version: 4, linearizable: true };
@@ -183,7 +181,7 @@ async fn a_demand_that_one_node_cannot_prove_is_taken_to_the_next() {
 }
 
 #[tokio::test]
-async fn a_watch_leaves_a_node_that_cannot_prove_its_demand() {
+async fn consistent_watch_skips_stale_node() {
     let (a, b) = (Node::start(Act::Say(stale(3))).await, Node::start(Act::Serve).await);
     b.next_stream().send(pushed(4)).await.unwrap();
     let demand = Demand { max_staleness_ms: Some(500), ..Demand::default() };
@@ -195,7 +193,7 @@ async fn a_watch_leaves_a_node_that_cannot_prove_its_demand() {
 }
 
 #[tokio::test]
-async fn a_reader_never_gets_less_than_it_had() {
+async fn reader_version_never_decreases() {
     let (mut a, b) = (Node::start(Act::Serve).await, Node::start(Act::Serve).await);
     a.serves(5, "five");
     b.serves(3, "three");

@@ -1,4 +1,4 @@
-//! A stretch of network that can fall silent: bytes stop in both directions, and every connection stays open.
+//! A TCP proxy that can go silent while all connections stay open.
 
 use std::net::SocketAddr;
 
@@ -15,7 +15,6 @@ pub(crate) struct Relay {
 }
 
 impl Relay {
-    /// Between its own address and that of a node.
     pub(crate) async fn to(node: SocketAddr) -> Self {
         let (listener, address) = listen().await;
         let passes = watch::Sender::new(true);

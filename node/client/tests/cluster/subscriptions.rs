@@ -1,4 +1,4 @@
-//! What an application gets: at its start, while nodes come and go, and after a restart.
+//! Subscriptions: start, failover and restart.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -34,7 +34,7 @@ fn cache_file() -> (tempfile::TempDir, PathBuf) {
 }
 
 #[tokio::test]
-async fn with_nothing_to_be_had_the_defaults_answer() {
+async fn subscription_without_nodes_serves_defaults() {
     let endpoints = [nobody().await, nobody().await];
     let (config, source) = subscribe(endpoints.clone()).wait(Duration::from_millis(300)).init().await;
     assert_eq!(source, Source::Defaults);
@@ -47,7 +47,7 @@ async fn with_nothing_to_be_had_the_defaults_answer() {
 }
 
 #[tokio::test]
-async fn a_node_makes_it_live_and_pushes_what_is_new() {
+async fn subscription_delivers_pushed_configs() {
     let node = Node::start(Act::Serve).await;
     let stream = node.next_stream();
     stream.send(pushed(1)).await.unwrap();
@@ -85,7 +85,7 @@ async fn a_node_makes_it_live_and_pushes_what_is_new() {
 }
 
 #[tokio::test]
-async fn without_streams_it_polls_and_streams_again_when_it_can() {
+async fn subscription_polls_until_stream_returns() {
     // No stream is scripted: each is refused.
     let node = Node::start(Act::Serve).await;
     let builder = subscribe([node.endpoint.clone()]).poll_every(Duration::from_millis(100));
@@ -103,7 +103,7 @@ async fn without_streams_it_polls_and_streams_again_when_it_can() {
 }
 
 #[tokio::test]
-async fn it_starts_from_its_file_with_everything_down_and_never_below_it() {
+async fn subscription_starts_from_cache_as_version_floor() {
     let (_directory, file) = cache_file();
     let node = Node::start(Act::Serve).await;
     node.next_stream().send(pushed(5)).await.unwrap();
@@ -138,7 +138,7 @@ async fn it_starts_from_its_file_with_everything_down_and_never_below_it() {
 }
 
 #[tokio::test]
-async fn a_damaged_file_is_not_served_and_the_next_config_replaces_it() {
+async fn subscription_replaces_damaged_cache() {
     let (_directory, file) = cache_file();
     let node = Node::start(Act::Serve).await;
     node.next_stream().send(pushed(5)).await.unwrap();
@@ -161,7 +161,7 @@ async fn a_damaged_file_is_not_served_and_the_next_config_replaces_it() {
 }
 
 #[tokio::test]
-async fn the_file_of_another_environment_is_neither_served_nor_touched() {
+async fn subscription_leaves_foreign_cache_untouched() {
     let (_directory, file) = cache_file();
     let node = Node::start(Act::Serve).await;
     for stream in [node.next_stream(), node.next_stream()] {
@@ -178,7 +178,7 @@ async fn the_file_of_another_environment_is_neither_served_nor_touched() {
 }
 
 #[tokio::test]
-async fn a_file_that_cannot_be_written_stops_nobody() {
+async fn subscription_survives_unwritable_cache() {
     let directory = tempfile::tempdir().unwrap();
     std::fs::write(directory.path().join("file"), "not a directory").unwrap();
     let node = Node::start(Act::Serve).await;
@@ -189,7 +189,7 @@ async fn a_file_that_cannot_be_written_stops_nobody() {
     assert!(config.status().cache_problem.unwrap().starts_with("cannot "));
 }
 
-/// Nodes push versions in any order, streams break, the application restarts: what it sees only rises.
+/// Nodes push versions in any order, streams break, and the application restarts.
 #[tokio::test]
 async fn versions_only_rise_across_failover_and_restart() {
     let (_directory, file) = cache_file();
@@ -225,7 +225,7 @@ async fn versions_only_rise_across_failover_and_restart() {
 }
 
 #[tokio::test]
-async fn a_stream_that_stops_stamping_is_left() {
+async fn subscription_leaves_stream_without_heartbeats() {
     let (first, second) = (Node::start(Act::Serve).await, Node::start(Act::Serve).await);
     let (stream, rest) = (first.next_stream(), second.next_stream());
     for message in [pushed(1), stamp(0)] {
@@ -239,7 +239,7 @@ async fn a_stream_that_stops_stamping_is_left() {
 }
 
 #[tokio::test]
-async fn a_poll_of_a_node_that_is_behind_does_not_confirm_the_file() {
+async fn poll_of_lagging_node_does_not_confirm_cache() {
     let (_directory, file) = cache_file();
     let node = Node::start(Act::Serve).await;
     node.next_stream().send(pushed(5)).await.unwrap();
@@ -255,7 +255,7 @@ async fn a_poll_of_a_node_that_is_behind_does_not_confirm_the_file() {
 }
 
 #[tokio::test]
-async fn a_stream_on_which_nothing_comes_is_left() {
+async fn subscription_leaves_stream_without_first_message() {
     let (first, second) = (Node::start(Act::Serve).await, Node::start(Act::Serve).await);
     let (silent, rest) = (first.next_stream(), second.next_stream());
     rest.send(pushed(2)).await.unwrap();

@@ -1,4 +1,4 @@
-//! TLS with nodes that are what they should be, and with some that are not.
+//! TLS handshakes with valid and invalid certificates.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,13 +17,11 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::fake::{Act, Node, listen};
 
-/// Makes certificates.
 struct Authority {
     issuer: Issuer<'static, KeyPair>,
     certificate: rcgen::Certificate,
 }
 
-/// A certificate and its key.
 struct Pair {
     certificate: rcgen::Certificate,
     key: KeyPair,
@@ -59,7 +57,7 @@ impl Authority {
     }
 }
 
-/// An address at which TLS is spoken for a node that does not; with `clients`, to those only whom that authority knows.
+/// Starts a TLS proxy for a node. With `clients` it requires a client certificate from that authority.
 async fn in_front_of(node: &Node, pair: Pair, clients: Option<&Authority>) -> SocketAddr {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = ServerConfig::builder_with_provider(provider.clone());
@@ -100,9 +98,9 @@ fn client(endpoint: &str, tls: Option<Tls>) -> Client {
     Client::new(options(endpoint, tls)).unwrap()
 }
 
-/// Reads, changes and watches are all told, at once and certainly, that this node cannot be spoken with.
+/// Asserts that reads, changes and watches fail at once with this handshake error.
 async fn check_unfit(endpoint: &str, tls: Option<Tls>, told: &str) {
-    // Several times: what a node says as it hangs up must not be lost in a race.
+    // Repeats, because the node's alert races with the closing of the connection.
     for _ in 0..5 {
         let begun = Instant::now();
         let client = client(endpoint, tls.clone());
@@ -120,7 +118,7 @@ async fn check_unfit(endpoint: &str, tls: Option<Tls>, told: &str) {
 }
 
 #[tokio::test]
-async fn a_node_is_recognised_by_address_by_name_and_by_a_name_that_is_given() {
+async fn tls_verifies_address_name_and_override() {
     let (authority, node) = (Authority::new("ours"), Node::start(Act::Serve).await);
     let by_address = in_front_of(&node, authority.issue("127.0.0.1", |_| {}), None).await;
     let by_name = in_front_of(&node, authority.issue("nodes.test", |_| {}), None).await;
@@ -143,7 +141,7 @@ async fn a_node_is_recognised_by_address_by_name_and_by_a_name_that_is_given() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_not_what_it_should_be_is_not_spoken_with() {
+async fn tls_invalid_certificate_fails_handshake() {
     let (authority, stranger) = (Authority::new("ours"), Authority::new("a stranger's"));
     let node = Node::start(Act::Serve).await;
     let long_ago = |params: &mut CertificateParams| params.not_after = rcgen::date_time_ymd(2001, 1, 1);
@@ -161,7 +159,7 @@ async fn a_node_that_is_not_what_it_should_be_is_not_spoken_with() {
 }
 
 #[tokio::test]
-async fn plaintext_and_tls_find_out_that_they_do_not_fit() {
+async fn tls_against_plaintext_fails_handshake() {
     let (authority, node) = (Authority::new("ours"), Node::start(Act::Serve).await);
     let plain = format!("https://{}", node.address);
     check_unfit(&plain, Some(authority.trusted()), "does not speak TLS").await;
@@ -172,7 +170,7 @@ async fn plaintext_and_tls_find_out_that_they_do_not_fit() {
 }
 
 #[tokio::test]
-async fn a_client_certificate_is_shown_where_it_is_asked_for() {
+async fn tls_presents_client_certificate() {
     let (authority, stranger) = (Authority::new("ours"), Authority::new("a stranger's"));
     let node = Node::start(Act::Serve).await;
     let address = in_front_of(&node, authority.issue("127.0.0.1", |_| {}), Some(&authority)).await;
@@ -188,7 +186,7 @@ async fn a_client_certificate_is_shown_where_it_is_asked_for() {
 }
 
 #[tokio::test]
-async fn a_leader_that_a_node_names_is_spoken_with_by_tls_too() {
+async fn tls_applies_to_leader_hint() {
     let authority = Authority::new("ours");
     let leader = Node::start(Act::Serve).await;
     let leads = in_front_of(&leader, authority.issue("127.0.0.1", |_| {}), None).await;
@@ -200,7 +198,7 @@ async fn a_leader_that_a_node_names_is_spoken_with_by_tls_too() {
 }
 
 #[tokio::test]
-async fn one_node_that_does_not_fit_leaves_the_others() {
+async fn tls_failure_at_one_node_fails_over() {
     let (authority, stranger) = (Authority::new("ours"), Authority::new("a stranger's"));
     let node = Node::start(Act::Serve).await;
     let strange = in_front_of(&node, stranger.issue("127.0.0.1", |_| {}), None).await;

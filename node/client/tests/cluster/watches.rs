@@ -1,4 +1,4 @@
-//! Watches come back by themselves and never step back.
+//! Watches reconnect, and their versions only rise.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ async fn until(watch: &mut Watch, version: u64) -> (Vec<u64>, Vec<&'static str>)
 }
 
 #[tokio::test]
-async fn a_watch_moves_to_another_node_and_resumes() {
+async fn watch_resumes_at_next_node() {
     let (first, second) = (Node::start(Act::Serve).await, Node::start(Act::Serve).await);
     let stream = first.next_stream();
     let rest = second.next_stream();
@@ -45,7 +45,7 @@ async fn a_watch_moves_to_another_node_and_resumes() {
 }
 
 #[tokio::test]
-async fn a_watch_never_steps_back() {
+async fn watch_version_never_decreases() {
     let node = Node::start(Act::Serve).await;
     let stream = node.next_stream();
     for version in [6, 5, 7, 7, 6, 8] {
@@ -65,7 +65,7 @@ async fn a_watch_never_steps_back() {
 }
 
 #[tokio::test]
-async fn a_watch_survives_the_death_of_its_node() {
+async fn watch_survives_node_death() {
     let (mut first, second) = (Node::start(Act::Serve).await, Node::start(Act::Serve).await);
     let (stream, rest) = (first.next_stream(), second.next_stream());
     stream.send(pushed(1)).await.unwrap();
@@ -78,7 +78,7 @@ async fn a_watch_survives_the_death_of_its_node() {
 }
 
 #[tokio::test]
-async fn a_dropped_wait_loses_nothing() {
+async fn watch_next_is_cancel_safe() {
     let node = Node::start(Act::Serve).await;
     let stream = node.next_stream();
     let mut watch = client([node.endpoint.clone()]).watch("shop", "live", 0);
@@ -94,7 +94,7 @@ async fn a_dropped_wait_loses_nothing() {
 }
 
 #[tokio::test]
-async fn a_definite_answer_is_told_and_the_watch_may_go_on() {
+async fn watch_continues_after_definite_error() {
     let node = Node::start(Act::Say(Status::not_found("no such environment"))).await;
     let mut watch = client([node.endpoint.clone()]).watch("shop", "live", 0);
     for _ in 0..2 {

@@ -15,14 +15,13 @@ use crate::output::{End, Output};
 use crate::text::clean;
 use crate::view::{OutputFormat, View};
 
-/// Asks whichever node answers how all of them are, and shows it. Needs a tokio runtime with time and I/O. The answer is
-/// one of [`crate::exit`]: `UNHEALTHY` if something needs a human.
+/// Prints the cluster's diagnoses. Exits with `UNHEALTHY` if an operator must act. Needs a tokio runtime.
 pub fn doctor(global: Global) -> Pin<Box<dyn Future<Output = ExitCode> + Send>> {
     let output = Output::new(global.output);
     Box::pin(async move { output.finish(examine(&global, output).await) })
 }
 
-/// Shows what was found otherwise, in the same way.
+/// Prints local diagnoses in the same way.
 pub fn diagnosed(diagnoses: Vec<Message>, format: OutputFormat) -> ExitCode {
     let output = Output::new(format);
     output.finish(show(diagnoses.into(), output))
@@ -70,7 +69,7 @@ impl From<Vec<Message>> for Diagnoses {
 }
 
 impl From<ClusterStatusResponse> for Diagnoses {
-    /// A node that is older than this command says what is wrong, and no more.
+    /// Older nodes send only problems and no diagnoses.
     fn from(status: ClusterStatusResponse) -> Self {
         if !status.diagnoses.is_empty() {
             return status.diagnoses.into();
@@ -130,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn what_to_do_stands_below_what_was_seen() {
+    fn doctor_prints_advice_below_finding() {
         let found = vec![
             message(Severity::NeedsHuman, "disk", "node 2: 1 MB free", "make room", "doctor.md#disk"),
             message(Severity::Warning, "votes", "2 voters", "promote one", ""),
@@ -150,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn an_older_node_is_understood() {
+    fn doctor_accepts_older_node() {
         let problems = vec!["no node leads".to_owned()];
         let older = Diagnoses::from(ClusterStatusResponse { answered_by: 2, problems, ..Default::default() });
         assert_eq!((older.need_a_human, older.warnings), (1, 1));

@@ -19,13 +19,13 @@ use crate::view::{View, line};
 
 #[derive(Clone, Debug, Args)]
 pub struct DrainArgs {
-    /// Which nodes, by id
+    /// Node ids, from `member list`
     #[arg(value_name = "NODE", required_unless_present = "region", value_parser = node_id())]
     pub nodes: Vec<u64>,
     /// All nodes of one region
     #[arg(long, conflicts_with = "nodes")]
     pub region: Option<Name>,
-    /// How long to wait until it has come so far
+    /// How long to wait for the nodes
     #[arg(
         long,
         value_name = "TIME",
@@ -34,14 +34,13 @@ pub struct DrainArgs {
         conflicts_with = "no_wait"
     )]
     pub timeout: Duration,
-    /// End as soon as the cluster has agreed; `meridian status` shows how far it is
+    /// Return when the request is committed; `meridian status` shows the progress
     #[arg(long)]
     pub no_wait: bool,
     #[command(flatten)]
     pub repeat: Repeat,
 }
 
-/// Asks for it, and waits until each node meant has come so far.
 pub(crate) async fn run(
     client: &Client,
     change: DrainArgs,
@@ -67,7 +66,6 @@ pub(crate) async fn run(
     output.show(&progress(goal, meant, !no_wait))
 }
 
-/// Where nodes are to end up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Goal {
@@ -112,8 +110,8 @@ impl Goal {
             .hint(format!("{still}: wait for them with the same command, or look with `meridian status`"))
     }
 
-    /// Which of these nodes are not there yet, each with what is missing. A node that does not answer is not known to
-    /// be there.
+    /// Describes each node that has not reached this state. An unreachable node counts as not having reached
+    /// it.
     fn missing(self, meant: &[u64], nodes: &[admin::Node]) -> Vec<String> {
         let missing = |id: &u64| {
             let Some(node) = nodes.iter().find(|node| node.id == *id) else {
@@ -149,7 +147,7 @@ impl Goal {
 struct Progress {
     goal: Goal,
     nodes: Vec<u64>,
-    /// Whether all of them have come so far; with `--no-wait` nobody looked.
+    /// Always false with `--no-wait`.
     reached: bool,
 }
 
@@ -171,7 +169,7 @@ mod tests {
     use crate::view::golden::check;
 
     #[test]
-    fn a_wait_that_ran_out_says_what_is_missing() {
+    fn drain_timeout_lists_missing_steps() {
         let problem = Goal::Drained.not_in_time(&["node 1 has 2 streams left".into()]);
         assert_eq!(problem.exit_code(), crate::exit::NOT_IN_TIME);
         assert_eq!(
@@ -183,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_told_of_each_node() {
+    fn drain_reports_missing_step_per_node() {
         let node = |id, service: Service, streams, is_leader| admin::Node {
             id,
             service: service.into(),
@@ -216,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn ends() {
+    fn drain_output_matches_golden() {
         let end = |goal, nodes: &[u64], reached| progress(goal, nodes.to_vec(), reached);
         check(
             &end(Goal::Drained, &[1, 4], true),

@@ -1,10 +1,10 @@
-//! `meridian drill`: makes a fault on a live cluster, watches what becomes of readers and publishes, and undoes it.
+//! `meridian drill`: injects a fault into a live cluster, measures reads and publishes, and undoes it.
 //!
-//! In this order: may it be done now (`plan`, `budget`); does somebody agree; applications in each region begin (`probes`);
-//! each node takes part for a few seconds at a time (`leases`); the fault; its end; the wait until all is well; the report.
+//! The steps are: check (`plan`, `budget`), confirm, start clients (`probes`), enrol nodes (`leases`),
+//! inject, heal, wait for recovery, `report`.
 //!
-//! From the first lease on there is one way out, past [`heal`]: after the time that was asked for, after Ctrl-C, when
-//! applications fail, when a node is lost. If this process is gone, the leases run out, and nodes undo it by themselves.
+//! After the first lease every exit passes through [`Run::heal`]. If the process dies, the leases expire and
+//! the nodes undo the fault.
 
 mod args;
 mod budget;
@@ -38,22 +38,20 @@ use plan::{Fault, Plan};
 use probes::{CANARY, Phase, Probes};
 use report::{DrillReport, Ending};
 
-/// How long applications run before the fault: what fails already then does not fail because of it.
+/// Probes run this long before the fault, to reveal failures that it does not cause.
 const BEFORE: Duration = Duration::from_secs(2);
 
-/// How long they run after leadership was handed over, which takes well below a second.
+/// Probes run this long after a leadership transfer, which takes well under a second.
 const AFTER_TRANSFER: Duration = Duration::from_secs(3);
 
-/// For a region to let go of its streams: its window, ten seconds unless configured, and what is stuck.
+/// Covers the drain window (ten seconds by default) and stuck streams.
 const DRAINED_WITHIN: Duration = Duration::from_secs(120);
 
-/// For undoing it. Past that the operator is told how.
+/// After this time the command tells the operator how to undo the fault.
 const HEALED_WITHIN: Duration = Duration::from_secs(60);
 
-/// For the cluster to be well afterwards.
 const WELL_WITHIN: Duration = Duration::from_secs(120);
 
-/// How often it is told how applications fare.
 const TOLD_EVERY: Duration = Duration::from_secs(10);
 
 pub(crate) async fn run(
@@ -96,7 +94,7 @@ pub(crate) async fn run(
         ending = run.fault(&leases, &probes) => ending,
         why = probes.trouble() => Ending::Aborted(why),
         why = leases.lost() => Ending::Aborted(why),
-        // Where the system gives no notice of Ctrl-C, there is none.
+        // This branch is disabled if the signal handler cannot be installed.
         Ok(()) = interrupted => Ending::Aborted("interrupted".to_owned()),
     };
     probes.enter(Phase::After);
@@ -141,7 +139,7 @@ pub(crate) async fn run(
     }
 }
 
-/// What speaks against a drill now but can be overridden. Answers with what was.
+/// Checks the conditions that `--force` can override, and returns the overridden ones.
 fn may_go_on(status: &ClusterStatusResponse, budget: &Budget, force: bool) -> Result<Vec<String>, Problem> {
     let mut against = status.problems.clone();
     against.extend(budget.is_low().then(|| budget.text()));
@@ -158,7 +156,7 @@ fn refused(why: &str) -> Problem {
     Problem::local(format!("no drill now: {why}"))
 }
 
-/// The environment to read. Makes sure that nobody but drills publishes where this one will.
+/// Picks the environment to read, and checks that the publish target belongs to drills.
 async fn environments(client: &Client, manner: &Manner) -> Result<EnvironmentName, Problem> {
     if let Some(canary) = &manner.publish {
         let newest = history::releases(client, canary, 1).await?.pop();
@@ -182,7 +180,7 @@ async fn environments(client: &Client, manner: &Manner) -> Result<EnvironmentNam
         .hint("make an environment for drills, and name it with --publish"))
 }
 
-/// In each region there must be something to read from the first moment on.
+/// Publishes a first release and waits for all nodes, so that every probe has a config to read.
 async fn publish_everywhere(client: &Client, canary: &EnvironmentName, drill: Uuid) -> Result<(), Error> {
     let revision = client.publish(probes::canary(canary, &drill.to_string(), 0)).await?.revision;
     let lacks_it = |node: &Node| node.healthy && node.applied_index < revision;
@@ -192,7 +190,7 @@ async fn publish_everywhere(client: &Client, canary: &EnvironmentName, drill: Uu
     Ok(())
 }
 
-/// Asks whoever sits there, before anything is done.
+/// Prints the plan and asks the operator to confirm it.
 fn agree(plan: &Plan, lasts: Duration, budget: &Budget, agreed: bool, output: Output) -> Result<(), Problem> {
     let lasting = match plan.fault {
         Fault::LeaderTransfer { .. } => String::new(),
@@ -225,7 +223,7 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    /// Makes the fault and lets it last.
+    /// Injects the fault and holds it for its duration.
     async fn fault(&self, leases: &Leases, probes: &Probes) -> Ending {
         sleep(BEFORE).await;
         probes.enter(Phase::During);
@@ -271,8 +269,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Undoes it, whatever had come of it. Only who has undone it ends the leases: otherwise they run out, and the nodes
-    /// undo it themselves.
+    /// Undoes the fault. On failure the leases are left to expire, so that the nodes undo it themselves.
     async fn heal(&self, leases: &Leases, ending: &Ending) -> Result<(), Problem> {
         if let Fault::RegionDrain { region } = &self.plan.fault {
             let deadline = Instant::now() + HEALED_WITHIN;
@@ -294,7 +291,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Waits until every node is as well as before. Answers who leads then.
+    /// Waits until the cluster is as healthy as before, and returns the leader.
     async fn until_well(&self, before: &ClusterStatusResponse) -> Result<u64, String> {
         let deadline = Instant::now() + WELL_WITHIN;
         loop {

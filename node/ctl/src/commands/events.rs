@@ -17,35 +17,34 @@ use crate::table::{Column, write_table};
 use crate::text::{age, clean};
 use crate::view::View;
 
-/// Before the next attempt while no node answers.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum EventsCommand {
     /// Show the last 50 events of a project, oldest first
     ///
-    /// Changes by operators, clients that connect or are turned away, gates and configs that SDKs showed to users, and the
-    /// application's own events, from all nodes. SDKs send theirs if their `log_event_url` is /v1/log_event of a node's HTTP
-    /// listener. What comes too fast to be shown is counted: see `meridian events count`.
+    /// Includes changes by operators, accepted and rejected clients, exposures and custom events, from all
+    /// nodes. SDKs send events if their `log_event_url` is /v1/log_event on a node's HTTP listener. Events
+    /// that arrive too fast are only counted: see `meridian events count`.
     #[command(after_help = examples!(
         "meridian events tail shop",
         "meridian events tail shop --follow",
         "meridian events tail shop --follow --output json | jq 'select(.kind == \"exposure\")'"
     ))]
     Tail {
-        /// Which project
+        /// The project
         #[arg(value_name = "PROJECT")]
         project: Name,
-        /// Go on with what comes, until interrupted
+        /// Keep printing new events until interrupted
         #[arg(long, short)]
         follow: bool,
     },
     /// Count the events that SDKs sent, by name, and how many users and SDKs they came from
     ///
-    /// Of all nodes together, each since it started. Users and SDKs are estimated, within 2 %.
+    /// Sums the counts of all nodes. The numbers of users and SDKs are estimates, within 2 %.
     #[command(after_help = examples!("meridian events count shop"))]
     Count {
-        /// Which project
+        /// The project
         #[arg(value_name = "PROJECT")]
         project: Name,
     },
@@ -122,7 +121,7 @@ impl From<admin::LiveEvent> for LiveEvent {
 }
 
 impl View for LiveEvent {
-    /// In columns that hold what is common; what is longer moves the rest of its line.
+    /// Uses fixed widths, because lines are printed as they arrive.
     fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         let when = moment(now_ms, self.time_ms);
         let node = self.node.map_or_else(|| "-".to_owned(), |node| format!("node {node}"));
@@ -134,7 +133,7 @@ impl View for LiveEvent {
     }
 }
 
-/// The time of day, UTC; of what is older than a day, its age.
+/// The time of day in UTC, or the age after a day.
 fn moment(now_ms: u64, then_ms: u64) -> String {
     const DAY_MS: u64 = 86_400_000;
     if now_ms.saturating_sub(then_ms) >= DAY_MS {
@@ -196,7 +195,7 @@ mod tests {
     use crate::view::golden::{NOW_MS, check};
 
     #[test]
-    fn an_event_is_one_line() {
+    fn live_event_matches_golden() {
         let event = admin::LiveEvent {
             time_ms: NOW_MS - 1_000,
             node: 2,
@@ -226,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn counts() {
+    fn event_counts_match_golden() {
         let event = |name: &str, count| admin::EventCount { name: name.into(), count };
         let counts = admin::EventCounts {
             names: vec![event("bought", 1_200), event("left", 3)],

@@ -22,10 +22,10 @@ use embed::embedded;
 
 #[derive(Clone, Debug, Args)]
 pub struct Get {
-    /// Which environment
+    /// The environment
     #[arg(value_name = "PROJECT/ENV")]
     pub environment: EnvironmentName,
-    /// An old version out of the history
+    /// Print this version from the history
     #[arg(
         long,
         value_name = "N",
@@ -39,39 +39,36 @@ pub struct Get {
 
 #[derive(Clone, Debug, Args)]
 pub struct Watch {
-    /// Which environment
+    /// The environment
     #[arg(value_name = "PROJECT/ENV")]
     pub environment: EnvironmentName,
     /// Only versions after this one
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub since: u64,
-    /// End after so many versions
+    /// Exit after this many versions
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub count: Option<u64>,
     #[command(flatten)]
     pub proof: Proof,
 }
 
-/// What an answer must prove. Without any of it, whatever a node holds is fine, and reading works even while no node
-/// hears from another.
+/// The consistency requirement of a read. Without one, reads work even during a full partition.
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct Proof {
-    /// The answer may lack what was committed within this time, and nothing older, e.g. 5s
+    /// Require a node that is at most this stale, e.g. 5s
     #[arg(long, value_name = "TIME", value_parser = up_to_a_day, help_heading = PROOF)]
     pub max_staleness: Option<Duration>,
-    /// The answer must be this version or newer: read what you just published
+    /// Require this version or a newer one, to read your own write
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..), help_heading = PROOF)]
     pub at_least_version: Option<u64>,
-    /// The answer must hold everything that was committed before it was asked for: a round trip to the leader
+    /// Require all changes committed before the request. Costs a round trip to the leader
     #[arg(long, help_heading = PROOF)]
     pub linearizable: bool,
 }
 
-/// Keeps apart what is asked for from how fresh it must be.
 const PROOF: &str = "Freshness to prove (refused with exit code 9 where it cannot be)";
 
 impl Proof {
-    /// As messages carry it; `None` asks for no proof.
     pub(crate) fn demand(self) -> Option<Demand> {
         let Self { max_staleness, at_least_version, linearizable } = self;
         let is_asked = max_staleness.is_some() || at_least_version.is_some() || linearizable;
@@ -104,8 +101,7 @@ pub(crate) async fn get(client: &Client, get: Get, output: Output) -> Result<(),
     output.show(&document)
 }
 
-/// Follows until Ctrl-C, or for so many versions as were asked for. Whether anybody is there must show within the
-/// deadline; after that lost nodes are waited for.
+/// Streams until Ctrl-C or `--count`. Only the first connection must succeed within the deadline.
 pub(crate) async fn watch(
     client: &Client,
     watch: Watch,
@@ -150,18 +146,16 @@ pub(crate) async fn watch(
     Ok(())
 }
 
-/// `get`: in text the document alone, byte for byte.
+/// The text form is the bare document. Freshness fields are `None` for a version from the history.
 #[derive(Serialize)]
 pub(crate) struct Document {
     version: u64,
     digest: String,
-    /// Unix milliseconds. Absent for an old version: history does not age.
+    /// Unix milliseconds.
     fresh_as_of: Option<u64>,
-    /// Whose node answered. Absent for an old version.
     region: Option<String>,
     #[serde(serialize_with = "embedded")]
     document: Bytes,
-    /// What else the answer rests on. Absent for an old version.
     #[serde(flatten)]
     stamp: Option<Stamp>,
 }
@@ -173,7 +167,7 @@ struct Stamp {
     node: u64,
     /// Why newer versions may be missing; empty while the node hears from a leader.
     degraded: String,
-    /// For how long the node may have missed something. Absent: it has not heard from a leader since it started.
+    /// `None` if the node has not heard from a leader since it started.
     staleness_ms: Option<u64>,
 }
 
@@ -203,7 +197,7 @@ impl From<StoredRelease> for Document {
 }
 
 impl Document {
-    /// What to know about the node that answered, if it may have missed something.
+    /// A warning, if the responding node may be stale.
     pub(crate) fn note(&self) -> Option<String> {
         let Stamp { node, degraded, .. } = self.stamp.as_ref()?;
         let region = self.region.as_deref().unwrap_or_default();
@@ -243,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn get() {
+    fn get_matches_golden() {
         check(
             &Document::from(served("{\n  \"b\": 1.50\n}\n")),
             "{\n  \"b\": 1.50\n}\n",
@@ -257,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_be_old_is_noted() {
+    fn get_from_degraded_node_adds_note() {
         assert_eq!(Document::from(served("{ }")).note(), None);
         assert_eq!(Document::from(stored(41, "[ ]")).note(), None);
         let mut config = served("{ }");
@@ -269,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn watch() {
+    fn watch_matches_golden() {
         check(
             &watched(served("{ }")),
             "version 42 (statsig, 430 KB, 9f86d081884c), published 5s ago by alice: checkout on\n",

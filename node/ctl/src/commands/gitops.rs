@@ -1,5 +1,5 @@
-//! A cluster brought to what a directory of configs says: planned without leaving a trace, and applied only to the cluster
-//! that was planned for.
+//! `meridian plan`, `apply` and `drift`: compares a cluster with a directory of configs. Planning changes
+//! nothing, and a plan applies only to the cluster that it was made for.
 
 mod directory;
 mod report;
@@ -30,29 +30,29 @@ use crate::{exit, input};
 use directory::{ConfigFile, Directory};
 use report::{ChangedLimit, Drift, Drifted, Plan, PlannedRelease, Readers};
 
-/// Releases that an environment keeps, in which what the directory has is looked for.
+/// `drift` searches this many releases, which is all that an environment retains.
 const KEPT: u32 = 1_000;
 
 #[derive(Clone, Debug, Args)]
 pub struct PlanArgs {
     #[command(flatten)]
     pub configs: Configs,
-    /// Why, for the history of each environment
+    /// A message for the history
     #[arg(long, default_value = "", hide_default_value = true)]
     pub message: String,
 }
 
 #[derive(Clone, Debug, Args)]
 pub struct Apply {
-    /// The directory: PROJECT/ENVIRONMENT.json and so on
+    /// The directory of configs, as for `meridian plan`
     #[arg(value_name = "DIR", required_unless_present = "plan")]
     pub directory: Option<PathBuf>,
-    /// Do what was planned and nothing else: what `plan --output json` printed, or - for stdin
+    /// Apply exactly this output of `plan --output json`, or - for stdin
     #[arg(long, value_name = "FILE|-", conflicts_with_all = ["directory", "message"])]
     pub plan: Option<String>,
     #[command(flatten)]
     pub accepted: Accepted,
-    /// Why, for the history of each environment
+    /// A message for the history
     #[arg(long, default_value = "", hide_default_value = true)]
     pub message: String,
 }
@@ -101,7 +101,7 @@ pub(crate) async fn apply(client: &Client, args: Apply, output: Output) -> Resul
     let state = State::of(client).await?;
     state.must_be_as_planned(&plan)?;
     let Plan { message, mut changes, mut limits, .. } = plan;
-    // What an earlier attempt has done is left as it is.
+    // Skips changes that an earlier run has applied.
     changes.retain(|change| !state.has(change));
     let accepted = args.accepted.accept;
     if !accepted.contains(&Accept::Format) {
@@ -122,7 +122,7 @@ pub(crate) async fn apply(client: &Client, args: Apply, output: Output) -> Resul
     Ok(())
 }
 
-/// Refuses before anything is published, as the cluster would refuse one environment after the other.
+/// Checks all formats before the first publish, because the cluster would refuse only midway.
 fn must_keep_formats(state: &State, changes: &mut [PlannedRelease]) -> Result<(), Problem> {
     let changed = changes.iter_mut().filter_map(|change| {
         change.format_now = state.other_format(&change.name(), change.format);
@@ -139,15 +139,13 @@ fn must_keep_formats(state: &State, changes: &mut [PlannedRelease]) -> Result<()
     ))
 }
 
-/// What there is in the cluster.
 struct State {
     cluster_id: String,
-    /// Where nodes are.
     regions: Vec<String>,
     projects: BTreeSet<String>,
     /// By `project/environment`.
     environments: BTreeMap<String, Environment>,
-    /// Of projects that have one of their own.
+    /// The quotas of the projects that have one.
     limits: BTreeMap<String, Quota>,
 }
 
@@ -181,12 +179,12 @@ impl State {
         })
     }
 
-    /// What an environment has now; version 0 where there is nothing yet.
+    /// The newest release of an environment; version 0 if it has none.
     fn head(&self, name: &EnvironmentName) -> Environment {
         self.environments.get(&name.to_string()).cloned().unwrap_or_default()
     }
 
-    /// Those that are not as the directory says, and how many are.
+    /// Returns the quotas that differ from the directory, and the number that match.
     fn changed_limits(&self, limits: Vec<(String, Quota)>) -> (Vec<ChangedLimit>, usize) {
         let count = limits.len();
         let changed = limits.into_iter().filter_map(|(project, directory)| {
@@ -198,19 +196,19 @@ impl State {
         (changed, kept)
     }
 
-    /// Whether an environment is as it shall be.
+    /// Whether this change is already applied.
     fn has(&self, change: &PlannedRelease) -> bool {
         let head = self.environments.get(&change.name());
         head.is_some_and(|head| head.digest == change.digest && head.format() == change.format.into())
     }
 
-    /// The format of the newest version, where it is another one.
+    /// The current format, if it differs from this one.
     fn other_format(&self, name: &str, format: DocumentFormat) -> Option<String> {
         let head = self.environments.get(name).filter(|head| head.version > 0)?;
         (head.format() != format.into()).then(|| format_name(head.format).to_owned())
     }
 
-    /// Each thing is as it was planned for, or already as it shall be: then a plan is applied again.
+    /// Checks that each item is unchanged since the plan or already applied, which makes a second run safe.
     fn must_be_as_planned(&self, plan: &Plan) -> Result<(), Problem> {
         if self.cluster_id != plan.cluster_id {
             let message =
@@ -238,7 +236,7 @@ impl State {
     }
 }
 
-/// Looks at everything, and tells of every document that would be refused.
+/// Reports every invalid document, not only the first.
 async fn make_plan(client: &Client, directory: &Path, message: String, output: Output) -> Result<Plan, End> {
     let Directory { configs, limits } = directory::read(directory)?;
     let state = State::of(client).await?;
@@ -286,12 +284,12 @@ async fn plan_release(
         ..PublishRequest::default()
     };
     let is_there = state.environments.contains_key(&environment.to_string());
-    // The plan tells of a change of format.
+    // The plan reports a format change instead of failing on it.
     let warnings = match client.publish_accepting(dry_run, &[Accept::Format]).await {
         Ok(published) => {
             published.warnings.into_iter().map(|finding| FindingView::from(finding).text()).collect()
         }
-        // Documents are looked at first: this one is good, and its place will be made.
+        // Nodes validate first, so the document is valid. `apply` creates the environment.
         Err(Error::NotFound { .. }) if !is_there => Vec::new(),
         Err(error) => return Err(about(error)),
     };
@@ -326,7 +324,7 @@ async fn plan_release(
     })
 }
 
-/// Publishes one environment, and makes it first if need be.
+/// Publishes one change, and creates its project and environment if necessary.
 async fn publish(
     client: &Client,
     state: &State,
@@ -361,7 +359,7 @@ async fn publish(
     output.show(&Change::new(ChangeKind::Publish, &name, published))
 }
 
-/// Whoever made it: it is there. Another change of the same plan may have been first.
+/// Treats "exists" as success, because an earlier change of the plan may have created it.
 fn made<T>(answer: Result<T, Error>) -> Result<(), Problem> {
     match answer {
         Err(Error::Refused { reason, .. }) if reason == "exists" => Ok(()),

@@ -111,7 +111,6 @@ impl Release {
         format!("{}, {}, {}", self.format, size(self.size_bytes), short(&self.digest))
     }
 
-    /// Who published it when, and why.
     pub(super) fn line(&self, now_ms: u64) -> String {
         let Self { version, time_ms, author, .. } = self;
         let published = format!("{} by {}", age(now_ms, *time_ms), clean(author));
@@ -156,7 +155,7 @@ impl Diff {
         }
     }
 
-    /// Something worth saying where there is nothing to show.
+    /// Explains an empty diff.
     pub(crate) fn note(&self) -> Option<&'static str> {
         match (self.diff.is_empty(), self.identical) {
             (false, _) => None,
@@ -174,9 +173,9 @@ impl View for Diff {
     }
 }
 
-/// What changed in meaning from one document to another, each with its name. Empty where nothing did.
+/// Diffs two named documents, ignoring layout and key order.
 pub(crate) fn unified(from: (&str, &[u8]), to: (&str, &[u8])) -> String {
-    /// Long documents without a line in common take quadratic time: from here on the diff is correct, not minimal.
+    /// Unrelated documents take quadratic time. After the timeout the diff is correct but not minimal.
     const MINIMAL_WITHIN: Duration = Duration::from_secs(2);
     similar::TextDiff::configure()
         .timeout(MINIMAL_WITHIN)
@@ -218,7 +217,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn history() {
+    fn history_matches_golden() {
         check(
             &listed(vec![release(2, 1, "broke\n"), release(1, 0, "")]),
             "VERSION  PUBLISHED  AUTHOR  FORMAT   SIZE    DIGEST        MESSAGE\n\
@@ -229,7 +228,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn differences() {
+    fn diff_ignores_layout_and_key_order() {
         let between =
             |from, to| Diff::between(&"shop/live".parse().unwrap(), &stored(1, from), &stored(2, to));
         check(

@@ -21,7 +21,7 @@ mod tests {
     use crate::view::golden::{NOW_MS, check};
 
     #[test]
-    fn entries() {
+    fn journal_matches_golden() {
         let event = |sequence, age_ms, actor: &str, text: &str| admin::Event {
             sequence,
             time_ms: NOW_MS - age_ms,

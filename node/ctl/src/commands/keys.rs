@@ -25,16 +25,16 @@ use crate::view::{View, line, list};
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum KeyCommand {
-    /// Make a key. Its secret is printed once, alone on stdout: the cluster keeps only a hash
+    /// Create a key and print its secret once on stdout. The cluster stores only a hash
     #[command(after_help = examples!(
         "SDK_KEY=$(meridian key create shop/production --label web --expires 90d)",
         "meridian key create shop/production --label ios --import - < statsig-server-secret"
     ))]
     Create {
-        /// The environment it reads
+        /// The environment that the key reads
         #[arg(value_name = "PROJECT/ENV")]
         environment: EnvironmentName,
-        /// What you call it
+        /// A label that identifies the key in lists
         #[arg(long, default_value = "", hide_default_value = true)]
         label: String,
         #[command(flatten)]
@@ -45,27 +45,27 @@ pub enum KeyCommand {
     /// List keys, without their secrets
     #[command(after_help = examples!("meridian key list shop/production"))]
     List {
-        /// Only those of this environment
+        /// List only the keys of this environment
         #[arg(value_name = "PROJECT/ENV")]
         environment: Option<EnvironmentName>,
     },
-    /// End a key: SDKs that hold it are refused from then on, and their streams end
+    /// Revoke a key: nodes refuse it and close its streams
     #[command(after_help = examples!("meridian key revoke 9f86d081884c7d65"))]
     Revoke {
-        /// Its id, as `key list` shows it
+        /// The key's id, from `key list`
         id: Name,
         #[command(flatten)]
         repeat: Repeat,
     },
-    /// Make a new key in place of one, which stays valid for a while. Its secret is printed once, alone on stdout
+    /// Replace a key and print the new secret once on stdout. The old key stays valid during the overlap
     #[command(after_help = examples!(
         "SDK_KEY=$(meridian key rotate 9f86d081884c7d65 --overlap 24h)",
         "meridian key rotate 9f86d081884c7d65 --overlap 2w --expires 90d --import - < new-secret"
     ))]
     Rotate {
-        /// Id of the key that goes, as `key list` shows it
+        /// The old key's id, from `key list`
         id: Name,
-        /// How long the old one stays valid: give SDKs the new one meanwhile. At most 90d
+        /// How long the old key stays valid, at most 90d. Deploy the new one within this time
         #[arg(long, value_name = "TIME", default_value = "24h", value_parser = overlap)]
         overlap: Duration,
         #[command(flatten)]
@@ -77,10 +77,10 @@ pub enum KeyCommand {
 
 #[derive(Clone, Debug, Args)]
 pub struct Import {
-    /// Take this existing secret, or - to read it from stdin, where other users cannot see it
+    /// Use this existing secret. With - it is read from stdin, where other users cannot see it
     #[arg(long, value_name = "SECRET|-", value_parser = secret)]
     pub import: Option<Secret>,
-    /// Repeat an import whose outcome stayed unknown: give the id that was told, and the same secret
+    /// Retry an import whose outcome is unknown: pass the reported id and the same secret
     #[arg(long, value_name = "UUID", requires = "import")]
     pub request_id: Option<Uuid>,
 }
@@ -211,7 +211,7 @@ mod tests {
     const FACTS: &str = r#""id":"9f86d081884c7d65","prefix":"secret-A1","project":"shop","environment":"live","label":"web","created_at_ms":1727999940000"#;
 
     #[test]
-    fn keys() {
+    fn key_output_matches_golden() {
         check(
             &listed(vec![key(None), key(Some(NOW_MS + 90 * 86_400_000))]),
             "ID                PREFIX      ENVIRONMENT  LABEL  CREATED  EXPIRES\n\

@@ -20,41 +20,42 @@ use crate::view::{View, list};
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum MemberCommand {
-    /// List the members: who votes, who only learns, where each is reached
+    /// List the members with their roles and addresses
     #[command(after_help = examples!("meridian member list"))]
     List,
 
-    /// Let a node in as a learner, without a join token
+    /// Add a node as a learner, without a join token
     ///
-    /// The node must be running and reachable at this peer address (`listen.peer` of its configuration). It tells which
-    /// node it is and where it stands; it gets the log, serves reads, and has no vote until it is promoted.
+    /// The node must be running and reachable at this address (`listen.peer` in its configuration). It
+    /// reports its own id and region. A learner receives the log and serves reads, but has no vote until it
+    /// is promoted.
     #[command(after_help = examples!("meridian member add 10.1.0.9:7401"))]
     Add {
-        /// Where other nodes reach it: host:port of its peer listener
+        /// The host:port of the node's peer listener
         #[arg(value_name = "PEER_ADDRESS", value_parser = host_and_port)]
         peer_address: String,
         #[command(flatten)]
         caution: Caution,
     },
 
-    /// Give learners a vote; refused while one of them has not caught up
+    /// Promote learners to voters. They must have caught up
     ///
-    /// Name two at once where one alone would make the number of voters even.
+    /// Promote two at once to keep the number of voters odd.
     #[command(after_help = examples!("meridian member promote 4 5"))]
     Promote(Named),
 
-    /// Take voters their vote; they stay as learners and go on serving
+    /// Demote voters to learners, which keep serving reads
     #[command(after_help = examples!("meridian member demote 4 5"))]
     Demote(Named),
 
-    /// Take nodes out of the cluster for good
+    /// Remove nodes from the cluster permanently
     ///
-    /// A removed node stops by itself when it hears of it, and its id is not used again: to bring the machine back,
-    /// give it a new id and an empty data directory.
+    /// A removed node stops when it learns of its removal. Its id cannot be reused: to bring the machine
+    /// back, give it a new id and an empty data directory.
     #[command(after_help = examples!("meridian member remove 6", "meridian member remove 4 5 --dry-run"))]
     Remove(Named),
 
-    /// Give the vote of one node to a learner, in one step; the old one leaves the cluster for good
+    /// Promote a learner and permanently remove a voter, in one step
     #[command(after_help = examples!("meridian member replace 2 6"))]
     Replace {
         /// The voter that leaves
@@ -70,7 +71,7 @@ pub enum MemberCommand {
 
 #[derive(Clone, Debug, Args)]
 pub struct Named {
-    /// Their ids, as `member list` shows them
+    /// Node ids, from `member list`
     #[arg(value_name = "NODE", required = true, value_parser = node_id())]
     pub nodes: Vec<u64>,
     #[command(flatten)]
@@ -79,8 +80,8 @@ pub struct Named {
 
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct Caution {
-    /// Do it although a rule speaks against it: an even number of voters, a region with the majority of them, a
-    /// majority that would not answer. What was overridden is told
+    /// Allow an even number of voters, a majority in one region, or an unreachable majority. The output lists
+    /// each overridden rule
     #[arg(long)]
     pub force: bool,
     /// Check only, and change nothing
@@ -88,7 +89,7 @@ pub struct Caution {
     pub dry_run: bool,
 }
 
-/// Shape only: whether anybody answers there is found out by the cluster.
+/// Checks only the syntax. The cluster checks that the node is reachable.
 fn host_and_port(text: &str) -> Result<String, String> {
     let is_port = |port: &str| port.parse::<u16>().is_ok_and(|port| port > 0);
     let is_host = |host: &str| {
@@ -133,7 +134,7 @@ pub(crate) async fn run(client: &Client, command: MemberCommand, output: Output)
 
 #[derive(Serialize)]
 pub(crate) struct ChangedMembers {
-    /// What was done, for people.
+    /// The headline of the text form.
     #[serde(skip)]
     done: String,
     validate_only: bool,
@@ -170,7 +171,7 @@ mod tests {
     use crate::view::golden::check;
 
     #[test]
-    fn a_forced_change_says_what_it_overrode() {
+    fn member_change_forced_lists_overrides() {
         let node = admin::Node { id: 4, region: "a".into(), role: "voter".into(), ..Default::default() };
         let answer = || ChangeMembersResponse {
             members: vec![node.clone()],

@@ -22,20 +22,20 @@ use crate::view::{View, line, list};
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum OperatorCommand {
-    /// Give somebody a token of their own. It is printed once, alone on stdout: the cluster keeps only a hash
+    /// Create an operator and print the token once on stdout. The cluster stores only a hash
     ///
-    /// Nobody can give more than they have: neither a higher role, nor other projects, nor a longer time.
+    /// The new token cannot exceed your own in role, projects or lifetime.
     #[command(after_help = examples!(
         "meridian operator create ci --role publisher --project shop --expires 90d > token",
         "meridian operator create alice --role admin"
     ))]
     Create {
-        /// Who it is for: the audit names them so
+        /// The operator's name in the audit log
         name: String,
-        /// What they may do
+        /// The operator's role
         #[arg(long, value_enum)]
         role: Role,
-        /// Only in these projects; without it, in all of them and with the cluster itself
+        /// Restrict the token to these projects [default: all projects and the cluster itself]
         #[arg(long = "project", value_name = "PROJECT,…", value_delimiter = ',')]
         projects: Vec<Name>,
         #[command(flatten)]
@@ -44,23 +44,23 @@ pub enum OperatorCommand {
     /// List operators, without their tokens
     #[command(after_help = examples!("meridian operator list"))]
     List,
-    /// End a token
+    /// Revoke a token
     #[command(after_help = examples!("meridian operator revoke 9f86d081884c7d65"))]
     Revoke {
-        /// Its id, as `operator list` shows it
+        /// The token's id, from `operator list`
         id: Name,
         #[command(flatten)]
         repeat: Repeat,
     },
-    /// Make a new token in place of one, which stays valid for a while. It is printed once, alone on stdout
+    /// Replace a token and print the new one once on stdout. The old token stays valid during the overlap
     #[command(after_help = examples!(
         "MERIDIAN_TOKEN=$(meridian operator rotate)",
         "meridian operator rotate 9f86d081884c7d65 --overlap 10m --expires 90d > token"
     ))]
     Rotate {
-        /// Id of the token that goes, as `operator list` shows it; without it, the one that this command is given
+        /// The old token's id, from `operator list` [default: the current token]
         id: Option<Name>,
-        /// How long the old one stays valid. At most 90d
+        /// How long the old token stays valid, at most 90d
         #[arg(long, value_name = "TIME", default_value = "1h", value_parser = overlap)]
         overlap: Duration,
         #[command(flatten)]
@@ -70,13 +70,13 @@ pub enum OperatorCommand {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Role {
-    /// Look: configs, releases, status
+    /// Read configs, releases and status
     Reader,
-    /// And publish and roll back
+    /// Also publish and roll back
     Publisher,
-    /// And make environments, keys, limits and operators; without projects, run the cluster too
+    /// Also manage environments, keys, quotas and operators; without --project, the cluster too
     Admin,
-    /// Serve elsewhere what the cluster serves, and nothing else: for `meridian edge`
+    /// Only copy and serve configs, for `meridian edge`
     Edge,
 }
 
@@ -147,7 +147,7 @@ struct Operator {
     created_at_ms: u64,
     /// Absent: until it is revoked.
     expires_at_ms: Option<u64>,
-    /// It stands in the configuration of the node that answered.
+    /// Whether the token comes from the responding node's configuration.
     configured: bool,
 }
 
@@ -249,7 +249,7 @@ mod tests {
     const ROOT: &str = r#""id":"60303ae22b998861","name":"root\u001b","prefix":"","role":"admin","projects":[],"created_at_ms":0,"expires_at_ms":null,"configured":true"#;
 
     #[test]
-    fn operators() {
+    fn operator_output_matches_golden() {
         check(
             &listed(vec![root(), ci()]),
             "ID                NAME        PREFIX     ROLE       PROJECTS    CREATED     EXPIRES\n\
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn who_i_am() {
+    fn whoami_matches_golden() {
         check(
             &identity(ci()),
             "ci (token 9f86d081884c7d65): publisher of shop,web, expires in 2h\n",

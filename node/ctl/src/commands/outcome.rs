@@ -14,10 +14,10 @@ use crate::view::View;
 
 #[derive(Clone, Copy, Debug, Args)]
 pub struct OutcomeArgs {
-    /// The id that was told with "the outcome is unknown"
+    /// The request id from the error that reported an unknown outcome
     #[arg(value_name = "REQUEST_ID")]
     pub request_id: Uuid,
-    /// If nobody has decided it yet, decide now that it never will be done
+    /// If the change is undecided, make sure that it never commits
     #[arg(long)]
     pub settle: bool,
 }
@@ -95,7 +95,7 @@ mod tests {
     use crate::view::golden::{NOW_MS, check};
 
     #[test]
-    fn each_state_has_its_words_and_its_exit_code() {
+    fn outcome_states_match_golden_and_exit_code() {
         let id = "00000000-0000-0000-0000-000000000007";
         let shown = |answer: Answer, code: u8, text: &str, json: &str| {
             let outcome = Outcome::new(Uuid::from_u128(7), answer);

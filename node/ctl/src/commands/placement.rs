@@ -18,17 +18,17 @@ use crate::view::{View, line};
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum LeaderCommand {
-    /// Show who leads, since which term
+    /// Show the leader and its term
     #[command(after_help = examples!("meridian leader show"))]
     Show,
 
-    /// Let another voter lead; ends when it does
+    /// Transfer leadership to another voter, and wait until it leads
     ///
-    /// With a placement in force the leader goes back to a preferred region after a while: to keep a region free of
-    /// the leader, drain it, or change the placement.
+    /// If a placement is set, leadership later returns to a preferred region. To prevent that, drain the
+    /// region or change the placement.
     #[command(after_help = examples!("meridian leader transfer", "meridian leader transfer --to 3"))]
     Transfer {
-        /// Which voter [default: the one that the placement prefers]
+        /// The new leader [default: the voter that the placement prefers]
         #[arg(long, value_name = "NODE", value_parser = node_id())]
         to: Option<u64>,
     },
@@ -36,13 +36,14 @@ pub enum LeaderCommand {
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum PlacementCommand {
-    /// Show where the leader should be, and whether lost voters are replaced
+    /// Show the preferred regions for the leader, and whether lost voters are replaced
     #[command(after_help = examples!("meridian placement show"))]
     Show,
 
-    /// Say where the leader should be, and whether lost voters are replaced
+    /// Set the preferred regions for the leader, and whether lost voters are replaced
     ///
-    /// What is not named stays as it is. If somebody else changes the placement meanwhile, yours is refused.
+    /// Omitted settings keep their values. The change is refused if another operator changes the placement at
+    /// the same time.
     #[command(after_help = examples!(
         "meridian placement set us-east,eu-west,ap-south",
         "meridian placement set --repair-after 5m",
@@ -63,16 +64,16 @@ pub struct SetPlacement {
     /// Regions for the leader, most preferred first
     #[arg(value_name = "REGION,…", value_delimiter = ',', conflicts_with = "anywhere")]
     pub regions: Vec<Name>,
-    /// No preference: whoever is elected leads on
+    /// Let the leader be in any region
     #[arg(long)]
     pub anywhere: bool,
-    /// Replace a voter by a caught-up learner when it was unreachable for so long, e.g. 5m
+    /// Replace a voter with a caught-up learner after it is unreachable for this long, e.g. 5m
     #[arg(long, value_name = "TIME", value_parser = up_to_a_day, conflicts_with = "no_repair")]
     pub repair_after: Option<Duration>,
-    /// Leave lost voters alone, as it is from the start
+    /// Do not replace lost voters, as in a new cluster
     #[arg(long)]
     pub no_repair: bool,
-    /// Refuse unless the placement has this version; 0: unless it was never set [default: the one just read]
+    /// Require this placement version; 0 means never set [default: the current version]
     #[arg(long, value_name = "N")]
     pub expect_version: Option<u64>,
 }
@@ -102,8 +103,7 @@ pub(crate) async fn placement(client: &Client, command: PlacementCommand, output
     }
 }
 
-/// What is not named is taken from the placement in force, and the change is refused if that is no longer the one that
-/// was read.
+/// Fills omitted settings from the current placement. The version check catches concurrent changes.
 async fn set_placement(client: &Client, set: SetPlacement) -> Result<admin::Placement, Problem> {
     let SetPlacement { regions, anywhere, repair_after, no_repair, expect_version } = set;
     let current = client.placement().await?;
@@ -172,7 +172,7 @@ mod tests {
     use crate::view::golden::check;
 
     #[test]
-    fn placements() {
+    fn placement_matches_golden() {
         check(
             &Placement::default(),
             "no placement was set: the leader may be anywhere; lost voters are not replaced\n",
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader() {
+    fn leader_matches_golden() {
         let node = admin::Node {
             id: 2,
             region: "eu-west".into(),

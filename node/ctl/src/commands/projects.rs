@@ -18,10 +18,10 @@ use crate::view::{View, line};
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum ProjectCommand {
-    /// Make a project
+    /// Create a project
     #[command(after_help = examples!("meridian project create shop"))]
     Create {
-        /// Its name
+        /// The project's name
         name: Name,
         #[command(flatten)]
         repeat: Repeat,
@@ -33,10 +33,10 @@ pub enum ProjectCommand {
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum EnvCommand {
-    /// Make an environment in a project
+    /// Create an environment in a project
     #[command(after_help = examples!("meridian env create shop/production"))]
     Create {
-        /// Its name
+        /// The environment's name
         #[arg(value_name = "PROJECT/ENV")]
         environment: EnvironmentName,
         #[command(flatten)]
@@ -146,7 +146,7 @@ mod tests {
     use crate::view::golden::{NOW_MS, check};
 
     #[test]
-    fn projects() {
+    fn project_list_matches_golden() {
         let live = admin::Environment {
             name: "live".into(),
             created_at_ms: NOW_MS,
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_created() {
+    fn create_output_matches_golden() {
         let project = admin::Project { name: "shop".into(), created_at_ms: 7, environments: vec![] };
         check(
             &created_project(project),

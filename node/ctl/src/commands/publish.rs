@@ -22,19 +22,19 @@ use crate::view::View;
 
 #[derive(Clone, Debug, Args)]
 pub struct Publish {
-    /// Which environment
+    /// The environment
     #[arg(value_name = "PROJECT/ENV")]
     pub environment: EnvironmentName,
     /// The document, or - for stdin
     #[arg(value_name = "FILE|-")]
     pub file: String,
-    /// How the document is to be understood and checked
+    /// The document's format, which selects its validation rules
     #[arg(long, value_parser = crate::format::parser())]
     pub format: DocumentFormat,
-    /// Refuse unless this is the newest version; 0: unless nothing is published yet
+    /// Require this to be the newest version; 0 requires an empty environment
     #[arg(long, value_name = "N")]
     pub expect_version: Option<u64>,
-    /// Why, for the history
+    /// A message for the history
     #[arg(long, default_value = "", hide_default_value = true)]
     pub message: String,
     #[command(flatten)]
@@ -42,10 +42,10 @@ pub struct Publish {
     /// Check only, and change nothing
     #[arg(long, alias = "dry-run")]
     pub validate_only: bool,
-    /// The W3C trace that this is a part of; without one, it begins a new one
+    /// The W3C trace context to join [default: a new trace]
     #[arg(long, env = "TRACEPARENT", value_name = "CONTEXT")]
     pub traceparent: Option<String>,
-    /// Tell the id of the trace, under which a collector has the way of this through the cluster
+    /// Print the trace id, to find this publish in a tracing backend
     #[arg(long)]
     pub show_trace: bool,
     #[command(flatten)]
@@ -54,17 +54,17 @@ pub struct Publish {
 
 #[derive(Clone, Debug, Args)]
 pub struct Rollback {
-    /// Which environment
+    /// The environment
     #[arg(value_name = "PROJECT/ENV")]
     pub environment: EnvironmentName,
-    /// The version whose document comes back; without it, the newest that differs from what is published now and was not
-    /// rolled back itself
+    /// The version to restore [default: the newest that differs from the current document and was not rolled
+    /// back]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub to: Option<u64>,
-    /// Refuse unless this is the newest version
+    /// Require this to be the newest version
     #[arg(long, value_name = "N")]
     pub expect_version: Option<u64>,
-    /// Why, for the history
+    /// A message for the history
     #[arg(long, default_value = "", hide_default_value = true)]
     pub message: String,
     #[command(flatten)]
@@ -73,8 +73,8 @@ pub struct Rollback {
 
 #[derive(Clone, Debug, Args)]
 pub struct Accepted {
-    /// Do what is refused otherwise: `format` changes the format of an environment, so that clients which expect the old one
-    /// get no more updates
+    /// Allow a change that is refused by default. `format` changes an environment's format, which stops
+    /// updates for clients that expect the old one
     #[arg(long, value_name = "WHAT", value_parser = PossibleValuesParser::new(["format"]).map(|_| Accept::Format))]
     pub accept: Vec<Accept>,
 }
@@ -96,7 +96,7 @@ pub(crate) async fn publish(global: &Global, publish: Publish, output: Output) -
         request_id: repeat.id(),
     };
     let kind = if validate_only { ChangeKind::DryRun } else { ChangeKind::Publish };
-    // Also of one that fails: that is when somebody wants to look.
+    // Printed first, because the trace matters most when the publish fails.
     if publish.show_trace {
         output.note(&format!("trace {}", trace.id()));
     }
@@ -130,7 +130,6 @@ pub(crate) struct Change {
     revision: u64,
     validate_only: bool,
     warnings: Vec<FindingView>,
-    /// Under which a collector has the way of this through the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     trace_id: Option<String>,
 }
@@ -181,7 +180,7 @@ mod tests {
     use crate::view::golden::check;
 
     #[test]
-    fn changes() {
+    fn publish_and_rollback_match_golden() {
         let warning = Finding {
             path: "$.x".into(),
             rule: "statsig/odd".into(),

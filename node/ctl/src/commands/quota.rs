@@ -17,7 +17,7 @@ use crate::view::View;
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum QuotaCommand {
-    /// Give a project or a key a limit of its own, on each node, from now on
+    /// Set the quota of a project or a key. Each node enforces it separately
     #[command(after_help = examples!(
         "meridian limit set shop --rate 500 --burst 1000",
         "meridian limit set --key 9f86d081884c7d65 --rate 0.5 --burst 10"
@@ -28,19 +28,19 @@ pub enum QuotaCommand {
         /// Requests a second, on each node: 0.001 to 1000000
         #[arg(long, value_name = "N", value_parser = rate, allow_negative_numbers = true)]
         rate: f64,
-        /// How many may come at once: 1 to 1000000
+        /// Requests allowed in one burst: 1 to 1000000
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000), allow_negative_numbers = true)]
         burst: u32,
         #[command(flatten)]
         repeat: Repeat,
     },
-    /// Show the limits that projects and keys have of their own, and what counts for all others
+    /// Show the quotas of projects and keys, and the defaults
     #[command(after_help = examples!("meridian limit show", "meridian limit show shop"))]
     Show {
-        /// Only those of this project and its keys
+        /// Show only this project and its keys
         project: Option<Name>,
     },
-    /// Take a limit away: the common one counts again
+    /// Remove a quota, so that the default applies again
     #[command(after_help = examples!("meridian limit clear shop", "meridian limit clear --key 9f86d081884c7d65"))]
     Clear {
         #[command(flatten)]
@@ -82,23 +82,23 @@ pub(crate) async fn run(client: &Client, command: QuotaCommand, output: Output) 
 #[derive(Serialize)]
 pub(crate) struct Limits {
     limits: Vec<OwnLimit>,
-    /// What counts for everybody else on the node that answered.
+    /// The defaults of the responding node.
     common: Common,
 }
 
-/// What `limit set` and `limit clear` leave, and a line of `limit show`.
+/// The quota of one project or key.
 #[derive(Serialize)]
 pub(crate) struct OwnLimit {
-    /// Whose it is: one of the two.
+    /// Either `project` or `key` is set.
     project: Option<String>,
     key: Option<String>,
-    /// Of a key: `project/environment`.
+    /// A key's `project/environment`.
     environment: Option<String>,
-    /// Absent: the common limit counts.
+    /// `None` if the default quota applies.
     quota: Option<Quota>,
 }
 
-/// Absent: no limit.
+/// `None` means unlimited.
 #[derive(Serialize)]
 struct Common {
     total: Option<Quota>,
@@ -142,7 +142,7 @@ impl OwnLimit {
 }
 
 impl Limits {
-    /// Those of one project and its keys, or all; and what counts in common.
+    /// With `project`, keeps only the quotas of that project and its keys.
     pub(crate) fn of(answer: admin::ListLimitsResponse, project: Option<&str>) -> Self {
         let admin::ListLimitsResponse { limits, total, peer, project: of_project, key } = answer;
         let limits = limits.into_iter().map(OwnLimit::from);
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn limits() {
+    fn quota_list_matches_golden() {
         let answer = admin::ListLimitsResponse {
             limits: vec![of_shop(), of_key("shop/live"), of_key("web/live")],
             total: quota(50_000.0, 50_000),
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_of_its_own_and_none() {
+    fn quota_change_matches_golden() {
         check(
             &OwnLimit::from(of_shop()),
             "project shop: 500 requests a second, 1000 at once, on each node\n",

@@ -29,7 +29,7 @@ pub struct Slo {
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum SloCommand {
-    /// Print alert rules for Prometheus, for what this cluster promises
+    /// Print Prometheus alert rules for this cluster's objectives
     ///
     /// Each alert names its runbook. Print them again when `[slo]` in the configuration has changed.
     #[command(after_help = examples!(
@@ -37,7 +37,7 @@ pub enum SloCommand {
         "meridian slo rules --runbooks https://wiki.example/meridian"
     ))]
     Rules {
-        /// Where the runbooks are that alerts link to; in the repository they are in docs/operations/alerts
+        /// Base URL of the runbooks that the alerts link to
         #[arg(long, value_name = "URL", default_value = "docs/operations/alerts")]
         runbooks: String,
     },
@@ -56,7 +56,7 @@ pub(crate) async fn run(client: &Client, slo: Slo, output: Output) -> Result<(),
 pub(crate) struct ServiceLevels {
     cluster_id: String,
     answered_by: u64,
-    /// Did not answer: what they counted is not in here.
+    /// Nodes that did not respond. Their counts are missing.
     missing_nodes: Vec<u64>,
     objectives: Vec<Objective>,
     levels: Vec<Level>,
@@ -71,7 +71,7 @@ struct Objective {
     /// Share that must be good.
     target: f64,
     within_ms: Option<u64>,
-    /// What counts as good, for people.
+    /// Describes a good event.
     good: String,
 }
 
@@ -149,10 +149,10 @@ impl Level {
     }
 }
 
-/// Rounded down, so that only what is whole is called so.
+/// Rounds down, so that only a perfect ratio prints as 100 %.
 fn percent(ratio: f64) -> String {
     const PARTS: f64 = 1_000.0;
-    // What is 99.99 must not become 99.989 on the way through a binary fraction.
+    // The epsilon keeps floating-point error from turning 99.99 into 99.989.
     let percent = ((ratio * 100.0 + 1e-9) * PARTS).floor() / PARTS;
     format!("{percent} %")
 }
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn regions_stand_below_each_other() {
+    fn service_levels_match_golden() {
         check(
             &ServiceLevels::new(response(), false),
             "SLO    REGION  PROJECT  TARGET   GOOD      BUDGET LEFT  BURN 1H  6H  3D  ALERT\n\
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn almost_all_is_not_all() {
+    fn percent_rounds_down() {
         for (ratio, expected) in [(1.0, "100 %"), (0.999_999, "99.999 %"), (0.9999, "99.99 %"), (0.0, "0 %")]
         {
             assert_eq!(percent(ratio), expected);

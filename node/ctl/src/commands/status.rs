@@ -51,10 +51,10 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 #[derive(Clone, Debug, Args)]
 pub struct StatusArgs {
-    /// End with 10 when there are problems, for probes and scripts
+    /// Exit with 10 if there are problems, for probes and scripts
     #[arg(long)]
     pub check: bool,
-    /// Ask until it is so, and then show it; end with 11 when it does not come to it in time
+    /// Wait for this condition, then print the status. Exit with 11 on timeout
     #[arg(long, value_enum, value_name = "WHAT")]
     pub wait: Option<WaitFor>,
     /// How long to wait
@@ -64,7 +64,7 @@ pub struct StatusArgs {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum WaitFor {
-    /// No problems, and every node well or out of service on purpose
+    /// No problems, and every node healthy or deliberately drained
     Healthy,
 }
 
@@ -104,7 +104,6 @@ pub(crate) struct Status {
     cluster_id: String,
     answered_by: u64,
     nodes: Vec<Node>,
-    /// What to know first; empty when all is well.
     problems: Vec<String>,
     placement: Placement,
 }
@@ -131,23 +130,21 @@ pub(super) struct Node {
     state_digest: String,
     state_index: u64,
     software_version: String,
-    /// For how long it may have missed something, by its own stopwatch. Absent: it has not heard from a leader since it
-    /// started, or does not answer.
+    /// `None` if the node is unreachable or has not heard from a leader since it started.
     staleness_ms: Option<u64>,
-    /// `serving`, `draining` or `drained`. Absent: it does not answer.
+    /// `None` if the node is unreachable.
     service: Option<&'static str>,
     /// Config streams that are open on it.
     streams: u64,
     peer_address: String,
     /// A learner that asked for a vote and does not have it yet.
     wants_vote: bool,
-    /// How its readers fared. Absent: it does not answer.
+    /// Counts of good and failed reads; `None` if the node is unreachable.
     answers: Option<Answers>,
-    /// The drill that it takes part in.
     drill: Option<Drill>,
-    /// How its machine is. Absent: it does not answer, or is too old to tell.
+    /// The host's status; `None` if the node is unreachable or too old to report it.
     vitals: Option<Vitals>,
-    /// How far its clock is ahead of that of the node that answered, give or take half a round trip. Absent: not known.
+    /// The clock offset from the responding node, within half a round trip.
     clock_ahead_ms: Option<i64>,
 }
 
@@ -192,7 +189,7 @@ impl From<Message> for Node {
 }
 
 impl Status {
-    /// Nothing that somebody should look at: no problems, a leader, and every node well, or out of service on purpose.
+    /// Whether there is a leader and no problem, and each node is healthy or deliberately drained.
     pub(crate) fn is_well(&self) -> bool {
         let is_led = self.nodes.iter().any(|node| node.is_leader);
         let is_well = |node: &Node| node.healthy || node.is_out_of_service();
@@ -309,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn problems_stand_above_the_nodes() {
+    fn status_matches_golden() {
         let placement =
             admin::Placement { version: 3, regions: vec!["us-east".into()], repair_after_ms: None };
         check(
@@ -326,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_out_of_service_on_purpose_is_well() {
+    fn status_with_drained_node_is_healthy() {
         let drained =
             Message { healthy: false, is_leader: false, service: Service::Drained.into(), ..leader() };
         for (nodes, problems, well) in [
@@ -342,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn members() {
+    fn member_list_matches_golden() {
         let learner = Message {
             id: 6,
             region: "eu-west".into(),

@@ -1,4 +1,4 @@
-//! `meridian drill …`: which fault, for how long, and who watches meanwhile.
+//! The arguments of `meridian drill`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -11,52 +11,52 @@ use crate::names::{EnvironmentName, Name};
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum DrillCommand {
-    /// Let another voter lead, and see who notices
+    /// Transfer leadership and report client errors
     ///
-    /// With a placement in force the leader goes back by itself after a while.
+    /// If a placement is set, leadership later returns to a preferred region.
     #[command(after_help = examples!(
         "meridian drill leader-transfer --publish shop/drill",
         "meridian drill leader-transfer --to 3 --yes"
     ))]
     LeaderTransfer {
-        /// Which voter [default: the one that the placement prefers]
+        /// The new leader [default: the voter that the placement prefers]
         #[arg(long, value_name = "NODE", value_parser = node_id())]
         to: Option<u64>,
         #[command(flatten)]
         manner: Manner,
     },
 
-    /// Take a region out of service for a while, and see who notices
+    /// Drain a region temporarily and report client errors
     ///
-    /// Its nodes keep their votes. They are put back at the end, after Ctrl-C, and by the cluster itself if this command
-    /// is gone.
+    /// Its nodes keep their votes. The command undrains them at the end or on Ctrl-C. If the command dies,
+    /// the cluster undrains them.
     #[command(after_help = examples!("meridian drill region-drain us-east --for 60s --publish shop/drill"))]
     RegionDrain {
-        /// Which region
+        /// The region to drain
         region: Name,
-        /// How long it stays out, once it serves nobody any more
+        /// How long the region stays fully drained
         #[arg(long = "for", value_name = "TIME", default_value = "60s", value_parser = up_to_five_minutes)]
         lasts: Duration,
         #[command(flatten)]
         manner: Manner,
     },
 
-    /// Cut a node off from its peers for a while, and see who notices
+    /// Partition a node from its peers temporarily and report client errors
     ///
-    /// In the node's own transport: it neither speaks to them nor hears them, and serves its readers from what it holds. The
-    /// cut ends by itself within six seconds when this command is gone.
+    /// The node's own transport blocks peer traffic in both directions. The node keeps serving reads. If the
+    /// command dies, the partition ends within six seconds.
     #[command(after_help = examples!(
         "meridian drill peer-cut 2 --for 30s --publish shop/drill",
         "meridian drill peer-cut 2 --from eu-west"
     ))]
     PeerCut {
-        /// Which node
+        /// The node to partition
         #[arg(value_parser = node_id())]
         node: u64,
-        /// From whom: regions, or ids of nodes [default: everybody]
+        /// The regions or node ids to cut it off from [default: all peers]
         #[arg(long, value_name = "REGION|NODE,…", value_delimiter = ',')]
         from: Vec<Name>,
-        /// How long
+        /// How long the partition lasts
         #[arg(long = "for", value_name = "TIME", default_value = "30s", value_parser = up_to_five_minutes)]
         lasts: Duration,
         #[command(flatten)]
@@ -66,17 +66,16 @@ pub enum DrillCommand {
 
 #[derive(Clone, Debug, Args)]
 pub struct Manner {
-    /// Publish all the while to this environment, which must be empty or hold nothing but what drills published. Without
-    /// it nothing is said about publishing
+    /// Also test publishing, to this environment. It must be empty or hold only releases from drills
     #[arg(long, value_name = "PROJECT/ENV")]
     pub publish: Option<EnvironmentName>,
-    /// Read this environment in every region [default: the one that is published to, else the first with a release]
+    /// The environment to read in every region [default: that of --publish, or the first with a release]
     #[arg(long, value_name = "PROJECT/ENV")]
     pub read: Option<EnvironmentName>,
-    /// Do it although the cluster has problems, or little is left of its error budget
+    /// Start even if the cluster has problems or its error budget is low
     #[arg(long)]
     pub force: bool,
-    /// Begin without being asked again
+    /// Skip the confirmation prompt
     #[arg(long, short)]
     pub yes: bool,
     /// Write the report to this file, too, as JSON

@@ -1,28 +1,24 @@
-//! How much of the error budget readers have left: whether it is a good moment to make a fault on purpose.
-//!
-//! Of ten thousand answers one may fail. What the nodes count is taken together; each counts for 30 days at most, and no
-//! longer than its process runs.
+//! Decides whether enough of the read error budget is left for a drill. It sums the counts of all nodes,
+//! which cover at most 30 days.
 
 use meridian_client::proto::admin::{Answers, Node};
 
 use crate::text::span;
 
-/// One answer in so many may fail: 99.99 %.
+/// The objective is 99.99 %.
 const ANSWERS_PER_FAILURE: u64 = 10_000;
 
-/// With fewer answers one failure is more than a tenth of the budget, and says little. They are judged as if they were
-/// so many: a few failures pass, many do not.
+/// Smaller samples are judged as if they had this size, because a single failure would otherwise spend over a
+/// tenth of the budget.
 const ANSWERS_MIN: u64 = 100_000;
 
-/// With less than this left there is none to spare for a drill.
 const PERCENT_MIN: u64 = 25;
 
-/// What readers have left.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Budget {
     good: u64,
     failed: u64,
-    /// Of the node that remembers furthest back.
+    /// The longest window of any node.
     window_ms: u64,
 }
 
@@ -41,7 +37,7 @@ impl Budget {
         self.good.saturating_add(self.failed)
     }
 
-    /// What is left of it, rounded down; 0 also when it is overspent.
+    /// Rounds down, and returns 0 for an overspent budget.
     fn left_percent(&self) -> u64 {
         let spent = u128::from(self.failed) * u128::from(ANSWERS_PER_FAILURE) * 100;
         let spent = spent.div_ceil(self.answers().max(ANSWERS_MIN).into());
@@ -52,7 +48,6 @@ impl Budget {
         self.left_percent() < PERCENT_MIN
     }
 
-    /// One line for people.
     pub(super) fn text(&self) -> String {
         let Self { failed, window_ms, .. } = self;
         let counted =
@@ -74,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_drill_needs_a_quarter_of_the_budget() {
+    fn budget_below_quarter_is_low() {
         for (good, failed, is_low, says) in [
             (0, 0, false, "too few answers to tell; 0 of 0"),
             (99_000, 0, false, "too few"),
@@ -94,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn all_nodes_count_together() {
+    fn budget_sums_all_nodes() {
         let nodes = [node(5, 1, 10_000), Node::default(), node(7, 2, 90_000_000)];
         assert_eq!(Budget::of(&nodes), Budget { good: 12, failed: 3, window_ms: 90_000_000 });
     }

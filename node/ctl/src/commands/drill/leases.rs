@@ -1,7 +1,7 @@
-//! The part of each node in a drill, renewed for as long as this process lives.
+//! Holds a drill lease on each participating node while this process lives.
 //!
-//! Each node is asked itself, at the address that it tells its clients. One that refuses, or is not reached for as long as
-//! a lease lasts, ends the drill: nobody would know what becomes of it there.
+//! The command calls each node directly. A node that refuses, or is unreachable for a whole lease, ends the
+//! drill, because its state is then unknown.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,16 +18,14 @@ use super::report::Ending;
 use crate::error::Problem;
 use crate::text::millis;
 
-/// What a node does for a drill ends so long after it last heard of it.
+/// A node undoes its part this long after the last renewal.
 const LEASE: Duration = Duration::from_secs(6);
 
-/// Three tries in a lease, each with time to answer.
+/// Allows three attempts per lease.
 const RENEWED_EVERY: Duration = Duration::from_millis(1_500);
 
-/// For one node to answer.
 const DEADLINE: Duration = Duration::from_secs(2);
 
-/// All nodes that take part.
 pub(super) struct Leases {
     clients: BTreeMap<u64, Client>,
     message: HoldDrillRequest,
@@ -36,7 +34,7 @@ pub(super) struct Leases {
     stage: Mutex<Stage>,
 }
 
-/// What nodes were asked for last.
+/// The last request to the nodes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Nothing,
@@ -45,7 +43,6 @@ enum Stage {
 }
 
 impl Leases {
-    /// Asks nobody yet.
     pub(super) fn new(
         options: &Options,
         drill: Uuid,
@@ -69,7 +66,7 @@ impl Leases {
             undrain: plan.drained.clone(),
             ..HoldDrillRequest::default()
         };
-        // Only a cut names one node that is hurt.
+        // Only a partition needs a different request for one node.
         let cut = match &plan.fault {
             Fault::PeerCut { node, .. } => Some((*node, plan.cut_from.clone())),
             _ => None,
@@ -77,24 +74,23 @@ impl Leases {
         Ok(Self { clients, message, cut, stage: Mutex::new(Stage::Nothing) })
     }
 
-    /// Lets all nodes take part. The leader writes down who drills what.
+    /// Takes the leases. The leader records the drill in the journal.
     pub(super) async fn begin(&self) -> Result<(), Error> {
         self.enter(Stage::TakePart).await
     }
 
-    /// Cuts off whom the plan cuts off.
     pub(super) async fn cut(&self) -> Result<(), Error> {
         self.enter(Stage::Cut).await
     }
 
     async fn enter(&self, next: Stage) -> Result<(), Error> {
         let mut stage = self.stage.lock().await;
-        // Also if somebody refuses: then there is something to end.
+        // Set before the calls, because a partial success also leaves leases to end.
         *stage = next;
         self.ask(next, &self.message).await.into_values().collect()
     }
 
-    /// Renews them until one is lost: says which, and why.
+    /// Renews the leases until one is lost, and returns the reason.
     pub(super) async fn lost(&self) -> String {
         let mut renewed: BTreeMap<u64, Instant> = BTreeMap::new();
         loop {
@@ -114,7 +110,7 @@ impl Leases {
         }
     }
 
-    /// Ends the part of every node that can be reached; that of others ends by itself.
+    /// Ends the leases on all reachable nodes. The others expire.
     pub(super) async fn end(&self, ending: &Ending) {
         let stage = self.stage.lock().await;
         if *stage != Stage::Nothing {
@@ -139,7 +135,7 @@ impl Leases {
     }
 }
 
-/// Where clients reach a node, in its region. TLS is spoken there as this command was told to speak it.
+/// A node's client endpoint, with its region and this command's scheme.
 pub(super) fn endpoint(options: &Options, node: &Node) -> Result<Endpoint, Problem> {
     let Node { region, grpc_address, .. } = node;
     let wrong = |error| Problem::local(format!("node {} has no valid address: {error}", node.id));

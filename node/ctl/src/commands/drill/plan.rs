@@ -1,4 +1,5 @@
-//! What a drill does to whom, and whether the cluster can bear it now. Pure: decided on one look at the cluster.
+//! Decides which nodes a fault affects, and whether the cluster can tolerate it. A pure function of one
+//! status.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +9,6 @@ use meridian_client::proto::admin::{ClusterStatusResponse, Node};
 use crate::commands::placement::find_leader;
 use crate::text::{clean, id_list};
 
-/// The fault, as it was asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     LeaderTransfer { to: Option<u64> },
@@ -26,7 +26,7 @@ impl Fault {
     }
 }
 
-/// A fault that the cluster can bear.
+/// A fault that the cluster can tolerate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Plan {
     pub(super) fault: Fault,
@@ -37,12 +37,12 @@ pub(super) struct Plan {
     pub(super) drained: Vec<u64>,
     /// Members that one node is cut off from meanwhile.
     pub(super) cut_from: Vec<u64>,
-    /// Who has to take part: all voters, and whoever is hurt.
+    /// The participants: all voters and all affected nodes.
     pub(super) nodes: Vec<u64>,
 }
 
 impl Plan {
-    /// The error says what stands against it, which nothing overrides.
+    /// `--force` cannot override these errors.
     pub(super) fn new(fault: Fault, status: &ClusterStatusResponse) -> Result<Self, String> {
         let nodes = status.nodes.as_slice();
         let leader = find_leader(nodes).ok_or("no node leads")?.id;
@@ -83,8 +83,7 @@ impl Plan {
     }
 }
 
-/// Whether all is as well as it was: every node that was, and no problem that was not there before. Answers who leads; the
-/// error says what is missing.
+/// Checks that all previously healthy nodes are healthy and that no problem is new. Returns the leader.
 pub(super) fn is_well(before: &ClusterStatusResponse, now: &ClusterStatusResponse) -> Result<u64, String> {
     let was_fit: BTreeSet<u64> =
         before.nodes.iter().filter(|node| is_fit(node).is_ok()).map(|node| node.id).collect();
@@ -97,7 +96,7 @@ pub(super) fn is_well(before: &ClusterStatusResponse, now: &ClusterStatusRespons
     }
 }
 
-/// In service, well, and not in another drill.
+/// Checks that a node is serving, healthy and not in a drill.
 fn is_fit(node: &Node) -> Result<(), String> {
     let id = node.id;
     match (node.service(), &node.drill) {
@@ -128,7 +127,7 @@ fn in_region(nodes: &[Node], region: &str) -> Result<Vec<u64>, String> {
     Err(format!("no node is in region {region:?}; there are {}", known.join(", ")))
 }
 
-/// Whom these names mean: ids, or regions; everybody else where there are none.
+/// Resolves node ids and regions. An empty list means all other nodes.
 fn peers(nodes: &[Node], node: u64, from: &[String]) -> Result<Vec<u64>, String> {
     let is_member = |id: u64| nodes.iter().any(|node| node.id == id);
     if !is_member(node) {
@@ -184,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_hurts_whom_it_names() {
+    fn plan_selects_affected_nodes() {
         for (fault, drained, cut_from, nodes) in [
             (Fault::LeaderTransfer { to: None }, &[][..], &[][..], &[1, 2, 3, 4, 5][..]),
             (drain("a"), &[1, 2], &[], &[1, 2, 3, 4, 5]),
@@ -200,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_cluster_cannot_bear_is_refused() {
+    fn plan_intolerable_fault_is_refused() {
         let check = |fault: Fault, change: fn(&mut Vec<Node>), says: &str| {
             let mut status = cluster();
             change(&mut status.nodes);
@@ -222,14 +221,14 @@ mod tests {
         check(cut(1, &["9"]), |_| {}, "node 9 is not a member");
         check(cut(1, &["x"]), |_| {}, "no node is in region \"x\"");
         check(cut(5, &["c"]), |_| {}, "no peer to be cut off from");
-        // A learner that nobody touches may be ill.
+        // An unaffected learner may be unhealthy.
         let mut status = cluster();
         status.nodes[5].healthy = false;
         assert!(Plan::new(transfer(), &status).is_ok());
     }
 
     #[test]
-    fn well_is_as_well_as_before() {
+    fn recovery_compares_with_earlier_health() {
         let check = |change: fn(&mut ClusterStatusResponse), expected: Result<u64, &str>| {
             let mut before = cluster();
             before.problems = vec!["old".into()];

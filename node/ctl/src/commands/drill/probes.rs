@@ -1,8 +1,7 @@
-//! Applications while it is drilled: one in each region that reads, and one that publishes, through the client that
-//! everybody uses. What fails here is what somebody would have noticed.
+//! Probe clients for a drill: a reader in each region and one publisher. They use the normal client library,
+//! so applications would see the same failures.
 //!
-//! Reads begin at fixed times, whatever became of those before. Publishes follow one another, so that the longest time
-//! without one is known.
+//! Reads are open-loop. Publishes are sequential, which measures the longest gap between them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -25,19 +24,18 @@ use crate::text::millis;
 /// Starts the message of each release that a drill publishes, so that the next drill recognises it.
 pub(super) const CANARY: &str = "drill ";
 
-/// Of each region, and between two publishes.
+/// Applies to each region's reads, and to the pause between publishes.
 const EVERY: Duration = Duration::from_millis(200);
 
-/// An application does not wait longer for a config; that also bounds how many reads are under way.
+/// Also bounds the reads in flight.
 const READ_DEADLINE: Duration = Duration::from_secs(2);
 
-/// Several elections.
+/// Covers several elections.
 const PUBLISH_DEADLINE: Duration = Duration::from_secs(10);
 
-/// So many failed reads end a drill: one may be chance, and each is one too many.
+/// This many failed reads abort the drill. A single one may be chance.
 const FAILED_READS_MAX: u64 = 3;
 
-/// Where the drill is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Phase {
     Before,
@@ -46,14 +44,13 @@ pub(super) enum Phase {
     Over,
 }
 
-/// The applications. Dropping it ends them at once.
+/// Dropping it stops the probes at once.
 pub(super) struct Probes {
     phase: watch::Sender<Phase>,
     seen: Arc<Seen>,
     tasks: JoinSet<()>,
 }
 
-/// What they saw.
 struct Seen {
     counts: Mutex<Counts>,
     trouble: watch::Sender<Option<String>>,
@@ -99,22 +96,22 @@ impl Probes {
         Ok(Self { phase, seen, tasks })
     }
 
-    /// What begins from here on belongs to this phase.
+    /// Requests that start from now on count for this phase.
     pub(super) fn enter(&self, phase: Phase) {
         self.phase.send_replace(phase);
     }
 
-    /// Waits until applications fail more than can be borne.
+    /// Waits until failures require an abort, and returns the reason.
     pub(super) async fn trouble(&self) -> String {
         let mut trouble = self.seen.trouble.subscribe();
         match trouble.wait_for(Option::is_some).await.map(|trouble| trouble.clone()) {
             Ok(Some(why)) => why,
-            // They have ended: nothing fails any more.
+            // The probes have stopped.
             _ => std::future::pending().await,
         }
     }
 
-    /// For whoever looks on.
+    /// A progress line.
     pub(super) fn so_far(&self) -> String {
         let counts = self.seen.counts();
         let reads: u64 = counts.reads.values().map(|reads| reads.good + reads.failed).sum();
@@ -127,7 +124,7 @@ impl Probes {
         }
     }
 
-    /// Lets them finish what they have begun. Answers with what they saw.
+    /// Waits for the requests in flight and returns the results.
     pub(super) async fn end(self) -> Observed {
         self.enter(Phase::Over);
         self.tasks.join_all().await;
@@ -233,7 +230,6 @@ async fn keep_publishing(
     }
 }
 
-/// What a drill publishes, which the next one knows by its message.
 pub(super) fn canary(environment: &EnvironmentName, drill: &str, number: u64) -> PublishRequest {
     let document = serde_json::json!({ "drill": drill, "publish": number }).to_string();
     PublishRequest {

@@ -1,4 +1,4 @@
-//! What became of a drill.
+//! The report of a drill.
 
 use std::fmt;
 use std::io::{self, Write};
@@ -9,8 +9,8 @@ use crate::table::{Column, write_table};
 use crate::text::{clean, span};
 use crate::view::View;
 
-/// Longest time without a publish that a drill may cost: an election whose first round fails, on the slowest clocks that
-/// nodes can be given, and the client's way to the new leader.
+/// The longest acceptable gap between publishes. It covers an election with a failed first round at the
+/// slowest timing, and the client's move to the new leader.
 const GAP_MAX_MS: u64 = 5_000;
 
 #[derive(Serialize)]
@@ -23,13 +23,13 @@ pub(crate) struct DrillReport {
     pub(crate) ending: Ending,
     pub(crate) leader_before: u64,
     pub(crate) leader_after: Option<u64>,
-    /// From the moment on at which it was undone.
+    /// Measured from the start of healing.
     pub(crate) well_after_ms: Option<u64>,
-    /// What was missing when nobody waited any longer.
+    /// The remaining problem, if recovery timed out.
     pub(crate) not_well: Option<String>,
-    /// As it was before.
+    /// The error budget before the drill.
     pub(crate) budget: String,
-    /// What spoke against it, and was overridden.
+    /// The objections that `--force` overrode.
     pub(crate) overridden: Vec<String>,
     /// See [`DrillReport::judged`].
     pub(crate) broken: Vec<String>,
@@ -37,7 +37,6 @@ pub(crate) struct DrillReport {
     pub(crate) observed: Observed,
 }
 
-/// How the fault ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Ending {
@@ -54,11 +53,11 @@ impl fmt::Display for Ending {
     }
 }
 
-/// What applications saw.
+/// The results of the probes.
 #[derive(Default, Serialize)]
 pub(crate) struct Observed {
     pub(crate) reads: Vec<Reads>,
-    /// Absent: nobody published.
+    /// `None` without `--publish`.
     pub(crate) publishes: Option<Publishes>,
 }
 
@@ -74,14 +73,13 @@ pub(crate) struct Reads {
     pub(crate) last_failure: Option<String>,
 }
 
-/// All publishes.
 #[derive(Serialize)]
 pub(crate) struct Publishes {
     pub(crate) environment: String,
     pub(crate) good: u64,
     pub(crate) failed: u64,
     pub(crate) slowest_ms: u64,
-    /// From one that was acknowledged to the next.
+    /// The longest time between two acknowledged publishes.
     pub(crate) longest_gap_ms: u64,
     pub(crate) last_failure: Option<String>,
 }
@@ -93,12 +91,12 @@ impl Publishes {
 }
 
 impl DrillReport {
-    /// With the promises that were not kept; none when nobody noticed anything.
+    /// Fills `broken` with the violated objectives.
     pub(crate) fn judged(self) -> Self {
         Self { broken: self.judge(), ..self }
     }
 
-    /// Whether it was seen to its end, and nobody noticed.
+    /// Whether the drill ran to its end without a violation.
     pub(crate) fn is_kept(&self) -> bool {
         self.broken.is_empty() && self.ending == Ending::AsPlanned
     }
@@ -201,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_drill_that_nobody_noticed() {
+    fn drill_report_matches_golden() {
         check(
             &report().judged(),
             "KEPT: no client noticed\n\
@@ -217,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn what_ended_early_proves_nothing() {
+    fn drill_aborted_has_no_verdict() {
         let report = DrillReport { ending: Ending::Aborted("interrupted".into()), ..report() }.judged();
         assert!(report.broken.is_empty() && !report.is_kept());
         let text = written(&report, OutputFormat::Text);
@@ -225,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn each_broken_promise_is_named() {
+    fn drill_report_names_each_violation() {
         let check = |change: fn(&mut DrillReport), expected: Option<&str>| {
             let mut report = report();
             change(&mut report);

@@ -1,11 +1,11 @@
-//! A document inside a line of JSON: the same tokens, without the layout around them.
+//! Embeds a document in a line of JSON.
 
 use bytes::Bytes;
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 
-/// Serializes a document as the JSON it is. Numbers keep their spelling and keys their order. What is not JSON becomes
-/// a string, so that the line around it stays readable.
+/// Serializes a document without its white space. Numbers keep their spelling and keys their order. Invalid
+/// JSON becomes a string, so that the line stays valid.
 pub(super) fn embedded<S: Serializer>(document: &Bytes, serializer: S) -> Result<S::Ok, S::Error> {
     let parsed = serde_json::from_slice::<&RawValue>(document);
     match parsed.and_then(|json| RawValue::from_string(without_layout(json.get()))) {
@@ -42,14 +42,14 @@ mod tests {
     }
 
     #[test]
-    fn a_document_keeps_its_tokens_and_loses_its_layout() {
+    fn embedded_json_drops_only_white_space() {
         check(b"{\n  \"b\" : [ 1.10, 1e400 ],\r\n\t\"a\": null }\n", r#"{"b":[1.10,1e400],"a":null}"#);
         check(br#" { "a \" b" : " \\" , "c" : "  \\\" d" } "#, r#"{"a \" b":" \\","c":"  \\\" d"}"#);
         check(b"123456789012345678901234567890", "123456789012345678901234567890");
     }
 
     #[test]
-    fn what_is_not_json_is_a_string() {
+    fn embedded_non_json_becomes_string() {
         check(b"a: 1\n", r#""a: 1\n""#);
         check(b"\xff", "\"\u{fffd}\"");
         check(b"", "\"\"");

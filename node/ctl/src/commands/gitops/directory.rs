@@ -7,8 +7,8 @@
 //! configs/shop/project.toml               what the project may ask for
 //! ```
 //!
-//! Files beside the projects, names that begin with a dot, and Markdown are left alone. Anything else is refused: a name
-//! that is misspelt would be a config that never arrives.
+//! Top-level files, dotfiles and Markdown are ignored. Any other file is an error, because a config with a
+//! misspelt name would silently never be published.
 
 use std::fs::{self, DirEntry};
 use std::io;
@@ -21,7 +21,7 @@ use crate::error::Problem;
 use crate::format::{DocumentFormat, file_endings};
 use crate::names::{EnvironmentName, NameError};
 
-/// All that a directory says, by name; something at least.
+/// The contents of a directory, sorted by name and never empty.
 #[derive(Debug)]
 pub(crate) struct Directory {
     pub(crate) configs: Vec<ConfigFile>,
@@ -29,7 +29,6 @@ pub(crate) struct Directory {
     pub(crate) limits: Vec<(String, Quota)>,
 }
 
-/// What an environment is to serve, and where that stands.
 #[derive(Debug)]
 pub(crate) struct ConfigFile {
     pub(crate) environment: EnvironmentName,
@@ -37,7 +36,6 @@ pub(crate) struct ConfigFile {
     pub(crate) path: PathBuf,
 }
 
-/// `project.toml`
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Project {
@@ -46,7 +44,7 @@ struct Project {
 
 const PROJECT: &str = "project.toml";
 
-/// Reads names and limits; the configs themselves are left where they are.
+/// Reads file names and quotas, but not the documents.
 pub(crate) fn read(directory: &Path) -> Result<Directory, Problem> {
     let (mut configs, mut limits) = (Vec::new(), Vec::new());
     for project in entries(directory)?.into_iter().filter(|entry| entry.path().is_dir()) {
@@ -113,7 +111,6 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    /// What is found where these files are.
     fn found(files: &[&str]) -> Result<Vec<String>, String> {
         let directory = tempfile::tempdir().unwrap();
         for file in files {
@@ -127,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_says_where_a_config_belongs() {
+    fn directory_maps_paths_to_environments() {
         let files = [
             "shop/production.json",
             "shop/eu.west.statsig.json",
@@ -143,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_never_arrive_is_refused() {
+    fn directory_unrecognised_file_is_refused() {
         for (files, told) in [
             (&["shop/production.jsn"][..], "name it ENVIRONMENT.json"),
             (&["shop/production.yaml"], "is not a config"),
@@ -160,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_project_may_have_a_limit() {
+    fn directory_reads_project_quota() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("shop").join(PROJECT);
         fs::create_dir(directory.path().join("shop")).unwrap();

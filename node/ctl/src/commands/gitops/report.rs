@@ -1,4 +1,4 @@
-//! What a directory of configs would change, and what was changed without it.
+//! The output of `plan` and `drift`.
 
 use std::io::{self, Write};
 
@@ -13,34 +13,34 @@ use crate::names::EnvironmentName;
 use crate::text::clean;
 use crate::view::View;
 
-/// `plan`; its JSON form is also what `apply --plan` reads, with all that it will publish.
+/// The JSON form is also the input of `apply --plan`, so it includes the documents.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Plan {
     pub(crate) cluster_id: String,
-    /// Why, for the history of each environment.
+    /// The message for each new release.
     pub(crate) message: String,
     pub(crate) changes: Vec<PlannedRelease>,
     pub(crate) limits: Vec<ChangedLimit>,
-    /// Environments and limits that are as the directory says.
+    /// The number of environments and quotas that match the directory.
     pub(crate) unchanged: usize,
 }
 
-/// One environment that is not as the directory says.
+/// An environment that differs from the directory.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct PlannedRelease {
     pub(crate) project: String,
     pub(crate) environment: String,
-    /// The newest version when the plan was made, 0 before the first. Nothing is published on top of another.
+    /// The newest version at planning time, or 0. The release is published only on top of it.
     pub(crate) expect_version: u64,
     #[serde(with = "crate::format")]
     pub(crate) format: DocumentFormat,
-    /// That of the newest version, where it is another one. Plans of earlier versions do not say it.
+    /// The current format, if it changes. Plans from older versions lack this field.
     #[serde(default)]
     pub(crate) format_now: Option<String>,
     /// SHA-256 of the document.
     pub(crate) digest: String,
     pub(crate) document: String,
-    /// Under which it is published, however often the plan is applied.
+    /// Makes a repeated `apply` publish only once.
     pub(crate) request_id: String,
     pub(crate) readers: Readers,
     /// Unified; empty where only the layout or the order of keys differ, or nothing but the format.
@@ -48,11 +48,11 @@ pub(crate) struct PlannedRelease {
     pub(crate) warnings: Vec<String>,
 }
 
-/// A project whose limit is not as the directory says.
+/// A project whose quota differs from the directory.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ChangedLimit {
     pub(crate) project: String,
-    /// In the cluster. Null: the common limit counts.
+    /// `None` if the default quota applies.
     pub(crate) now: Option<Quota>,
     pub(crate) directory: Quota,
 }
@@ -64,7 +64,7 @@ impl ChangedLimit {
     }
 }
 
-/// Who gets a release at once.
+/// The reach of a release.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Readers {
     pub(crate) regions: Vec<String>,
@@ -72,12 +72,10 @@ pub(crate) struct Readers {
 }
 
 impl PlannedRelease {
-    /// `PROJECT/ENV`
     pub(crate) fn name(&self) -> String {
         format!("{}/{}", self.project, self.environment)
     }
 
-    /// What happens to the format, if it changes.
     pub(crate) fn format_change(&self) -> Option<String> {
         self.format_now.as_ref().map(|now| format!("format: {now}, becomes {}", self.format))
     }
@@ -124,7 +122,6 @@ impl View for Plan {
 
 #[derive(Serialize)]
 pub(crate) struct Drift {
-    /// Environments that are not as the directory says.
     pub(crate) environments: Vec<Drifted>,
     pub(crate) limits: Vec<ChangedLimit>,
     pub(crate) unchanged: usize,
@@ -134,9 +131,9 @@ pub(crate) struct Drift {
 pub(crate) struct Drifted {
     project: String,
     environment: String,
-    /// The newest version that is what the directory says; null if none is.
+    /// The newest version that matches the directory, if any.
     directory_version: Option<u64>,
-    /// What was published since, newest first.
+    /// The later releases, newest first.
     since: Vec<Release>,
 }
 
@@ -147,7 +144,7 @@ impl Drift {
 }
 
 impl Drifted {
-    /// Holds the history of an environment, newest first, against what the directory has.
+    /// Finds the directory's document in a history that is sorted newest first.
     pub(crate) fn new(
         named: &EnvironmentName,
         digest: &str,
@@ -200,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_is_for_people_and_for_apply() {
+    fn plan_matches_golden_and_round_trips() {
         let change =
             |environment: &str, expect_version, format_now: Option<&str>, diff: &str| PlannedRelease {
                 project: "shop".into(),
@@ -262,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn drift_is_what_came_after_the_directory() {
+    fn drift_lists_later_releases() {
         let release = |version, digest: &str| config::Release {
             version,
             digest: digest.into(),

@@ -1,8 +1,8 @@
-//! Alert rules for Prometheus, for what a cluster promises. As text they are YAML, which JSON is as well.
+//! Prometheus alert rules for a cluster's objectives. The text form is YAML.
 //!
-//! An objective is at risk when errors come so much faster than allowed that its budget of 30 days is soon gone: looked at
-//! over a long window, so that a hiccup wakes nobody, and over a short one, so that the alert ends when the errors do. Nodes
-//! judge themselves in the same way.
+//! These are multi-window burn rate alerts on a 30-day error budget. The long window filters out short
+//! spikes, and the short window ends the alert when the errors stop. Nodes apply the same rules to
+//! themselves.
 
 use std::io::{self, Write};
 
@@ -11,7 +11,6 @@ use serde::Serialize;
 
 use crate::view::View;
 
-/// How much faster than allowed, in a long and a short window, and whom that wakes.
 const PACES: [Pace; 3] = [
     Pace { factor: 14.4, long: "1h", short: "5m", severity: PAGE },
     Pace { factor: 6.0, long: "6h", short: "30m", severity: PAGE },
@@ -21,7 +20,7 @@ const PACES: [Pace; 3] = [
 const PAGE: &str = "page";
 const TICKET: &str = "ticket";
 
-/// Fewer errors in the long window wake nobody: of few answers a single one is a large share.
+/// Prevents alerts at low traffic, where a single error is a large share.
 const FEWEST_ERRORS: u32 = 10;
 
 struct Pace {
@@ -31,7 +30,7 @@ struct Pace {
     severity: &'static str,
 }
 
-/// The alert of each objective, and what it says. The names are those of the runbooks.
+/// Each objective with its alert name and summary. The alert name is also the runbook's name.
 const PROMISES: [(&str, &str, &str); 6] = [
     ("reads", "MeridianReadsFail", "answers to readers fail"),
     ("latency", "MeridianReadsSlow", "reads are answered late"),
@@ -81,7 +80,7 @@ struct Annotations {
 }
 
 impl Rules {
-    /// `runbooks`: where the pages are that alerts link to.
+    /// `runbooks` is the base URL for the alerts' links.
     pub(crate) fn new(objectives: &[Objective], runbooks: &str) -> Self {
         let runbooks = runbooks.trim_end_matches('/');
         let promises = objectives.iter().flat_map(|objective| {
@@ -102,9 +101,9 @@ impl Rules {
 
 /// Aggregates a metric by cluster and by the labels that nodes give it.
 ///
-/// All other labels are those of the targets, such as `zone`, and may differ within a cluster. If a target has a label of the
-/// same name, Prometheus renames that of the metric to `exported_…`. Only `meridian_build_info` has the id of the cluster;
-/// without that metric all nodes count as one cluster.
+/// Target labels such as `zone` are dropped, because they may differ within a cluster. If a target has a
+/// label of the same name, Prometheus renames the metric's to `exported_…`. Only `meridian_build_info` has
+/// the cluster id; without that metric all nodes count as one cluster.
 fn aggregate(function: &str, labels: &[&str], metric: &str) -> String {
     let named = format!(
         "{metric}\n    * on (job, instance, pod) group_left (cluster_id)\n    max by (job, instance, pod, cluster_id) \
@@ -117,7 +116,7 @@ fn aggregate(function: &str, labels: &[&str], metric: &str) -> String {
     format!("{function} by ({by}) (\n  {renamed}\n)")
 }
 
-/// What the alerts compare, for all objectives at once.
+/// The recording rules that the alerts of all objectives use.
 fn shares() -> impl Iterator<Item = Rule> {
     const EVENTS: &str = "meridian_slo_events_total";
     let sum = |metric: String| aggregate("sum", &["slo", "region"], &metric);
@@ -136,7 +135,7 @@ fn shares() -> impl Iterator<Item = Rule> {
     shares.into_iter().chain(errors)
 }
 
-/// One alert for whom to wake, and one for whom not to.
+/// The page and the ticket alert of one objective.
 fn promise(
     slo: &str,
     alert: &'static str,
@@ -168,7 +167,7 @@ fn promise(
     rules.into_iter()
 }
 
-/// What no objective shows in time.
+/// Alerts on cluster health, which the objectives would reveal too late.
 fn cluster(runbooks: &str) -> Vec<Rule> {
     const VOTERS: &str = "meridian:follower_answers:max{role=\"voter\"}";
     // More than one node may have led within a scrape: each follower counts once.
@@ -189,7 +188,7 @@ fn cluster(runbooks: &str) -> Vec<Rule> {
         record("meridian:follower_answers:max", followers("meridian_raft_follower_answers")),
         record("meridian:follower_lag_entries:max", followers("meridian_raft_follower_lag_entries")),
         record("meridian:voters_silent:count", format!("sum by (cluster_id, role) ({VOTERS} == bool 0)")),
-        // As many of those who do not lead may be silent.
+        // The number of followers that can fail without losing the quorum.
         record("meridian:voters_spare:count", format!("floor(count by (cluster_id, role) ({VOTERS}) / 2)")),
         alert(
             "MeridianNoLeader",
@@ -241,7 +240,7 @@ impl View for Rules {
                         }
                         writeln!(to, "        labels:\n          severity: {}", labels.severity)?;
                         writeln!(to, "        annotations:")?;
-                        // As in JSON: whatever is in it.
+                        // A JSON string is valid YAML for any content.
                         writeln!(to, "          summary: {}", serde_json::to_string(&annotations.summary)?)?;
                         writeln!(
                             to,
@@ -287,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn each_alert_has_its_runbook_and_each_runbook_its_alert() {
+    fn alerts_match_runbooks() {
         let rules = rules();
         let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/operations/alerts");
         let pages = std::fs::read_dir(&directory).unwrap().map(|page| page.unwrap().file_name());
@@ -300,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn an_alert_looks_at_two_windows_and_a_few_errors() {
+    fn alert_uses_two_windows_and_minimum_errors() {
         let rules = rules();
         let reads = alerts(&rules)[0];
         assert_eq!(

@@ -8,9 +8,9 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::Error;
 use crate::backoff::Backoff;
-use crate::limit::Pause;
+use crate::backpressure::Pause;
 use crate::peer::Peer;
-use crate::verdict::Verdict;
+use crate::retry_policy::Verdict;
 
 /// No attempt starts with less time left, because its outcome would probably be unknown.
 const LEAST_ATTEMPT: Duration = Duration::from_millis(50);

@@ -14,14 +14,14 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::Error;
 use crate::attempts::Call;
+use crate::backpressure::{Gate, Limited, Pause, Scope};
 use crate::budget::Budget;
-use crate::limit::{Gate, Limited, Pause, Scope};
-use crate::line::{Line, Messages};
+use crate::handshake_error::Refusal;
 use crate::patch;
 use crate::peer::{Connection, Peer};
 use crate::pool::Pool;
-use crate::refusal::Refusal;
-use crate::verdict::{Verdict, judge};
+use crate::retry_policy::{Verdict, judge};
+use crate::stubs::{Line, Messages};
 
 /// The node's timeout ends this long after the client's, so that the two never race.
 const NODE_SLACK: Duration = Duration::from_millis(100);

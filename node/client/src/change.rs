@@ -7,7 +7,7 @@ use crate::attempts::Call;
 use crate::call::{Answer, Ask, Caller, Question, answer, question};
 use crate::peer::Peer;
 use crate::pool::Rotation;
-use crate::verdict::Verdict;
+use crate::retry_policy::Verdict;
 
 /// Leader hints followed without a pause. Two nodes may name each other while leadership moves.
 const HINTS_IN_A_ROW: u32 = 2;

@@ -9,13 +9,13 @@ use meridian_proto::config::{GetConfigRequest, GetConfigResponse};
 use tokio::time::Instant;
 use tonic::metadata::{Ascii, MetadataValue};
 
+use crate::backpressure::Gate;
 use crate::budget::Budget;
 use crate::call::{Caller, Tally};
 use crate::health::Circuit;
-use crate::limit::Gate;
-use crate::line::Line;
 use crate::pool::Pool;
 use crate::read::Manner;
+use crate::stubs::Line;
 use crate::{Endpoint, Error, Fetched, Options, Secret, Upstream, Watch};
 
 /// A client of one cluster. Clones are cheap, and share connections and node health.

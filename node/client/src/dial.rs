@@ -25,7 +25,7 @@ use turmoil::net::TcpStream;
 
 use crate::Endpoint;
 use crate::endpoint::Scheme;
-use crate::refusal::Refusal;
+use crate::handshake_error::Refusal;
 use crate::tls::{self, Ready};
 
 /// Covers TCP and TLS across the world (a third of a second each), or one lost SYN (one second).

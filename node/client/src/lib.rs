@@ -101,45 +101,40 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
-mod access;
-mod answer;
+mod admin;
 mod attempts;
 mod backoff;
-mod backup;
+mod backpressure;
 mod budget;
 pub mod bundle;
 mod cache;
 mod call;
-mod catalog;
 mod change;
 mod client;
-mod cluster;
 mod dial;
 mod endpoint;
 mod error;
-mod events;
+mod handshake_error;
 mod health;
 mod latency;
-mod limit;
-mod line;
 mod metadata;
 mod options;
 mod patch;
 mod peer;
 mod pool;
-mod quota;
 mod read;
 mod reader;
-mod refusal;
+mod resolved_endpoint;
 mod resolver;
+mod response;
+mod retry_policy;
 mod secret;
-mod site;
 mod stream;
+mod stubs;
 pub mod subscription;
 mod sync;
 pub mod tls;
 mod upstream;
-mod verdict;
 mod watch;
 
 /// Whether this bug is planted, to see whether a simulation notices.
@@ -150,19 +145,19 @@ fn planted(bug: &str) -> bool {
 
 // New public structs and enums are `#[non_exhaustive]`. Released ones never change, because applications
 // construct and match them, as `tests/released.rs` does.
-pub use answer::{Answer, Config, Fetched, Outcome, Published, StoredRelease};
-pub use backup::Backup;
-pub use catalog::Accept;
+pub use admin::backup::Backup;
+pub use admin::catalog::Accept;
+pub use admin::events::LiveEvents;
 pub use client::{Client, Counts, NodeHealth};
 pub use dial::Keepalive;
 pub use endpoint::{Endpoint, EndpointError};
 pub use error::Error;
-pub use events::LiveEvents;
 pub use health::Circuit;
 pub use meridian_proto as proto;
 pub use options::Options;
 pub use reader::Reader;
 pub use resolver::Resolver;
+pub use response::{Answer, Config, Fetched, Outcome, Published, StoredRelease};
 pub use secret::Secret;
 pub use subscription::Subscription;
 pub use tls::Tls;

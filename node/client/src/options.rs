@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::dial::{Dialer, Keepalive};
 use crate::endpoint::Scheme;
-use crate::refusal::Refusal;
+use crate::handshake_error::Refusal;
 use crate::{Endpoint, Error, Resolver, Secret, Tls};
 
 /// How to reach a cluster. Start from [`Options::new`] and change what differs.

@@ -7,7 +7,7 @@ use meridian_proto::config::Release;
 use sha2::{Digest as _, Sha256};
 use zstd::zstd_safe::{DCtx, get_error_name};
 
-use crate::line::MESSAGE_BYTES;
+use crate::stubs::MESSAGE_BYTES;
 
 /// After this error the client fetches the whole document.
 #[derive(Debug, thiserror::Error)]

@@ -12,13 +12,13 @@ use tonic::transport::Channel;
 use tower::service_fn;
 
 use crate::Endpoint;
+use crate::backpressure::Gate;
 use crate::dial::{Dialer, Target};
 use crate::endpoint::Scheme;
+use crate::handshake_error::Refusal;
 use crate::health::{Circuit, Health};
-use crate::limit::Gate;
-use crate::refusal::Refusal;
+use crate::retry_policy::{Verdict, root_cause};
 use crate::sync::lock;
-use crate::verdict::{Verdict, root_cause};
 
 /// A smaller window would cost extra round trips for a 4 MB document.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;

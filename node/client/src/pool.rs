@@ -9,11 +9,11 @@ use std::sync::{Arc, Mutex};
 use futures::future::join_all;
 use tokio::time::Instant;
 
+use crate::backpressure::Pause;
 use crate::dial::Dialer;
 use crate::health::Circuit;
-use crate::limit::Pause;
 use crate::peer::Peer;
-use crate::site::Site;
+use crate::resolved_endpoint::Site;
 use crate::sync::lock;
 use crate::{Endpoint, Resolver};
 

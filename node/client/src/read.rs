@@ -16,7 +16,7 @@ use crate::attempts::Call;
 use crate::call::{Answer, Ask, Caller, Question, answer, question};
 use crate::health::Circuit;
 use crate::peer::Peer;
-use crate::verdict::Verdict;
+use crate::retry_policy::Verdict;
 
 type Failures = Vec<(Arc<Peer>, Verdict)>;
 

@@ -7,12 +7,12 @@ use tokio::time::{Instant, sleep_until};
 use tonic::Streaming;
 
 use crate::backoff::Backoff;
+use crate::backpressure::Pause;
 use crate::call::{Ask, Caller, judge_on};
-use crate::limit::Pause;
-use crate::line::Messages;
 use crate::peer::{Connection, Peer};
 use crate::pool::{Rotation, Round};
-use crate::verdict::Verdict;
+use crate::retry_policy::Verdict;
+use crate::stubs::Messages;
 use crate::{Endpoint, Error};
 
 /// How often a stream checks for a node in a preferred region. Jitter of ±50 % keeps clients from returning

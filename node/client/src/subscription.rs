@@ -34,10 +34,10 @@
 //! ```
 
 mod builder;
+mod cache_writer;
 mod changes;
 mod follow;
 mod handle;
-mod keeper;
 mod snapshot;
 mod state;
 mod status;

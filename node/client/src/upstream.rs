@@ -7,11 +7,11 @@ use meridian_proto::relay::{FollowRequest, FollowResponse, ProveRequest, ProveRe
 use tokio::time::Instant;
 
 use crate::call::{Caller, answer, question};
-use crate::line::Line;
 use crate::peer::Peer;
+use crate::retry_policy::Verdict;
 use crate::stream::{Disconnect, ReconnectingStream, Step, elsewhere};
+use crate::stubs::Line;
 use crate::sync::lock;
-use crate::verdict::Verdict;
 use crate::{Endpoint, Error};
 
 /// An event of an [`Upstream`].

@@ -8,9 +8,9 @@ use meridian_proto::config::{Demand, Freshness, WatchConfigRequest, WatchConfigR
 use tokio::time::Instant;
 
 use crate::call::Caller;
-use crate::line::Line;
 use crate::peer::Peer;
 use crate::stream::{Disconnect, ReconnectingStream, Step, elsewhere};
+use crate::stubs::Line;
 use crate::{Config, Endpoint, Error};
 
 /// A stream is closed after this many missed heartbeats. Pings cannot detect a stuck handler on a live

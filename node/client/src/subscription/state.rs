@@ -8,7 +8,7 @@ use meridian_proto::config::Freshness;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::keeper::Keeper;
+use super::cache_writer::Keeper;
 use super::{Changes, Link, Snapshot, Source, Status};
 use crate::cache::Cache;
 use crate::sync::lock;

@@ -2,16 +2,16 @@
 
 #![allow(clippy::unwrap_used)]
 
+mod admin;
+mod backpressure;
 mod bundles;
 mod changes;
 mod fake;
 mod hedging;
-mod limits;
 mod names;
-mod operators;
+mod proxy;
 mod reads;
 mod regions;
-mod relay;
 mod subscriptions;
 mod tls;
 mod watches;

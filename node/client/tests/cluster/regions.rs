@@ -7,7 +7,7 @@ use meridian_client::proto::config::{Demand, GetConfigRequest};
 use meridian_client::{Circuit, Client, Config, Endpoint, Error, Event, Fetched, Options};
 
 use crate::fake::{Act, Node, client, dying, eventually, nobody, pushed, stale};
-use crate::relay::Relay;
+use crate::proxy::Relay;
 
 fn client_in(region: &str, endpoints: impl IntoIterator<Item = Endpoint>) -> Client {
     Client::new(Options { region: Some(region.to_owned()), ..Options::new(endpoints) }).unwrap()

@@ -7,11 +7,11 @@ use meridian_proto::admin::{
     TransferLeaderRequest,
 };
 
-use crate::answer::{Answer, required};
-use crate::catalog::request_id;
+use crate::admin::catalog::request_id;
 use crate::change::Effect;
-use crate::line::{Line, Messages};
 use crate::read::Manner;
+use crate::response::{Answer, required};
+use crate::stubs::{Line, Messages};
 use crate::{Backup, Client, Outcome};
 
 impl Client {

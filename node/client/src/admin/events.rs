@@ -2,9 +2,9 @@
 
 use meridian_proto::admin::{EventPosition, TailEventsRequest, TailEventsResponse};
 
-use crate::line::{Line, Messages};
 use crate::read::Manner;
-use crate::verdict::{Verdict, judge};
+use crate::retry_policy::{Verdict, judge};
+use crate::stubs::{Line, Messages};
 use crate::{Client, Error};
 
 /// The recent and future events of a project, from all nodes.

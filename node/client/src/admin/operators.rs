@@ -5,12 +5,12 @@ use meridian_proto::admin::{
     RevokeOperatorRequest, RotateOperatorRequest, VerifyAuditRequest, VerifyAuditResponse, WhoAmIRequest,
 };
 
-use crate::answer::{Answer, required};
+use crate::admin::catalog::request_id;
 use crate::call::{answer, question};
-use crate::catalog::request_id;
 use crate::change::Effect;
-use crate::line::Line;
 use crate::read::Manner;
+use crate::response::{Answer, required};
+use crate::stubs::Line;
 use crate::{Client, Endpoint};
 
 impl Client {

@@ -8,8 +8,8 @@ use prost::Message as _;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
+use crate::backpressure::{self, Limited};
 use crate::endpoint::Scheme;
-use crate::limit::{self, Limited};
 use crate::{Endpoint, Error};
 
 /// The metadata key of a follower's leader hint.
@@ -105,7 +105,7 @@ pub(crate) fn judge(status: &Status) -> Verdict {
         | Code::Aborted
         | Code::OutOfRange) => Verdict::Final(match (detail(status, REFUSAL), code) {
             (None, Code::InvalidArgument) => Error::Invalid { message: why() },
-            (None, Code::ResourceExhausted) => match limit::limited(status) {
+            (None, Code::ResourceExhausted) => match backpressure::limited(status) {
                 Some(limited) => return Verdict::Limited { limited, why: why() },
                 None => Error::Busy { message: why(), retry_after: None },
             },
@@ -136,7 +136,7 @@ fn leader(status: &Status) -> Option<Endpoint> {
 
 fn has_reached_its_age(status: &Status) -> bool {
     let info = status.get_details_error_info();
-    info.is_some_and(|info| info.domain == limit::DOMAIN && info.reason == STREAM_AGE)
+    info.is_some_and(|info| info.domain == backpressure::DOMAIN && info.reason == STREAM_AGE)
 }
 
 fn detail<M: prost::Message + Default>(status: &Status, type_url: &str) -> Option<M> {

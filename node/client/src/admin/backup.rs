@@ -8,8 +8,8 @@ use meridian_proto::admin::{BackupHeader, BackupPart};
 use tokio::time::timeout;
 
 use crate::Error;
-use crate::line::Messages;
-use crate::verdict::judge;
+use crate::retry_policy::judge;
+use crate::stubs::Messages;
 
 /// A backup that one node is streaming. It cannot be resumed: start again if it is cut short.
 ///

@@ -8,10 +8,10 @@ use meridian_proto::admin::{
 use tonic::Request;
 use tonic::metadata::MetadataValue;
 
-use crate::answer::{Answer, required};
 use crate::change::Effect;
-use crate::line::Line;
 use crate::read::Manner;
+use crate::response::{Answer, required};
+use crate::stubs::Line;
 use crate::{Client, Published, StoredRelease};
 
 /// The metadata key that carries [`Accept`].

@@ -3,11 +3,11 @@
 use meridian_proto::admin::{Limit, ListLimitsRequest, ListLimitsResponse, SetLimitRequest};
 
 use crate::Client;
-use crate::answer::{Answer, required};
-use crate::catalog::request_id;
+use crate::admin::catalog::request_id;
 use crate::change::Effect;
-use crate::line::Line;
 use crate::read::Manner;
+use crate::response::{Answer, required};
+use crate::stubs::Line;
 
 impl Client {
     /// Lists the quotas of projects and keys, and the defaults of the responding node.

@@ -1,0 +1,8 @@
+//! The admin API, with one method of [`Client`](crate::Client) per RPC.
+
+pub(crate) mod backup;
+pub(crate) mod catalog;
+pub(crate) mod cluster;
+pub(crate) mod events;
+pub(crate) mod operators;
+pub(crate) mod quota;

@@ -25,7 +25,7 @@ const USAGE: &str = "usage: keep_reading --endpoints [REGION=]https://HOST:PORT,
                      [--environment PROJECT/ENV] [--path PATH] [--cache-file FILE] [--seconds N] [--ca FILE] \
                      [--client-certificate FILE --client-key FILE]";
 
-const READ_EVERY: Duration = Duration::from_millis(10);
+const READ_INTERVAL: Duration = Duration::from_millis(10);
 
 struct Arguments {
     options: Options,
@@ -38,7 +38,7 @@ struct Arguments {
 }
 
 #[derive(Default)]
-struct Tally {
+struct Counters {
     answered: AtomicU64,
     failed: AtomicU64,
     backwards: AtomicU64,
@@ -80,14 +80,14 @@ async fn run(arguments: Arguments) -> Result<(), meridian_client::Error> {
     }
     config.on_change(|snapshot| println!("change: version {} is here", snapshot.version()));
 
-    let tally = Arc::new(Tally::default());
-    tokio::spawn(keep_asking(client.reader(&project, &environment), tally.clone()));
+    let counters = Arc::new(Counters::default());
+    tokio::spawn(keep_asking(client.reader(&project, &environment), counters.clone()));
     let began = Instant::now();
     let mut seconds_passed = interval(Duration::from_secs(1));
     seconds_passed.set_missed_tick_behavior(MissedTickBehavior::Delay);
     for _ in 0..seconds {
         seconds_passed.tick().await;
-        println!("{}", line(began.elapsed(), &config, &path, &tally));
+        println!("{}", line(began.elapsed(), &config, &path, &counters));
     }
     let counts = client.counts();
     println!(
@@ -95,34 +95,34 @@ async fn run(arguments: Arguments) -> Result<(), meridian_client::Error> {
         counts.reads,
         counts.hedges,
         counts.retries,
-        tally.failed.load(Relaxed),
-        tally.backwards.load(Relaxed)
+        counters.failed.load(Relaxed),
+        counters.backwards.load(Relaxed)
     );
     Ok(())
 }
 
 /// Open loop: the next read does not wait for the one before it.
-async fn keep_asking(reader: Reader, tally: Arc<Tally>) {
-    let mut ticks = interval(READ_EVERY);
+async fn keep_asking(reader: Reader, counters: Arc<Counters>) {
+    let mut ticks = interval(READ_INTERVAL);
     loop {
         ticks.tick().await;
-        let (reader, tally) = (reader.clone(), tally.clone());
+        let (reader, counters) = (reader.clone(), counters.clone());
         tokio::spawn(async move {
-            let newest = tally.newest.load(Relaxed);
+            let newest = counters.newest.load(Relaxed);
             let asked = Instant::now();
             match reader.read().await {
                 Ok(config) => {
                     let version = config.release.version;
-                    tally.answered.fetch_add(1, Relaxed);
-                    tally.backwards.fetch_add(u64::from(version < newest), Relaxed);
-                    tally.newest.fetch_max(version, Relaxed);
-                    if let Ok(mut region) = tally.region.lock() {
+                    counters.answered.fetch_add(1, Relaxed);
+                    counters.backwards.fetch_add(u64::from(version < newest), Relaxed);
+                    counters.newest.fetch_max(version, Relaxed);
+                    if let Ok(mut region) = counters.region.lock() {
                         region.clone_from(&config.freshness.region);
                     }
-                    tally.slowest_us.fetch_max(asked.elapsed().as_micros() as u64, Relaxed);
+                    counters.slowest_us.fetch_max(asked.elapsed().as_micros() as u64, Relaxed);
                 }
                 Err(error) => {
-                    tally.failed.fetch_add(1, Relaxed);
+                    counters.failed.fetch_add(1, Relaxed);
                     eprintln!("failed: {error}");
                 }
             }
@@ -130,7 +130,7 @@ async fn keep_asking(reader: Reader, tally: Arc<Tally>) {
     }
 }
 
-fn line(elapsed: Duration, config: &Subscription, path: &str, tally: &Tally) -> String {
+fn line(elapsed: Duration, config: &Subscription, path: &str, counters: &Counters) -> String {
     let status = config.status();
     let age = |age: Option<Duration>| age.map_or("?".to_owned(), |age| format!("{} ms", age.as_millis()));
     let mut line = format!(
@@ -144,12 +144,12 @@ fn line(elapsed: Duration, config: &Subscription, path: &str, tally: &Tally) -> 
         status.region(),
         age(status.last_heard),
         age(status.staleness),
-        tally.newest.load(Relaxed),
-        tally.region.lock().map(|region| region.clone()).unwrap_or_default(),
-        tally.answered.load(Relaxed),
-        tally.slowest_us.swap(0, Relaxed) / 1_000,
-        tally.failed.load(Relaxed),
-        tally.backwards.load(Relaxed),
+        counters.newest.load(Relaxed),
+        counters.region.lock().map(|region| region.clone()).unwrap_or_default(),
+        counters.answered.load(Relaxed),
+        counters.slowest_us.swap(0, Relaxed) / 1_000,
+        counters.failed.load(Relaxed),
+        counters.backwards.load(Relaxed),
     );
     if let Some(problem) = status.problem {
         line.push_str(&format!("  ({problem})"));

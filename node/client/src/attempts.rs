@@ -10,17 +10,17 @@ use crate::Error;
 use crate::backoff::Backoff;
 use crate::backpressure::Pause;
 use crate::peer::Peer;
-use crate::retry_policy::Verdict;
+use crate::retry_policy::AttemptError;
 
 /// No attempt starts with less time left, because its outcome would probably be unknown.
-const LEAST_ATTEMPT: Duration = Duration::from_millis(50);
+const MIN_ATTEMPT_TIME: Duration = Duration::from_millis(50);
 
 /// Keeps the list of failed endpoints in an error readable.
-const NOTES: usize = 16;
+const MAX_REPORTED_ENDPOINTS: usize = 16;
 
 pub(crate) struct Call {
     pub(crate) deadline: Instant,
-    patience: Duration,
+    attempt_timeout: Duration,
     backoff: Backoff,
     /// The last failure at each endpoint.
     notes: Vec<(Arc<str>, String)>,
@@ -29,66 +29,67 @@ pub(crate) struct Call {
     /// A denial from a node that may only be lagging.
     denied: Option<Error>,
     /// The earliest retry-after time that has not passed.
-    back_at: Option<Instant>,
+    retry_at: Option<Instant>,
     /// A handshake failed permanently.
-    met_unfit: bool,
+    had_handshake_failure: bool,
     /// An attempt failed for another reason.
-    met_other: bool,
+    had_other_failure: bool,
 }
 
 impl Call {
     pub(crate) fn new(deadline: Duration, attempt_timeout: Duration) -> Self {
         Self {
             deadline: Instant::now() + deadline,
-            patience: attempt_timeout,
+            attempt_timeout,
             backoff: Backoff::within_a_call(),
             notes: Vec::new(),
             stale: None,
             denied: None,
-            back_at: None,
-            met_unfit: false,
-            met_other: false,
+            retry_at: None,
+            had_handshake_failure: false,
+            had_other_failure: false,
         }
     }
 
     pub(crate) fn attempt_ends(&self) -> Instant {
-        self.deadline.min(Instant::now() + self.patience)
+        self.deadline.min(Instant::now() + self.attempt_timeout)
     }
 
     /// Records a failed attempt. A timeout doubles the next attempt's timeout.
-    pub(crate) fn note(&mut self, peer: &Peer, verdict: Verdict) {
-        if verdict == Verdict::Silent {
-            self.patience = self.patience.saturating_mul(2);
+    pub(crate) fn note(&mut self, peer: &Peer, failure: AttemptError) {
+        if failure == AttemptError::Silent {
+            self.attempt_timeout = self.attempt_timeout.saturating_mul(2);
         }
-        if let Verdict::Stale(stale) = &verdict
+        if let AttemptError::Stale(stale) = &failure
             && self.stale.as_ref().is_none_or(|best| rank(stale) > rank(best))
         {
             self.stale = Some(stale.clone());
         }
-        if let Verdict::Final(error) = &verdict
+        if let AttemptError::Final(error) = &failure
             && error.may_be_outdated()
         {
             self.denied = Some(error.clone());
         }
-        if let Verdict::Limited { limited, .. } = &verdict {
-            self.comes_back_at(Instant::now() + limited.wait);
+        if let AttemptError::Limited { limited, .. } = &failure {
+            self.retry_no_earlier_than(Instant::now() + limited.wait);
         }
-        if let Verdict::Unfit { why } = verdict {
-            self.met_unfit = true;
+        if let AttemptError::Handshake { why } = failure {
+            self.had_handshake_failure = true;
             self.write_down(&peer.label, why);
         } else {
-            self.note_text(&peer.label, verdict.why());
+            self.note_text(&peer.label, failure.why());
         }
     }
 
     /// Whether all attempts failed in the handshake, so that a retry cannot help.
-    pub(crate) fn is_hopeless(&self) -> bool {
-        self.met_unfit && !self.met_other
+    pub(crate) fn only_handshakes_failed(&self) -> bool {
+        self.had_handshake_failure && !self.had_other_failure
     }
 
-    fn comes_back_at(&mut self, at: Instant) {
+    fn retry_no_earlier_than(&mut self, at: Instant) {
         let now = Instant::now();
-        self.back_at = Some(self.back_at.filter(|back_at| *back_at > now).map_or(at, |other| other.min(at)));
+        self.retry_at =
+            Some(self.retry_at.filter(|retry_at| *retry_at > now).map_or(at, |other| other.min(at)));
     }
 
     /// Whether a node denied the request and no other node knows the environment.
@@ -97,14 +98,14 @@ impl Call {
     }
 
     pub(crate) fn note_text(&mut self, label: &Arc<str>, why: String) {
-        self.met_other = true;
+        self.had_other_failure = true;
         self.write_down(label, why);
     }
 
     fn write_down(&mut self, label: &Arc<str>, why: String) {
         if let Some((_, last)) = self.notes.iter_mut().find(|(known, _)| known == label) {
             *last = why;
-        } else if self.notes.len() < NOTES {
+        } else if self.notes.len() < MAX_REPORTED_ENDPOINTS {
             self.notes.push((label.clone(), why));
         }
     }
@@ -117,7 +118,7 @@ impl Call {
 
     /// Whether the deadline leaves no time for another attempt.
     pub(crate) fn is_over(&self) -> bool {
-        Instant::now() + LEAST_ATTEMPT >= self.deadline
+        Instant::now() + MIN_ATTEMPT_TIME >= self.deadline
     }
 
     /// Waits before the next round; false when the deadline leaves no time for it.
@@ -128,14 +129,14 @@ impl Call {
 
     /// Waits for a retry-after time. Returns false at once if that would pass the deadline.
     pub(crate) async fn wait_out(&mut self, pause: Pause) -> bool {
-        let until = pause.spread(Instant::now());
-        self.comes_back_at(pause.until);
+        let until = pause.jittered_end(Instant::now());
+        self.retry_no_earlier_than(pause.until);
         self.note_text(&pause.label, pause.why);
         self.wait_until(until).await
     }
 
     async fn wait_until(&self, until: Instant) -> bool {
-        if until + LEAST_ATTEMPT >= self.deadline {
+        if until + MIN_ATTEMPT_TIME >= self.deadline {
             return false;
         }
         sleep_until(until).await;
@@ -148,7 +149,7 @@ impl Call {
     }
 
     /// The error of a read that no node answered.
-    pub(crate) fn unanswered(self) -> Error {
+    pub(crate) fn into_read_error(self) -> Error {
         let message = self.summary();
         match self.stale {
             Some(stale) => Error::Stale {
@@ -156,17 +157,17 @@ impl Call {
                 version: stale.version,
                 freshness: Box::new(stale.freshness.unwrap_or_default()),
             },
-            None => self.denied.clone().unwrap_or_else(|| self.undone()),
+            None => self.denied.clone().unwrap_or_else(|| self.no_effect_error()),
         }
     }
 
     /// The error of a call that certainly had no effect.
-    pub(crate) fn undone(&self) -> Error {
+    pub(crate) fn no_effect_error(&self) -> Error {
         let message = self.summary();
-        let back_in = self.back_at.map(|at| at.saturating_duration_since(Instant::now()));
+        let back_in = self.retry_at.map(|at| at.saturating_duration_since(Instant::now()));
         match back_in.filter(|wait| !wait.is_zero()) {
             Some(wait) => Error::Busy { message, retry_after: Some(wait) },
-            None if self.is_hopeless() => Error::Handshake { message },
+            None if self.only_handshakes_failed() => Error::Handshake { message },
             None => Error::Unavailable { message },
         }
     }

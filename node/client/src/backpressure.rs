@@ -19,13 +19,13 @@ pub(crate) const DOMAIN: &str = "meridian";
 /// gRPC's standard retry-after header. A negative value forbids a retry.
 const PUSHBACK_MS: &str = "grpc-retry-pushback-ms";
 
-const UNSAID: Duration = Duration::from_secs(1);
+const DEFAULT_WAIT: Duration = Duration::from_secs(1);
 
 /// Prevents a busy loop when a node asks for no pause.
-const SHORTEST: Duration = Duration::from_millis(20);
+const MIN_WAIT: Duration = Duration::from_millis(20);
 
 /// Caps the jitter, which is up to a quarter of the wait.
-const LONGEST_SPREAD: Duration = Duration::from_secs(1);
+const MAX_JITTER: Duration = Duration::from_secs(1);
 
 /// The reach of a pause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +37,7 @@ pub(crate) enum Scope {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Limited {
+pub(crate) struct RetryAfter {
     pub(crate) scope: Scope,
     pub(crate) wait: Duration,
 }
@@ -53,39 +53,39 @@ pub(crate) struct Pause {
 
 impl Pause {
     /// The end of the pause, plus jitter.
-    pub(crate) fn spread(&self, now: Instant) -> Instant {
+    pub(crate) fn jittered_end(&self, now: Instant) -> Instant {
         let wait = self.until.saturating_duration_since(now);
-        self.until + (wait / 4).min(LONGEST_SPREAD).mul_f64(fastrand::f64())
+        self.until + (wait / 4).min(MAX_JITTER).mul_f64(fastrand::f64())
     }
 }
 
 /// Parses the retry-after of a status; `None` if the refusal is final.
-pub(crate) fn limited(status: &Status) -> Option<Limited> {
+pub(crate) fn limited(status: &Status) -> Option<RetryAfter> {
     let pushback = match status.metadata().get(PUSHBACK_MS) {
         // A negative or malformed value forbids a retry.
         Some(ms) => Some(Duration::from_millis(ms.to_str().ok()?.parse().ok()?)),
         None => None,
     };
-    let told = status.get_details_retry_info().and_then(|info| info.retry_delay).max(pushback);
+    let reported = status.get_details_retry_info().and_then(|info| info.retry_delay).max(pushback);
     let info = status.get_details_error_info().filter(|info| info.domain == DOMAIN);
     let reason = info.as_ref().map(|info| info.reason.as_str()).filter(|reason| reason.starts_with("LIMIT_"));
-    if told.is_none() && reason.is_none() {
+    if reported.is_none() && reason.is_none() {
         return None;
     }
     let scope = match reason {
         Some("LIMIT_PROJECT" | "LIMIT_KEY") => Scope::Client,
         _ => Scope::Node,
     };
-    Some(Limited { scope, wait: told.unwrap_or(UNSAID).clamp(SHORTEST, Options::MAX_DEADLINE) })
+    Some(RetryAfter { scope, wait: reported.unwrap_or(DEFAULT_WAIT).clamp(MIN_WAIT, Options::MAX_DEADLINE) })
 }
 
 /// The pause of a whole client, or of one node.
 #[derive(Default)]
-pub(crate) struct Gate(Mutex<Option<Pause>>);
+pub(crate) struct Throttle(Mutex<Option<Pause>>);
 
-impl Gate {
+impl Throttle {
     /// Starts a pause, unless a longer one is in force.
-    pub(crate) fn shut(&self, pause: Pause) {
+    pub(crate) fn extend(&self, pause: Pause) {
         let mut held = lock(&self.0);
         if held.as_ref().is_none_or(|held| held.until < pause.until) {
             *held = Some(pause);
@@ -154,21 +154,21 @@ mod tests {
 
     #[test]
     fn throttle_keeps_longest_pause() {
-        let (gate, now) = (Gate::default(), Instant::now());
+        let (throttle, now) = (Throttle::default(), Instant::now());
         let after = |ms| now + Duration::from_millis(ms);
-        assert!(gate.is_open(now) && gate.pause(now).is_none());
-        gate.shut(pause(after(200)));
-        gate.shut(pause(after(100)));
-        assert_eq!(gate.pause(after(150)), Some(pause(after(200))));
-        assert!(!gate.is_open(after(199)) && gate.is_open(after(200)));
-        assert_eq!(gate.pause(after(200)), None);
+        assert!(throttle.is_open(now) && throttle.pause(now).is_none());
+        throttle.extend(pause(after(200)));
+        throttle.extend(pause(after(100)));
+        assert_eq!(throttle.pause(after(150)), Some(pause(after(200))));
+        assert!(!throttle.is_open(after(199)) && throttle.is_open(after(200)));
+        assert_eq!(throttle.pause(after(200)), None);
     }
 
     #[test]
     fn pause_jitter_only_lengthens() {
         let now = Instant::now();
         let pause = pause(now + Duration::from_secs(2));
-        let times: Vec<_> = (0..100).map(|_| pause.spread(now)).collect();
+        let times: Vec<_> = (0..100).map(|_| pause.jittered_end(now)).collect();
         let bounds = pause.until..=pause.until + Duration::from_millis(500);
         assert!(times.iter().all(|time| bounds.contains(time)));
         assert!(times.iter().any(|time| *time != times[0]));

@@ -4,7 +4,7 @@
 //!
 //! ```text
 //! meridian-bundle 1
-//! {"cluster_id":"acme","project":"shop","environment":"live","format":"json","version":7,"digest":"9f86d0…",…}
+//! {"cluster_id":"acme","project":"shop","environment":"live","format":"json","version":7,…}
 //! 5c0d6f…
 //! ```
 //!
@@ -136,20 +136,20 @@ impl Bundle {
 impl Header {
     fn of(bundle: &Bundle, signer: PublicKey) -> Self {
         let Bundle { cluster_id, project, environment, config } = bundle.clone();
-        let format = config.release.format().as_str_name().trim_start_matches(FORMAT).to_lowercase();
+        let format = config.release.format().as_str_name().trim_start_matches(FORMAT_PREFIX).to_lowercase();
         let (metadata, signed_with) = (Metadata::of(&config), signer.to_string());
         Self { cluster_id, project, environment, format, metadata, signed_with }
     }
 
     fn bundle(self, document: Bytes) -> Bundle {
-        let format = Format::from_str_name(&format!("{FORMAT}{}", self.format.to_uppercase()));
+        let format = Format::from_str_name(&format!("{FORMAT_PREFIX}{}", self.format.to_uppercase()));
         let Self { cluster_id, project, environment, metadata, .. } = self;
         let config = metadata.into_config(format.unwrap_or_default().into(), document, "read from a bundle");
         Bundle { cluster_id, project, environment, config }
     }
 }
 
-const FORMAT: &str = "FORMAT_";
+const FORMAT_PREFIX: &str = "FORMAT_";
 
 #[cfg(test)]
 mod tests {

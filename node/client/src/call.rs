@@ -14,17 +14,17 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::Error;
 use crate::attempts::Call;
-use crate::backpressure::{Gate, Limited, Pause, Scope};
+use crate::backpressure::{Pause, RetryAfter, Scope, Throttle};
 use crate::budget::Budget;
-use crate::handshake_error::Refusal;
+use crate::handshake_error::HandshakeFailure;
 use crate::patch;
 use crate::peer::{Connection, Peer};
 use crate::pool::Pool;
-use crate::retry_policy::{Verdict, judge};
-use crate::stubs::{Line, Messages};
+use crate::retry_policy::{AttemptError, classify};
+use crate::stubs::{Messages, Stubs};
 
 /// The node's timeout ends this long after the client's, so that the two never race.
-const NODE_SLACK: Duration = Duration::from_millis(100);
+const NODE_TIMEOUT_MARGIN: Duration = Duration::from_millis(100);
 
 /// The state that all calls of a client share.
 pub(crate) struct Caller {
@@ -34,14 +34,14 @@ pub(crate) struct Caller {
     pub(crate) deadline: Duration,
     pub(crate) attempt_timeout: Duration,
     /// Pauses all calls while the project or key is over its quota.
-    pub(crate) gate: Gate,
+    pub(crate) throttle: Throttle,
     pub(crate) hedges: Budget,
     pub(crate) retries: Budget,
-    pub(crate) tally: Tally,
+    pub(crate) counters: Counters,
 }
 
 #[derive(Default)]
-pub(crate) struct Tally {
+pub(crate) struct Counters {
     pub(crate) reads: AtomicU64,
     pub(crate) attempts: AtomicU64,
     pub(crate) answered: AtomicU64,
@@ -53,50 +53,50 @@ pub(crate) struct Tally {
 }
 
 /// Sends a request with a timeout. The type is erased, so that the retry loops are compiled only once.
-pub(crate) type Question =
-    Arc<dyn Fn(Line, Duration) -> BoxFuture<'static, Result<Answer, Status>> + Send + Sync>;
+pub(crate) type AnyRequest =
+    Arc<dyn Fn(Stubs, Duration) -> BoxFuture<'static, Result<AnyResponse, Status>> + Send + Sync>;
 
-pub(crate) type Answer = Box<dyn Any + Send>;
+pub(crate) type AnyResponse = Box<dyn Any + Send>;
 
-pub(crate) fn question<M, T>(
+pub(crate) fn any_request<M, T>(
     message: M,
-    send: impl Ask<M, T, Answer: Send> + Send + Sync + 'static,
-) -> Question
+    send: impl Rpc<M, T, Future: Send> + Send + Sync + 'static,
+) -> AnyRequest
 where
     M: Clone + Send + Sync + 'static,
     T: Send + 'static,
 {
-    Arc::new(move |line, time| {
-        let mut request = line.request(message.clone());
+    Arc::new(move |stubs, time| {
+        let mut request = stubs.request(message.clone());
         request.set_timeout(time);
-        let response = send(line, request);
-        Box::pin(async move { Ok(Box::new(response.await?.into_inner()) as Answer) })
+        let response = send(stubs, request);
+        Box::pin(async move { Ok(Box::new(response.await?.into_inner()) as AnyResponse) })
     })
 }
 
-pub(crate) fn answer<T: 'static>(answer: Answer) -> T {
-    *answer.downcast().expect("the question decides what kind its answer is")
+pub(crate) fn downcast<T: 'static>(response: AnyResponse) -> T {
+    *response.downcast().expect("the request determines the response type")
 }
 
 /// Sends one kind of request. It is called once per attempt.
-pub(crate) trait Ask<M, T>: Fn(Line, Request<M>) -> Self::Answer {
-    type Answer: Future<Output = Result<Response<T>, Status>> + 'static;
+pub(crate) trait Rpc<M, T>: Fn(Stubs, Request<M>) -> Self::Future {
+    type Future: Future<Output = Result<Response<T>, Status>> + 'static;
 }
 
-impl<M, T, F, Fut> Ask<M, T> for F
+impl<M, T, F, Fut> Rpc<M, T> for F
 where
-    F: Fn(Line, Request<M>) -> Fut,
+    F: Fn(Stubs, Request<M>) -> Fut,
     Fut: Future<Output = Result<Response<T>, Status>> + 'static,
 {
-    type Answer = Fut;
+    type Future = Fut;
 }
 
 impl Caller {
     /// Connects to a node. After an error it is certain that no request was sent.
-    pub(crate) async fn line(&self, peer: &Peer) -> Result<Line, Verdict> {
+    pub(crate) async fn stubs(&self, peer: &Peer) -> Result<Stubs, AttemptError> {
         let connection = peer.connect().await?;
         let (authorization, traceparent) = (self.authorization.clone(), self.traceparent.clone());
-        Ok(Line { connection, authorization, traceparent })
+        Ok(Stubs { connection, authorization, traceparent })
     }
 
     /// Makes one attempt, and records in the node's health whether it responded.
@@ -104,44 +104,46 @@ impl Caller {
         &self,
         peer: &Peer,
         until: Instant,
-        question: &Question,
-    ) -> Result<Answer, Verdict> {
-        let line = match timeout_at(until, self.line(peer)).await {
-            Ok(line) => line?,
+        request: &AnyRequest,
+    ) -> Result<AnyResponse, AttemptError> {
+        let stubs = match timeout_at(until, self.stubs(peer)).await {
+            Ok(stubs) => stubs?,
             Err(_) => {
                 let why = "cannot connect in time".to_owned();
                 peer.failed(&why);
-                return Err(Verdict::Unreachable { why });
+                return Err(AttemptError::Unreachable { why });
             }
         };
-        let (connection, refusal) = (line.connection.number, line.connection.refusal.clone());
+        let (connection, handshake) = (stubs.connection.number, stubs.connection.handshake.clone());
         let sent = Instant::now();
-        let time = until.saturating_duration_since(sent) + NODE_SLACK;
-        self.tally.attempts.fetch_add(1, Relaxed);
+        let time = until.saturating_duration_since(sent) + NODE_TIMEOUT_MARGIN;
+        self.counters.attempts.fetch_add(1, Relaxed);
         peer.asked();
-        let verdict = match timeout_at(until, question(line, time)).await {
-            Ok(Ok(answer)) => {
-                self.tally.answered.fetch_add(1, Relaxed);
+        let failure = match timeout_at(until, request(stubs, time)).await {
+            Ok(Ok(response)) => {
+                self.counters.answered.fetch_add(1, Relaxed);
                 peer.answered(sent);
-                return Ok(answer);
+                return Ok(response);
             }
-            Ok(Err(status)) => judge_on(&status, &refusal),
-            Err(_) => Verdict::Silent,
+            Ok(Err(status)) => classify_on(&status, &handshake),
+            Err(_) => AttemptError::Silent,
         };
-        match &verdict {
-            Verdict::Final(_) | Verdict::Stale(_) => peer.answered(sent),
-            Verdict::Elsewhere { .. }
-            | Verdict::Limited { .. }
-            | Verdict::Aged { .. }
-            | Verdict::Ambiguous { is_broken: false, .. } => peer.heard(),
-            Verdict::Unreachable { why } | Verdict::Unfit { why } | Verdict::Ambiguous { why, .. } => {
+        match &failure {
+            AttemptError::Final(_) | AttemptError::Stale(_) => peer.answered(sent),
+            AttemptError::Elsewhere { .. }
+            | AttemptError::Limited { .. }
+            | AttemptError::Aged { .. }
+            | AttemptError::Ambiguous { is_broken: false, .. } => peer.heard(),
+            AttemptError::Unreachable { why }
+            | AttemptError::Handshake { why }
+            | AttemptError::Ambiguous { why, .. } => {
                 peer.broke(connection, why);
             }
-            Verdict::Silent => peer.kept_silent(connection, sent, "no answer in time"),
+            AttemptError::Silent => peer.timed_out(connection, sent, "no answer in time"),
         }
-        self.heed(peer, &verdict);
-        tracing::debug!(endpoint = %peer.label, ?verdict, "attempt failed");
-        Err(verdict)
+        self.apply_retry_after(peer, &failure);
+        tracing::debug!(endpoint = %peer.label, ?failure, "attempt failed");
+        Err(failure)
     }
 
     /// Makes one attempt to open a stream, and records the result like [`Caller::attempt`].
@@ -149,64 +151,67 @@ impl Caller {
         &self,
         peer: &Peer,
         message: M,
-        send: &impl Ask<M, Streaming<T>>,
-    ) -> Result<(Connection, Messages<T>), Verdict> {
+        send: &impl Rpc<M, Streaming<T>>,
+    ) -> Result<(Connection, Messages<T>), AttemptError> {
         let sent = Instant::now();
         let until = sent + self.attempt_timeout;
-        let Ok(line) = timeout_at(until, self.line(peer)).await else {
-            return Err(Verdict::Unreachable { why: "cannot connect in time".to_owned() });
+        let Ok(stubs) = timeout_at(until, self.stubs(peer)).await else {
+            return Err(AttemptError::Unreachable { why: "cannot connect in time".to_owned() });
         };
-        let line = line?;
-        let connection = line.connection.clone();
-        let request = line.request(message);
+        let stubs = stubs?;
+        let connection = stubs.connection.clone();
+        let request = stubs.request(message);
         peer.asked();
-        let verdict = match timeout_at(until, send(line, request)).await {
+        let failure = match timeout_at(until, send(stubs, request)).await {
             Ok(Ok(response)) => {
                 peer.pushed();
                 let messages = Messages::new(response.into_inner(), connection.channel.clone());
                 return Ok((connection, messages));
             }
-            Ok(Err(status)) => judge_on(&status, &connection.refusal),
-            Err(_) => Verdict::Silent,
+            Ok(Err(status)) => classify_on(&status, &connection.handshake),
+            Err(_) => AttemptError::Silent,
         };
-        match &verdict {
-            Verdict::Unreachable { why }
-            | Verdict::Unfit { why }
-            | Verdict::Ambiguous { why, is_broken: true } => {
+        match &failure {
+            AttemptError::Unreachable { why }
+            | AttemptError::Handshake { why }
+            | AttemptError::Ambiguous { why, is_broken: true } => {
                 peer.broke(connection.number, why);
             }
-            Verdict::Silent => peer.kept_silent(connection.number, sent, "no answer in time"),
+            AttemptError::Silent => peer.timed_out(connection.number, sent, "no answer in time"),
             _ => peer.heard(),
         }
-        Err(verdict)
+        Err(failure)
     }
 
     /// Records that a node refused or ended a stream, and returns the reason. Staleness, backpressure and the
     /// maximum stream age do not count as failures.
-    pub(crate) fn lost(&self, peer: &Peer, verdict: Verdict) -> String {
-        self.heed(peer, &verdict);
-        let is_well = matches!(verdict, Verdict::Stale(_) | Verdict::Limited { .. } | Verdict::Aged { .. });
-        let why = verdict.why();
-        if !is_well {
+    pub(crate) fn lost(&self, peer: &Peer, failure: AttemptError) -> String {
+        self.apply_retry_after(peer, &failure);
+        let is_healthy = matches!(
+            failure,
+            AttemptError::Stale(_) | AttemptError::Limited { .. } | AttemptError::Aged { .. }
+        );
+        let why = failure.why();
+        if !is_healthy {
             peer.failed(&why);
         }
         why
     }
 
     /// Calls one node, without retries.
-    pub(crate) async fn ask_one(&self, peer: &Peer, question: Question) -> Result<Answer, Error> {
+    pub(crate) async fn ask_one(&self, peer: &Peer, request: AnyRequest) -> Result<AnyResponse, Error> {
         let mut call = Call::new(self.deadline, self.deadline);
         if let Some(pause) = self.pause(peer)
             && !call.wait_out(pause).await
         {
-            return Err(call.undone());
+            return Err(call.no_effect_error());
         }
-        match self.attempt(peer, call.attempt_ends(), &question).await {
-            Ok(answer) => Ok(answer),
-            Err(Verdict::Final(error)) => Err(error),
-            Err(verdict) => {
-                call.note(peer, verdict);
-                Err(call.undone())
+        match self.attempt(peer, call.attempt_ends(), &request).await {
+            Ok(response) => Ok(response),
+            Err(AttemptError::Final(error)) => Err(error),
+            Err(failure) => {
+                call.note(peer, failure);
+                Err(call.no_effect_error())
             }
         }
     }
@@ -215,11 +220,11 @@ impl Caller {
     pub(crate) fn patched(&self, held: &[u8], patch: &[u8], release: &Release) -> Option<Bytes> {
         match patch::apply(held, patch, release) {
             Ok(document) => {
-                self.tally.patches.fetch_add(1, Relaxed);
+                self.counters.patches.fetch_add(1, Relaxed);
                 Some(document)
             }
             Err(misfit) => {
-                self.tally.misfits.fetch_add(1, Relaxed);
+                self.counters.misfits.fetch_add(1, Relaxed);
                 let misfit = &misfit as &dyn std::error::Error;
                 tracing::warn!(misfit, version = release.version, "the whole config is asked for");
                 None
@@ -228,13 +233,13 @@ impl Caller {
     }
 
     /// Starts the pause that a node asked for.
-    pub(crate) fn heed(&self, peer: &Peer, verdict: &Verdict) {
-        let Verdict::Limited { limited: Limited { scope, wait }, why } = verdict else { return };
-        let gate = match scope {
-            Scope::Node => &peer.gate,
-            Scope::Client => &self.gate,
+    pub(crate) fn apply_retry_after(&self, peer: &Peer, failure: &AttemptError) {
+        let AttemptError::Limited { limited: RetryAfter { scope, wait }, why } = failure else { return };
+        let throttle = match scope {
+            Scope::Node => &peer.throttle,
+            Scope::Client => &self.throttle,
         };
-        gate.shut(Pause {
+        throttle.extend(Pause {
             until: Instant::now() + *wait,
             endpoint: peer.endpoint.clone(),
             label: peer.label.clone(),
@@ -245,16 +250,16 @@ impl Caller {
     /// The pause of the whole client or of this node, if one is in force.
     pub(crate) fn pause(&self, peer: &Peer) -> Option<Pause> {
         let now = Instant::now();
-        self.gate.pause(now).or_else(|| peer.gate.pause(now))
+        self.throttle.pause(now).or_else(|| peer.throttle.pause(now))
     }
 }
 
 /// Classifies a status. A handshake failure takes precedence over the transport error that it caused.
-pub(crate) fn judge_on(status: &Status, refusal: &Refusal) -> Verdict {
-    match (judge(status), refusal.why()) {
-        (Verdict::Unreachable { .. } | Verdict::Ambiguous { is_broken: true, .. }, Some(why)) => {
-            Verdict::Unfit { why: why.to_owned() }
+pub(crate) fn classify_on(status: &Status, handshake: &HandshakeFailure) -> AttemptError {
+    match (classify(status), handshake.why()) {
+        (AttemptError::Unreachable { .. } | AttemptError::Ambiguous { is_broken: true, .. }, Some(why)) => {
+            AttemptError::Handshake { why: why.to_owned() }
         }
-        (verdict, _) => verdict,
+        (failure, _) => failure,
     }
 }

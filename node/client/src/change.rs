@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use crate::Error;
 use crate::attempts::Call;
-use crate::call::{Answer, Ask, Caller, Question, answer, question};
+use crate::call::{AnyRequest, AnyResponse, Caller, Rpc, any_request, downcast};
 use crate::peer::Peer;
 use crate::pool::Rotation;
-use crate::retry_policy::Verdict;
+use crate::retry_policy::AttemptError;
 
 /// Leader hints followed without a pause. Two nodes may name each other while leadership moves.
-const HINTS_IN_A_ROW: u32 = 2;
+const MAX_CONSECUTIVE_HINTS: u32 = 2;
 
 /// The side effect of a call, which decides whether a retry is safe.
 #[derive(Clone, Copy)]
@@ -43,16 +43,16 @@ impl Caller {
         &self,
         effect: Effect<'_>,
         message: M,
-        send: impl Ask<M, T, Answer: Send> + Send + Sync + 'static,
+        send: impl Rpc<M, T, Future: Send> + Send + Sync + 'static,
     ) -> Result<T, Error>
     where
         M: Clone + Send + Sync + 'static,
         T: Send + 'static,
     {
-        self.follow_leader(effect, question(message, send)).await.map(answer)
+        self.follow_leader(effect, any_request(message, send)).await.map(downcast)
     }
 
-    async fn follow_leader(&self, effect: Effect<'_>, question: Question) -> Result<Answer, Error> {
+    async fn follow_leader(&self, effect: Effect<'_>, request: AnyRequest) -> Result<AnyResponse, Error> {
         let mut call = match effect {
             Effect::None | Effect::Change(_) => Call::new(self.deadline, self.attempt_timeout),
             Effect::State | Effect::Step => Call::new(self.deadline, self.deadline),
@@ -68,9 +68,9 @@ impl Caller {
                 Some(peer) => peer,
                 None => match rotation.next(&self.pool, call.deadline).await {
                     Ok(peer) => peer,
-                    Err(nobody) => {
-                        call.note_unresolved(nobody.unresolved);
-                        let time_is_left = match nobody.limited {
+                    Err(round) => {
+                        call.note_unresolved(round.unresolved);
+                        let time_is_left = match round.limited {
                             Some(pause) => call.wait_out(pause).await,
                             None => call.pause().await,
                         };
@@ -86,39 +86,39 @@ impl Caller {
             {
                 return Err(give_up(&call, effect, in_doubt));
             }
-            let leader = match self.attempt(&peer, call.attempt_ends(), &question).await {
-                Ok(answer) => {
+            let leader = match self.attempt(&peer, call.attempt_ends(), &request).await {
+                Ok(response) => {
                     self.pool.set_leader(Some(peer));
-                    return Ok(answer);
+                    return Ok(response);
                 }
-                Err(Verdict::Final(error)) if !in_doubt || effect.is_settled_by(&error) => {
+                Err(AttemptError::Final(error)) if !in_doubt || effect.is_settled_by(&error) => {
                     return Err(error);
                 }
                 // The node did nothing, and may have capacity soon.
-                Err(verdict @ Verdict::Final(Error::Busy { .. })) => {
-                    call.note(&peer, verdict);
+                Err(failure @ AttemptError::Final(Error::Busy { .. })) => {
+                    call.note(&peer, failure);
                     None
                 }
-                Err(verdict @ Verdict::Final(_)) => {
-                    call.note(&peer, verdict);
+                Err(failure @ AttemptError::Final(_)) => {
+                    call.note(&peer, failure);
                     return Err(give_up(&call, effect, in_doubt));
                 }
                 // Stay with a known leader, because no other node can make the change.
-                Err(verdict @ Verdict::Limited { .. }) => {
-                    call.note(&peer, verdict);
+                Err(failure @ AttemptError::Limited { .. }) => {
+                    call.note(&peer, failure);
                     next = self.pool.leader();
                     continue;
                 }
                 // A follower has not failed: it still serves reads.
-                Err(Verdict::Elsewhere { leader, why }) => {
+                Err(AttemptError::Elsewhere { leader, why }) => {
                     call.note_text(&peer.label, why);
                     leader
                 }
-                Err(verdict) => {
-                    in_doubt |= matches!(verdict, Verdict::Ambiguous { .. } | Verdict::Silent);
-                    call.note(&peer, verdict);
+                Err(failure) => {
+                    in_doubt |= matches!(failure, AttemptError::Ambiguous { .. } | AttemptError::Silent);
+                    call.note(&peer, failure);
                     if in_doubt && matches!(effect, Effect::Step)
-                        || call.is_hopeless() && rotation.is_round_over()
+                        || call.only_handshakes_failed() && rotation.is_round_over()
                     {
                         return Err(give_up(&call, effect, in_doubt));
                     }
@@ -129,7 +129,7 @@ impl Caller {
             let leader = leader.map(|endpoint| self.pool.at(endpoint));
             let leader = leader.filter(|leader| lost.as_ref().is_none_or(|lost| !Arc::ptr_eq(lost, leader)));
             self.pool.set_leader(None);
-            let time_is_left = if leader.is_some() && hints_in_a_row < HINTS_IN_A_ROW {
+            let time_is_left = if leader.is_some() && hints_in_a_row < MAX_CONSECUTIVE_HINTS {
                 hints_in_a_row += 1;
                 !call.is_over()
             } else {
@@ -151,6 +151,6 @@ fn give_up(call: &Call, effect: Effect<'_>, in_doubt: bool) -> Error {
             Error::Unknown { request_id: request_id.to_owned(), message }
         }
         Effect::State | Effect::Step if in_doubt => Error::MaybeDone { message },
-        Effect::Change(_) | Effect::State | Effect::Step | Effect::None => call.undone(),
+        Effect::Change(_) | Effect::State | Effect::Step | Effect::None => call.no_effect_error(),
     }
 }

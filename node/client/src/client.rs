@@ -9,13 +9,13 @@ use meridian_proto::config::{GetConfigRequest, GetConfigResponse};
 use tokio::time::Instant;
 use tonic::metadata::{Ascii, MetadataValue};
 
-use crate::backpressure::Gate;
+use crate::backpressure::Throttle;
 use crate::budget::Budget;
-use crate::call::{Caller, Tally};
+use crate::call::{Caller, Counters};
 use crate::health::Circuit;
 use crate::pool::Pool;
-use crate::read::Manner;
-use crate::stubs::Line;
+use crate::read::ReadMode;
+use crate::stubs::Stubs;
 use crate::{Endpoint, Error, Fetched, Options, Secret, Upstream, Watch};
 
 /// A client of one cluster. Clones are cheap, and share connections and node health.
@@ -51,10 +51,10 @@ impl Client {
             traceparent,
             deadline: deadline.min(Options::MAX_DEADLINE),
             attempt_timeout: attempt_timeout.min(Options::MAX_DEADLINE),
-            gate: Gate::default(),
+            throttle: Throttle::default(),
             hedges: Budget::of_hedges(),
             retries: Budget::of_retries(),
-            tally: Tally::default(),
+            counters: Counters::default(),
         };
         Ok(Self { caller: Arc::new(caller) })
     }
@@ -79,21 +79,21 @@ impl Client {
         held: Option<Bytes>,
     ) -> Result<GetConfigResponse, Error> {
         message.takes_patch = held.is_some();
-        let mut answer = self.ask(message.clone()).await?;
-        let patch = std::mem::take(&mut answer.patch);
-        let (Some(held), Some(release), false) = (held, &answer.release, patch.is_empty()) else {
-            return Ok(answer);
+        let mut response = self.ask(message.clone()).await?;
+        let patch = std::mem::take(&mut response.patch);
+        let (Some(held), Some(release), false) = (held, &response.release, patch.is_empty()) else {
+            return Ok(response);
         };
         match self.caller.patched(&held, &patch, release) {
-            Some(document) => Ok(GetConfigResponse { document, ..answer }),
+            Some(document) => Ok(GetConfigResponse { document, ..response }),
             None => self.ask(GetConfigRequest { takes_patch: false, ..message }).await,
         }
     }
 
     async fn ask(&self, message: GetConfigRequest) -> Result<GetConfigResponse, Error> {
-        let is_demanding = message.demand.is_some();
-        let send = |line: Line, request| async move { line.config().get_config(request).await };
-        self.caller.read(Manner::Hedged { is_demanding }, message, send).await
+        let is_consistent = message.demand.is_some();
+        let send = |stubs: Stubs, request| async move { stubs.config().get_config(request).await };
+        self.caller.read(ReadMode::Hedged { is_consistent }, message, send).await
     }
 
     /// Follows the config of an environment from `since_version` (0: from the one served now). See [`Watch`].
@@ -133,16 +133,16 @@ impl Client {
 
     /// Returns the request counters of this client and its clones.
     pub fn counts(&self) -> Counts {
-        let tally = &self.caller.tally;
+        let counters = &self.caller.counters;
         Counts {
-            reads: tally.reads.load(Relaxed),
-            attempts: tally.attempts.load(Relaxed),
-            answered: tally.answered.load(Relaxed),
-            hedges: tally.hedges.load(Relaxed),
-            retries: tally.retries.load(Relaxed),
-            held_back: tally.held_back.load(Relaxed),
-            patches: tally.patches.load(Relaxed),
-            misfits: tally.misfits.load(Relaxed),
+            reads: counters.reads.load(Relaxed),
+            attempts: counters.attempts.load(Relaxed),
+            answered: counters.answered.load(Relaxed),
+            hedges: counters.hedges.load(Relaxed),
+            retries: counters.retries.load(Relaxed),
+            held_back: counters.held_back.load(Relaxed),
+            patches: counters.patches.load(Relaxed),
+            misfits: counters.misfits.load(Relaxed),
         }
     }
 }

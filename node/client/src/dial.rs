@@ -25,14 +25,14 @@ use turmoil::net::TcpStream;
 
 use crate::Endpoint;
 use crate::endpoint::Scheme;
-use crate::handshake_error::Refusal;
+use crate::handshake_error::HandshakeFailure;
 use crate::tls::{self, Ready};
 
 /// Covers TCP and TLS across the world (a third of a second each), or one lost SYN (one second).
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// The HTTP/2 client preface and an empty SETTINGS frame.
-const GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 /// HTTP/2 keepalive. The client closes a connection whose ping is not answered, and moves its calls.
 ///
@@ -81,7 +81,7 @@ enum Security {
         name: ServerName<'static>,
     },
     /// TLS, or plaintext with a node that does not speak it.
-    Unsaid,
+    Unspecified,
 }
 
 impl Dialer {
@@ -89,8 +89,8 @@ impl Dialer {
         let is_local = address.map_or_else(|| endpoint.is_local(), |address| address.ip().is_loopback());
         let security = match (endpoint.scheme().or(self.scheme), &self.tls) {
             (Scheme::Http, _) => Security::Plaintext,
-            (Scheme::Unsaid, _) if is_local => Security::Plaintext,
-            (Scheme::Unsaid, _) => Security::Unsaid,
+            (Scheme::Unspecified, _) if is_local => Security::Plaintext,
+            (Scheme::Unspecified, _) => Security::Unspecified,
             (Scheme::Https, None) => return Err("this client was made without TLS".to_owned()),
             (Scheme::Https, Some(ready)) => {
                 let name = match &ready.server_name {
@@ -112,19 +112,19 @@ impl Target {
 
     /// Connects, and records a permanent mismatch in `handshake`. Later connections of this target keep the
     /// first one's choice of TLS or plaintext.
-    pub(crate) async fn dial(&mut self, refusal: Refusal) -> io::Result<Stream> {
-        let opened = timeout(CONNECT_TIMEOUT, self.open(&refusal)).await;
+    pub(crate) async fn dial(&mut self, handshake: HandshakeFailure) -> io::Result<Stream> {
+        let opened = timeout(CONNECT_TIMEOUT, self.open(&handshake)).await;
         let inner =
             opened.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "no answer in time")))?;
-        Ok(Stream { inner, is_tls: self.scheme() == Scheme::Https, has_spoken: false, refusal })
+        Ok(Stream { inner, is_tls: self.scheme() == Scheme::Https, has_received: false, handshake })
     }
 
-    async fn open(&mut self, refusal: &Refusal) -> io::Result<Box<dyn Socket>> {
+    async fn open(&mut self, handshake: &HandshakeFailure) -> io::Result<Box<dyn Socket>> {
         let socket = self.socket().await?;
         let (config, name) = match &self.security {
             Security::Plaintext => return Ok(Box::new(socket)),
             Security::Tls { config, name } => (config.clone(), name.clone()),
-            Security::Unsaid => {
+            Security::Unspecified => {
                 let address = socket.peer_addr()?.ip();
                 // Docker's host names are not always valid server names.
                 let name = tls::server_name(self.endpoint.host()).unwrap_or_else(|_| address.into());
@@ -136,12 +136,14 @@ impl Target {
                 self.security = Security::Tls { config, name };
                 Ok(Box::new(stream))
             }
-            Err(error) if matches!(self.security, Security::Unsaid) && self.is_plaintext(&error).await => {
+            Err(error)
+                if matches!(self.security, Security::Unspecified) && self.is_plaintext(&error).await =>
+            {
                 warn_of_plaintext(&self.endpoint);
                 self.security = Security::Plaintext;
                 Ok(Box::new(self.socket().await?))
             }
-            Err(error) => Err(refusal.take_in(error)),
+            Err(error) => Err(handshake.record(error)),
         }
     }
 
@@ -162,14 +164,14 @@ impl Target {
             // The node speaks TLS, for example with an untrusted certificate.
             Some(_) => false,
             // The node closed the connection. An overloaded TLS node does that too.
-            None => self.greets_back().await.unwrap_or(false),
+            None => self.answers_preface().await.unwrap_or(false),
         }
     }
 
     /// Probes for plaintext HTTP/2, without sending a credential.
-    async fn greets_back(&self) -> io::Result<bool> {
+    async fn answers_preface(&self) -> io::Result<bool> {
         let mut socket = self.socket().await?;
-        socket.write_all(GREETING).await?;
+        socket.write_all(HTTP2_PREFACE).await?;
         let mut frame = [0; 9];
         socket.read_exact(&mut frame).await?;
         const SETTINGS: u8 = 4;
@@ -192,8 +194,8 @@ fn warn_of_plaintext(endpoint: &Endpoint) {
 pub(crate) struct Stream {
     inner: Box<dyn Socket>,
     is_tls: bool,
-    has_spoken: bool,
-    refusal: Refusal,
+    has_received: bool,
+    handshake: HandshakeFailure,
 }
 
 trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -202,13 +204,13 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
 
 impl Stream {
     /// Fails if the first bytes show a protocol other than HTTP/2.
-    fn first_words(&self, bytes: &[u8]) -> io::Result<()> {
+    fn check_protocol(&self, bytes: &[u8]) -> io::Result<()> {
         // A TLS server answers plaintext with an alert record.
         let is_alert = !self.is_tls && bytes.starts_with(&[0x15, 0x03]);
         if is_alert {
-            Err(self.refusal.set("the node speaks TLS at this port: write https://".to_owned()))
+            Err(self.handshake.set("the node speaks TLS at this port: write https://".to_owned()))
         } else if bytes.starts_with(b"HTTP/1") {
-            Err(self.refusal.set("the node speaks HTTP, but not gRPC, at this port".to_owned()))
+            Err(self.handshake.set("the node speaks HTTP, but not gRPC, at this port".to_owned()))
         } else {
             Ok(())
         }
@@ -221,7 +223,7 @@ impl Stream {
         written: Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
         match written {
-            Poll::Ready(Err(error)) if !self.has_spoken => {
+            Poll::Ready(Err(error)) if !self.has_received => {
                 let mut bytes = [0; 64];
                 let read = ready!(self.as_mut().poll_read(cx, &mut ReadBuf::new(&mut bytes)));
                 Poll::Ready(Err(read.err().unwrap_or(error)))
@@ -239,11 +241,11 @@ impl AsyncRead for Stream {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         let read = ready!(Pin::new(&mut self.inner).poll_read(cx, buffer));
-        if self.has_spoken {
+        if self.has_received {
             return Poll::Ready(read);
         }
-        self.has_spoken = true;
-        let read = read.map_err(|error| self.refusal.take_in(error));
+        self.has_received = true;
+        let read = read.map_err(|error| self.handshake.record(error));
         let bytes = &buffer.filled()[before..];
         Poll::Ready(match read {
             Ok(()) if bytes.is_empty() => {
@@ -251,7 +253,7 @@ impl AsyncRead for Stream {
                 let why = format!("the node closed the connection without a word{hint}");
                 Err(io::Error::new(io::ErrorKind::UnexpectedEof, why))
             }
-            Ok(()) => self.first_words(bytes),
+            Ok(()) => self.check_protocol(bytes),
             Err(error) => Err(error),
         })
     }
@@ -330,7 +332,7 @@ mod tests {
             loop {
                 let (mut socket, _) = listener.accept().await.unwrap();
                 if node == Node::Plaintext {
-                    socket.write_all(&GREETING[24..]).await.unwrap();
+                    socket.write_all(&HTTP2_PREFACE[24..]).await.unwrap();
                 }
                 let mut first = [0; 4096];
                 let length = socket.peek(&mut first).await.unwrap();
@@ -338,7 +340,7 @@ mod tests {
                 match node {
                     Node::Tls => drop(acceptor.accept(socket).await),
                     Node::Strict if first.starts_with(b"PRI") => {
-                        socket.write_all(&GREETING[24..]).await.unwrap()
+                        socket.write_all(&HTTP2_PREFACE[24..]).await.unwrap()
                     }
                     Node::Silent => open.push(socket),
                     Node::Plaintext | Node::Strict | Node::HangsUp => {}
@@ -346,8 +348,8 @@ mod tests {
             }
         });
         let mut target =
-            Target { address: Some(address), endpoint: address.into(), security: Security::Unsaid };
-        let opened = target.dial(Refusal::default()).await.map(|_| target.scheme());
+            Target { address: Some(address), endpoint: address.into(), security: Security::Unspecified };
+        let opened = target.dial(HandshakeFailure::default()).await.map(|_| target.scheme());
         serving.abort();
         let mut connections = Vec::new();
         while let Some(first) = hears.recv().await {
@@ -377,7 +379,7 @@ mod tests {
     async fn dial_closing_node_sends_no_request() {
         let (opened, heard) = dial(Node::HangsUp).await;
         assert!(opened.is_err());
-        assert_eq!(heard[1..], [GREETING]);
+        assert_eq!(heard[1..], [HTTP2_PREFACE]);
     }
 
     #[tokio::test]

@@ -24,14 +24,14 @@ pub struct Endpoint {
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Scheme {
-    Unsaid,
+    Unspecified,
     Http,
     Https,
 }
 
 impl Scheme {
     pub(crate) fn or(self, other: Self) -> Self {
-        if self == Self::Unsaid { other } else { self }
+        if self == Self::Unspecified { other } else { self }
     }
 }
 
@@ -47,13 +47,13 @@ pub enum EndpointError {
 }
 
 /// Longest host name of DNS is 253 characters; a port adds 6.
-const AUTHORITY_BYTES: usize = 260;
+const MAX_AUTHORITY_BYTES: usize = 260;
 
 /// The maximum length of a DNS label.
-const REGION_BYTES: usize = 63;
+const MAX_REGION_BYTES: usize = 63;
 
 /// Keeps an error short when the input is huge.
-const QUOTED_CHARACTERS: usize = 60;
+const MAX_QUOTED_CHARS: usize = 60;
 
 impl Endpoint {
     /// The node's region, if one was given.
@@ -109,7 +109,7 @@ impl FromStr for Endpoint {
     type Err = EndpointError;
 
     fn from_str(text: &str) -> Result<Self, EndpointError> {
-        let quoted = || text.chars().take(QUOTED_CHARACTERS).collect::<String>();
+        let quoted = || text.chars().take(MAX_QUOTED_CHARS).collect::<String>();
         let malformed = || EndpointError::Malformed(quoted());
 
         let (region, text) = match text.split_once('=') {
@@ -117,19 +117,19 @@ impl FromStr for Endpoint {
             Some((region, rest)) => {
                 let region = region.trim();
                 let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
-                if region.is_empty() || region.len() > REGION_BYTES || !region.chars().all(is_plain) {
+                if region.is_empty() || region.len() > MAX_REGION_BYTES || !region.chars().all(is_plain) {
                     return Err(EndpointError::Region(quoted()));
                 }
                 (Some(region.into()), rest.trim())
             }
         };
         let (scheme, authority) = match text.split_once("://") {
-            None => (Scheme::Unsaid, text),
+            None => (Scheme::Unspecified, text),
             Some(("http", rest)) => (Scheme::Http, rest.strip_suffix('/').unwrap_or(rest)),
             Some(("https", rest)) => (Scheme::Https, rest.strip_suffix('/').unwrap_or(rest)),
             Some(_) => return Err(malformed()),
         };
-        if authority.len() > AUTHORITY_BYTES {
+        if authority.len() > MAX_AUTHORITY_BYTES {
             return Err(malformed());
         }
         let uri: Uri = format!("http://{authority}").parse().map_err(|_| malformed())?;
@@ -146,7 +146,7 @@ impl FromStr for Endpoint {
 
 impl From<SocketAddr> for Endpoint {
     fn from(address: SocketAddr) -> Self {
-        Self { scheme: Scheme::Unsaid, authority: address.to_string().into(), region: None }
+        Self { scheme: Scheme::Unspecified, authority: address.to_string().into(), region: None }
     }
 }
 
@@ -156,7 +156,7 @@ impl fmt::Display for Endpoint {
             write!(f, "{region}=")?;
         }
         f.write_str(match self.scheme {
-            Scheme::Unsaid => "",
+            Scheme::Unspecified => "",
             Scheme::Http => "http://",
             Scheme::Https => "https://",
         })?;
@@ -203,7 +203,7 @@ mod tests {
             assert_eq!((endpoint.region(), endpoint.authority()), (region, authority));
             assert_eq!(endpoint.to_string().parse(), Ok(endpoint), "as it is shown");
         }
-        let long = format!("{}=host:1", "r".repeat(REGION_BYTES + 1));
+        let long = format!("{}=host:1", "r".repeat(MAX_REGION_BYTES + 1));
         for text in ["=host:1", "a b=host:1", "host:1?a=b", &long] {
             assert!(matches!(text.parse::<Endpoint>(), Err(EndpointError::Region(_))), "{text:?}");
         }

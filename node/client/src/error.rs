@@ -8,7 +8,7 @@ use meridian_proto::config::Freshness;
 use crate::tls;
 
 /// Refusal reasons that a node gives before the change reaches the log.
-const AT_THE_DOOR: [&str; 6] =
+const REFUSED_BEFORE_LOG: [&str; 6] =
     ["configured-operator", "edge", "invalid-document", "none-would-serve", "unknown-node", "unknown-region"];
 
 /// The failure of a call.
@@ -126,8 +126,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// Whether the same call may succeed later. A change that ended [`Error::Unknown`] must be repeated with its
-    /// request id.
+    /// Whether the same call may succeed later. After [`Error::Unknown`], reuse the request id.
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::Busy { .. }
@@ -153,7 +152,7 @@ impl Error {
     pub(crate) fn is_decision(&self) -> bool {
         match self {
             Self::Refused { reason, .. } | Self::NotFound { reason, .. } => {
-                !reason.is_empty() && !AT_THE_DOOR.contains(&reason.as_str())
+                !reason.is_empty() && !REFUSED_BEFORE_LOG.contains(&reason.as_str())
             }
             _ => false,
         }

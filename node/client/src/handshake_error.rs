@@ -10,9 +10,9 @@ use rustls::{AlertDescription, CertificateError, InvalidMessage};
 /// The permanent failure of one connection, once it is known. It is set only before the node's first
 /// response, so no request on the connection had an effect.
 #[derive(Clone, Default)]
-pub(crate) struct Refusal(Arc<OnceLock<String>>);
+pub(crate) struct HandshakeFailure(Arc<OnceLock<String>>);
 
-impl Refusal {
+impl HandshakeFailure {
     pub(crate) fn why(&self) -> Option<&str> {
         self.0.get().map(String::as_str)
     }
@@ -22,11 +22,11 @@ impl Refusal {
     }
 
     /// Records and explains a permanent TLS error. Passes other errors through.
-    pub(crate) fn take_in(&self, error: io::Error) -> io::Error {
+    pub(crate) fn record(&self, error: io::Error) -> io::Error {
         let Some(tls) = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) else {
             return error;
         };
-        match words(tls) {
+        match explain(tls) {
             Some(why) => self.set(why),
             None => error,
         }
@@ -34,7 +34,7 @@ impl Refusal {
 }
 
 /// Explains a TLS error, if it is permanent.
-fn words(error: &rustls::Error) -> Option<String> {
+fn explain(error: &rustls::Error) -> Option<String> {
     use rustls::Error::{AlertReceived, InvalidCertificate, InvalidMessage as Invalid, PeerIncompatible};
     Some(match error {
         InvalidCertificate(CertificateError::UnknownIssuer) => {

@@ -15,10 +15,10 @@ use crate::latency::Latency;
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 
 /// Clients find a recovered region within this time.
-const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+const MAX_PAUSE: Duration = Duration::from_secs(10);
 
 /// A trial without a result blocks the next trial for this long.
-const TRIAL: Duration = Duration::from_secs(3);
+const TRIAL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The assumed latency before any response: somewhat more than a round trip across an ocean.
 const UNKNOWN_P95: Duration = Duration::from_millis(100);
@@ -31,7 +31,7 @@ const HEDGE_AFTER: [Duration; 2] = [Duration::from_millis(10), Duration::from_mi
 const SILENT_AFTER: [Duration; 2] = [Duration::from_millis(60), Duration::from_secs(1)];
 
 /// A reason must fit one line of an error.
-const REASON_BYTES: usize = 300;
+const MAX_REASON_BYTES: usize = 300;
 
 /// The state of a node's circuit breaker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -85,13 +85,13 @@ impl Health {
     /// `jitter` is between 0 and 1.
     pub(crate) fn failed(&mut self, now: Instant, why: &str, jitter: f64) {
         self.waiting_since = None;
-        let why = why[..why.floor_char_boundary(REASON_BYTES)].to_owned();
+        let why = why[..why.floor_char_boundary(MAX_REASON_BYTES)].to_owned();
         match &mut self.failure {
             // All calls in flight report the same loss. It counts as one failure.
             Some(failure) if now < failure.until => (failure.at, failure.why) = (now, why),
             failure => {
                 let in_a_row = failure.as_ref().map_or(0, |failure| failure.in_a_row).saturating_add(1);
-                let longest = FIRST_PAUSE.saturating_mul(1 << (in_a_row - 1).min(10)).min(LONGEST_PAUSE);
+                let longest = FIRST_PAUSE.saturating_mul(1 << (in_a_row - 1).min(10)).min(MAX_PAUSE);
                 // Jitter takes at most half, so that the pause is never zero.
                 let until = now + longest.mul_f64(0.5 + jitter / 2.0);
                 *failure = Some(Failure { at: now, why, in_a_row, until, trial_at: None });
@@ -111,7 +111,7 @@ impl Health {
     pub(crate) fn try_again(&mut self, now: Instant) -> bool {
         match &mut self.failure {
             Some(failure) if now >= failure.until => {
-                let is_due = failure.trial_at.is_none_or(|at| now.duration_since(at) >= TRIAL);
+                let is_due = failure.trial_at.is_none_or(|at| now.duration_since(at) >= TRIAL_TIMEOUT);
                 if is_due {
                     failure.trial_at = Some(now);
                 }
@@ -193,14 +193,14 @@ mod tests {
         assert!(!health.try_again(now), "its pause is not over");
         let later = now + ms(500);
         assert!(health.try_again(later) && !health.try_again(later));
-        assert!(health.try_again(later + TRIAL), "nobody told how the trial ended");
+        assert!(health.try_again(later + TRIAL_TIMEOUT), "the trial has timed out");
     }
 
     #[test]
     fn silence_starts_at_first_unanswered_request() {
         let now = Instant::now();
         let mut health = Health::default();
-        assert!(!health.is_silent(now + ms(10_000)), "nobody asked");
+        assert!(!health.is_silent(now + ms(10_000)), "no request was sent");
         health.asked(now);
         health.asked(now + ms(250));
         assert!(!health.is_silent(now + ms(300)), "three times the latency of an unknown node");
@@ -252,7 +252,7 @@ mod tests {
                 let hedge_after = health.hedge_after();
                 prop_assert!((HEDGE_AFTER[0]..=HEDGE_AFTER[1]).contains(&hedge_after), "{hedge_after:?}");
             }
-            let later = now + LONGEST_PAUSE.max(TRIAL);
+            let later = now + MAX_PAUSE.max(TRIAL_TIMEOUT);
             prop_assert!(health.circuit(later) == Circuit::Closed || health.try_again(later));
         }
     }

@@ -8,7 +8,7 @@
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! use meridian_client::{Client, Options, subscription::Source};
 //!
-//! let endpoints = ["eu-west=https://eu1.example:7400", "eu-west=https://eu2.example:7400", "us-east=https://us.example:7400"];
+//! let endpoints = ["eu-west=https://eu.example:7400", "us-east=https://us.example:7400"];
 //! let endpoints: Vec<_> = endpoints.iter().map(|text| text.parse()).collect::<Result<_, _>>()?;
 //! let client = Client::new(Options {
 //!     region: Some("eu-west".to_owned()),
@@ -16,13 +16,9 @@
 //!     ..Options::new(endpoints)
 //! })?;
 //!
-//! let (config, source) = client.subscribe("shop", "live").cache_file("/var/cache/shop/config").init().await;
-//! match source {
-//!     Source::Live => {}
-//!     Source::Cached => println!("no node answers: starting with what the last run had"),
-//!     // Only with `Builder::bundle`.
-//!     Source::Bundled => println!("no node answers, and there is no cache: starting with what was delivered"),
-//!     Source::Defaults => println!("no node answers, and there is nothing else: starting with the defaults"),
+//! let (config, source) = client.subscribe("shop", "live").cache_file("/var/cache/shop").init().await;
+//! if source != Source::Live {
+//!     println!("no node answers: starting from the {source} config");
 //! }
 //! let timeout_ms = config.get_or("checkout.timeout_ms", 800); // takes no lock, never waits
 //! # let _: u64 = timeout_ms; Ok(()) }
@@ -42,7 +38,7 @@
 //!
 //! let published = client.publish(PublishRequest::default()).await?;
 //! let demand = Demand { at_least_version: published.release.version, ..Demand::default() };
-//! let config = client.reader("shop", "live").demand(demand).read().await?;
+//! let config = client.reader("shop", "live").consistency(demand).read().await?;
 //! assert!(config.release.version >= published.release.version);
 //! # Ok(()) }
 //! ```
@@ -161,5 +157,8 @@ pub use response::{Answer, Config, Fetched, Outcome, Published, StoredRelease};
 pub use secret::Secret;
 pub use subscription::Subscription;
 pub use tls::Tls;
-pub use upstream::{News, Upstream, Witness};
+pub use upstream::{FreshnessProver, Upstream, UpstreamEvent};
 pub use watch::{Event, Watch};
+
+// Released aliases.
+pub use upstream::{FreshnessProver as Witness, UpstreamEvent as News};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::dial::{Dialer, Keepalive};
 use crate::endpoint::Scheme;
-use crate::handshake_error::Refusal;
+use crate::handshake_error::HandshakeFailure;
 use crate::{Endpoint, Error, Resolver, Secret, Tls};
 
 /// How to reach a cluster. Start from [`Options::new`] and change what differs.
@@ -18,10 +18,10 @@ pub struct Options {
     pub region: Option<String>,
     /// Operator token or SDK key; sent as `authorization: Bearer …`.
     pub token: Option<Secret>,
-    /// Time for one call, over all attempts; at most [`Options::MAX_DEADLINE`], as all that is longer. Watches have none.
+    /// The time for one call, over all attempts. Capped at [`Options::MAX_DEADLINE`]. Watches have none.
     pub deadline: Duration,
-    /// Patience with the first attempt of a call. It doubles after each attempt that runs out of it, so that a slow
-    /// link is served in the end. At most [`Options::MAX_DEADLINE`].
+    /// The timeout of a call's first attempt. It doubles after each timeout, so that a slow link succeeds
+    /// eventually. Capped at [`Options::MAX_DEADLINE`].
     pub attempt_timeout: Duration,
     /// The trusted authorities and the client certificate.
     ///
@@ -66,17 +66,17 @@ impl Options {
     /// options imply none, without sending a credential.
     pub async fn find_scheme(&self, endpoint: Endpoint) -> Result<Endpoint, Error> {
         let endpoint = self.with_scheme(endpoint);
-        if endpoint.scheme() != Scheme::Unsaid {
+        if endpoint.scheme() != Scheme::Unspecified {
             return Ok(endpoint);
         }
-        let refusal = Refusal::default();
+        let handshake = HandshakeFailure::default();
         let target = self.dialer()?.target(&endpoint, endpoint.address());
         let mut target = target.map_err(|message| Error::Handshake { message })?;
-        match target.dial(refusal.clone()).await {
+        match target.dial(handshake.clone()).await {
             Ok(_) => Ok(endpoint.with(target.scheme())),
             Err(error) => {
                 let message = format!("{endpoint}: {error}");
-                Err(match refusal.why() {
+                Err(match handshake.why() {
                     Some(_) => Error::Handshake { message },
                     None => Error::Unavailable { message },
                 })
@@ -92,7 +92,7 @@ impl Options {
         } else if self.endpoints.iter().all(has(Scheme::Http)) {
             Scheme::Http
         } else {
-            Scheme::Unsaid
+            Scheme::Unspecified
         }
     }
 

@@ -7,11 +7,11 @@ use meridian_proto::config::Release;
 use sha2::{Digest as _, Sha256};
 use zstd::zstd_safe::{DCtx, get_error_name};
 
-use crate::stubs::MESSAGE_BYTES;
+use crate::stubs::MAX_MESSAGE_BYTES;
 
 /// After this error the client fetches the whole document.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Misfit {
+pub(crate) enum PatchError {
     #[error("it claims to make {0} bytes, more than any document has")]
     TooLarge(u64),
     #[error("it does not decompress")]
@@ -22,17 +22,17 @@ pub(crate) enum Misfit {
 }
 
 /// Returns the document of `release`. Allocates no more than the release's size.
-pub(crate) fn apply(held: &[u8], patch: &[u8], release: &Release) -> Result<Bytes, Misfit> {
-    let size = usize::try_from(release.size_bytes).ok().filter(|size| *size <= MESSAGE_BYTES);
-    let size = size.ok_or(Misfit::TooLarge(release.size_bytes))?;
-    let damaged = |code| Misfit::Damaged(io::Error::other(get_error_name(code)));
+pub(crate) fn apply(held: &[u8], patch: &[u8], release: &Release) -> Result<Bytes, PatchError> {
+    let size = usize::try_from(release.size_bytes).ok().filter(|size| *size <= MAX_MESSAGE_BYTES);
+    let size = size.ok_or(PatchError::TooLarge(release.size_bytes))?;
+    let damaged = |code| PatchError::Damaged(io::Error::other(get_error_name(code)));
     let mut document = Vec::with_capacity(size);
     let mut context = DCtx::create();
     context.ref_prefix(held).map_err(damaged)?;
     context.decompress(&mut document, patch).map_err(damaged)?;
     match hex::encode(Sha256::digest(&document)) == release.digest {
         true => Ok(document.into()),
-        false => Err(Misfit::WrongDigest),
+        false => Err(PatchError::WrongDigest),
     }
 }
 
@@ -65,7 +65,10 @@ mod tests {
         for other in [&old[..200_000], b"", &new] {
             assert!(apply(other, &patch, &release(&new)).is_err());
         }
-        assert!(matches!(apply(&old, &patch, &release(&old)), Err(Misfit::Damaged(_) | Misfit::WrongDigest)));
+        assert!(matches!(
+            apply(&old, &patch, &release(&old)),
+            Err(PatchError::Damaged(_) | PatchError::WrongDigest)
+        ));
     }
 
     #[test]
@@ -73,8 +76,8 @@ mod tests {
         let huge = vec![0; 64 << 20];
         let bomb = patch(b"{}", &huge);
         assert!(bomb.len() < 10_000);
-        assert!(matches!(apply(b"{}", &bomb, &release(b"{}")), Err(Misfit::Damaged(_))));
-        assert!(matches!(apply(b"{}", &bomb, &release(&huge)), Err(Misfit::TooLarge(_))));
+        assert!(matches!(apply(b"{}", &bomb, &release(b"{}")), Err(PatchError::Damaged(_))));
+        assert!(matches!(apply(b"{}", &bomb, &release(&huge)), Err(PatchError::TooLarge(_))));
     }
 
     proptest! {

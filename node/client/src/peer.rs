@@ -12,12 +12,12 @@ use tonic::transport::Channel;
 use tower::service_fn;
 
 use crate::Endpoint;
-use crate::backpressure::Gate;
+use crate::backpressure::Throttle;
 use crate::dial::{Dialer, Target};
 use crate::endpoint::Scheme;
-use crate::handshake_error::Refusal;
+use crate::handshake_error::HandshakeFailure;
 use crate::health::{Circuit, Health};
-use crate::retry_policy::{Verdict, root_cause};
+use crate::retry_policy::{AttemptError, root_cause};
 use crate::sync::lock;
 
 /// A smaller window would cost extra round trips for a 4 MB document.
@@ -38,12 +38,12 @@ pub(crate) struct Peer {
     dialer: Arc<Dialer>,
     connection: Mutex<Option<Connection>>,
     /// The last attempt to connect ended with a [`HandshakeFailure`].
-    is_unfit: AtomicBool,
+    handshake_failed: AtomicBool,
     /// Held while connecting, so that callers share one attempt; counts the connections made.
     connecting: tokio::sync::Mutex<u64>,
     health: Mutex<Health>,
     /// Holds the node's retry-after.
-    pub(crate) gate: Gate,
+    pub(crate) throttle: Throttle,
 }
 
 /// An open connection. Cheap to clone.
@@ -53,7 +53,7 @@ pub(crate) struct Connection {
     /// Distinguishes the successive connections to one node.
     pub(crate) number: u64,
     /// May be set just after the connection opens.
-    pub(crate) refusal: Refusal,
+    pub(crate) handshake: HandshakeFailure,
 }
 
 impl Peer {
@@ -73,15 +73,15 @@ impl Peer {
             rank,
             dialer,
             connection: Mutex::default(),
-            is_unfit: AtomicBool::default(),
+            handshake_failed: AtomicBool::default(),
             connecting: tokio::sync::Mutex::default(),
             health: Mutex::default(),
-            gate: Gate::default(),
+            throttle: Throttle::default(),
         }
     }
 
     /// Returns the shared connection, and opens it if necessary. After an error no request was sent.
-    pub(crate) async fn connect(&self) -> Result<Connection, Verdict> {
+    pub(crate) async fn connect(&self) -> Result<Connection, AttemptError> {
         let open = || lock(&self.connection).clone();
         if let Some(connection) = open() {
             return Ok(connection);
@@ -95,16 +95,16 @@ impl Peer {
         if let Some(why) = self.health().failure_since(asked) {
             return Err(self.unconnected(why));
         }
-        let refusal = Refusal::default();
+        let handshake = HandshakeFailure::default();
         let opened = match self.dialer.target(&self.endpoint, self.address) {
-            Ok(target) => self.open(target, refusal.clone()).await,
-            Err(why) => Err(refusal.set(why).to_string()),
+            Ok(target) => self.open(target, handshake.clone()).await,
+            Err(why) => Err(handshake.set(why).to_string()),
         };
-        self.is_unfit.store(refusal.why().is_some(), Relaxed);
+        self.handshake_failed.store(handshake.why().is_some(), Relaxed);
         match opened {
             Ok(channel) => {
                 *count += 1;
-                let connection = Connection { channel, number: *count, refusal };
+                let connection = Connection { channel, number: *count, handshake };
                 *lock(&self.connection) = Some(connection.clone());
                 Ok(connection)
             }
@@ -116,8 +116,12 @@ impl Peer {
         }
     }
 
-    fn unconnected(&self, why: String) -> Verdict {
-        if self.is_unfit.load(Relaxed) { Verdict::Unfit { why } } else { Verdict::Unreachable { why } }
+    fn unconnected(&self, why: String) -> AttemptError {
+        if self.handshake_failed.load(Relaxed) {
+            AttemptError::Handshake { why }
+        } else {
+            AttemptError::Unreachable { why }
+        }
     }
 
     /// Connects in the background, which saves a later hedge two round trips.
@@ -128,16 +132,16 @@ impl Peer {
         }
         let peer = self.clone();
         tokio::spawn(async move {
-            if let Err(verdict) = peer.connect().await {
-                tracing::debug!(endpoint = %peer.label, ?verdict, "cannot connect ahead of need");
+            if let Err(failure) = peer.connect().await {
+                tracing::debug!(endpoint = %peer.label, ?failure, "cannot connect ahead of need");
             }
         });
     }
 
     /// The channel dials the target again when its connection is gone.
-    async fn open(&self, mut target: Target, refusal: Refusal) -> Result<Channel, String> {
+    async fn open(&self, mut target: Target, handshake: HandshakeFailure) -> Result<Channel, String> {
         // The first connection determines the scheme that requests carry.
-        let mut opened = Some(target.dial(refusal).await.map_err(|error| root_cause(&error))?);
+        let mut opened = Some(target.dial(handshake).await.map_err(|error| root_cause(&error))?);
         let keepalive = self.dialer.keepalive;
         // An https URI would make tonic do TLS itself. Requests carry only the origin.
         let transport = tonic::transport::Endpoint::from(self.endpoint.uri(Scheme::Http))
@@ -154,7 +158,7 @@ impl Peer {
                 match opened {
                     Some(stream) => Ok(stream),
                     // A failed later handshake proves nothing about requests on the first connection.
-                    None => target.dial(Refusal::default()).await,
+                    None => target.dial(HandshakeFailure::default()).await,
                 }
                 .map(TokioIo::new)
             }
@@ -199,7 +203,7 @@ impl Peer {
     }
 
     /// Records a timeout. The connection is dropped only if it carried no other response since `sent`.
-    pub(crate) fn kept_silent(&self, number: u64, sent: Instant, why: &str) {
+    pub(crate) fn timed_out(&self, number: u64, sent: Instant, why: &str) {
         if !self.health().was_heard_since(sent) {
             self.broke(number, why);
         }
@@ -209,13 +213,13 @@ impl Peer {
         lock(&self.health)
     }
 
-    pub(crate) fn is_sound(&self, now: Instant) -> bool {
+    pub(crate) fn is_healthy(&self, now: Instant) -> bool {
         self.answers_at(Circuit::Closed, now)
     }
 
     /// Whether the node has this circuit state, and is neither paused nor silent.
     pub(crate) fn answers_at(&self, circuit: Circuit, now: Instant) -> bool {
         let health = self.health();
-        self.gate.is_open(now) && health.circuit(now) == circuit && !health.is_silent(now)
+        self.throttle.is_open(now) && health.circuit(now) == circuit && !health.is_silent(now)
     }
 }

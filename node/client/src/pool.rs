@@ -13,16 +13,16 @@ use crate::backpressure::Pause;
 use crate::dial::Dialer;
 use crate::health::Circuit;
 use crate::peer::Peer;
-use crate::resolved_endpoint::Site;
+use crate::resolved_endpoint::ResolvedEndpoint;
 use crate::sync::lock;
 use crate::{Endpoint, Resolver};
 
 /// Bounds the nodes known only from leader hints. It exceeds the number of voters in a cluster.
-const HINTED: usize = 16;
+const MAX_HINTED_PEERS: usize = 16;
 
 pub(crate) struct Pool {
     /// In order of rank.
-    sites: Vec<Arc<Site>>,
+    endpoints: Vec<Arc<ResolvedEndpoint>>,
     dialer: Arc<Dialer>,
     /// Newest last.
     hinted: Mutex<VecDeque<Arc<Peer>>>,
@@ -47,18 +47,18 @@ impl Pool {
         resolver: &Resolver,
     ) -> Self {
         let dialer = Arc::new(dialer);
-        let sites = ranked(endpoints, region)
+        let endpoints = ranked(endpoints, region)
             .into_iter()
-            .map(|(endpoint, rank)| Arc::new(Site::new(endpoint, rank, dialer.clone(), resolver)))
+            .map(|(endpoint, rank)| Arc::new(ResolvedEndpoint::new(endpoint, rank, dialer.clone(), resolver)))
             .collect();
-        Self { sites, dialer, hinted: Mutex::default(), leader: Mutex::default() }
+        Self { endpoints, dialer, hinted: Mutex::default(), leader: Mutex::default() }
     }
 
     /// Orders the nodes, after a short wait for first DNS lookups. A preferred node that is due for a trial
     /// comes first.
     pub(crate) async fn round(&self, deadline: Instant) -> Round {
-        self.sites.iter().for_each(Site::refresh);
-        join_all(self.sites.iter().map(|site| site.first_look_up(deadline))).await;
+        self.endpoints.iter().for_each(ResolvedEndpoint::refresh);
+        join_all(self.endpoints.iter().map(|resolved| resolved.first_look_up(deadline))).await;
         // The order matters: a lookup may finish in between, and an endpoint must not miss both lists.
         let unresolved = self.unresolved();
         let (peers, limited) = self.order(Instant::now());
@@ -70,8 +70,8 @@ impl Pool {
         let mut limited: Option<Pause> = None;
         let mut peers = Vec::new();
         for peer in self.peers() {
-            match peer.gate.pause(now) {
-                None => peers.push((urgency(&peer, now), peer)),
+            match peer.throttle.pause(now) {
+                None => peers.push((health_order(&peer, now), peer)),
                 Some(pause) if limited.as_ref().is_none_or(|first| pause.until < first.until) => {
                     limited = Some(pause);
                 }
@@ -79,8 +79,8 @@ impl Pool {
             }
         }
         // The sort is stable, so nodes of equal health stay in rank order.
-        peers.sort_by_key(|(urgency, _)| *urgency);
-        let best = peers.first().filter(|(urgency, _)| urgency.0 == 0).map(|(_, peer)| peer.rank);
+        peers.sort_by_key(|(health_order, _)| *health_order);
+        let best = peers.first().filter(|(health_order, _)| health_order.0 == 0).map(|(_, peer)| peer.rank);
         let mut peers: VecDeque<_> = peers.into_iter().map(|(_, peer)| peer).collect();
         let is_preferred = |peer: &Peer| best.is_none_or(|best| peer.rank < best);
         if let Some(at) = peers.iter().position(|peer| is_preferred(peer) && peer.health().try_again(now))
@@ -96,7 +96,7 @@ impl Pool {
         let now = Instant::now();
         self.peers()
             .take_while(|peer| peer.rank < rank)
-            .find(|peer| peer.is_sound(now) || peer.gate.is_open(now) && peer.health().try_again(now))
+            .find(|peer| peer.is_healthy(now) || peer.throttle.is_open(now) && peer.health().try_again(now))
     }
 
     /// Returns the node at this endpoint, and adds it if it is known only from a hint.
@@ -112,7 +112,7 @@ impl Pool {
         if let Some(known) = hinted.iter().find(|peer| is_there(peer)) {
             return known.clone();
         }
-        if hinted.len() == HINTED {
+        if hinted.len() == MAX_HINTED_PEERS {
             hinted.pop_front();
         }
         let peer = Arc::new(Peer::new(endpoint, None, usize::MAX, self.dialer.clone()));
@@ -130,18 +130,19 @@ impl Pool {
 
     /// The nodes behind the endpoints given, in order of rank.
     pub(crate) fn peers(&self) -> impl Iterator<Item = Arc<Peer>> {
-        self.sites.iter().flat_map(|site| site.peers())
+        self.endpoints.iter().flat_map(|resolved| resolved.peers())
     }
 
     /// Endpoints without a known address, and the reason.
     pub(crate) fn unresolved(&self) -> Vec<(Endpoint, String)> {
-        let unresolved = |site: &Arc<Site>| Some((site.endpoint.clone(), site.problem()?));
-        self.sites.iter().filter_map(unresolved).collect()
+        let unresolved =
+            |resolved: &Arc<ResolvedEndpoint>| Some((resolved.endpoint.clone(), resolved.problem()?));
+        self.endpoints.iter().filter_map(unresolved).collect()
     }
 }
 
 /// Lower keys come first.
-fn urgency(peer: &Peer, now: Instant) -> (u8, Option<Instant>) {
+fn health_order(peer: &Peer, now: Instant) -> (u8, Option<Instant>) {
     let health = peer.health();
     match health.circuit(now) {
         Circuit::Closed if health.is_silent(now) => (1, None),
@@ -215,7 +216,7 @@ mod tests {
 
     fn pool(endpoints: &[&str], own: Option<&str>) -> Pool {
         let endpoints = endpoints.iter().map(|text| endpoint(text)).collect();
-        let dialer = Dialer { keepalive: Keepalive::default(), tls: None, scheme: Scheme::Unsaid };
+        let dialer = Dialer { keepalive: Keepalive::default(), tls: None, scheme: Scheme::Unspecified };
         Pool::new(endpoints, own, dialer, &Resolver::default())
     }
 
@@ -290,7 +291,7 @@ mod tests {
         let after = |ms| start + Duration::from_millis(ms);
         for (peer, ms) in [(&peers[0], 200), (&peers[1], 100)] {
             let (endpoint, label) = (peer.endpoint.clone(), peer.label.clone());
-            peer.gate.shut(Pause { until: after(ms), endpoint, label, why: "full".to_owned() });
+            peer.throttle.extend(Pause { until: after(ms), endpoint, label, why: "full".to_owned() });
         }
         let (asked, limited) = pool.order(start);
         assert!(asked.is_empty());
@@ -323,7 +324,7 @@ mod tests {
             let peer = pool.at(endpoint.clone());
             assert!(Arc::ptr_eq(&peer, &pool.at(endpoint)));
         }
-        assert_eq!(lock(&pool.hinted).len(), HINTED);
+        assert_eq!(lock(&pool.hinted).len(), MAX_HINTED_PEERS);
         assert_eq!(ports(&pool, Instant::now()), [1], "the one given has a region, and is the same node");
     }
 }

@@ -13,15 +13,15 @@ use tokio::time::{Instant, timeout};
 
 use crate::Error;
 use crate::attempts::Call;
-use crate::call::{Answer, Ask, Caller, Question, answer, question};
+use crate::call::{AnyRequest, AnyResponse, Caller, Rpc, any_request, downcast};
 use crate::health::Circuit;
 use crate::peer::Peer;
-use crate::retry_policy::Verdict;
+use crate::retry_policy::AttemptError;
 
-type Failures = Vec<(Arc<Peer>, Verdict)>;
+type Failures = Vec<(Arc<Peer>, AttemptError)>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Manner {
+pub(crate) enum ReadMode {
     /// One node at a time, for costly calls and for operators.
     Plain,
     /// One node at a time, and each may take as long as the call.
@@ -30,7 +30,7 @@ pub(crate) enum Manner {
     Hedged {
         /// With a consistency requirement, an unknown environment or key does not end the read, because the
         /// node may be lagging.
-        is_demanding: bool,
+        is_consistent: bool,
     },
 }
 
@@ -39,25 +39,29 @@ impl Caller {
     /// no node accepts a connection.
     pub(crate) async fn read<M, T, F>(
         self: &Arc<Self>,
-        manner: Manner,
+        mode: ReadMode,
         message: M,
         send: F,
     ) -> Result<T, Error>
     where
         M: Clone + Send + Sync + 'static,
         T: Send + 'static,
-        F: Ask<M, T, Answer: Send> + Send + Sync + 'static,
+        F: Rpc<M, T, Future: Send> + Send + Sync + 'static,
     {
-        self.ask_in_order(manner, question(message, send)).await.map(answer)
+        self.ask_in_order(mode, any_request(message, send)).await.map(downcast)
     }
 
-    async fn ask_in_order(self: &Arc<Self>, manner: Manner, question: Question) -> Result<Answer, Error> {
-        self.tally.reads.fetch_add(1, Relaxed);
+    async fn ask_in_order(
+        self: &Arc<Self>,
+        mode: ReadMode,
+        request: AnyRequest,
+    ) -> Result<AnyResponse, Error> {
+        self.counters.reads.fetch_add(1, Relaxed);
         self.retries.earn();
-        let mut call = match manner {
-            Manner::Plain => Call::new(self.deadline, self.attempt_timeout),
-            Manner::Patient => Call::new(self.deadline, self.deadline),
-            Manner::Hedged { .. } => {
+        let mut call = match mode {
+            ReadMode::Plain => Call::new(self.deadline, self.attempt_timeout),
+            ReadMode::Patient => Call::new(self.deadline, self.deadline),
+            ReadMode::Hedged { .. } => {
                 self.hedges.earn();
                 Call::new(self.deadline, self.attempt_timeout)
             }
@@ -70,57 +74,59 @@ impl Caller {
                 if call.wait_out(pause).await {
                     continue;
                 }
-                return Err(call.unanswered());
+                return Err(call.into_read_error());
             }
             let mut peers = round.peers;
             let mut reached = false;
             while let Some(peer) = peers.pop_front() {
-                if let Some(pause) = self.gate.pause(Instant::now())
+                if let Some(pause) = self.throttle.pause(Instant::now())
                     && !call.wait_out(pause).await
                 {
-                    return Err(call.unanswered());
+                    return Err(call.into_read_error());
                 }
                 // The node has asked for a pause since the round began.
-                if !peer.gate.is_open(Instant::now()) {
+                if !peer.throttle.is_open(Instant::now()) {
                     reached = true;
                     continue;
                 }
                 if !std::mem::take(&mut is_first) && !self.may_retry(&mut call).await {
-                    return Err(call.unanswered());
+                    return Err(call.into_read_error());
                 }
                 let until = call.attempt_ends();
                 let start = |peer: Arc<Peer>| {
-                    let (caller, question, asked) = (self.clone(), question.clone(), peer.clone());
-                    let task = tokio::spawn(async move { caller.attempt(&asked, until, &question).await });
+                    let (caller, request, asked) = (self.clone(), request.clone(), peer.clone());
+                    let task = tokio::spawn(async move { caller.attempt(&asked, until, &request).await });
                     Attempt { peer, task }
                 };
-                let failures = match self.race(manner, start, peer, &mut peers).await {
-                    Ok(answer) => return Ok(answer),
+                let failures = match self.race(mode, start, peer, &mut peers).await {
+                    Ok(response) => return Ok(response),
                     Err(failures) => failures,
                 };
                 let mut end = None;
-                for (peer, verdict) in failures {
-                    match &verdict {
-                        Verdict::Final(error) if !error.may_be_outdated() => end = Some(error.clone()),
+                for (peer, failure) in failures {
+                    match &failure {
+                        AttemptError::Final(error) if !error.may_be_outdated() => end = Some(error.clone()),
                         // The node responds, but does not serve reads.
-                        Verdict::Elsewhere { why, .. } | Verdict::Ambiguous { why, is_broken: false } => {
+                        AttemptError::Elsewhere { why, .. }
+                        | AttemptError::Ambiguous { why, is_broken: false } => {
                             peer.failed(why);
                         }
                         _ => {}
                     }
-                    reached |= !matches!(verdict, Verdict::Unreachable { .. } | Verdict::Unfit { .. });
-                    call.note(&peer, verdict);
+                    reached |=
+                        !matches!(failure, AttemptError::Unreachable { .. } | AttemptError::Handshake { .. });
+                    call.note(&peer, failure);
                 }
                 if let Some(error) = end {
                     return Err(error);
                 }
-                let goes_on = manner == Manner::Hedged { is_demanding: true } && any_is_sound(&peers);
+                let goes_on = mode == ReadMode::Hedged { is_consistent: true } && any_is_healthy(&peers);
                 if call.is_denied() && !goes_on || call.is_over() {
-                    return Err(call.unanswered());
+                    return Err(call.into_read_error());
                 }
             }
             if !reached || !call.pause().await {
-                return Err(call.unanswered());
+                return Err(call.into_read_error());
             }
         }
     }
@@ -128,12 +134,12 @@ impl Caller {
     /// Waits for a share of the budget; false when the deadline comes first.
     async fn may_retry(&self, call: &mut Call) -> bool {
         while !self.retries.take() {
-            self.tally.held_back.fetch_add(1, Relaxed);
+            self.counters.held_back.fetch_add(1, Relaxed);
             if !call.pause().await {
                 return false;
             }
         }
-        self.tally.retries.fetch_add(1, Relaxed);
+        self.counters.retries.fetch_add(1, Relaxed);
         true
     }
 
@@ -141,37 +147,37 @@ impl Caller {
     /// responses would make a node look faster than it is.
     async fn race(
         &self,
-        manner: Manner,
+        mode: ReadMode,
         start: impl Fn(Arc<Peer>) -> Attempt,
         peer: Arc<Peer>,
         others: &mut VecDeque<Arc<Peer>>,
-    ) -> Result<Answer, Failures> {
+    ) -> Result<AnyResponse, Failures> {
         let now = Instant::now();
-        let (patience, circuit) = {
+        let (hedge_delay, circuit) = {
             let health = peer.health();
             (health.hedge_after(), health.circuit(now))
         };
         let mut first = start(peer);
-        if !matches!(manner, Manner::Hedged { .. }) {
-            return first.end().await.map_err(|verdict| vec![(first.peer, verdict)]);
+        if !matches!(mode, ReadMode::Hedged { .. }) {
+            return first.end().await.map_err(|failure| vec![(first.peer, failure)]);
         }
-        if let Some(backup) = backup(others, &first.peer).and_then(|at| others.get(at)) {
-            backup.warm_up();
+        if let Some(hedge_target) = hedge_target(others, &first.peer).and_then(|at| others.get(at)) {
+            hedge_target.warm_up();
         }
-        if let Ok(answer) = timeout(patience, first.end()).await {
-            return answer.map_err(|verdict| vec![(first.peer, verdict)]);
+        if let Ok(response) = timeout(hedge_delay, first.end()).await {
+            return response.map_err(|failure| vec![(first.peer, failure)]);
         }
         // A trial may also use the retry budget, because it takes a risk for all other reads. Trials are
         // rare.
         let is_trial = circuit != Circuit::Closed;
         let may_hedge = |_: &usize| self.hedges.take() || is_trial && self.retries.take();
-        let backup = backup(others, &first.peer).filter(may_hedge);
-        let Some(backup) = backup.and_then(|at| others.remove(at)) else {
-            return first.end().await.map_err(|verdict| vec![(first.peer, verdict)]);
+        let hedge_target = hedge_target(others, &first.peer).filter(may_hedge);
+        let Some(hedge_target) = hedge_target.and_then(|at| others.remove(at)) else {
+            return first.end().await.map_err(|failure| vec![(first.peer, failure)]);
         };
-        self.tally.hedges.fetch_add(1, Relaxed);
-        tracing::trace!(slow = %first.peer.label, hedge = %backup.label, ?patience, "hedging");
-        let second = start(backup);
+        self.counters.hedges.fetch_add(1, Relaxed);
+        tracing::trace!(slow = %first.peer.label, hedge = %hedge_target.label, ?hedge_delay, "hedging");
+        let second = start(hedge_target);
         self.either(first, second, start, others).await
     }
 
@@ -183,34 +189,34 @@ impl Caller {
         mut other: Attempt,
         start: impl Fn(Arc<Peer>) -> Attempt,
         others: &mut VecDeque<Arc<Peer>>,
-    ) -> Result<Answer, Failures> {
+    ) -> Result<AnyResponse, Failures> {
         let mut failures = Failures::new();
         loop {
-            let answer = tokio::select! {
-                answer = one.end() => answer,
-                answer = other.end() => {
+            let response = tokio::select! {
+                response = one.end() => response,
+                response = other.end() => {
                     std::mem::swap(&mut one, &mut other);
-                    answer
+                    response
                 }
             };
-            let verdict = match answer {
-                Ok(answer) => return Ok(despite(failures, answer)),
-                Err(verdict) => verdict,
+            let failure = match response {
+                Ok(response) => return Ok(record_refusals(failures, response)),
+                Err(failure) => failure,
             };
-            if matches!(&verdict, Verdict::Final(error) if !error.may_be_outdated()) {
-                return Err(vec![(one.peer, verdict)]);
+            if matches!(&failure, AttemptError::Final(error) if !error.may_be_outdated()) {
+                return Err(vec![(one.peer, failure)]);
             }
-            let has_answered = matches!(verdict, Verdict::Final(_));
-            failures.push((one.peer, verdict));
-            let next = backup(others, &other.peer).filter(|_| !has_answered && self.retries.take());
+            let has_answered = matches!(failure, AttemptError::Final(_));
+            failures.push((one.peer, failure));
+            let next = hedge_target(others, &other.peer).filter(|_| !has_answered && self.retries.take());
             let Some(next) = next.and_then(|at| others.remove(at)) else { break };
-            self.tally.retries.fetch_add(1, Relaxed);
+            self.counters.retries.fetch_add(1, Relaxed);
             one = start(next);
         }
         match other.end().await {
-            Ok(answer) => Ok(despite(failures, answer)),
-            Err(verdict) => {
-                failures.push((other.peer, verdict));
+            Ok(response) => Ok(record_refusals(failures, response)),
+            Err(failure) => {
+                failures.push((other.peer, failure));
                 Err(failures)
             }
         }
@@ -220,36 +226,38 @@ impl Caller {
 /// An attempt that keeps running when it is dropped.
 struct Attempt {
     peer: Arc<Peer>,
-    task: JoinHandle<Result<Answer, Verdict>>,
+    task: JoinHandle<Result<AnyResponse, AttemptError>>,
 }
 
 impl Attempt {
-    async fn end(&mut self) -> Result<Answer, Verdict> {
+    async fn end(&mut self) -> Result<AnyResponse, AttemptError> {
         // It only fails when the runtime is shut down, and its tasks with it.
-        (&mut self.task).await.unwrap_or_else(|error| Err(Verdict::Unreachable { why: error.to_string() }))
+        (&mut self.task)
+            .await
+            .unwrap_or_else(|error| Err(AttemptError::Unreachable { why: error.to_string() }))
     }
 }
 
 /// Returns the response, and opens the circuits of the nodes that refused to serve.
-fn despite(failures: Failures, answer: Answer) -> Answer {
-    for (peer, verdict) in failures {
-        if let Verdict::Elsewhere { why, .. } = verdict {
+fn record_refusals(failures: Failures, response: AnyResponse) -> AnyResponse {
+    for (peer, failure) in failures {
+        if let AttemptError::Elsewhere { why, .. } = failure {
             peer.failed(&why);
         }
     }
-    answer
+    response
 }
 
-fn any_is_sound(peers: &VecDeque<Arc<Peer>>) -> bool {
+fn any_is_healthy(peers: &VecDeque<Arc<Peer>>) -> bool {
     let now = Instant::now();
-    peers.iter().any(|peer| peer.is_sound(now))
+    peers.iter().any(|peer| peer.is_healthy(now))
 }
 
 /// Picks the hedge target: the next healthy node, preferably in another region.
 ///
 /// Falls back to a half-open node. Such a node gets no trial while a better one serves, so without the
 /// fallback one old failure would exclude it forever.
-fn backup(others: &VecDeque<Arc<Peer>>, first: &Peer) -> Option<usize> {
+fn hedge_target(others: &VecDeque<Arc<Peer>>, first: &Peer) -> Option<usize> {
     let now = Instant::now();
     [Circuit::Closed, Circuit::HalfOpen].into_iter().find_map(|circuit| {
         let answers = |at: &usize| others[*at].answers_at(circuit, now);

@@ -49,13 +49,13 @@ impl Reader {
         let since_version = held.as_ref().map_or(0, |held| held.release.version);
         let message = GetConfigRequest { since_version, ..self.message.clone() };
         let held = held.map(|held| held.document.clone());
-        let answer = match self.client.fetch(message, held).await?.try_into()? {
-            Fetched::Config(config) => Answer::Config(Arc::new(config)),
-            Fetched::NotModified(freshness) => Answer::NotModified(freshness),
+        let response = match self.client.fetch(message, held).await?.try_into()? {
+            Fetched::Config(config) => Response::Config(Arc::new(config)),
+            Fetched::NotModified(freshness) => Response::NotModified(freshness),
         };
         let mut newest = None;
         self.held.rcu(|held| {
-            newest = answer.over(held.as_ref());
+            newest = response.over(held.as_ref());
             newest.clone()
         });
         newest.ok_or(Error::Malformed { missing: "Release" })
@@ -67,12 +67,12 @@ impl Reader {
     }
 }
 
-enum Answer {
+enum Response {
     Config(Arc<Config>),
     NotModified(Freshness),
 }
 
-impl Answer {
+impl Response {
     /// Picks the newer config, but always this response's freshness. That freshness holds for any newer
     /// config too, while the freshness from a concurrent read describes another moment.
     fn over(&self, held: Option<&Arc<Config>>) -> Option<Arc<Config>> {
@@ -104,14 +104,14 @@ mod tests {
 
     #[test]
     fn reader_keeps_freshness_of_each_response() {
-        for (answer, held, expected) in [
-            (Answer::Config(config(5, 10)), None, Some(config(5, 10))),
-            (Answer::Config(config(5, 10)), Some(config(4, 20)), Some(config(5, 10))),
-            (Answer::Config(config(4, 10)), Some(config(5, 20)), Some(config(5, 10))),
-            (Answer::NotModified(stamp(10)), Some(config(5, 20)), Some(config(5, 10))),
-            (Answer::NotModified(stamp(10)), None, None),
+        for (response, held, expected) in [
+            (Response::Config(config(5, 10)), None, Some(config(5, 10))),
+            (Response::Config(config(5, 10)), Some(config(4, 20)), Some(config(5, 10))),
+            (Response::Config(config(4, 10)), Some(config(5, 20)), Some(config(5, 10))),
+            (Response::NotModified(stamp(10)), Some(config(5, 20)), Some(config(5, 10))),
+            (Response::NotModified(stamp(10)), None, None),
         ] {
-            assert_eq!(answer.over(held.as_ref()), expected);
+            assert_eq!(response.over(held.as_ref()), expected);
         }
     }
 }

@@ -13,17 +13,17 @@ use crate::sync::lock;
 use crate::{Endpoint, Resolver};
 
 /// Bounds the connections for one name.
-const ADDRESSES: usize = 16;
+const MAX_ADDRESSES: usize = 16;
 
-const LOOKED_UP_EVERY: Duration = Duration::from_secs(30);
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Applies after a lookup or one of the name's nodes has failed.
-const LOOKED_UP_IN_DOUBT: Duration = Duration::from_secs(1);
+const LOOKUP_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Calls wait this long for the first lookup, and then use other endpoints. The lookup continues.
-const FIRST_WAIT: Duration = Duration::from_millis(1_500);
+const FIRST_LOOKUP_TIMEOUT: Duration = Duration::from_millis(1_500);
 
-pub(crate) struct Site {
+pub(crate) struct ResolvedEndpoint {
     pub(crate) endpoint: Endpoint,
     rank: usize,
     dialer: Arc<Dialer>,
@@ -47,7 +47,7 @@ struct State {
     failure: Option<String>,
 }
 
-impl Site {
+impl ResolvedEndpoint {
     pub(crate) fn new(endpoint: Endpoint, rank: usize, dialer: Arc<Dialer>, resolver: &Resolver) -> Self {
         let (peers, name) = if endpoint.address().is_some() {
             (vec![Arc::new(Peer::new(endpoint.clone(), None, rank, dialer.clone()))], None)
@@ -76,13 +76,13 @@ impl Site {
         let now = Instant::now();
         let is_in_doubt = || {
             let peers = lock(&self.peers);
-            peers.is_empty() || peers.iter().any(|peer| !peer.is_sound(now))
+            peers.is_empty() || peers.iter().any(|peer| !peer.is_healthy(now))
         };
         {
             let mut state = lock(&name.state);
             let is_due = state.ended_at.map(|at| now.duration_since(at)).is_none_or(|age| {
-                age >= LOOKED_UP_EVERY
-                    || age >= LOOKED_UP_IN_DOUBT && (state.failure.is_some() || is_in_doubt())
+                age >= LOOKUP_INTERVAL
+                    || age >= LOOKUP_RETRY_INTERVAL && (state.failure.is_some() || is_in_doubt())
             });
             if state.is_under_way || !is_due {
                 return;
@@ -90,15 +90,15 @@ impl Site {
             state.is_under_way = true;
             state.began_at.get_or_insert(now);
         }
-        let site = self.clone();
-        tokio::spawn(async move { site.look_up().await });
+        let resolved = self.clone();
+        tokio::spawn(async move { resolved.look_up().await });
     }
 
     /// Waits for the end of the first look-up, if that has just begun; not past `deadline`.
     pub(crate) async fn first_look_up(&self, deadline: Instant) {
         let Some(name) = &self.name else { return };
         let Some(began_at) = lock(&name.state).began_at else { return };
-        let until = deadline.min(began_at + FIRST_WAIT);
+        let until = deadline.min(began_at + FIRST_LOOKUP_TIMEOUT);
         let _ = timeout_at(until, name.lookups.subscribe().wait_for(|count| *count > 0)).await;
     }
 
@@ -132,7 +132,7 @@ impl Site {
         let mut peers = lock(&self.peers);
         peers.retain(|peer| peer.address.is_some_and(|address| addresses.contains(&address)));
         for address in addresses {
-            if peers.len() < ADDRESSES && !peers.iter().any(|peer| peer.address == Some(address)) {
+            if peers.len() < MAX_ADDRESSES && !peers.iter().any(|peer| peer.address == Some(address)) {
                 let peer = Peer::new(self.endpoint.clone(), Some(address), self.rank, self.dialer.clone());
                 peers.push(Arc::new(peer));
             }

@@ -83,11 +83,11 @@ pub enum Outcome {
 impl TryFrom<GetOutcomeResponse> for Outcome {
     type Error = Error;
 
-    fn try_from(answer: GetOutcomeResponse) -> Result<Self, Error> {
-        Ok(match answer.state() {
-            State::Undecided => Self::Undecided { revision: answer.revision },
-            State::Done => Self::Done { version: answer.version, time_ms: answer.time_ms },
-            State::Refused => Self::Refused { reason: answer.reason, message: answer.message },
+    fn try_from(response: GetOutcomeResponse) -> Result<Self, Error> {
+        Ok(match response.state() {
+            State::Undecided => Self::Undecided { revision: response.revision },
+            State::Done => Self::Done { version: response.version, time_ms: response.time_ms },
+            State::Refused => Self::Refused { reason: response.reason, message: response.message },
             State::Abandoned => Self::Abandoned,
             State::Unspecified => return Err(Error::Malformed { missing: "State" }),
         })
@@ -97,12 +97,16 @@ impl TryFrom<GetOutcomeResponse> for Outcome {
 impl TryFrom<GetConfigResponse> for Fetched {
     type Error = Error;
 
-    fn try_from(answer: GetConfigResponse) -> Result<Self, Error> {
-        let freshness = answer.freshness.unwrap_or_default();
-        if answer.not_modified {
+    fn try_from(response: GetConfigResponse) -> Result<Self, Error> {
+        let freshness = response.freshness.unwrap_or_default();
+        if response.not_modified {
             return Ok(Self::NotModified(freshness));
         }
-        Ok(Self::Config(Config { release: required(answer.release)?, freshness, document: answer.document }))
+        Ok(Self::Config(Config {
+            release: required(response.release)?,
+            freshness,
+            document: response.document,
+        }))
     }
 }
 
@@ -117,26 +121,26 @@ impl Config {
 impl TryFrom<GetReleaseResponse> for StoredRelease {
     type Error = Error;
 
-    fn try_from(answer: GetReleaseResponse) -> Result<Self, Error> {
-        Ok(Self { release: required(answer.release)?, document: answer.document })
+    fn try_from(response: GetReleaseResponse) -> Result<Self, Error> {
+        Ok(Self { release: required(response.release)?, document: response.document })
     }
 }
 
 impl TryFrom<PublishResponse> for Published {
     type Error = Error;
 
-    fn try_from(answer: PublishResponse) -> Result<Self, Error> {
-        let release = required(answer.release)?;
-        Ok(Self { release, warnings: answer.warnings, revision: answer.revision })
+    fn try_from(response: PublishResponse) -> Result<Self, Error> {
+        let release = required(response.release)?;
+        Ok(Self { release, warnings: response.warnings, revision: response.revision })
     }
 }
 
 impl TryFrom<RollbackResponse> for Published {
     type Error = Error;
 
-    fn try_from(answer: RollbackResponse) -> Result<Self, Error> {
-        let release = required(answer.release)?;
-        Ok(Self { release, warnings: Vec::new(), revision: answer.revision })
+    fn try_from(response: RollbackResponse) -> Result<Self, Error> {
+        let release = required(response.release)?;
+        Ok(Self { release, warnings: Vec::new(), revision: response.revision })
     }
 }
 

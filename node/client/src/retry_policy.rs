@@ -8,7 +8,7 @@ use prost::Message as _;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-use crate::backpressure::{self, Limited};
+use crate::backpressure::{self, RetryAfter};
 use crate::endpoint::Scheme;
 use crate::{Endpoint, Error};
 
@@ -24,15 +24,15 @@ const STALE: &str = "/meridian.config.v1.Stale";
 const STREAM_AGE: &str = "STREAM_AGE";
 
 #[derive(Debug, PartialEq)]
-pub(crate) enum Verdict {
+pub(crate) enum AttemptError {
     /// A definite response, which another node would repeat.
     Final(Error),
     /// There is no connection, so the request was not sent.
     Unreachable { why: String },
     /// The handshake failed permanently. The request had no effect.
-    Unfit { why: String },
+    Handshake { why: String },
     /// The node did nothing and gave a retry-after.
-    Limited { limited: Limited, why: String },
+    Limited { limited: RetryAfter, why: String },
     /// The stream has reached its maximum age. The node is healthy.
     Aged { why: String },
     /// The node did nothing; another one may do it.
@@ -45,12 +45,12 @@ pub(crate) enum Verdict {
     Silent,
 }
 
-impl Verdict {
+impl AttemptError {
     pub(crate) fn why(self) -> String {
         match self {
             Self::Final(error) => error.to_string(),
             Self::Unreachable { why }
-            | Self::Unfit { why }
+            | Self::Handshake { why }
             | Self::Limited { why, .. }
             | Self::Aged { why }
             | Self::Elsewhere { why, .. }
@@ -62,14 +62,14 @@ impl Verdict {
 }
 
 /// Classifies the status of a request that was sent.
-pub(crate) fn judge(status: &Status) -> Verdict {
+pub(crate) fn classify(status: &Status) -> AttemptError {
     // Only statuses from the transport have a source.
     if status.source().is_some() {
         let why = root_cause(status);
         return if causes(status).any(|cause| cause.is::<tonic::ConnectError>()) {
-            Verdict::Unreachable { why }
+            AttemptError::Unreachable { why }
         } else {
-            Verdict::Ambiguous { why: format!("the connection broke: {why}"), is_broken: true }
+            AttemptError::Ambiguous { why: format!("the connection broke: {why}"), is_broken: true }
         };
     }
     let why = || match status.message() {
@@ -77,36 +77,38 @@ pub(crate) fn judge(status: &Status) -> Verdict {
         message => message.to_owned(),
     };
     match status.code() {
-        Code::Unavailable if has_reached_its_age(status) => Verdict::Aged { why: why() },
+        Code::Unavailable if is_max_age(status) => AttemptError::Aged { why: why() },
         // Unimplemented: nodes of two versions serve together while they are being upgraded.
-        Code::Unavailable | Code::Unimplemented => Verdict::Elsewhere { leader: leader(status), why: why() },
+        Code::Unavailable | Code::Unimplemented => {
+            AttemptError::Elsewhere { leader: leader(status), why: why() }
+        }
         Code::Ok
         | Code::Cancelled
         | Code::Unknown
         | Code::DeadlineExceeded
         | Code::Internal
-        | Code::DataLoss => Verdict::Ambiguous { why: why(), is_broken: false },
-        Code::NotFound => Verdict::Final(Error::NotFound {
+        | Code::DataLoss => AttemptError::Ambiguous { why: why(), is_broken: false },
+        Code::NotFound => AttemptError::Final(Error::NotFound {
             reason: detail::<Refusal>(status, REFUSAL).unwrap_or_default().reason,
             message: why(),
         }),
-        Code::Unauthenticated => Verdict::Final(Error::Unauthenticated { message: why() }),
-        Code::PermissionDenied => Verdict::Final(Error::PermissionDenied { message: why() }),
+        Code::Unauthenticated => AttemptError::Final(Error::Unauthenticated { message: why() }),
+        Code::PermissionDenied => AttemptError::Final(Error::PermissionDenied { message: why() }),
         Code::FailedPrecondition if let Some(mut stale) = detail::<Stale>(status, STALE) => {
             if stale.reason.is_empty() {
                 stale.reason = why();
             }
-            Verdict::Stale(Box::new(stale))
+            AttemptError::Stale(Box::new(stale))
         }
         code @ (Code::InvalidArgument
         | Code::AlreadyExists
         | Code::ResourceExhausted
         | Code::FailedPrecondition
         | Code::Aborted
-        | Code::OutOfRange) => Verdict::Final(match (detail(status, REFUSAL), code) {
+        | Code::OutOfRange) => AttemptError::Final(match (detail(status, REFUSAL), code) {
             (None, Code::InvalidArgument) => Error::Invalid { message: why() },
             (None, Code::ResourceExhausted) => match backpressure::limited(status) {
-                Some(limited) => return Verdict::Limited { limited, why: why() },
+                Some(limited) => return AttemptError::Limited { limited, why: why() },
                 None => Error::Busy { message: why(), retry_after: None },
             },
             (refusal, _) => {
@@ -131,10 +133,10 @@ type Dyn = dyn std::error::Error + 'static;
 /// Accepts only a hint without a scheme, because a node must not decide whether the client uses TLS.
 fn leader(status: &Status) -> Option<Endpoint> {
     let hint: Endpoint = status.metadata().get(LEADER)?.to_str().ok()?.parse().ok()?;
-    (hint.scheme() == Scheme::Unsaid).then_some(hint)
+    (hint.scheme() == Scheme::Unspecified).then_some(hint)
 }
 
-fn has_reached_its_age(status: &Status) -> bool {
+fn is_max_age(status: &Status) -> bool {
     let info = status.get_details_error_info();
     info.is_some_and(|info| info.domain == backpressure::DOMAIN && info.reason == STREAM_AGE)
 }
@@ -171,8 +173,8 @@ mod tests {
             Refusal { reason: "version-conflict".into(), findings: vec![finding], current_version: 7 };
         for code in [Code::FailedPrecondition, Code::Aborted, Code::InvalidArgument, Code::ResourceExhausted]
         {
-            let Verdict::Final(Error::Refused { reason, message, findings, current_version }) =
-                judge(&refused(code, "no", &refusal))
+            let AttemptError::Final(Error::Refused { reason, message, findings, current_version }) =
+                classify(&refused(code, "no", &refusal))
             else {
                 panic!("{code:?} is not a refusal");
             };
@@ -181,7 +183,7 @@ mod tests {
         }
         let gone = refused(Code::NotFound, "no", &Refusal { reason: "unknown-key".into(), ..refusal });
         assert!(
-            matches!(judge(&gone), Verdict::Final(Error::NotFound { reason, .. }) if reason == "unknown-key")
+            matches!(classify(&gone), AttemptError::Final(Error::NotFound { reason, .. }) if reason == "unknown-key")
         );
     }
 
@@ -189,15 +191,15 @@ mod tests {
     fn classify_decodes_stale() {
         let stale = Stale { version: 7, reason: "behind".into(), ..Stale::default() };
         let status = detailed(Code::FailedPrecondition, "no", STALE, stale.encode_to_vec());
-        assert_eq!(judge(&status), Verdict::Stale(Box::new(stale.clone())));
+        assert_eq!(classify(&status), AttemptError::Stale(Box::new(stale.clone())));
         let other = detailed(Code::InvalidArgument, "no", STALE, stale.encode_to_vec());
-        assert!(matches!(judge(&other), Verdict::Final(_)), "of a stale node only in its own code");
+        assert!(matches!(classify(&other), AttemptError::Final(_)), "of a stale node only in its own code");
     }
 
     #[test]
     fn classify_ignores_malformed_details() {
         let status = Status::with_details(Code::InvalidArgument, "no", vec![0xff; 40].into());
-        assert_eq!(judge(&status), Verdict::Final(Error::Invalid { message: "no".into() }));
+        assert_eq!(classify(&status), AttemptError::Final(Error::Invalid { message: "no".into() }));
     }
 
     #[test]
@@ -218,10 +220,10 @@ mod tests {
             (Code::FailedPrecondition, "final"),
             (Code::ResourceExhausted, "final"),
         ] {
-            let found = match judge(&Status::new(code, "")) {
-                Verdict::Final(_) => "final",
-                Verdict::Elsewhere { .. } => "elsewhere",
-                Verdict::Ambiguous { is_broken: false, .. } => "ambiguous",
+            let found = match classify(&Status::new(code, "")) {
+                AttemptError::Final(_) => "final",
+                AttemptError::Elsewhere { .. } => "elsewhere",
+                AttemptError::Ambiguous { is_broken: false, .. } => "ambiguous",
                 other => panic!("{code:?}: {other:?}"),
             };
             assert_eq!(found, expected, "{code:?}");
@@ -238,7 +240,7 @@ mod tests {
         ] {
             let mut status = Status::unavailable("not the leader");
             status.metadata_mut().insert(LEADER, hint.parse().unwrap());
-            let Verdict::Elsewhere { leader, .. } = judge(&status) else { panic!("not elsewhere") };
+            let AttemptError::Elsewhere { leader, .. } = classify(&status) else { panic!("not elsewhere") };
             assert_eq!(leader.map(|leader| leader.to_string()).as_deref(), expected);
         }
     }
@@ -248,7 +250,7 @@ mod tests {
         for (domain, is_ours) in [("meridian", true), ("elsewhere", false)] {
             let reason = tonic_types::ErrorDetails::with_error_info(STREAM_AGE, domain, []);
             let status = Status::with_error_details(Code::Unavailable, "too old", reason);
-            assert_eq!(matches!(judge(&status), Verdict::Aged { .. }), is_ours, "{domain}");
+            assert_eq!(matches!(classify(&status), AttemptError::Aged { .. }), is_ours, "{domain}");
         }
     }
 
@@ -256,17 +258,17 @@ mod tests {
     fn classify_separates_retry_after_from_busy() {
         let retry = tonic_types::ErrorDetails::with_retry_info(Some(std::time::Duration::from_secs(2)));
         let limited = Status::with_error_details(Code::ResourceExhausted, "slow down", retry);
-        assert!(matches!(judge(&limited), Verdict::Limited { why, .. } if why == "slow down"));
-        let busy = judge(&Status::resource_exhausted("full"));
-        assert!(matches!(busy, Verdict::Final(Error::Busy { retry_after: None, .. })));
+        assert!(matches!(classify(&limited), AttemptError::Limited { why, .. } if why == "slow down"));
+        let busy = classify(&Status::resource_exhausted("full"));
+        assert!(matches!(busy, AttemptError::Final(Error::Busy { retry_after: None, .. })));
     }
 
     #[test]
     fn classify_separates_broken_from_unsent() {
         let broken = Status::from_error(Box::new(std::io::Error::from(std::io::ErrorKind::ConnectionReset)));
-        assert!(matches!(judge(&broken), Verdict::Ambiguous { is_broken: true, .. }));
+        assert!(matches!(classify(&broken), AttemptError::Ambiguous { is_broken: true, .. }));
         let refused = std::io::Error::from(std::io::ErrorKind::ConnectionRefused);
         let never_left = Status::from_error(Box::new(tonic::ConnectError(Box::new(refused))));
-        assert!(matches!(judge(&never_left), Verdict::Unreachable { .. }));
+        assert!(matches!(classify(&never_left), AttemptError::Unreachable { .. }));
     }
 }

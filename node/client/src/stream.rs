@@ -8,10 +8,10 @@ use tonic::Streaming;
 
 use crate::backoff::Backoff;
 use crate::backpressure::Pause;
-use crate::call::{Ask, Caller, judge_on};
+use crate::call::{Caller, Rpc, classify_on};
 use crate::peer::{Connection, Peer};
 use crate::pool::{Rotation, Round};
-use crate::retry_policy::Verdict;
+use crate::retry_policy::AttemptError;
 use crate::stubs::Messages;
 use crate::{Endpoint, Error};
 
@@ -62,14 +62,14 @@ impl<M> ReconnectingStream<M> {
     pub(crate) async fn next<R>(
         &mut self,
         request: impl FnOnce() -> R,
-        send: &impl Ask<R, Streaming<M>>,
+        send: &impl Rpc<R, Streaming<M>>,
         idle_at: Option<Instant>,
     ) -> Result<Step<M>, Error> {
         let Some(open) = &mut self.open else {
             sleep_until(self.retry_at).await;
             return self.connect(request(), send).await;
         };
-        let verdict = loop {
+        let failure = loop {
             tokio::select! {
                 // A caller that polls late must see a waiting message before the idle timeout.
                 biased;
@@ -86,17 +86,17 @@ impl<M> ReconnectingStream<M> {
                         return Ok(Step::Message(message));
                     }
                     Ok(None) => break elsewhere("the stream ended"),
-                    Err(status) => break judge_on(&status, &open.connection.refusal),
+                    Err(status) => break classify_on(&status, &open.connection.handshake),
                 },
                 () = sleep_until(idle_at.unwrap_or(self.retry_at)), if idle_at.is_some() => {
                     return Ok(Step::Idle);
                 }
             }
         };
-        self.close(verdict).map(Step::Disconnected)
+        self.close(failure).map(Step::Disconnected)
     }
 
-    async fn connect<R>(&mut self, request: R, send: &impl Ask<R, Streaming<M>>) -> Result<Step<M>, Error> {
+    async fn connect<R>(&mut self, request: R, send: &impl Rpc<R, Streaming<M>>) -> Result<Step<M>, Error> {
         let deadline = Instant::now() + self.caller.attempt_timeout;
         let peer = match self.rotation.next(&self.caller.pool, deadline).await {
             Ok(peer) => peer,
@@ -111,7 +111,7 @@ impl<M> ReconnectingStream<M> {
         }
         match self.open(&peer, request, send).await {
             Ok(()) => Ok(Step::Connected(peer)),
-            Err(verdict) => self.failed(&peer, verdict).map(Step::Disconnected),
+            Err(failure) => self.failed(&peer, failure).map(Step::Disconnected),
         }
     }
 
@@ -120,8 +120,8 @@ impl<M> ReconnectingStream<M> {
         &mut self,
         peer: &Arc<Peer>,
         request: R,
-        send: &impl Ask<R, Streaming<M>>,
-    ) -> Result<(), Verdict> {
+        send: &impl Rpc<R, Streaming<M>>,
+    ) -> Result<(), AttemptError> {
         let (connection, messages) = self.caller.open(peer, request, send).await?;
         let open = Open { peer: peer.clone(), connection, messages, failback_at: next_failback() };
         self.open = Some(Box::new(open));
@@ -134,25 +134,25 @@ impl<M> ReconnectingStream<M> {
     }
 
     /// Closes the stream, which must be open.
-    pub(crate) fn close(&mut self, verdict: Verdict) -> Result<Disconnect, Error> {
+    pub(crate) fn close(&mut self, failure: AttemptError) -> Result<Disconnect, Error> {
         let open = self.open.take().expect("callers close only an open stream");
-        if let Verdict::Ambiguous { why, is_broken: true } | Verdict::Unfit { why } = &verdict {
+        if let AttemptError::Ambiguous { why, is_broken: true } | AttemptError::Handshake { why } = &failure {
             open.peer.broke(open.connection.number, why);
         }
         // The best order may have changed. But a stale node would come first again, because it is healthy.
-        if !matches!(verdict, Verdict::Stale(_)) {
+        if !matches!(failure, AttemptError::Stale(_)) {
             self.rotation = Rotation::default();
         }
-        self.failed(&open.peer, verdict)
+        self.failed(&open.peer, failure)
     }
 
-    fn failed(&mut self, peer: &Peer, verdict: Verdict) -> Result<Disconnect, Error> {
-        if let Verdict::Final(error) = verdict {
+    fn failed(&mut self, peer: &Peer, failure: AttemptError) -> Result<Disconnect, Error> {
+        if let AttemptError::Final(error) = failure {
             self.retry_at = Instant::now() + self.backoff.pause();
             return Err(error);
         }
-        let why = self.caller.lost(peer, verdict);
-        Ok(match self.caller.gate.pause(Instant::now()) {
+        let why = self.caller.lost(peer, failure);
+        Ok(match self.caller.throttle.pause(Instant::now()) {
             Some(pause) => self.paused(pause),
             None => self.back_off(peer.endpoint.clone(), why),
         })
@@ -160,7 +160,7 @@ impl<M> ReconnectingStream<M> {
 
     fn paused(&mut self, pause: Pause) -> Disconnect {
         let now = Instant::now();
-        self.retry_at = pause.spread(now);
+        self.retry_at = pause.jittered_end(now);
         let retry_in = self.retry_at.saturating_duration_since(now);
         Disconnect { endpoint: pause.endpoint, why: pause.why, retry_in }
     }
@@ -173,8 +173,8 @@ impl<M> ReconnectingStream<M> {
 }
 
 /// The verdict that makes a stream try other nodes first.
-pub(crate) fn elsewhere(why: &str) -> Verdict {
-    Verdict::Elsewhere { leader: None, why: why.to_owned() }
+pub(crate) fn elsewhere(why: &str) -> AttemptError {
+    AttemptError::Elsewhere { leader: None, why: why.to_owned() }
 }
 
 fn next_failback() -> Instant {

@@ -11,28 +11,28 @@ use tonic::{Request, Status, Streaming};
 use crate::peer::Connection;
 
 /// A document has at most 4.2 MB, and a page of 1,000 releases with 1 KB messages has 2 MB.
-pub(crate) const MESSAGE_BYTES: usize = 16 << 20;
+pub(crate) const MAX_MESSAGE_BYTES: usize = 16 << 20;
 
 /// A connection, with the headers for each request on it.
-pub(crate) struct Line {
+pub(crate) struct Stubs {
     pub(crate) connection: Connection,
     pub(crate) authorization: Option<MetadataValue<Ascii>>,
     pub(crate) traceparent: Option<MetadataValue<Ascii>>,
 }
 
-impl Line {
+impl Stubs {
     pub(crate) fn admin(self) -> AdminServiceClient<Channel> {
-        AdminServiceClient::new(self.connection.channel).max_decoding_message_size(MESSAGE_BYTES)
+        AdminServiceClient::new(self.connection.channel).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
     pub(crate) fn config(self) -> ConfigServiceClient<Channel> {
         ConfigServiceClient::new(self.connection.channel)
             .accept_compressed(CompressionEncoding::Zstd)
-            .max_decoding_message_size(MESSAGE_BYTES)
+            .max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
     pub(crate) fn relay(self) -> RelayServiceClient<Channel> {
-        RelayServiceClient::new(self.connection.channel).max_decoding_message_size(MESSAGE_BYTES)
+        RelayServiceClient::new(self.connection.channel).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
     pub(crate) fn request<M>(&self, message: M) -> Request<M> {

@@ -18,7 +18,7 @@
 //! # async fn example(client: meridian_client::Client) {
 //! use meridian_client::subscription::Source;
 //!
-//! let (config, source) = client.subscribe("shop", "live").cache_file("/var/cache/shop/config").init().await;
+//! let (config, source) = client.subscribe("shop", "live").cache_file("/var/cache/shop").init().await;
 //! if source != Source::Live {
 //!     eprintln!("starting from {source}: {:?}", config.status().problem);
 //! }

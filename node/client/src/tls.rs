@@ -174,7 +174,7 @@ mod tests {
         let good =
             Tls { ca_pem, identity: identity(&certificate, &key), server_name: Some("node.test".into()) };
         assert!(good.ready().is_ok());
-        for (wrong, told) in [
+        for (wrong, reported) in [
             (Tls { ca_pem: Some(Vec::new()), ..good.clone() }, "CA certificate cannot be used: it holds no"),
             (Tls { ca_pem: Some(key.clone().into()), ..good.clone() }, "CA certificate cannot be used"),
             (Tls { identity: identity(&key, &key), ..good.clone() }, "client certificate cannot be used"),
@@ -186,7 +186,7 @@ mod tests {
             (Tls { server_name: Some("no name".into()), ..good.clone() }, "neither a DNS name nor"),
         ] {
             let error = wrong.ready().map(|_| ()).unwrap_err().to_string();
-            assert!(error.contains(told), "{error}");
+            assert!(error.contains(reported), "{error}");
         }
     }
 
@@ -196,7 +196,7 @@ mod tests {
         // Keys whose line ends were lost on the way: all of it is the first line.
         let (joined, cut) = (key.replace('\n', ""), key.replace('\n', "").replace("-----END", "END"));
         for malformed in [&joined, &cut, &key.replace('M', "!")] {
-            for (tls, told) in [
+            for (tls, reported) in [
                 (
                     Tls { identity: identity(&certificate, malformed), ..Tls::default() },
                     "client key cannot be used: ",
@@ -208,7 +208,7 @@ mod tests {
             ] {
                 let tls = Tls { ca_pem: tls.ca_pem.or_else(|| Some(certificate.clone().into())), ..tls };
                 let error = tls.ready().map(|_| ()).unwrap_err().to_string();
-                assert!(error.contains(told) && error.len() < 100, "{error}");
+                assert!(error.contains(reported) && error.len() < 100, "{error}");
             }
         }
     }

@@ -6,17 +6,17 @@ use std::time::Duration;
 use meridian_proto::relay::{FollowRequest, FollowResponse, ProveRequest, ProveResponse};
 use tokio::time::Instant;
 
-use crate::call::{Caller, answer, question};
+use crate::call::{Caller, any_request, downcast};
 use crate::peer::Peer;
-use crate::retry_policy::Verdict;
+use crate::retry_policy::AttemptError;
 use crate::stream::{Disconnect, ReconnectingStream, Step, elsewhere};
-use crate::stubs::Line;
+use crate::stubs::Stubs;
 use crate::sync::lock;
 use crate::{Endpoint, Error};
 
 /// An event of an [`Upstream`].
 #[derive(Clone, Debug, PartialEq)]
-pub enum News {
+pub enum UpstreamEvent {
     /// A node has accepted the stream, which begins with a full copy.
     Connected {
         /// The node.
@@ -40,28 +40,28 @@ pub enum News {
 pub struct Upstream {
     stream: ReconnectingStream<FollowResponse>,
     /// The connected node, shared with each [`FreshnessProver`].
-    followed: Arc<Mutex<Option<Arc<Peer>>>>,
+    connected: Arc<Mutex<Option<Arc<Peer>>>>,
 }
 
 /// Asks the connected upstream node for a proof of freshness. Cheap to clone.
 #[derive(Clone)]
-pub struct Witness {
+pub struct FreshnessProver {
     caller: Arc<Caller>,
-    followed: Arc<Mutex<Option<Arc<Peer>>>>,
+    connected: Arc<Mutex<Option<Arc<Peer>>>>,
 }
 
 impl Upstream {
     pub(crate) fn new(caller: Arc<Caller>) -> Self {
-        Self { stream: ReconnectingStream::new(caller), followed: Arc::default() }
+        Self { stream: ReconnectingStream::new(caller), connected: Arc::default() }
     }
 
     /// Returns a handle that proves how fresh the copy is.
-    pub fn prover(&self) -> Witness {
-        Witness { caller: self.stream.caller.clone(), followed: self.followed.clone() }
+    pub fn prover(&self) -> FreshnessProver {
+        FreshnessProver { caller: self.stream.caller.clone(), connected: self.connected.clone() }
     }
 
     /// Alias of [`Upstream::prover`].
-    pub fn witness(&self) -> Witness {
+    pub fn witness(&self) -> FreshnessProver {
         self.prover()
     }
 
@@ -69,55 +69,55 @@ impl Upstream {
     ///
     /// An error is a node's definite response, such as a token without the edge role. Another call retries
     /// after a pause, at the next node.
-    pub async fn next(&mut self, ask: impl FnOnce() -> FollowRequest) -> Result<News, Error> {
-        let send = |line: Line, request| async move { line.relay().follow(request).await };
+    pub async fn next(&mut self, ask: impl FnOnce() -> FollowRequest) -> Result<UpstreamEvent, Error> {
+        let send = |stubs: Stubs, request| async move { stubs.relay().follow(request).await };
         let end = match self.stream.next(ask, &send, None).await {
             Ok(Step::Connected(peer)) => {
-                *lock(&self.followed) = Some(peer.clone());
-                return Ok(News::Connected { endpoint: peer.endpoint.clone() });
+                *lock(&self.connected) = Some(peer.clone());
+                return Ok(UpstreamEvent::Connected { endpoint: peer.endpoint.clone() });
             }
-            Ok(Step::Message(message)) => return Ok(News::Message(Box::new(message))),
+            Ok(Step::Message(message)) => return Ok(UpstreamEvent::Message(Box::new(message))),
             Ok(Step::Disconnected(disconnect)) => Ok(disconnect),
             // Unlike a watch, an edge closes the old stream first. It serves from its copy meanwhile.
-            Ok(Step::Failback(_)) => {
-                self.stream.close(Verdict::Aged { why: "a node of a preferred region is back".to_owned() })
-            }
+            Ok(Step::Failback(_)) => self
+                .stream
+                .close(AttemptError::Aged { why: "a node of a preferred region is back".to_owned() }),
             Ok(Step::Idle) => unreachable!("an upstream has no idle timeout"),
             Err(error) => Err(error),
         };
-        *lock(&self.followed) = None;
+        *lock(&self.connected) = None;
         end.map(disconnected)
     }
 
     /// Closes the open stream, if any, and prefers other nodes for the next one.
-    pub fn leave(&mut self, why: &str) -> Option<News> {
-        lock(&self.followed).take()?;
+    pub fn leave(&mut self, why: &str) -> Option<UpstreamEvent> {
+        lock(&self.connected).take()?;
         self.stream.close(elsewhere(why)).ok().map(disconnected)
     }
 }
 
-fn disconnected(Disconnect { endpoint, why, retry_in }: Disconnect) -> News {
-    News::Disconnected { endpoint, why, retry_in }
+fn disconnected(Disconnect { endpoint, why, retry_in }: Disconnect) -> UpstreamEvent {
+    UpstreamEvent::Disconnected { endpoint, why, retry_in }
 }
 
-impl Witness {
+impl FreshnessProver {
     /// The connected node, if any.
     pub fn endpoint(&self) -> Option<Endpoint> {
-        lock(&self.followed).as_ref().map(|peer| peer.endpoint.clone())
+        lock(&self.connected).as_ref().map(|peer| peer.endpoint.clone())
     }
 
     /// Requests a proof for the moment of this call, without retries.
-    pub async fn prove(&self, confirm: bool, patience: Duration) -> Result<ProveResponse, Error> {
+    pub async fn prove(&self, confirm: bool, timeout: Duration) -> Result<ProveResponse, Error> {
         let unavailable = |message: String| Error::Unavailable { message };
-        let peer = lock(&self.followed)
+        let peer = lock(&self.connected)
             .clone()
             .ok_or_else(|| unavailable("no upstream node is connected".to_owned()))?;
-        let send = |line: Line, request| async move { line.relay().prove(request).await };
-        let question = question(ProveRequest { confirm }, send);
-        let answered = self.caller.attempt(&peer, Instant::now() + patience, &question).await;
-        answered.map(answer).map_err(|verdict| match verdict {
-            Verdict::Final(error) => error,
-            verdict => unavailable(verdict.why()),
+        let send = |stubs: Stubs, request| async move { stubs.relay().prove(request).await };
+        let request = any_request(ProveRequest { confirm }, send);
+        let answered = self.caller.attempt(&peer, Instant::now() + timeout, &request).await;
+        answered.map(downcast).map_err(|failure| match failure {
+            AttemptError::Final(error) => error,
+            failure => unavailable(failure.why()),
         })
     }
 }

@@ -10,15 +10,15 @@ use tokio::time::Instant;
 use crate::call::Caller;
 use crate::peer::Peer;
 use crate::stream::{Disconnect, ReconnectingStream, Step, elsewhere};
-use crate::stubs::Line;
+use crate::stubs::Stubs;
 use crate::{Config, Endpoint, Error};
 
 /// A stream is closed after this many missed heartbeats. Pings cannot detect a stuck handler on a live
 /// connection.
-const MISSED_STAMPS: u32 = 5;
+const MAX_MISSED_HEARTBEATS: u32 = 5;
 
 /// Caps the wait for a stream's first message, unless the attempt timeout is longer.
-const FIRST_PATIENCE: Duration = Duration::from_secs(60);
+const MAX_FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An event of a [`Watch`].
 #[derive(Clone, Debug, PartialEq)]
@@ -41,10 +41,10 @@ pub enum Event {
     },
 }
 
-pub(crate) enum Said {
+pub(crate) enum Update {
     Event(Event),
     /// A message without a new config.
-    Stamp {
+    Heartbeat {
         freshness: Freshness,
         /// The version that the node last said it serves, on this stream.
         serves: Option<u64>,
@@ -54,7 +54,7 @@ pub(crate) enum Said {
 /// Follows the config of one environment for as long as [`Watch::next`] is called.
 ///
 /// - Versions only rise: the watch ignores older configs from a lagging node.
-/// - A reader that is slow gets the newest config; those between are skipped.
+/// - A slow reader skips to the newest config.
 /// - A lost node is replaced after a short random pause. [`Keepalive`](crate::Keepalive) detects a silent
 ///   one.
 /// - The watch honours retry-after, for one node or, over quota, for all.
@@ -66,7 +66,7 @@ pub struct Watch {
     /// The document of `since_version`, as the base for a patch.
     document: Option<Bytes>,
     /// Doubles after each timeout, so that a large config eventually arrives over a slow link.
-    first_patience: Duration,
+    first_message_timeout: Duration,
     progress: Progress,
 }
 
@@ -74,9 +74,9 @@ pub struct Watch {
 #[derive(Default)]
 struct Progress {
     /// The first message can look like a heartbeat without being one.
-    has_spoken: bool,
+    has_received: bool,
     /// Whether the node has shown that it sends heartbeats.
-    is_stamped: bool,
+    has_heartbeats: bool,
     /// The deadline for the next message.
     due: Option<Instant>,
     /// The version of the last release that came.
@@ -89,7 +89,7 @@ impl Watch {
         let message =
             WatchConfigRequest { project, environment, since_version, ..WatchConfigRequest::default() };
         Self {
-            first_patience: caller.attempt_timeout,
+            first_message_timeout: caller.attempt_timeout,
             stream: ReconnectingStream::new(caller),
             message,
             is_patched: false,
@@ -121,7 +121,7 @@ impl Watch {
     }
 
     /// Asks for a heartbeat after this long without a message.
-    pub(crate) fn stamped(mut self, interval_ms: u32) -> Self {
+    pub(crate) fn with_heartbeats(mut self, interval_ms: u32) -> Self {
         self.message.stamp_interval_ms = interval_ms;
         self
     }
@@ -140,15 +140,15 @@ impl Watch {
     /// retries after a pause.
     pub async fn next(&mut self) -> Result<Event, Error> {
         loop {
-            if let Said::Event(event) = self.listen().await? {
+            if let Update::Event(event) = self.listen().await? {
                 return Ok(event);
             }
         }
     }
 
     /// Like [`Watch::next`], but includes heartbeats.
-    pub(crate) async fn listen(&mut self) -> Result<Said, Error> {
-        let send = |line: Line, request| async move { line.config().watch_config(request).await };
+    pub(crate) async fn listen(&mut self) -> Result<Update, Error> {
+        let send = |stubs: Stubs, request| async move { stubs.config().watch_config(request).await };
         let Disconnect { endpoint, why, retry_in } = loop {
             let has_base = self.document.is_some() || self.message.since_version == 0;
             self.message.takes_patch = self.is_patched && has_base;
@@ -162,39 +162,41 @@ impl Watch {
                 Step::Disconnected(disconnect) => break disconnect,
                 Step::Failback(peer) => match self.stream.open(&peer, self.message.clone(), &send).await {
                     Ok(()) => return Ok(self.connected(&peer)),
-                    Err(verdict) => drop(self.stream.caller.lost(&peer, verdict)),
+                    Err(failure) => drop(self.stream.caller.lost(&peer, failure)),
                 },
-                Step::Idle if self.progress.has_spoken => {
+                Step::Idle if self.progress.has_received => {
                     break self.stream.close(elsewhere("the node has stopped sending stamps"))?;
                 }
                 Step::Idle => {
-                    let longest = FIRST_PATIENCE.max(self.stream.caller.attempt_timeout);
-                    self.first_patience = (self.first_patience * 2).min(longest);
+                    let longest = MAX_FIRST_MESSAGE_TIMEOUT.max(self.stream.caller.attempt_timeout);
+                    self.first_message_timeout = (self.first_message_timeout * 2).min(longest);
                     break self.stream.close(elsewhere("nothing came on the stream"))?;
                 }
             }
         };
-        Ok(Said::Event(Event::Disconnected { endpoint, why, retry_in }))
+        Ok(Update::Event(Event::Disconnected { endpoint, why, retry_in }))
     }
 
-    fn connected(&mut self, peer: &Peer) -> Said {
-        self.progress = Progress { due: Some(Instant::now() + self.first_patience), ..Progress::default() };
-        Said::Event(Event::Connected { endpoint: peer.endpoint.clone() })
+    fn connected(&mut self, peer: &Peer) -> Update {
+        self.progress =
+            Progress { due: Some(Instant::now() + self.first_message_timeout), ..Progress::default() };
+        Update::Event(Event::Connected { endpoint: peer.endpoint.clone() })
     }
 
     /// Handles a message; `None` if it is outdated. A failed patch restarts the stream to get the whole
     /// document.
-    fn take(&mut self, mut message: WatchConfigResponse) -> Option<Said> {
+    fn take(&mut self, mut message: WatchConfigResponse) -> Option<Update> {
         let progress = &mut self.progress;
-        let is_stamp = message.not_modified && progress.has_spoken && self.message.stamp_interval_ms > 0;
-        progress.has_spoken = true;
-        progress.is_stamped |= is_stamp;
+        let is_heartbeat =
+            message.not_modified && progress.has_received && self.message.stamp_interval_ms > 0;
+        progress.has_received = true;
+        progress.has_heartbeats |= is_heartbeat;
         let interval = Duration::from_millis(self.message.stamp_interval_ms.into());
-        progress.due = progress.is_stamped.then(|| Instant::now() + interval * MISSED_STAMPS);
+        progress.due = progress.has_heartbeats.then(|| Instant::now() + interval * MAX_MISSED_HEARTBEATS);
         if let Some(release) = &message.release {
             progress.serves = Some(release.version);
         }
-        self.first_patience = self.stream.caller.attempt_timeout;
+        self.first_message_timeout = self.stream.caller.attempt_timeout;
         if let Some(release) = message.release.as_ref().filter(|_| !message.patch.is_empty()) {
             let held = self.document.as_deref().unwrap_or_default();
             let Some(document) = self.stream.caller.patched(held, &message.patch, release) else {
@@ -208,11 +210,11 @@ impl Watch {
         match Config::pushed(message) {
             Some(config) if config.release.version > self.message.since_version => {
                 self.hold(&config);
-                Some(Said::Event(Event::Config(config)))
+                Some(Update::Event(Event::Config(config)))
             }
             // The freshness of an older version does not apply to the held one.
             Some(_) => None,
-            None => freshness.map(|freshness| Said::Stamp { freshness, serves }),
+            None => freshness.map(|freshness| Update::Heartbeat { freshness, serves }),
         }
     }
 }

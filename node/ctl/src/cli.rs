@@ -13,7 +13,7 @@ use crate::commands::{
 use crate::exit::examples;
 use crate::global::Global;
 use crate::names::EnvironmentName;
-use crate::output::{End, Output};
+use crate::output::{Exit, Output};
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum Command {
@@ -210,7 +210,7 @@ pub fn run(global: Global, command: Command) -> Pin<Box<dyn Future<Output = Exit
     Box::pin(async move { output.finish(dispatch(global, command, output).await) })
 }
 
-async fn dispatch(global: Global, command: Command, output: Output) -> Result<(), End> {
+async fn dispatch(global: Global, command: Command, output: Output) -> Result<(), Exit> {
     let client = &global.client()?;
     match command {
         Command::Project(command) => projects::project(client, command, output).await,
@@ -311,14 +311,14 @@ mod tests {
         assert_eq!(cli.global.deadline, Duration::from_secs(10));
         let Command::Get(get) = cli.command else { panic!("{:?}", cli.command) };
         assert_eq!((get.environment.to_string().as_str(), get.version), ("shop/live", None));
-        assert_eq!(get.proof.demand(), None);
+        assert_eq!(get.consistency.demand(), None);
     }
 
     #[test]
     fn consistency_flags_reach_request() {
         let cli = parse("get shop/live --max-staleness 5s --at-least-version 7 --linearizable").unwrap();
         let Command::Get(get) = cli.command else { panic!("{:?}", cli.command) };
-        let demand = get.proof.demand().unwrap();
+        let demand = get.consistency.demand().unwrap();
         assert_eq!(
             (demand.max_staleness_ms, demand.at_least_version, demand.linearizable),
             (Some(5_000), 7, true)
@@ -358,7 +358,7 @@ mod tests {
 
     #[test]
     fn invalid_arguments_give_advice() {
-        for (line, told) in [
+        for (line, expected) in [
             ("get shop", "write PROJECT/ENV"),
             ("get shop/live --version 0", "0 is not in 1.."),
             ("publish shop/live f.json", "--format"),
@@ -415,7 +415,7 @@ mod tests {
             ("limit clear", "<PROJECT|--key <ID>>"),
         ] {
             let error = parse(line).unwrap_err();
-            assert!(error.contains(told), "{line}: {error}");
+            assert!(error.contains(expected), "{line}: {error}");
         }
     }
 

@@ -10,11 +10,11 @@ use crate::exit;
 use crate::text::{clean, millis, span};
 
 /// Applies to text only. JSON lists all findings.
-const FINDINGS_SHOWN: usize = 30;
+const MAX_FINDINGS_SHOWN: usize = 30;
 
 /// A failed command. As JSON, `{"error": {…}}`.
 #[derive(Debug, Serialize)]
-pub(crate) struct Problem {
+pub(crate) struct CommandError {
     code: Kind,
     reason: Box<str>,
     message: String,
@@ -103,7 +103,7 @@ impl FindingView {
     }
 }
 
-impl Problem {
+impl CommandError {
     pub(crate) fn new(code: Kind, message: impl Into<String>) -> Self {
         Self {
             code,
@@ -151,10 +151,10 @@ impl Problem {
         let mut text = format!("error: {}", clean(&self.message));
         // Findings without a path are already in the message.
         let findings = || self.findings.iter().filter(|finding| !finding.path.is_empty());
-        for finding in findings().take(FINDINGS_SHOWN) {
+        for finding in findings().take(MAX_FINDINGS_SHOWN) {
             let _ = write!(text, "\n  {}", finding.text());
         }
-        if let Some(more @ 1..) = findings().count().checked_sub(FINDINGS_SHOWN) {
+        if let Some(more @ 1..) = findings().count().checked_sub(MAX_FINDINGS_SHOWN) {
             let _ = write!(text, "\n  and {more} more: --output json lists them all");
         }
         if !self.hint.is_empty() {
@@ -170,7 +170,7 @@ impl Problem {
     }
 }
 
-impl From<Error> for Problem {
+impl From<Error> for CommandError {
     fn from(error: Error) -> Self {
         let message = error.to_string();
         match error {
@@ -230,7 +230,7 @@ impl From<Error> for Problem {
                     Some(ms) => format!("come back in {}", span(ms)),
                     None => "wait a moment and repeat".to_owned(),
                 };
-                let hint = format!("nothing was changed; {when}. `meridian limit show` says how much may be asked for");
+                let hint = format!("nothing was changed; {when}. `meridian limit show` lists the quotas");
                 Self { retry_after_ms, ..Self::new(Kind::Busy, message) }.hint(hint)
             }
             Error::Handshake { .. } => Self::new(Kind::Unavailable, message).hint(
@@ -247,10 +247,10 @@ impl From<Error> for Problem {
                 Self { request_id: Some(request_id.into()), ..Self::new(Kind::OutcomeUnknown, message) }.hint(hint)
             }
             Error::MaybeDone { .. } => Self::new(Kind::OutcomeUnknown, message)
-                .hint("`meridian status` shows what is so now; repeating is safe: what is already so is left as it is"),
+                .hint("`meridian status` shows the current state; it is safe to repeat the command"),
             Error::Stale { freshness, version, .. } => {
                 let hint = format!(
-                    "the best that was found is version {version}, {}; take it by asking for less proof, or name more \
+                    "the best that was found is version {version}, {}; accept it with a weaker consistency flag, or name more \
                      nodes with --endpoints",
                     match freshness.staleness_ms {
                         Some(ms) => format!("up to {} old", span(ms)),
@@ -295,11 +295,11 @@ mod tests {
 
     #[test]
     fn stale_error_names_best_version() {
-        for (staleness_ms, told) in
+        for (staleness_ms, expected) in
             [(Some(7_200), "version 4, up to 7.2s old;"), (None, "version 4, of unknown age;")]
         {
-            let text = Problem::from(stale(staleness_ms)).text();
-            assert!(text.contains(told), "{text}");
+            let text = CommandError::from(stale(staleness_ms)).text();
+            assert!(text.contains(expected), "{text}");
         }
     }
 
@@ -328,14 +328,14 @@ mod tests {
             (Error::CutShort { received_bytes: 1, expected_bytes: 2, message: text() }, exit::FAILED),
             (Error::Options("no endpoint was given"), exit::USAGE),
         ] {
-            assert_eq!(Problem::from(error.clone()).exit_code(), code, "{error:?}");
+            assert_eq!(CommandError::from(error.clone()).exit_code(), code, "{error:?}");
         }
     }
 
     #[test]
     fn error_prints_findings_and_hint() {
         let problem =
-            Problem::from(refused("invalid-document", vec![finding("$.a\u{1b}[0m", Severity::Error)]));
+            CommandError::from(refused("invalid-document", vec![finding("$.a\u{1b}[0m", Severity::Error)]));
         assert_eq!(
             problem.text(),
             "error: refused\n  \
@@ -350,12 +350,17 @@ mod tests {
 
     #[test]
     fn busy_error_prints_retry_after() {
-        let busy =
-            |retry_after| Problem::from(Error::Busy { message: "key k is over".to_owned(), retry_after });
-        let told = busy(Some(Duration::from_millis(2_499)));
-        assert!(told.text().contains("\nhint: nothing was changed; come back in 2.5s. `"), "{}", told.text());
-        assert!(told.json().contains(r#""code":"busy","#), "{}", told.json());
-        assert!(told.json().contains(r#""retry_after_ms":2500}"#), "{}", told.json());
+        let busy = |retry_after| {
+            CommandError::from(Error::Busy { message: "key k is over".to_owned(), retry_after })
+        };
+        let expected = busy(Some(Duration::from_millis(2_499)));
+        assert!(
+            expected.text().contains("\nhint: nothing was changed; come back in 2.5s. `"),
+            "{}",
+            expected.text()
+        );
+        assert!(expected.json().contains(r#""code":"busy","#), "{}", expected.json());
+        assert!(expected.json().contains(r#""retry_after_ms":2500}"#), "{}", expected.json());
         assert!(busy(None).text().contains("wait a moment"), "{}", busy(None).text());
     }
 
@@ -364,7 +369,8 @@ mod tests {
         let reason = "member-rules".to_owned();
         let message = "4 voters are an even number (can be forced)".to_owned();
         let findings = vec![finding("", Severity::Error)];
-        let text = Problem::from(Error::Refused { reason, message, findings, current_version: 0 }).text();
+        let text =
+            CommandError::from(Error::Refused { reason, message, findings, current_version: 0 }).text();
         assert_eq!(
             text,
             "error: 4 voters are an even number (can be forced)\n\
@@ -374,15 +380,16 @@ mod tests {
 
     #[test]
     fn error_truncates_many_findings() {
-        let problem = Problem::from(refused("invalid-document", vec![finding("$", Severity::Error); 100]));
-        assert_eq!(problem.text().lines().count(), 1 + FINDINGS_SHOWN + 1 + 1);
+        let problem =
+            CommandError::from(refused("invalid-document", vec![finding("$", Severity::Error); 100]));
+        assert_eq!(problem.text().lines().count(), 1 + MAX_FINDINGS_SHOWN + 1 + 1);
         assert!(problem.text().contains("and 70 more"));
     }
 
     #[test]
     fn unknown_outcome_names_request_id() {
         let problem =
-            Problem::from(Error::Unknown { request_id: "id-7".into(), message: "no answer".into() });
+            CommandError::from(Error::Unknown { request_id: "id-7".into(), message: "no answer".into() });
         assert!(problem.text().contains("--request-id id-7"), "{}", problem.text());
         assert!(problem.text().contains("`meridian outcome id-7`"), "{}", problem.text());
         assert!(problem.json().contains(r#""request_id":"id-7""#), "{}", problem.json());

@@ -3,7 +3,7 @@
 pub const OK: u8 = 0;
 /// Any failure without a code of its own.
 pub const FAILED: u8 = 1;
-/// The command line is wrong; nothing was tried.
+/// The command line is invalid.
 pub const USAGE: u8 = 2;
 /// `plan` and `drift` found differences, as in other planning tools. Unlike [`USAGE`] it comes with output.
 pub const DIFFERENT: u8 = 2;

@@ -13,19 +13,19 @@ const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
 
 /// Matches the cluster's bound.
-const OVERLAP_DAYS: u64 = 90;
+const MAX_OVERLAP_DAYS: u64 = 90;
 
 /// A credential that must live longer is created without an expiry.
-const VALIDITY_DAYS: u64 = 3_650;
+const MAX_VALIDITY_DAYS: u64 = 3_650;
 
 #[derive(Clone, Debug, Default, Args)]
-pub struct Repeat {
+pub struct Retry {
     /// Retry a change whose outcome is unknown: pass the reported id and the same arguments
     #[arg(long, value_name = "UUID")]
     pub request_id: Option<Uuid>,
 }
 
-impl Repeat {
+impl Retry {
     /// The request id; empty for a new request.
     pub(crate) fn id(&self) -> String {
         or_empty(self.request_id)
@@ -77,13 +77,13 @@ pub(crate) fn up_to_a_day(text: &str) -> Result<Duration, String> {
 
 /// Parses a duration from one minute to ten years.
 pub fn up_to_ten_years(text: &str) -> Result<Duration, String> {
-    lifetime(text, VALIDITY_DAYS)
+    lifetime(text, MAX_VALIDITY_DAYS)
         .filter(|time| *time >= Duration::from_secs(60))
         .ok_or_else(|| "write a number and m, h, d or w, from 1m to ten years: 90d, 10w, 24h, 30m".to_owned())
 }
 
 pub(crate) fn overlap(text: &str) -> Result<Duration, String> {
-    lifetime(text, OVERLAP_DAYS)
+    lifetime(text, MAX_OVERLAP_DAYS)
         .ok_or_else(|| "write a number and s, m, h, d or w, at most 90 days: 24h, 7d, 2w, 30m".to_owned())
 }
 
@@ -96,12 +96,12 @@ pub(crate) fn rate(text: &str) -> Result<f64, String> {
 }
 
 /// Requires a unit, so that a number of days is never read as seconds.
-fn lifetime(text: &str, most_days: u64) -> Option<Duration> {
+fn lifetime(text: &str, max_days: u64) -> Option<Duration> {
     let has_unit = text.ends_with(|c: char| c.is_ascii_alphabetic());
-    time(text, most_days * DAY_MS).filter(|_| has_unit)
+    time(text, max_days * DAY_MS).filter(|_| has_unit)
 }
 
-fn time(text: &str, most_ms: u64) -> Option<Duration> {
+fn time(text: &str, max_ms: u64) -> Option<Duration> {
     let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (number, unit) = text.split_at(digits);
     let factor_ms = match unit {
@@ -114,7 +114,7 @@ fn time(text: &str, most_ms: u64) -> Option<Duration> {
         _ => return None,
     };
     let ms = number.parse::<u64>().ok()?.checked_mul(factor_ms)?;
-    (1..=most_ms).contains(&ms).then(|| Duration::from_millis(ms))
+    (1..=max_ms).contains(&ms).then(|| Duration::from_millis(ms))
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use crate::names::Parsed;
 use crate::output::Output;
 use crate::view::OutputFormat;
 
-const GLOBAL: &str = "Cluster and output";
+const HEADING: &str = "Cluster and output";
 
 #[derive(Clone, Debug, Args)]
 pub struct Global {
@@ -22,7 +22,7 @@ pub struct Global {
     #[arg(
         long,
         global = true,
-        help_heading = GLOBAL,
+        help_heading = HEADING,
         env = "MERIDIAN_ENDPOINTS",
         value_delimiter = ',',
         value_parser = Parsed::<Endpoint>::new(),
@@ -32,32 +32,32 @@ pub struct Global {
     pub endpoints: Vec<Endpoint>,
 
     /// Operator token, or an SDK key for reads
-    #[arg(long, global = true, help_heading = GLOBAL, env = "MERIDIAN_TOKEN", hide_env_values = true, value_parser = secret)]
+    #[arg(long, global = true, help_heading = HEADING, env = "MERIDIAN_TOKEN", hide_env_values = true, value_parser = secret)]
     pub token: Option<Secret>,
 
     /// How results are printed; json is one line per result
-    #[arg(long, global = true, help_heading = GLOBAL, env = "MERIDIAN_OUTPUT", value_enum, default_value_t)]
+    #[arg(long, global = true, help_heading = HEADING, env = "MERIDIAN_OUTPUT", value_enum, default_value_t)]
     pub output: OutputFormat,
 
     /// Time for one call, over all its attempts, e.g. 10s, 500ms, 2m
-    #[arg(long, global = true, help_heading = GLOBAL, env = "MERIDIAN_DEADLINE", default_value = "10s", value_name = "TIME", value_parser = up_to_an_hour)]
+    #[arg(long, global = true, help_heading = HEADING, env = "MERIDIAN_DEADLINE", default_value = "10s", value_name = "TIME", value_parser = up_to_an_hour)]
     pub deadline: Duration,
 
     /// Trusted CA certificates in PEM [default: those of the system]. Enables TLS for all endpoints without
     /// http://
-    #[arg(long, global = true, help_heading = GLOBAL, env = "MERIDIAN_CA", value_name = "FILE", value_parser = file())]
+    #[arg(long, global = true, help_heading = HEADING, env = "MERIDIAN_CA", value_name = "FILE", value_parser = file())]
     pub ca: Option<PathBuf>,
 
     /// Client certificate in PEM, for nodes that require one
-    #[arg(long, global = true, help_heading = GLOBAL, env = "MERIDIAN_CLIENT_CERTIFICATE", value_name = "FILE", value_parser = file())]
+    #[arg(long, global = true, help_heading = HEADING, env = "MERIDIAN_CLIENT_CERTIFICATE", value_name = "FILE", value_parser = file())]
     pub client_certificate: Option<PathBuf>,
 
     /// Private key of the client certificate, in PEM
-    #[arg(long, global = true, help_heading = GLOBAL, env = "MERIDIAN_CLIENT_KEY", value_name = "FILE", value_parser = file())]
+    #[arg(long, global = true, help_heading = HEADING, env = "MERIDIAN_CLIENT_KEY", value_name = "FILE", value_parser = file())]
     pub client_key: Option<PathBuf>,
 
     /// Name that the nodes' certificates must match [default: the endpoint's host]
-    #[arg(long, global = true, help_heading = GLOBAL, env = "MERIDIAN_SERVER_NAME", value_name = "NAME")]
+    #[arg(long, global = true, help_heading = HEADING, env = "MERIDIAN_SERVER_NAME", value_name = "NAME")]
     pub server_name: Option<String>,
 }
 

@@ -6,61 +6,62 @@ use std::io::{self, Read};
 use bytes::Bytes;
 use meridian_client::Secret;
 
-use crate::error::{Kind, Problem};
+use crate::error::{CommandError, Kind};
 
 /// The largest document that SDKs take. The cluster refuses it too; here it is refused before it is sent.
-const DOCUMENT_BYTES: u64 = 4_190_000;
+const MAX_DOCUMENT_BYTES: u64 = 4_190_000;
 
 /// Well over the longest secret, with its line end.
-const SECRET_BYTES: u64 = 1_024;
+const MAX_SECRET_BYTES: u64 = 1_024;
 
 /// Holds a few dozen of the largest documents: a file given by mistake does not fill the memory.
-const PLAN_BYTES: u64 = 256 << 20;
+const MAX_PLAN_BYTES: u64 = 256 << 20;
 
 /// The document in this file, or on stdin for `-`.
-pub(crate) fn document(path: &str) -> Result<Bytes, Problem> {
-    let document = file(path, DOCUMENT_BYTES)?;
+pub(crate) fn document(path: &str) -> Result<Bytes, CommandError> {
+    let document = file(path, MAX_DOCUMENT_BYTES)?;
     document.map(Bytes::from).ok_or_else(|| {
         let message =
-            format!("{path:?} holds more than {DOCUMENT_BYTES} bytes, which is the limit of a document");
-        let error = Problem::new(Kind::DocumentRefused, message).reason("invalid-document");
+            format!("{path:?} holds more than {MAX_DOCUMENT_BYTES} bytes, which is the limit of a document");
+        let error = CommandError::new(Kind::DocumentRefused, message).reason("invalid-document");
         error.hint("split it over several projects or environments")
     })
 }
 
 /// Reads the output of `plan --output json` from a file, or from stdin for `-`.
-pub(crate) fn plan<T: serde::de::DeserializeOwned>(path: &str) -> Result<T, Problem> {
-    let text = file(path, PLAN_BYTES)?
-        .ok_or_else(|| Problem::local(format!("{path:?} is over {PLAN_BYTES} bytes: is it a plan?")))?;
+pub(crate) fn plan<T: serde::de::DeserializeOwned>(path: &str) -> Result<T, CommandError> {
+    let text = file(path, MAX_PLAN_BYTES)?.ok_or_else(|| {
+        CommandError::local(format!("{path:?} is over {MAX_PLAN_BYTES} bytes: is it a plan?"))
+    })?;
     serde_json::from_slice(&text).map_err(|error| {
-        Problem::local(format!("{path:?} is not a plan: {error}")).hint(
+        CommandError::local(format!("{path:?} is not a plan: {error}")).hint(
             "make one with `meridian plan DIR --output json`; it says nothing when the command line is wrong",
         )
     })
 }
 
 /// Reads a file, or stdin for `-`. Returns `None` if it exceeds `limit` bytes.
-fn file(path: &str, limit: u64) -> Result<Option<Vec<u8>>, Problem> {
+fn file(path: &str, limit: u64) -> Result<Option<Vec<u8>>, CommandError> {
     let bytes = match path {
         "-" => take(io::stdin().lock(), limit),
         path => File::open(path).and_then(|file| take(file, limit)),
     };
     bytes.map_err(|error| {
-        Problem::local(format!("cannot read {path:?}: {error}"))
+        CommandError::local(format!("cannot read {path:?}: {error}"))
             .hint("name a file that exists and that you may read, or - for stdin")
     })
 }
 
 /// A secret given on the command line, or on stdin for `-`.
-pub(crate) fn secret(given: &Secret) -> Result<Secret, Problem> {
+pub(crate) fn secret(given: &Secret) -> Result<Secret, CommandError> {
     if given.expose() != "-" {
         return Ok(given.clone());
     }
-    let read = take(io::stdin().lock(), SECRET_BYTES)
-        .map_err(|error| Problem::local(format!("cannot read the secret from stdin: {error}")))?;
+    let read = take(io::stdin().lock(), MAX_SECRET_BYTES)
+        .map_err(|error| CommandError::local(format!("cannot read the secret from stdin: {error}")))?;
     let text = read.and_then(|bytes| String::from_utf8(bytes).ok());
     let text =
-        text.ok_or_else(|| Problem::local("the input is not a secret: it is too long, or not text"))?;
+        text.ok_or_else(|| CommandError::local("the input is not a secret: it is too long, or not text"))?;
     Ok(text.trim_end_matches(['\r', '\n']).into())
 }
 
@@ -81,7 +82,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("document.json");
         let path = path.to_str().unwrap();
-        for (size, fits) in [(0, true), (DOCUMENT_BYTES, true), (DOCUMENT_BYTES + 1, false)] {
+        for (size, fits) in [(0, true), (MAX_DOCUMENT_BYTES, true), (MAX_DOCUMENT_BYTES + 1, false)] {
             std::fs::write(path, vec![b' '; size as usize]).unwrap();
             match document(path) {
                 Ok(document) => assert!(fits && document.len() as u64 == size, "{size}"),

@@ -24,7 +24,7 @@ pub struct EnvironmentName {
 pub enum NameError {
     #[error("a name is missing: {0:?}")]
     Empty(String),
-    #[error("{shown:?}… is too long for a name: {length} bytes, and at most {NAME_BYTES} may be")]
+    #[error("{shown:?}… is too long for a name: {length} bytes, and at most {MAX_NAME_BYTES} may be")]
     TooLong { shown: String, length: usize },
     #[error("{0:?} is not a name: spaces, slashes and control characters cannot be in one")]
     Characters(String),
@@ -33,13 +33,13 @@ pub enum NameError {
 }
 
 /// Exceeds the cluster's bound. It only keeps megabytes off the wire.
-const NAME_BYTES: usize = 256;
+const MAX_NAME_BYTES: usize = 256;
 
 /// Keeps an error short when the input is huge.
-const QUOTED_CHARACTERS: usize = 60;
+const MAX_QUOTED_CHARS: usize = 60;
 
 fn beginning(text: &str) -> String {
-    text.chars().take(QUOTED_CHARACTERS).collect()
+    text.chars().take(MAX_QUOTED_CHARS).collect()
 }
 
 impl Name {
@@ -61,7 +61,7 @@ impl FromStr for Name {
     fn from_str(text: &str) -> Result<Self, NameError> {
         if text.is_empty() {
             Err(NameError::Empty(String::new()))
-        } else if text.len() > NAME_BYTES {
+        } else if text.len() > MAX_NAME_BYTES {
             Err(NameError::TooLong { shown: beginning(text), length: text.len() })
         } else if text.contains(|c: char| c.is_whitespace() || c.is_control() || c == '/') {
             Err(NameError::Characters(beginning(text)))
@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     fn name_invalid_gives_distinct_errors() {
-        for (text, told) in [
+        for (text, expected) in [
             ("shop", "write PROJECT/ENV"),
             ("", "write PROJECT/ENV"),
             ("shop/", "a name is missing"),
@@ -170,7 +170,7 @@ mod tests {
             ("shop/\u{1b}[31m", "spaces, slashes"),
         ] {
             let error = text.parse::<EnvironmentName>().unwrap_err().to_string();
-            assert!(error.contains(told), "{text:?}: {error}");
+            assert!(error.contains(expected), "{text:?}: {error}");
             assert!(!error.contains(char::is_control), "{text:?} is quoted raw");
         }
     }

@@ -10,19 +10,19 @@ use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
-use crate::error::Problem;
+use crate::error::CommandError;
 use crate::exit;
 use crate::text::now_ms;
 use crate::view::{OutputFormat, View, write_view};
 
 /// Ends a command early.
-pub(crate) enum End {
-    Error(Problem),
+pub(crate) enum Exit {
+    Error(CommandError),
     /// The command prints nothing more and exits with this code.
-    Told(u8),
+    Code(u8),
 }
 
-impl<E: Into<Problem>> From<E> for End {
+impl<E: Into<CommandError>> From<E> for Exit {
     fn from(error: E) -> Self {
         Self::Error(error.into())
     }
@@ -30,7 +30,7 @@ impl<E: Into<Problem>> From<E> for End {
 
 /// Prints a failed call as the commands do, and returns the exit code.
 pub fn tell(error: Error, format: OutputFormat) -> ExitCode {
-    Output::new(format).problem(&error.into()).into()
+    Output::new(format).error(&error.into()).into()
 }
 
 #[derive(Clone, Copy)]
@@ -44,12 +44,12 @@ impl Output {
     }
 
     /// Prints one result. A closed pipe ends the command with success, as in `meridian get … | head`.
-    pub(crate) fn show(self, view: &impl View) -> Result<(), End> {
+    pub(crate) fn show(self, view: &impl View) -> Result<(), Exit> {
         let mut stdout = io::stdout().lock();
         let written = write_view(view, self.format, now_ms(), &mut stdout).and_then(|()| stdout.flush());
         written.map_err(|error| match error.kind() {
-            ErrorKind::BrokenPipe => End::Told(exit::OK),
-            _ => Problem::local(format!("cannot write the result: {error}")).into(),
+            ErrorKind::BrokenPipe => Exit::Code(exit::OK),
+            _ => CommandError::local(format!("cannot write the result: {error}")).into(),
         })?;
         for message in WARNINGS.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
             let warning = serde_json::json!({ "warning": { "message": message } });
@@ -72,21 +72,21 @@ impl Output {
     }
 
     /// Prints an error and returns its exit code.
-    pub(crate) fn problem(self, problem: &Problem) -> u8 {
+    pub(crate) fn error(self, error: &CommandError) -> u8 {
         let text = match self.format {
-            OutputFormat::Text => problem.text(),
-            OutputFormat::Json => problem.json(),
+            OutputFormat::Text => error.text(),
+            OutputFormat::Json => error.json(),
         };
         let _ = writeln!(io::stderr().lock(), "{text}");
-        problem.exit_code()
+        error.exit_code()
     }
 
     /// Prints the error of a command, if any, and returns its exit code.
-    pub(crate) fn finish(self, result: Result<(), End>) -> ExitCode {
+    pub(crate) fn finish(self, result: Result<(), Exit>) -> ExitCode {
         ExitCode::from(match result {
             Ok(()) => exit::OK,
-            Err(End::Error(error)) => self.problem(&error),
-            Err(End::Told(code)) => code,
+            Err(Exit::Error(error)) => self.error(&error),
+            Err(Exit::Code(code)) => code,
         })
     }
 }

@@ -13,7 +13,7 @@ use std::process::{Child, Command, ExitCode, Output, Stdio};
 use std::time::Duration;
 
 use clap::Parser;
-use fake::{Act, Node, limited, nobody, pushed, refused, stale};
+use fake::{Act, Node, closed_port, limited, pushed, refused, stale};
 use meridian_client::Endpoint;
 use meridian_ctl::exit;
 use tonic::{Code, Status};
@@ -140,7 +140,7 @@ fn each_failure_has_its_exit_code(runtime: &tokio::runtime::Runtime) {
         assert_eq!(text(&output.stderr).contains("error: "), code != exit::OK, "{}", text(&output.stderr));
         assert_eq!(output.stdout.is_empty(), code != exit::OK, "{}", text(&output.stdout));
     }
-    let output = output(&runtime.block_on(nobody()), "project list");
+    let output = output(&runtime.block_on(closed_port()), "project list");
     assert_exit(&output, exit::UNAVAILABLE);
     assert!(text(&output.stderr).contains("\nhint: "), "{}", text(&output.stderr));
 }
@@ -170,10 +170,10 @@ fn what_is_not_well_is_shown_and_has_a_number(runtime: &tokio::runtime::Runtime)
     node.will(Act::Say(Status::permission_denied("not yours")));
     let refused = output(&node.endpoint, "status --wait healthy --timeout 20s");
     assert_exit(&refused, exit::NOT_ALLOWED);
-    let nobody = runtime.block_on(nobody());
-    let output = output(&nobody, "status");
+    let closed_port = runtime.block_on(closed_port());
+    let output = output(&closed_port, "status");
     assert_exit(&output, exit::UNAVAILABLE);
-    assert!(text(&output.stderr).contains(&nobody.to_string()), "{}", text(&output.stderr));
+    assert!(text(&output.stderr).contains(&closed_port.to_string()), "{}", text(&output.stderr));
 }
 
 fn an_unknown_outcome_says_how_to_ask(runtime: &tokio::runtime::Runtime) {
@@ -296,7 +296,7 @@ fn ctrl_c_ends_a_watch_well(runtime: &tokio::runtime::Runtime) {
 }
 
 fn watch_gives_up_where_nobody_is(runtime: &tokio::runtime::Runtime) {
-    let output = output(&runtime.block_on(nobody()), "watch shop/live");
+    let output = output(&runtime.block_on(closed_port()), "watch shop/live");
     assert_exit(&output, exit::UNAVAILABLE);
     assert!(text(&output.stderr).contains("cannot connect"), "{}", text(&output.stderr));
 }

@@ -8,7 +8,7 @@ use meridian_proto::admin::{BackupHeader, BackupPart};
 use tokio::time::timeout;
 
 use crate::Error;
-use crate::retry_policy::judge;
+use crate::retry_policy::classify;
 use crate::stubs::Messages;
 
 /// A backup that one node is streaming. It cannot be resumed: start again if it is cut short.
@@ -23,9 +23,9 @@ pub struct Backup {
 }
 
 impl Backup {
-    pub(crate) async fn begin(mut stream: Messages<BackupPart>, patience: Duration) -> Result<Self, Error> {
-        let first = match timeout(patience, stream.next()).await {
-            Ok(first) => first.map_err(|status| Error::Unavailable { message: judge(&status).why() })?,
+    pub(crate) async fn begin(mut stream: Messages<BackupPart>, wait: Duration) -> Result<Self, Error> {
+        let first = match timeout(wait, stream.next()).await {
+            Ok(first) => first.map_err(|status| Error::Unavailable { message: classify(&status).why() })?,
             Err(_) => return Err(Error::Unavailable { message: "the backup does not begin".to_owned() }),
         };
         match first.and_then(|first| first.part) {
@@ -46,7 +46,7 @@ impl Backup {
                 Ok(Some(part)) => part.part,
                 Ok(None) if self.received_bytes == self.header.size_bytes => return Ok(None),
                 Ok(None) => return Err(self.cut_short("the stream ended".to_owned())),
-                Err(status) => return Err(self.cut_short(judge(&status).why())),
+                Err(status) => return Err(self.cut_short(classify(&status).why())),
             };
             let Some(Part::Chunk(chunk)) = part else { continue };
             self.received_bytes += chunk.len() as u64;

@@ -9,9 +9,9 @@ use tonic::Request;
 use tonic::metadata::MetadataValue;
 
 use crate::change::Effect;
-use crate::read::Manner;
+use crate::read::ReadMode;
 use crate::response::{Answer, required};
-use crate::stubs::Line;
+use crate::stubs::Stubs;
 use crate::{Client, Published, StoredRelease};
 
 /// The metadata key that carries [`Accept`].
@@ -29,32 +29,32 @@ impl Client {
     /// All projects with their environments.
     pub fn projects(&self) -> Answer<'_, Vec<Project>> {
         Box::pin(async move {
-            let send = |line: Line, request| async move { line.admin().list_projects(request).await };
-            Ok(self.caller.read(Manner::Plain, ListProjectsRequest {}, send).await?.projects)
+            let send = |stubs: Stubs, request| async move { stubs.admin().list_projects(request).await };
+            Ok(self.caller.read(ReadMode::Plain, ListProjectsRequest {}, send).await?.projects)
         })
     }
 
     /// The SDK keys of one environment, or all.
     pub fn keys(&self, message: ListKeysRequest) -> Answer<'_, Vec<SdkKey>> {
         Box::pin(async move {
-            let send = |line: Line, request| async move { line.admin().list_keys(request).await };
-            Ok(self.caller.read(Manner::Plain, message, send).await?.keys)
+            let send = |stubs: Stubs, request| async move { stubs.admin().list_keys(request).await };
+            Ok(self.caller.read(ReadMode::Plain, message, send).await?.keys)
         })
     }
 
     /// One page of an environment's history, newest first.
     pub fn releases(&self, message: ListReleasesRequest) -> Answer<'_, ListReleasesResponse> {
         Box::pin(async move {
-            let send = |line: Line, request| async move { line.admin().list_releases(request).await };
-            self.caller.read(Manner::Plain, message, send).await
+            let send = |stubs: Stubs, request| async move { stubs.admin().list_releases(request).await };
+            self.caller.read(ReadMode::Plain, message, send).await
         })
     }
 
     /// One release with its document.
     pub fn release(&self, message: GetReleaseRequest) -> Answer<'_, StoredRelease> {
         Box::pin(async move {
-            let send = |line: Line, request| async move { line.admin().get_release(request).await };
-            self.caller.read(Manner::Plain, message, send).await?.try_into()
+            let send = |stubs: Stubs, request| async move { stubs.admin().get_release(request).await };
+            self.caller.read(ReadMode::Plain, message, send).await?.try_into()
         })
     }
 }
@@ -64,7 +64,7 @@ impl Client {
     pub fn create_project(&self, mut message: CreateProjectRequest) -> Answer<'_, Project> {
         Box::pin(async move {
             let id = request_id(&mut message.request_id);
-            let send = |line: Line, request| async move { line.admin().create_project(request).await };
+            let send = |stubs: Stubs, request| async move { stubs.admin().create_project(request).await };
             required(self.caller.change(Effect::Change(&id), message, send).await?.project)
         })
     }
@@ -73,7 +73,7 @@ impl Client {
     pub fn create_environment(&self, mut message: CreateEnvironmentRequest) -> Answer<'_, Environment> {
         Box::pin(async move {
             let id = request_id(&mut message.request_id);
-            let send = |line: Line, request| async move { line.admin().create_environment(request).await };
+            let send = |stubs: Stubs, request| async move { stubs.admin().create_environment(request).await };
             required(self.caller.change(Effect::Change(&id), message, send).await?.environment)
         })
     }
@@ -82,7 +82,7 @@ impl Client {
     pub fn create_key(&self, mut message: CreateKeyRequest) -> Answer<'_, SdkKey> {
         Box::pin(async move {
             let id = request_id(&mut message.request_id);
-            let send = |line: Line, request| async move { line.admin().create_key(request).await };
+            let send = |stubs: Stubs, request| async move { stubs.admin().create_key(request).await };
             required(self.caller.change(Effect::Change(&id), message, send).await?.key)
         })
     }
@@ -91,7 +91,7 @@ impl Client {
     pub fn revoke_key(&self, mut message: RevokeKeyRequest) -> Answer<'_, SdkKey> {
         Box::pin(async move {
             let id = request_id(&mut message.request_id);
-            let send = |line: Line, request| async move { line.admin().revoke_key(request).await };
+            let send = |stubs: Stubs, request| async move { stubs.admin().revoke_key(request).await };
             required(self.caller.change(Effect::Change(&id), message, send).await?.key)
         })
     }
@@ -100,9 +100,9 @@ impl Client {
     pub fn rotate_key(&self, mut message: RotateKeyRequest) -> Answer<'_, (SdkKey, SdkKey)> {
         Box::pin(async move {
             let id = request_id(&mut message.request_id);
-            let send = |line: Line, request| async move { line.admin().rotate_key(request).await };
-            let answer = self.caller.change(Effect::Change(&id), message, send).await?;
-            Ok((required(answer.key)?, required(answer.old)?))
+            let send = |stubs: Stubs, request| async move { stubs.admin().rotate_key(request).await };
+            let response = self.caller.change(Effect::Change(&id), message, send).await?;
+            Ok((required(response.key)?, required(response.old)?))
         })
     }
 
@@ -121,11 +121,11 @@ impl Client {
         Box::pin(async move {
             let id = request_id(&mut message.request_id);
             let effect = if message.validate_only { Effect::None } else { Effect::Change(&id) };
-            let send = move |line: Line, mut request: Request<PublishRequest>| async move {
+            let send = move |stubs: Stubs, mut request: Request<PublishRequest>| async move {
                 if accepts_format {
                     request.metadata_mut().insert(ACCEPT, MetadataValue::from_static("format"));
                 }
-                line.admin().publish(request).await
+                stubs.admin().publish(request).await
             };
             self.caller.change(effect, message, send).await?.try_into()
         })
@@ -135,7 +135,7 @@ impl Client {
     pub fn rollback(&self, mut message: RollbackRequest) -> Answer<'_, Published> {
         Box::pin(async move {
             let id = request_id(&mut message.request_id);
-            let send = |line: Line, request| async move { line.admin().rollback(request).await };
+            let send = |stubs: Stubs, request| async move { stubs.admin().rollback(request).await };
             self.caller.change(Effect::Change(&id), message, send).await?.try_into()
         })
     }

@@ -9,41 +9,41 @@ use meridian_proto::admin::{
 
 use crate::admin::catalog::request_id;
 use crate::change::Effect;
-use crate::read::Manner;
+use crate::read::ReadMode;
 use crate::response::{Answer, required};
-use crate::stubs::{Line, Messages};
+use crate::stubs::{Messages, Stubs};
 use crate::{Backup, Client, Outcome};
 
 impl Client {
     /// Returns the status of every node, as the responding node sees it.
     pub fn cluster_status(&self) -> Answer<'_, ClusterStatusResponse> {
         Box::pin(async move {
-            let send = |line: Line, request| async move { line.admin().cluster_status(request).await };
-            self.caller.read(Manner::Plain, ClusterStatusRequest {}, send).await
+            let send = |stubs: Stubs, request| async move { stubs.admin().cluster_status(request).await };
+            self.caller.read(ReadMode::Plain, ClusterStatusRequest {}, send).await
         })
     }
 
     /// Returns the service level objectives, and the levels that all nodes measured.
     pub fn service_levels(&self) -> Answer<'_, GetServiceLevelsResponse> {
         Box::pin(async move {
-            let send = |line: Line, request| async move { line.admin().get_service_levels(request).await };
-            self.caller.read(Manner::Plain, GetServiceLevelsRequest {}, send).await
+            let send = |stubs: Stubs, request| async move { stubs.admin().get_service_levels(request).await };
+            self.caller.read(ReadMode::Plain, GetServiceLevelsRequest {}, send).await
         })
     }
 
     /// Returns the placement policy for the leader.
     pub fn placement(&self) -> Answer<'_, Placement> {
         Box::pin(async move {
-            let send = |line: Line, request| async move { line.admin().get_placement(request).await };
-            required(self.caller.read(Manner::Plain, GetPlacementRequest {}, send).await?.placement)
+            let send = |stubs: Stubs, request| async move { stubs.admin().get_placement(request).await };
+            required(self.caller.read(ReadMode::Plain, GetPlacementRequest {}, send).await?.placement)
         })
     }
 
     /// Lists the cluster's journal, newest first. A `limit` of 0 means 50, and the maximum is 1000.
     pub fn events(&self, limit: u32) -> Answer<'_, Vec<Event>> {
         Box::pin(async move {
-            let send = |line: Line, request| async move { line.admin().list_events(request).await };
-            Ok(self.caller.read(Manner::Plain, ListEventsRequest { limit }, send).await?.events)
+            let send = |stubs: Stubs, request| async move { stubs.admin().list_events(request).await };
+            Ok(self.caller.read(ReadMode::Plain, ListEventsRequest { limit }, send).await?.events)
         })
     }
 
@@ -51,8 +51,8 @@ impl Client {
     /// node, because other nodes refuse.
     pub fn hold_drill(&self, message: HoldDrillRequest) -> Answer<'_, ()> {
         Box::pin(async move {
-            let send = |line: Line, request| async move { line.admin().hold_drill(request).await };
-            self.caller.read(Manner::Plain, message, send).await.map(drop)
+            let send = |stubs: Stubs, request| async move { stubs.admin().hold_drill(request).await };
+            self.caller.read(ReadMode::Plain, message, send).await.map(drop)
         })
     }
 
@@ -60,12 +60,12 @@ impl Client {
     /// covers the time until the first bytes.
     pub fn backup(&self) -> Answer<'_, Backup> {
         Box::pin(async move {
-            let send = |line: Line, request| async move {
-                let connection = line.connection.channel.clone();
-                let response = line.admin().backup(request).await?;
+            let send = |stubs: Stubs, request| async move {
+                let connection = stubs.connection.channel.clone();
+                let response = stubs.admin().backup(request).await?;
                 Ok(response.map(|stream| Messages::new(stream, connection)))
             };
-            let stream = self.caller.read(Manner::Patient, BackupRequest {}, send).await?;
+            let stream = self.caller.read(ReadMode::Patient, BackupRequest {}, send).await?;
             Backup::begin(stream, self.caller.deadline).await
         })
     }
@@ -80,7 +80,7 @@ impl Client {
         Box::pin(async move {
             let message = GetOutcomeRequest { request_id: request_id.to_owned(), settle };
             let effect = if settle { Effect::State } else { Effect::None };
-            let send = |line: Line, request| async move { line.admin().get_outcome(request).await };
+            let send = |stubs: Stubs, request| async move { stubs.admin().get_outcome(request).await };
             self.caller.change(effect, message, send).await?.try_into()
         })
     }
@@ -92,7 +92,7 @@ impl Client {
     pub fn change_members(&self, message: ChangeMembersRequest) -> Answer<'_, ChangeMembersResponse> {
         Box::pin(async move {
             let effect = if message.validate_only { Effect::None } else { Effect::State };
-            let send = |line: Line, request| async move { line.admin().change_members(request).await };
+            let send = |stubs: Stubs, request| async move { stubs.admin().change_members(request).await };
             self.caller.change(effect, message, send).await
         })
     }
@@ -104,11 +104,11 @@ impl Client {
     pub fn transfer_leader(&self, to: u64) -> Answer<'_, u64> {
         Box::pin(async move {
             let effect = if to == 0 { Effect::Step } else { Effect::State };
-            let send = |line: Line, request| async move { line.admin().transfer_leader(request).await };
-            let answer = self.caller.change(effect, TransferLeaderRequest { to }, send).await?;
+            let send = |stubs: Stubs, request| async move { stubs.admin().transfer_leader(request).await };
+            let response = self.caller.change(effect, TransferLeaderRequest { to }, send).await?;
             // The node that answered leads no longer.
             self.caller.pool.set_leader(None);
-            Ok(answer.leader)
+            Ok(response.leader)
         })
     }
 
@@ -117,7 +117,7 @@ impl Client {
     pub fn drain(&self, mut message: DrainRequest) -> Answer<'_, DrainResponse> {
         Box::pin(async move {
             let id = request_id(&mut message.request_id);
-            let send = |line: Line, request| async move { line.admin().drain(request).await };
+            let send = |stubs: Stubs, request| async move { stubs.admin().drain(request).await };
             self.caller.change(Effect::Change(&id), message, send).await
         })
     }
@@ -126,7 +126,7 @@ impl Client {
     pub fn set_placement(&self, mut message: SetPlacementRequest) -> Answer<'_, Placement> {
         Box::pin(async move {
             let id = request_id(&mut message.request_id);
-            let send = |line: Line, request| async move { line.admin().set_placement(request).await };
+            let send = |stubs: Stubs, request| async move { stubs.admin().set_placement(request).await };
             required(self.caller.change(Effect::Change(&id), message, send).await?.placement)
         })
     }

@@ -2,9 +2,9 @@
 
 use meridian_proto::admin::{EventPosition, TailEventsRequest, TailEventsResponse};
 
-use crate::read::Manner;
-use crate::retry_policy::{Verdict, judge};
-use crate::stubs::{Line, Messages};
+use crate::read::ReadMode;
+use crate::retry_policy::{AttemptError, classify};
+use crate::stubs::{Messages, Stubs};
 use crate::{Client, Error};
 
 /// The recent and future events of a project, from all nodes.
@@ -39,8 +39,8 @@ impl LiveEvents {
                 return Ok(message);
             }
             Ok(None) => Error::Unavailable { message: "the stream ended".to_owned() },
-            Err(status) => match judge(&status) {
-                Verdict::Final(error) => error,
+            Err(status) => match classify(&status) {
+                AttemptError::Final(error) => error,
                 passing => Error::Unavailable { message: passing.why() },
             },
         };
@@ -55,10 +55,10 @@ async fn open(
     after: &[EventPosition],
 ) -> Result<Messages<TailEventsResponse>, Error> {
     let message = TailEventsRequest { project: project.to_owned(), after: after.to_vec() };
-    let send = |line: Line, request| async move {
-        let connection = line.connection.channel.clone();
-        let response = line.admin().tail_events(request).await?;
+    let send = |stubs: Stubs, request| async move {
+        let connection = stubs.connection.channel.clone();
+        let response = stubs.admin().tail_events(request).await?;
         Ok(response.map(|stream| Messages::new(stream, connection)))
     };
-    client.caller.read(Manner::Plain, message, send).await
+    client.caller.read(ReadMode::Plain, message, send).await
 }

@@ -6,35 +6,35 @@ use meridian_proto::admin::{
 };
 
 use crate::admin::catalog::request_id;
-use crate::call::{answer, question};
+use crate::call::{any_request, downcast};
 use crate::change::Effect;
-use crate::read::Manner;
+use crate::read::ReadMode;
 use crate::response::{Answer, required};
-use crate::stubs::Line;
+use crate::stubs::Stubs;
 use crate::{Client, Endpoint};
 
 impl Client {
     /// Returns the operator that this client's token belongs to.
     pub fn who_am_i(&self) -> Answer<'_, Operator> {
         Box::pin(async move {
-            let send = |line: Line, request| async move { line.admin().who_am_i(request).await };
-            required(self.caller.read(Manner::Plain, WhoAmIRequest {}, send).await?.operator)
+            let send = |stubs: Stubs, request| async move { stubs.admin().who_am_i(request).await };
+            required(self.caller.read(ReadMode::Plain, WhoAmIRequest {}, send).await?.operator)
         })
     }
 
     /// Lists the operators that the caller may see, including those configured on the responding node.
     pub fn operators(&self) -> Answer<'_, Vec<Operator>> {
         Box::pin(async move {
-            let send = |line: Line, request| async move { line.admin().list_operators(request).await };
-            Ok(self.caller.read(Manner::Plain, ListOperatorsRequest {}, send).await?.operators)
+            let send = |stubs: Stubs, request| async move { stubs.admin().list_operators(request).await };
+            Ok(self.caller.read(ReadMode::Plain, ListOperatorsRequest {}, send).await?.operators)
         })
     }
 
     /// Returns a page of the audit log, oldest first: the records after a given one, or the newest.
     pub fn list_audit(&self, message: ListAuditRequest) -> Answer<'_, ListAuditResponse> {
         Box::pin(async move {
-            let send = |line: Line, request| async move { line.admin().list_audit(request).await };
-            self.caller.read(Manner::Plain, message, send).await
+            let send = |stubs: Stubs, request| async move { stubs.admin().list_audit(request).await };
+            self.caller.read(ReadMode::Plain, message, send).await
         })
     }
 
@@ -48,9 +48,12 @@ impl Client {
         at_sequence: u64,
     ) -> Answer<'a, VerifyAuditResponse> {
         Box::pin(async move {
-            let send = |line: Line, request| async move { line.admin().verify_audit(request).await };
+            let send = |stubs: Stubs, request| async move { stubs.admin().verify_audit(request).await };
             let peer = self.caller.pool.at(node.clone());
-            self.caller.ask_one(&peer, question(VerifyAuditRequest { at_sequence }, send)).await.map(answer)
+            self.caller
+                .ask_one(&peer, any_request(VerifyAuditRequest { at_sequence }, send))
+                .await
+                .map(downcast)
         })
     }
 }
@@ -60,7 +63,7 @@ impl Client {
     pub fn create_operator(&self, mut message: CreateOperatorRequest) -> Answer<'_, Operator> {
         Box::pin(async move {
             let id = request_id(&mut message.request_id);
-            let send = |line: Line, request| async move { line.admin().create_operator(request).await };
+            let send = |stubs: Stubs, request| async move { stubs.admin().create_operator(request).await };
             required(self.caller.change(Effect::Change(&id), message, send).await?.operator)
         })
     }
@@ -69,7 +72,7 @@ impl Client {
     pub fn revoke_operator(&self, mut message: RevokeOperatorRequest) -> Answer<'_, Operator> {
         Box::pin(async move {
             let id = request_id(&mut message.request_id);
-            let send = |line: Line, request| async move { line.admin().revoke_operator(request).await };
+            let send = |stubs: Stubs, request| async move { stubs.admin().revoke_operator(request).await };
             required(self.caller.change(Effect::Change(&id), message, send).await?.operator)
         })
     }
@@ -78,9 +81,9 @@ impl Client {
     pub fn rotate_operator(&self, mut message: RotateOperatorRequest) -> Answer<'_, (Operator, Operator)> {
         Box::pin(async move {
             let id = request_id(&mut message.request_id);
-            let send = |line: Line, request| async move { line.admin().rotate_operator(request).await };
-            let answer = self.caller.change(Effect::Change(&id), message, send).await?;
-            Ok((required(answer.operator)?, required(answer.old)?))
+            let send = |stubs: Stubs, request| async move { stubs.admin().rotate_operator(request).await };
+            let response = self.caller.change(Effect::Change(&id), message, send).await?;
+            Ok((required(response.operator)?, required(response.old)?))
         })
     }
 }

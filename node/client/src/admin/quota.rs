@@ -5,16 +5,16 @@ use meridian_proto::admin::{Limit, ListLimitsRequest, ListLimitsResponse, SetLim
 use crate::Client;
 use crate::admin::catalog::request_id;
 use crate::change::Effect;
-use crate::read::Manner;
+use crate::read::ReadMode;
 use crate::response::{Answer, required};
-use crate::stubs::Line;
+use crate::stubs::Stubs;
 
 impl Client {
     /// Lists the quotas of projects and keys, and the defaults of the responding node.
     pub fn list_limits(&self) -> Answer<'_, ListLimitsResponse> {
         Box::pin(async move {
-            let send = |line: Line, request| async move { line.admin().list_limits(request).await };
-            self.caller.read(Manner::Plain, ListLimitsRequest {}, send).await
+            let send = |stubs: Stubs, request| async move { stubs.admin().list_limits(request).await };
+            self.caller.read(ReadMode::Plain, ListLimitsRequest {}, send).await
         })
     }
 
@@ -22,7 +22,7 @@ impl Client {
     pub fn set_limit(&self, mut message: SetLimitRequest) -> Answer<'_, Limit> {
         Box::pin(async move {
             let id = request_id(&mut message.request_id);
-            let send = |line: Line, request| async move { line.admin().set_limit(request).await };
+            let send = |stubs: Stubs, request| async move { stubs.admin().set_limit(request).await };
             required(self.caller.change(Effect::Change(&id), message, send).await?.limit)
         })
     }

@@ -16,7 +16,7 @@ const KEY_BYTES: usize = 32;
 pub enum KeyError {
     /// The public key is malformed.
     #[error(
-        "is no public key of a bundle: write ed25519: and 64 hex digits, as `meridian bundle key` shows it"
+        "is not a public key for bundles: write ed25519: and 64 hex digits, as `meridian bundle key` shows it"
     )]
     Public,
     /// The private key is malformed. The message never quotes the input.

@@ -18,9 +18,9 @@ use crate::cache::{Cache, Error as CacheError, Owner};
 use crate::{Client, Config, Options};
 
 /// Long enough to detect a silent region and try another one.
-const WAIT: Duration = Duration::from_secs(3);
+const DEFAULT_INIT_TIMEOUT: Duration = Duration::from_secs(3);
 
-const POLL_EVERY: Duration = Duration::from_secs(5);
+const DEFAULT_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The settings of a subscription, from [`Client::subscribe`].
 #[must_use = "a subscription begins with `init`"]
@@ -49,8 +49,8 @@ impl Client {
             cache_file: None,
             bundle: None,
             defaults: Value::Null,
-            wait: WAIT,
-            poll_every: POLL_EVERY,
+            wait: DEFAULT_INIT_TIMEOUT,
+            poll_every: DEFAULT_POLL_INTERVAL,
             max_staleness: None,
         }
     }

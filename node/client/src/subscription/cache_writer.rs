@@ -12,10 +12,10 @@ use crate::cache::Cache;
 use crate::sync::lock;
 
 /// After this time a config is served unsaved. A restart before the save ends then serves an older version.
-const SAVE_WAIT: Duration = Duration::from_secs(1);
+const SAVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Saves one config at a time, and then skips to the newest waiting one.
-pub(super) struct Keeper {
+pub(super) struct CacheWriter {
     cache: Option<Cache>,
     progress: Mutex<Progress>,
     /// The version of the last finished save, successful or not.
@@ -28,7 +28,7 @@ struct Progress {
     problem: Option<String>,
 }
 
-impl Keeper {
+impl CacheWriter {
     /// Without a cache the writer does nothing and keeps reporting `problem`.
     pub(super) fn new(cache: Option<Cache>, problem: Option<String>) -> Self {
         let progress = Progress { waiting: None, is_saving: false, problem };
@@ -52,7 +52,7 @@ impl Keeper {
             tokio::spawn(self.clone().save(cache.clone()));
         }
         let mut settled = self.settled.subscribe();
-        if timeout(SAVE_WAIT, settled.wait_for(|settled| *settled >= version)).await.is_err() {
+        if timeout(SAVE_TIMEOUT, settled.wait_for(|settled| *settled >= version)).await.is_err() {
             let mut progress = lock(&self.progress);
             // Checked under the lock, so that the result of a finished save is never overwritten.
             if *self.settled.borrow() < version {
@@ -112,17 +112,17 @@ mod tests {
         let pipe = directory.path().join("file.new");
         assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
         let cache = Cache { path, owner: Owner::new("shop", "live", None) };
-        let keeper = Arc::new(Keeper::new(Some(cache.clone()), None));
+        let cache_writer = Arc::new(CacheWriter::new(Some(cache.clone()), None));
         for version in 1..=3 {
-            keeper.keep(config(version)).await;
-            assert!(keeper.problem().unwrap().contains("too long"));
+            cache_writer.keep(config(version)).await;
+            assert!(cache_writer.problem().unwrap().contains("too long"));
         }
         // A pipe cannot be synced, so the first save fails; the next file is an ordinary one.
         let mut bytes = Vec::new();
         std::fs::File::open(&pipe).unwrap().read_to_end(&mut bytes).unwrap();
         std::fs::remove_file(&pipe).unwrap();
-        keeper.settled.subscribe().wait_for(|settled| *settled == 3).await.unwrap();
+        cache_writer.settled.subscribe().wait_for(|settled| *settled == 3).await.unwrap();
         assert_eq!(cache.load().unwrap().unwrap().release.version, 3);
-        assert_eq!(keeper.problem(), None);
+        assert_eq!(cache_writer.problem(), None);
     }
 }

@@ -10,11 +10,11 @@ use tokio::time::timeout;
 
 use super::Link;
 use super::state::State;
-use crate::watch::Said;
+use crate::watch::Update;
 use crate::{Client, Event, Fetched};
 
 /// The heartbeat interval of the stream, which bounds the age of the status.
-const STAMP_INTERVAL_MS: u32 = 1_000;
+const HEARTBEAT_INTERVAL_MS: u32 = 1_000;
 
 /// Gives a lost stream time to move to another node before polling starts.
 const POLL_AFTER: Duration = Duration::from_secs(1);
@@ -34,25 +34,26 @@ impl Follow {
     }
 
     async fn stream(&self) {
-        let mut watch = self.client.watch(&self.project, &self.environment, 0).stamped(STAMP_INTERVAL_MS);
-        watch = watch.patched(self.state.glance().config());
+        let mut watch =
+            self.client.watch(&self.project, &self.environment, 0).with_heartbeats(HEARTBEAT_INTERVAL_MS);
+        watch = watch.patched(self.state.peek().config());
         if let Some(demand) = self.demand {
-            watch = watch.demand(demand);
+            watch = watch.consistency(demand);
         }
         let mut endpoint = None;
         loop {
             match watch.listen().await {
-                Ok(Said::Event(Event::Connected { endpoint: connected })) => endpoint = Some(connected),
-                Ok(Said::Event(Event::Config(config))) => {
+                Ok(Update::Event(Event::Connected { endpoint: connected })) => endpoint = Some(connected),
+                Ok(Update::Event(Event::Config(config))) => {
                     self.state.offer(config, Link::Streaming, endpoint.as_ref()).await;
                 }
-                Ok(Said::Stamp { freshness, serves }) => {
+                Ok(Update::Heartbeat { freshness, serves }) => {
                     self.state.confirm(serves, &freshness, Link::Streaming, endpoint.as_ref()).await;
                 }
-                Ok(Said::Event(Event::Disconnected { endpoint, why, .. })) => {
+                Ok(Update::Event(Event::Disconnected { endpoint, why, .. })) => {
                     self.state.lost(format!("{endpoint}: {why}"));
                     // A poll may have brought a newer one.
-                    if let Some(config) = self.state.glance().config() {
+                    if let Some(config) = self.state.peek().config() {
                         watch.hold(config);
                     }
                 }
@@ -87,16 +88,16 @@ impl Follow {
             ..GetConfigRequest::default()
         };
         let held = current.config().map(|config| config.document.clone());
-        let answer = self.client.fetch(message, held).await.and_then(|answer| {
-            let serves = answer.release.as_ref().map(|release| release.version);
-            Ok((serves, answer.try_into()?))
+        let response = self.client.fetch(message, held).await.and_then(|response| {
+            let serves = response.release.as_ref().map(|release| release.version);
+            Ok((serves, response.try_into()?))
         });
-        match answer {
+        match response {
             Ok((_, Fetched::Config(config))) => self.state.offer(config, Link::Polling, None).await,
-            Ok((serves, Fetched::NotModified(stamp))) => {
-                self.state.confirm(serves, &stamp, Link::Polling, None).await;
+            Ok((serves, Fetched::NotModified(freshness))) => {
+                self.state.confirm(serves, &freshness, Link::Polling, None).await;
             }
-            Err(error) => self.state.unheard(error.to_string()),
+            Err(error) => self.state.poll_failed(error.to_string()),
         }
     }
 }

@@ -37,12 +37,12 @@ impl Subscription {
 
     /// Calls [`Snapshot::get`] on the current snapshot.
     pub fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ValueError> {
-        self.inner.state.glance().get(path)
+        self.inner.state.peek().get(path)
     }
 
     /// Calls [`Snapshot::get_or`] on the current snapshot.
     pub fn get_or<T: DeserializeOwned>(&self, path: &str, default: T) -> T {
-        self.inner.state.glance().get_or(path, default)
+        self.inner.state.peek().get_or(path, default)
     }
 
     /// Returns the current version, its freshness, and the state of the connection.

@@ -8,7 +8,7 @@ use meridian_proto::config::Freshness;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::cache_writer::Keeper;
+use super::cache_writer::CacheWriter;
 use super::{Changes, Link, Snapshot, Source, Status};
 use crate::cache::Cache;
 use crate::sync::lock;
@@ -24,7 +24,7 @@ pub(super) struct State {
     contact: Mutex<Contact>,
     /// Serialises updates.
     taking: tokio::sync::Mutex<()>,
-    keeper: Arc<Keeper>,
+    cache_writer: Arc<CacheWriter>,
     bundle_problem: Option<String>,
 }
 
@@ -58,7 +58,7 @@ impl State {
                 problem: Some("no node has answered yet".to_owned()),
             }),
             taking: tokio::sync::Mutex::default(),
-            keeper: Arc::new(Keeper::new(cache, cache_problem)),
+            cache_writer: Arc::new(CacheWriter::new(cache, cache_problem)),
             bundle_problem,
         }
     }
@@ -67,7 +67,7 @@ impl State {
         self.current.load_full()
     }
 
-    pub(super) fn glance(&self) -> Guard<Arc<Snapshot>> {
+    pub(super) fn peek(&self) -> Guard<Arc<Snapshot>> {
         self.current.load()
     }
 
@@ -88,24 +88,24 @@ impl State {
     /// Uses a bundle's config at the start, unless the cached one is at least as new.
     pub(super) async fn begin_with_bundled(&self, config: Config) {
         let _taking = self.taking.lock().await;
-        if config.release.version > self.glance().version() {
-            self.keeper.keep(config.clone()).await;
+        if config.release.version > self.peek().version() {
+            self.cache_writer.keep(config.clone()).await;
             lock(&self.contact).freshness = config.freshness.clone();
-            self.replace(self.glance().next(Source::Bundled, config));
+            self.replace(self.peek().next(Source::Bundled, config));
         }
     }
 
     /// Takes a node's config if it is newer. Saves it before serving it, so that a restart cannot go back.
     pub(super) async fn offer(&self, config: Config, link: Link, endpoint: Option<&Endpoint>) {
         let _taking = self.taking.lock().await;
-        let is_newer = config.release.version > self.glance().version();
+        let is_newer = config.release.version > self.peek().version();
         if is_newer {
-            self.keeper.keep(config.clone()).await;
+            self.cache_writer.keep(config.clone()).await;
         }
         // The status is updated first, so that a reader woken by the config sees its origin.
         self.heard(&config.freshness, link, endpoint);
         if is_newer {
-            self.replace(self.glance().next(Source::Live, config));
+            self.replace(self.peek().next(Source::Live, config));
         }
     }
 
@@ -114,12 +114,12 @@ impl State {
     pub(super) async fn confirm(
         &self,
         serves: Option<u64>,
-        stamp: &Freshness,
+        freshness: &Freshness,
         link: Link,
         endpoint: Option<&Endpoint>,
     ) {
         let _taking = self.taking.lock().await;
-        self.heard(stamp, link, endpoint);
+        self.heard(freshness, link, endpoint);
         let current = self.current();
         if let Some(config) = current.config()
             && current.source() != Source::Live
@@ -135,14 +135,14 @@ impl State {
         self.changed.send_replace(snapshot);
     }
 
-    fn heard(&self, stamp: &Freshness, link: Link, endpoint: Option<&Endpoint>) {
+    fn heard(&self, freshness: &Freshness, link: Link, endpoint: Option<&Endpoint>) {
         let mut contact = lock(&self.contact);
         // A poll that ends after a stream has opened does not take its place.
         if link == Link::Streaming || contact.link != Link::Streaming {
             contact.link = link;
             contact.endpoint = endpoint.cloned();
         }
-        contact.freshness = stamp.clone();
+        contact.freshness = freshness.clone();
         contact.heard_at = Some(Instant::now());
         if link == Link::Streaming {
             contact.problem = None;
@@ -162,7 +162,7 @@ impl State {
     }
 
     /// Records a failed poll.
-    pub(super) fn unheard(&self, problem: String) {
+    pub(super) fn poll_failed(&self, problem: String) {
         let mut contact = lock(&self.contact);
         if contact.link != Link::Streaming {
             contact.link = Link::Down;
@@ -174,7 +174,7 @@ impl State {
         let snapshot = self.current();
         let contact = lock(&self.contact);
         let last_heard = contact.heard_at.map(|at| at.elapsed());
-        let told = contact.freshness.staleness_ms.map(Duration::from_millis);
+        let reported = contact.freshness.staleness_ms.map(Duration::from_millis);
         Status {
             source: snapshot.source(),
             version: snapshot.version(),
@@ -183,9 +183,9 @@ impl State {
             endpoint: contact.endpoint.clone(),
             freshness: contact.freshness.clone(),
             last_heard,
-            staleness: last_heard.zip(told).map(|(since, told)| since.saturating_add(told)),
+            staleness: last_heard.zip(reported).map(|(since, reported)| since.saturating_add(reported)),
             problem: contact.problem.clone(),
-            cache_problem: self.keeper.problem(),
+            cache_problem: self.cache_writer.problem(),
             bundle_problem: self.bundle_problem.clone(),
             mismatches: snapshot.mismatches(),
         }

@@ -72,7 +72,7 @@ async fn access_calls_read_anywhere_and_change_at_leader() {
 async fn verify_audit_calls_only_named_node() {
     let node = Node::start(Act::Serve).await;
     let client = client([node.endpoint.clone()]);
-    let gone = crate::fake::nobody().await;
+    let gone = crate::fake::closed_port().await;
     let error = client.verify_audit(&gone, 0).await.unwrap_err();
     assert!(
         matches!(&error, Error::Unavailable { message } if message.contains(&gone.to_string())),
@@ -178,8 +178,8 @@ async fn backup_incomplete_is_an_error() {
 async fn live_events_resume_after_break() {
     let node = Node::start(Act::Serve).await;
     let mut events = client([node.endpoint.clone()]).live_events("shop");
-    for told in 1..=2 {
-        assert_eq!(events.next().await.unwrap().next[0].next, told);
+    for reported in 1..=2 {
+        assert_eq!(events.next().await.unwrap().next[0].next, reported);
         let broken = events.next().await.unwrap_err();
         assert!(broken.is_retryable(), "{broken}");
     }

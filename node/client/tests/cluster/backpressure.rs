@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use meridian_client::proto::admin::CreateProjectRequest;
 use meridian_client::subscription::Source;
-use meridian_client::{Client, Error, Event, Options};
+use meridian_client::{Client, Error, Event, Options, UpstreamEvent};
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
@@ -14,9 +14,9 @@ const SHORT: Duration = Duration::from_millis(400);
 const LONG: Duration = Duration::from_secs(600);
 
 /// Reasons that pause one node, and reasons that pause the whole client.
-const OF_THE_NODE: [&str; 6] =
+const NODE_REASONS: [&str; 6] =
     ["LIMIT_TOTAL", "LIMIT_PEER", "LIMIT_DELIVERIES", "LIMIT_STREAMS", "LIMIT_PRESSURE", "LIMIT_NEW"];
-const OF_THE_CLIENT: [&str; 2] = ["LIMIT_PROJECT", "LIMIT_KEY"];
+const CLIENT_REASONS: [&str; 2] = ["LIMIT_PROJECT", "LIMIT_KEY"];
 
 async fn pair(act: Act) -> (Node, Node, Client) {
     let (first, second) = (Node::start(act).await, Node::start(Act::Serve).await);
@@ -25,15 +25,15 @@ async fn pair(act: Act) -> (Node, Node, Client) {
 }
 
 #[track_caller]
-fn assert_busy(error: &Error, told: Duration) {
+fn assert_busy(error: &Error, reported: Duration) {
     let Error::Busy { retry_after: Some(wait), message } = error else { panic!("{error:?}") };
-    assert!(*wait <= told && *wait > told / 2, "{wait:?}");
+    assert!(*wait <= reported && *wait > reported / 2, "{wait:?}");
     assert!(message.contains("no room: LIMIT_"), "{message}");
 }
 
 #[tokio::test]
 async fn read_skips_overloaded_node() {
-    for reason in OF_THE_NODE {
+    for reason in NODE_REASONS {
         let (first, second, client) = pair(Act::Say(limited(reason, LONG))).await;
         for _ in 0..3 {
             client.projects().await.unwrap();
@@ -45,7 +45,7 @@ async fn read_skips_overloaded_node() {
 
 #[tokio::test]
 async fn exhausted_quota_pauses_all_calls() {
-    for reason in OF_THE_CLIENT {
+    for reason in CLIENT_REASONS {
         let (first, second, client) = pair(Act::Say(limited(reason, LONG))).await;
         let begun = Instant::now();
         for _ in 0..3 {
@@ -53,6 +53,8 @@ async fn exhausted_quota_pauses_all_calls() {
             assert_busy(&client.create_project(CreateProjectRequest::default()).await.unwrap_err(), LONG);
             assert_busy(&client.verify_audit(&second.endpoint, 0).await.unwrap_err(), LONG);
         }
+        let event = client.upstream().next(Default::default).await.unwrap();
+        assert!(matches!(event, UpstreamEvent::Disconnected { retry_in, .. } if retry_in > LONG / 2));
         assert_eq!((first.asked().len(), second.asked().len()), (1, 0), "{reason}");
         assert!(begun.elapsed() < Duration::from_secs(1), "the end of the wait is past the deadline anyway");
     }
@@ -76,7 +78,7 @@ async fn calls_succeed_after_retry_after() {
 
 #[tokio::test]
 async fn retry_after_past_deadline_fails_at_once() {
-    for reason in OF_THE_NODE {
+    for reason in NODE_REASONS {
         let node = Node::start(Act::Say(limited(reason, LONG))).await;
         let client = client([node.endpoint.clone()]);
         let begun = Instant::now();

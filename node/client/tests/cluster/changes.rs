@@ -5,7 +5,7 @@ use meridian_client::proto::admin::{CreateProjectRequest, PublishRequest};
 use meridian_client::{Client, Endpoint, Error, Options};
 use tonic::{Code, Status};
 
-use crate::fake::{Act, Node, client, dying, nobody, refused};
+use crate::fake::{Act, Node, client, closed_port, dying, refused};
 
 fn message() -> PublishRequest {
     PublishRequest { project: "shop".into(), environment: "live".into(), ..PublishRequest::default() }
@@ -51,7 +51,7 @@ async fn change_after(first: Endpoint) -> (String, String) {
 #[tokio::test]
 async fn change_retries_with_same_request_id() {
     let hanging = Node::start(Act::Hang).await;
-    for first in [nobody().await, dying().await, hanging.endpoint.clone()] {
+    for first in [closed_port().await, dying().await, hanging.endpoint.clone()] {
         let (given, sent) = change_after(first).await;
         assert_eq!(given, sent);
     }
@@ -88,7 +88,7 @@ async fn endings(endpoints: Vec<Endpoint>) -> Vec<Error> {
 #[tokio::test]
 async fn outcome_is_unknown_only_after_unanswered_request() {
     let follower = Node::start(Act::Follow(None)).await;
-    for error in endings(vec![nobody().await, follower.endpoint.clone()]).await {
+    for error in endings(vec![closed_port().await, follower.endpoint.clone()]).await {
         assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
     }
 

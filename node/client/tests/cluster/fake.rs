@@ -170,7 +170,7 @@ pub(crate) async fn listen() -> (TcpListener, SocketAddr) {
 }
 
 /// An address without a listener.
-pub(crate) async fn nobody() -> Endpoint {
+pub(crate) async fn closed_port() -> Endpoint {
     listen().await.1.into()
 }
 

@@ -51,7 +51,7 @@ async fn hedge_uses_recovered_node() {
     let far = Node::start_at(far, Act::Serve).await;
     let deadline = Instant::now() + Duration::from_secs(20);
     while far.connections() == 0 {
-        assert!(Instant::now() < deadline, "nobody looks whether it is back");
+        assert!(Instant::now() < deadline, "the client never reconnects");
         assert_eq!(read_at_once(&client, 1).await, [true]);
     }
     near.will(Act::Hang);

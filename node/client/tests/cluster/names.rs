@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use meridian_client::{Client, Endpoint, Error, Options, Resolver};
 
-use crate::fake::{Act, Node, eventually, nobody};
+use crate::fake::{Act, Node, closed_port, eventually};
 
 /// Changeable DNS records.
 #[derive(Clone, Default)]
@@ -64,7 +64,7 @@ async fn name_resolves_to_one_node_per_address() {
 #[tokio::test]
 async fn name_resolves_again_after_failure() {
     let node = Node::start(Act::Serve).await;
-    let gone = nobody().await;
+    let gone = closed_port().await;
     let records = Records::of([gone.to_string().parse().unwrap()]);
     let client = records.client(&["nodes.test:7400"]);
     let error = client.projects().await.unwrap_err();

@@ -9,12 +9,12 @@ use tokio::sync::watch;
 
 use crate::fake::listen;
 
-pub(crate) struct Relay {
+pub(crate) struct Proxy {
     pub(crate) address: SocketAddr,
     passes: watch::Sender<bool>,
 }
 
-impl Relay {
+impl Proxy {
     pub(crate) async fn to(node: SocketAddr) -> Self {
         let (listener, address) = listen().await;
         let passes = watch::Sender::new(true);

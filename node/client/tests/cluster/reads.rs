@@ -6,7 +6,7 @@ use meridian_client::proto::config::{Demand, GetConfigRequest};
 use meridian_client::{Endpoint, Error, Fetched};
 use tonic::{Code, Status};
 
-use crate::fake::{Act, Node, client, document, dying, listen, nobody, stale};
+use crate::fake::{Act, Node, client, closed_port, document, dying, listen, stale};
 
 /// A read over this endpoint and then a healthy node; says how often the healthy one was asked.
 async fn read_with_first(first: Endpoint) -> usize {
@@ -18,7 +18,7 @@ async fn read_with_first(first: Endpoint) -> usize {
 
 #[tokio::test]
 async fn read_fails_over_to_next_node() {
-    assert_eq!(read_with_first(nobody().await).await, 1, "nobody listens");
+    assert_eq!(read_with_first(closed_port().await).await, 1, "the port is closed");
     assert_eq!(read_with_first(dying().await).await, 1, "the connection breaks");
     let (silent, address) = listen().await;
     assert_eq!(read_with_first(address.into()).await, 1, "the process is stopped");
@@ -71,7 +71,7 @@ async fn read_retries_unready_node() {
 
 #[tokio::test]
 async fn read_without_listeners_fails_at_once() {
-    let endpoints = [nobody().await, nobody().await];
+    let endpoints = [closed_port().await, closed_port().await];
     let began = Instant::now();
     let error = client(endpoints.clone()).projects().await.unwrap_err();
     assert!(began.elapsed() < Duration::from_secs(1), "{:?}", began.elapsed());
@@ -115,7 +115,7 @@ async fn consistent_read_tries_next_node_after_denial() {
 
         second.will(Act::Follow(None));
         let error = client().get_config(demanding.clone()).await.unwrap_err();
-        assert_eq!(error.to_string(), "never heard of it", "{code:?}: nobody knows better");
+        assert_eq!(error.to_string(), "never heard of it", "{code:?}: no other node knows it");
         second.will(Act::Say(stale(7)));
         let error = client().get_config(demanding.clone()).await.unwrap_err();
         assert!(matches!(error, Error::Stale { version: 7, .. }), "{code:?}: {error:?}");

@@ -6,8 +6,8 @@ use futures::future::join_all;
 use meridian_client::proto::config::{Demand, GetConfigRequest};
 use meridian_client::{Circuit, Client, Config, Endpoint, Error, Event, Fetched, Options};
 
-use crate::fake::{Act, Node, client, dying, eventually, nobody, pushed, stale};
-use crate::proxy::Relay;
+use crate::fake::{Act, Node, client, closed_port, dying, eventually, pushed, stale};
+use crate::proxy::Proxy;
 
 fn client_in(region: &str, endpoints: impl IntoIterator<Item = Endpoint>) -> Client {
     Client::new(Options { region: Some(region.to_owned()), ..Options::new(endpoints) }).unwrap()
@@ -86,12 +86,12 @@ async fn circuit_opens_on_failure_and_closes_on_recovery() {
 async fn silent_region_fails_no_read() {
     let (a, b) = (Node::start(Act::Serve).await, Node::start(Act::Serve).await);
     a.in_region("a");
-    let relay = Relay::to(a.address).await;
-    let far = format!("a={}", relay.address).parse().unwrap();
+    let proxy = Proxy::to(a.address).await;
+    let far = format!("a={}", proxy.address).parse().unwrap();
     let client = client_in("a", [far, b.in_region("b")]);
     until_region(&client, "a").await;
 
-    relay.silence();
+    proxy.silence();
     let read_later = async |number: u64| {
         tokio::time::sleep(Duration::from_millis(5 * number)).await;
         region(&client).await
@@ -100,20 +100,20 @@ async fn silent_region_fails_no_read() {
     let counts = client.counts();
     assert!(counts.hedges as f64 <= 10.0 + counts.reads as f64 / 10.0, "{counts:?}");
 
-    relay.heal();
+    proxy.heal();
     until_region(&client, "a").await;
 }
 
 #[tokio::test]
 async fn watch_detects_silent_partition() {
     let (a, b) = (Node::start(Act::Serve).await, Node::start(Act::Serve).await);
-    let relay = Relay::to(a.address).await;
+    let proxy = Proxy::to(a.address).await;
     let (stream, _rest) = (a.next_stream(), b.next_stream());
     stream.send(pushed(1)).await.unwrap();
-    let mut watch = client([relay.address.into(), b.endpoint.clone()]).watch("shop", "live", 0);
+    let mut watch = client([proxy.address.into(), b.endpoint.clone()]).watch("shop", "live", 0);
     while !matches!(watch.next().await.unwrap(), Event::Config(_)) {}
 
-    relay.silence();
+    proxy.silence();
     let began = Instant::now();
     let Event::Disconnected { why, .. } = watch.next().await.unwrap() else { panic!("not noticed") };
     // 900 ms by design; the rest is for a machine that is busy with other tests.
@@ -124,14 +124,14 @@ async fn watch_detects_silent_partition() {
 #[tokio::test]
 async fn watch_detects_silence_after_read_drops_connection() {
     let node = Node::start(Act::Serve).await;
-    let relay = Relay::to(node.address).await;
+    let proxy = Proxy::to(node.address).await;
     let stream = node.next_stream();
     stream.send(pushed(1)).await.unwrap();
-    let client = client([relay.address.into()]);
+    let client = client([proxy.address.into()]);
     let mut watch = client.watch("shop", "live", 0);
     while !matches!(watch.next().await.unwrap(), Event::Config(_)) {}
 
-    relay.silence();
+    proxy.silence();
     read(&client).await.unwrap_err();
     let noticed = tokio::time::timeout(Duration::from_secs(20), watch.next()).await;
     assert!(matches!(noticed.expect("it is noticed").unwrap(), Event::Disconnected { .. }));
@@ -140,12 +140,12 @@ async fn watch_detects_silence_after_read_drops_connection() {
 #[tokio::test]
 async fn live_events_detect_silence() {
     let node = Node::start(Act::Serve).await;
-    let relay = Relay::to(node.address).await;
-    let client = client([relay.address.into()]);
+    let proxy = Proxy::to(node.address).await;
+    let client = client([proxy.address.into()]);
     let mut events = client.live_events("quiet");
     events.next().await.unwrap();
 
-    relay.silence();
+    proxy.silence();
     read(&client).await.unwrap_err();
     let noticed = tokio::time::timeout(Duration::from_secs(20), events.next()).await;
     assert!(noticed.expect("it is noticed").unwrap_err().is_retryable());
@@ -153,12 +153,12 @@ async fn live_events_detect_silence() {
 
 #[tokio::test]
 async fn unavailable_error_names_each_endpoint() {
-    let wrong = [nobody().await, dying().await, "no-such-host.invalid:7400".parse().unwrap()];
+    let wrong = [closed_port().await, dying().await, "no-such-host.invalid:7400".parse().unwrap()];
     let error = read(&client(wrong.clone())).await.unwrap_err();
     let Error::Unavailable { message } = error else { panic!("{error:?}") };
     for (endpoint, why) in wrong.iter().zip(["cannot connect: ", "", "cannot look its name up: "]) {
-        let told = message.split("; ").find(|told| told.starts_with(&format!("{endpoint}: ")));
-        assert!(told.is_some_and(|told| told.contains(why)), "{endpoint} in {message}");
+        let reported = message.split("; ").find(|reported| reported.starts_with(&format!("{endpoint}: ")));
+        assert!(reported.is_some_and(|reported| reported.contains(why)), "{endpoint} in {message}");
     }
 }
 

@@ -11,7 +11,7 @@ use meridian_client::{Endpoint, Subscription};
 use serde_json::json;
 use tonic::Status;
 
-use crate::fake::{Act, Node, client, document, eventually, nobody, pushed, release, stamp};
+use crate::fake::{Act, Node, client, closed_port, document, eventually, pushed, release, stamp};
 
 fn subscribe(endpoints: impl IntoIterator<Item = Endpoint>) -> Builder {
     client(endpoints).subscribe("shop", "live").defaults(json!({"version": -1, "only": "here"}))
@@ -19,7 +19,7 @@ fn subscribe(endpoints: impl IntoIterator<Item = Endpoint>) -> Builder {
 
 /// A start that does not wait for nodes which will not come.
 async fn start_alone(file: &Path) -> (Subscription, Source) {
-    let builder = subscribe([nobody().await]).cache_file(file);
+    let builder = subscribe([closed_port().await]).cache_file(file);
     builder.wait(Duration::ZERO).init().await
 }
 
@@ -35,7 +35,7 @@ fn cache_file() -> (tempfile::TempDir, PathBuf) {
 
 #[tokio::test]
 async fn subscription_without_nodes_serves_defaults() {
-    let endpoints = [nobody().await, nobody().await];
+    let endpoints = [closed_port().await, closed_port().await];
     let (config, source) = subscribe(endpoints.clone()).wait(Duration::from_millis(300)).init().await;
     assert_eq!(source, Source::Defaults);
     assert_eq!((version(&config), config.get_or("nowhere", 7)), (-1, 7));

@@ -99,7 +99,7 @@ fn client(endpoint: &str, tls: Option<Tls>) -> Client {
 }
 
 /// Asserts that reads, changes and watches fail at once with this handshake error.
-async fn check_unfit(endpoint: &str, tls: Option<Tls>, told: &str) {
+async fn check_handshake_error(endpoint: &str, tls: Option<Tls>, reported: &str) {
     // Repeats, because the node's alert races with the closing of the connection.
     for _ in 0..5 {
         let begun = Instant::now();
@@ -107,13 +107,16 @@ async fn check_unfit(endpoint: &str, tls: Option<Tls>, told: &str) {
         let read = client.projects().await.unwrap_err();
         let change = client.create_project(CreateProjectRequest::default()).await.unwrap_err();
         for error in [read, change] {
-            assert!(matches!(&error, Error::Handshake { message } if message.contains(told)), "{error:?}");
+            assert!(
+                matches!(&error, Error::Handshake { message } if message.contains(reported)),
+                "{error:?}"
+            );
         }
         let Event::Disconnected { why, .. } = client.watch("shop", "live", 0).next().await.unwrap() else {
-            panic!("{told}: a watch is connected");
+            panic!("{reported}: a watch is connected");
         };
-        assert!(why.contains(told), "{why}");
-        assert!(begun.elapsed() < Duration::from_secs(4), "{told}: only after {:?}", begun.elapsed());
+        assert!(why.contains(reported), "{why}");
+        assert!(begun.elapsed() < Duration::from_secs(4), "{reported}: only after {:?}", begun.elapsed());
     }
 }
 
@@ -146,14 +149,14 @@ async fn tls_invalid_certificate_fails_handshake() {
     let node = Node::start(Act::Serve).await;
     let long_ago = |params: &mut CertificateParams| params.not_after = rcgen::date_time_ymd(2001, 1, 1);
     let not_yet = |params: &mut CertificateParams| params.not_before = rcgen::date_time_ymd(2999, 1, 1);
-    for (pair, told) in [
+    for (pair, reported) in [
         (stranger.issue("127.0.0.1", |_| {}), "authority that is not trusted"),
         (authority.issue("127.0.0.1", long_ago), "not valid any more"),
         (authority.issue("127.0.0.1", not_yet), "not valid yet"),
         (authority.issue("127.0.0.2", |_| {}), "for another name"),
     ] {
         let address = in_front_of(&node, pair, None).await;
-        check_unfit(&format!("https://{address}"), Some(authority.trusted()), told).await;
+        check_handshake_error(&format!("https://{address}"), Some(authority.trusted()), reported).await;
     }
     assert!(node.asked().is_empty());
 }
@@ -162,10 +165,11 @@ async fn tls_invalid_certificate_fails_handshake() {
 async fn tls_against_plaintext_fails_handshake() {
     let (authority, node) = (Authority::new("ours"), Node::start(Act::Serve).await);
     let plain = format!("https://{}", node.address);
-    check_unfit(&plain, Some(authority.trusted()), "does not speak TLS").await;
+    check_handshake_error(&plain, Some(authority.trusted()), "does not speak TLS").await;
     let address = in_front_of(&node, authority.issue("127.0.0.1", |_| {}), None).await;
-    check_unfit(&format!("http://{address}"), Some(authority.trusted()), "speaks TLS at this port").await;
-    check_unfit(&address.to_string(), None, "write https://").await;
+    check_handshake_error(&format!("http://{address}"), Some(authority.trusted()), "speaks TLS at this port")
+        .await;
+    check_handshake_error(&address.to_string(), None, "write https://").await;
     assert!(node.asked().is_empty());
 }
 
@@ -179,9 +183,9 @@ async fn tls_presents_client_certificate() {
     client(&endpoint, Some(known)).projects().await.unwrap();
     let asked = node.asked().len();
 
-    check_unfit(&endpoint, Some(authority.trusted()), "wants a client certificate").await;
+    check_handshake_error(&endpoint, Some(authority.trusted()), "wants a client certificate").await;
     let unknown = Tls { identity: Some(stranger.client()), ..authority.trusted() };
-    check_unfit(&endpoint, Some(unknown), "does not accept the client certificate").await;
+    check_handshake_error(&endpoint, Some(unknown), "does not accept the client certificate").await;
     assert_eq!(node.asked().len(), asked);
 }
 

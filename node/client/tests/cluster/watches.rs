@@ -5,7 +5,7 @@ use std::time::Duration;
 use meridian_client::{Error, Event, Watch};
 use tonic::Status;
 
-use crate::fake::{Act, Node, client, document, nobody, pushed};
+use crate::fake::{Act, Node, client, closed_port, document, pushed};
 
 /// Versions handed out until this one, and the connections and losses on the way.
 async fn until(watch: &mut Watch, version: u64) -> (Vec<u64>, Vec<&'static str>) {
@@ -36,7 +36,7 @@ async fn watch_resumes_at_next_node() {
     stream.send(Err(Status::unavailable("draining"))).await.unwrap();
     rest.send(pushed(3)).await.unwrap();
 
-    let endpoints = [nobody().await, first.endpoint.clone(), second.endpoint.clone()];
+    let endpoints = [closed_port().await, first.endpoint.clone(), second.endpoint.clone()];
     let mut watch = client(endpoints).watch("shop", "live", 0);
     let (versions, links) = until(&mut watch, 3).await;
     assert_eq!(versions, [1, 2, 3]);
@@ -84,7 +84,7 @@ async fn watch_next_is_cancel_safe() {
     let mut watch = client([node.endpoint.clone()]).watch("shop", "live", 0);
     assert!(matches!(watch.next().await, Ok(Event::Connected { .. })));
     for version in 1..=20 {
-        // Give up the wait at every point at which it can be given up: before, while and after a message comes.
+        // Cancels the wait before each message.
         let waited = tokio::time::timeout(Duration::ZERO, watch.next()).await;
         assert!(waited.is_err(), "nothing was sent yet: {waited:?}");
         stream.send(pushed(version)).await.unwrap();

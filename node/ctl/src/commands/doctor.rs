@@ -8,10 +8,10 @@ use meridian_client::proto::admin::diagnosis::Severity;
 use meridian_client::proto::admin::{ClusterStatusResponse, Diagnosis as Message};
 use serde::Serialize;
 
-use super::status::not_even_status;
+use super::status::status_error;
 use crate::exit;
 use crate::global::Global;
-use crate::output::{End, Output};
+use crate::output::{Exit, Output};
 use crate::text::clean;
 use crate::view::{OutputFormat, View};
 
@@ -27,14 +27,14 @@ pub fn diagnosed(diagnoses: Vec<Message>, format: OutputFormat) -> ExitCode {
     output.finish(show(diagnoses.into(), output))
 }
 
-async fn examine(global: &Global, output: Output) -> Result<(), End> {
+async fn examine(global: &Global, output: Output) -> Result<(), Exit> {
     let client = global.client()?;
-    show(client.cluster_status().await.map_err(not_even_status)?.into(), output)
+    show(client.cluster_status().await.map_err(status_error)?.into(), output)
 }
 
-fn show(diagnoses: Diagnoses, output: Output) -> Result<(), End> {
+fn show(diagnoses: Diagnoses, output: Output) -> Result<(), Exit> {
     output.show(&diagnoses)?;
-    if diagnoses.need_a_human > 0 { Err(End::Told(exit::UNHEALTHY)) } else { Ok(()) }
+    if diagnoses.need_a_human > 0 { Err(Exit::Code(exit::UNHEALTHY)) } else { Ok(()) }
 }
 
 #[derive(Serialize)]

@@ -10,10 +10,10 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use super::status::POLL_INTERVAL;
-use crate::error::{Kind, Problem};
-use crate::flags::{Repeat, node_id, or_empty, up_to_an_hour};
+use crate::error::{CommandError, Kind};
+use crate::flags::{Retry, node_id, or_empty, up_to_an_hour};
 use crate::names::Name;
-use crate::output::{End, Output};
+use crate::output::{Exit, Output};
 use crate::text::{clean, node_list};
 use crate::view::{View, line};
 
@@ -38,7 +38,7 @@ pub struct DrainArgs {
     #[arg(long)]
     pub no_wait: bool,
     #[command(flatten)]
-    pub repeat: Repeat,
+    pub retry: Retry,
 }
 
 pub(crate) async fn run(
@@ -47,23 +47,23 @@ pub(crate) async fn run(
     goal: Goal,
     force: bool,
     output: Output,
-) -> Result<(), End> {
-    let DrainArgs { nodes, region, timeout, no_wait, repeat } = change;
-    let message = DrainRequest {
+) -> Result<(), Exit> {
+    let DrainArgs { nodes, region, timeout, no_wait, retry } = change;
+    let request = DrainRequest {
         nodes,
         region: or_empty(region),
         undrain: goal == Goal::Serving,
         force,
-        request_id: repeat.id(),
+        request_id: retry.id(),
     };
-    let meant = client.drain(message).await?.nodes;
+    let targets = client.drain(request).await?.nodes;
     if !no_wait {
-        let missing = goal.wait(client, &meant, timeout, |progress| output.note(progress)).await?;
+        let missing = goal.wait(client, &targets, timeout, |progress| output.note(progress)).await?;
         if !missing.is_empty() {
             return Err(goal.not_in_time(&missing).into());
         }
     }
-    output.show(&progress(goal, meant, !no_wait))
+    output.show(&progress(goal, targets, !no_wait))
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -79,7 +79,7 @@ impl Goal {
     pub(super) async fn wait(
         self,
         client: &Client,
-        meant: &[u64],
+        targets: &[u64],
         timeout: Duration,
         report: impl Fn(&str),
     ) -> Result<Vec<String>, Error> {
@@ -87,7 +87,7 @@ impl Goal {
         let mut reported = Vec::new();
         loop {
             let missing = match client.cluster_status().await {
-                Ok(status) => self.missing(meant, &status.nodes),
+                Ok(status) => self.missing(targets, &status.nodes),
                 Err(error) if error.is_retryable() => vec![error.to_string()],
                 Err(error) => return Err(error),
             };
@@ -100,26 +100,26 @@ impl Goal {
         }
     }
 
-    fn not_in_time(self, missing: &[String]) -> Problem {
+    fn not_in_time(self, missing: &[String]) -> CommandError {
         let (what, still) = match self {
             Goal::Drained => ("safe to stop", "the nodes go on draining"),
             Goal::Serving => ("back in service", "the nodes go on coming back"),
         };
-        let message = format!("not {what} in time: {}", missing.join("; "));
-        Problem::new(Kind::NotInTime, message)
+        let request = format!("not {what} in time: {}", missing.join("; "));
+        CommandError::new(Kind::NotInTime, request)
             .hint(format!("{still}: wait for them with the same command, or look with `meridian status`"))
     }
 
     /// Describes each node that has not reached this state. An unreachable node counts as not having reached
     /// it.
-    fn missing(self, meant: &[u64], nodes: &[admin::Node]) -> Vec<String> {
+    fn missing(self, targets: &[u64], nodes: &[admin::Node]) -> Vec<String> {
         let missing = |id: &u64| {
             let Some(node) = nodes.iter().find(|node| node.id == *id) else {
                 return Some(format!("node {id} is not a member any more"));
             };
             self.lacks(node).map(|why| format!("node {id} {why}"))
         };
-        meant.iter().filter_map(missing).collect()
+        targets.iter().filter_map(missing).collect()
     }
 
     fn lacks(self, node: &admin::Node) -> Option<String> {

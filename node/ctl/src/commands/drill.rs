@@ -24,75 +24,75 @@ use uuid::Uuid;
 use super::drain::Goal;
 use super::history;
 use super::status::POLL_INTERVAL;
-use crate::error::Problem;
+use crate::error::CommandError;
 use crate::exit;
 use crate::global::Global;
 use crate::names::EnvironmentName;
-use crate::output::{End, Output};
+use crate::output::{Exit, Output};
 use crate::text::{millis, now_ms, span};
 pub(crate) use args::DrillCommand;
-use args::Manner;
+use args::DrillOptions;
 use budget::Budget;
 use leases::Leases;
 use plan::{Fault, Plan};
-use probes::{CANARY, Phase, Probes};
+use probes::{CANARY_PREFIX, Phase, Probes};
 use report::{DrillReport, Ending};
 
 /// Probes run this long before the fault, to reveal failures that it does not cause.
-const BEFORE: Duration = Duration::from_secs(2);
+const BASELINE_TIME: Duration = Duration::from_secs(2);
 
 /// Probes run this long after a leadership transfer, which takes well under a second.
-const AFTER_TRANSFER: Duration = Duration::from_secs(3);
+const TRANSFER_TIME: Duration = Duration::from_secs(3);
 
 /// Covers the drain window (ten seconds by default) and stuck streams.
-const DRAINED_WITHIN: Duration = Duration::from_secs(120);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// After this time the command tells the operator how to undo the fault.
-const HEALED_WITHIN: Duration = Duration::from_secs(60);
+const HEAL_TIMEOUT: Duration = Duration::from_secs(60);
 
-const WELL_WITHIN: Duration = Duration::from_secs(120);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 
-const TOLD_EVERY: Duration = Duration::from_secs(10);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(crate) async fn run(
     global: &Global,
     client: &Client,
     command: DrillCommand,
     output: Output,
-) -> Result<(), End> {
-    let (fault, lasts, manner) = match command {
-        DrillCommand::LeaderTransfer { to, manner } => (Fault::LeaderTransfer { to }, AFTER_TRANSFER, manner),
-        DrillCommand::RegionDrain { region, lasts, manner } => {
-            (Fault::RegionDrain { region: region.to_string() }, lasts, manner)
+) -> Result<(), Exit> {
+    let (fault, lasts, args) = match command {
+        DrillCommand::LeaderTransfer { to, args } => (Fault::LeaderTransfer { to }, TRANSFER_TIME, args),
+        DrillCommand::RegionDrain { region, lasts, args } => {
+            (Fault::RegionDrain { region: region.to_string() }, lasts, args)
         }
-        DrillCommand::PeerCut { node, from, lasts, manner } => {
+        DrillCommand::PeerCut { node, from, lasts, args } => {
             let from = from.iter().map(ToString::to_string).collect();
-            (Fault::PeerCut { node, from }, lasts, manner)
+            (Fault::PeerCut { node, from }, lasts, args)
         }
     };
     let status = client.cluster_status().await?;
     let hint = "nothing was done; `meridian status` shows how the nodes are";
     let plan = Plan::new(fault, &status).map_err(|why| refused(&why).hint(hint))?;
     let budget = Budget::of(&status.nodes);
-    let overridden = may_go_on(&status, &budget, manner.force)?;
-    let read = environments(client, &manner).await?;
-    agree(&plan, lasts, &budget, manner.yes, output)?;
+    let overridden = check_preconditions(&status, &budget, args.force)?;
+    let read = environments(client, &args).await?;
+    confirm(&plan, lasts, &budget, args.yes, output)?;
 
     let began_at_ms = now_ms();
     let drill = Uuid::new_v4();
-    if let Some(canary) = &manner.publish {
+    if let Some(canary) = &args.publish {
         let published = publish_everywhere(client, canary, drill);
-        let late = |_| Problem::local(format!("a release of {canary} did not reach every node in time"));
-        tokio::time::timeout(WELL_WITHIN, published).await.map_err(late)??;
+        let late = |_| CommandError::local(format!("a release of {canary} did not reach every node in time"));
+        tokio::time::timeout(RECOVERY_TIMEOUT, published).await.map_err(late)??;
     }
     let options = global.options()?;
     let leases = Leases::new(&options, drill, &plan, &status)?;
-    let probes = Probes::start(&options, &status, read, manner.publish.clone(), drill)?;
+    let probes = Probes::start(&options, &status, read, args.publish.clone(), drill)?;
     let run = Run { client, plan: &plan, lasts, output };
     let interrupted = tokio::signal::ctrl_c();
     let ending = tokio::select! {
         ending = run.fault(&leases, &probes) => ending,
-        why = probes.trouble() => Ending::Aborted(why),
+        why = probes.abort_reason() => Ending::Aborted(why),
         why = leases.lost() => Ending::Aborted(why),
         // This branch is disabled if the signal handler cannot be installed.
         Ok(()) = interrupted => Ending::Aborted("interrupted".to_owned()),
@@ -104,7 +104,7 @@ pub(crate) async fn run(
     let healed_at = Instant::now();
     let unhealed = run.heal(&leases, &ending).await.err();
     let after = match &unhealed {
-        None => run.until_well(&status).await,
+        None => run.wait_for_recovery(&status).await,
         Some(_) => Err("it is not undone".to_owned()),
     };
     let observed = probes.end().await;
@@ -126,21 +126,25 @@ pub(crate) async fn run(
         observed,
     };
     let report = report.judged();
-    if let Some(path) = &manner.report {
+    if let Some(path) = &args.report {
         let json = serde_json::to_vec_pretty(&report).expect("numbers and texts have a JSON form");
         let written = std::fs::write(path, json);
-        written.map_err(|error| Problem::local(format!("cannot write {}: {error}", path.display())))?;
+        written.map_err(|error| CommandError::local(format!("cannot write {}: {error}", path.display())))?;
     }
     output.show(&report)?;
     match unhealed {
         Some(problem) => Err(problem.into()),
         None if report.is_kept() => Ok(()),
-        None => Err(End::Told(exit::FAILED)),
+        None => Err(Exit::Code(exit::FAILED)),
     }
 }
 
 /// Checks the conditions that `--force` can override, and returns the overridden ones.
-fn may_go_on(status: &ClusterStatusResponse, budget: &Budget, force: bool) -> Result<Vec<String>, Problem> {
+fn check_preconditions(
+    status: &ClusterStatusResponse,
+    budget: &Budget,
+    force: bool,
+) -> Result<Vec<String>, CommandError> {
     let mut against = status.problems.clone();
     against.extend(budget.is_low().then(|| budget.text()));
     match against.as_slice() {
@@ -152,31 +156,31 @@ fn may_go_on(status: &ClusterStatusResponse, budget: &Budget, force: bool) -> Re
     }
 }
 
-fn refused(why: &str) -> Problem {
-    Problem::local(format!("no drill now: {why}"))
+fn refused(why: &str) -> CommandError {
+    CommandError::local(format!("no drill now: {why}"))
 }
 
 /// Picks the environment to read, and checks that the publish target belongs to drills.
-async fn environments(client: &Client, manner: &Manner) -> Result<EnvironmentName, Problem> {
-    if let Some(canary) = &manner.publish {
+async fn environments(client: &Client, args: &DrillOptions) -> Result<EnvironmentName, CommandError> {
+    if let Some(canary) = &args.publish {
         let newest = history::releases(client, canary, 1).await?.pop();
-        if newest.is_some_and(|newest| !newest.message.starts_with(CANARY)) {
-            return Err(Problem::local(format!("{canary} has a release that no drill published")).hint(
+        if newest.is_some_and(|newest| !newest.message.starts_with(CANARY_PREFIX)) {
+            return Err(CommandError::local(format!("{canary} has a release that no drill published")).hint(
                 "a drill publishes to an environment of its own: make one with `meridian env create`, and name it",
             ));
         }
     }
-    if let Some(read) = manner.read.as_ref().or(manner.publish.as_ref()) {
+    if let Some(read) = args.read.as_ref().or(args.publish.as_ref()) {
         return Ok(read.clone());
     }
     for project in client.projects().await? {
         let published = project.environments.iter().find(|environment| environment.version > 0);
         if let Some(environment) = published {
             let name = format!("{}/{}", project.name, environment.name);
-            return name.parse().map_err(|error| Problem::local(format!("{name:?}: {error}")));
+            return name.parse().map_err(|error| CommandError::local(format!("{name:?}: {error}")));
         }
     }
-    Err(Problem::local("nothing is published, so there is nothing to read while it is drilled")
+    Err(CommandError::local("nothing is published, so there is nothing to read while it is drilled")
         .hint("make an environment for drills, and name it with --publish"))
 }
 
@@ -191,7 +195,13 @@ async fn publish_everywhere(client: &Client, canary: &EnvironmentName, drill: Uu
 }
 
 /// Prints the plan and asks the operator to confirm it.
-fn agree(plan: &Plan, lasts: Duration, budget: &Budget, agreed: bool, output: Output) -> Result<(), Problem> {
+fn confirm(
+    plan: &Plan,
+    lasts: Duration,
+    budget: &Budget,
+    agreed: bool,
+    output: Output,
+) -> Result<(), CommandError> {
     let lasting = match plan.fault {
         Fault::LeaderTransfer { .. } => String::new(),
         Fault::RegionDrain { .. } | Fault::PeerCut { .. } => format!(", for {}", span(millis(lasts))),
@@ -202,7 +212,7 @@ fn agree(plan: &Plan, lasts: Duration, budget: &Budget, agreed: bool, output: Ou
         return Ok(());
     }
     if !io::stdin().is_terminal() {
-        return Err(Problem::local("nothing was done: there is no terminal to confirm on")
+        return Err(CommandError::local("nothing was done: there is no terminal to confirm on")
             .hint("`--yes` begins at once"));
     }
     let _ = write!(io::stderr(), "This is done to the live cluster. Begin? [y/N] ");
@@ -210,7 +220,7 @@ fn agree(plan: &Plan, lasts: Duration, budget: &Budget, agreed: bool, output: Ou
     let read = io::stdin().read_line(&mut answer);
     match read.is_ok() && matches!(answer.trim(), "y" | "Y" | "yes") {
         true => Ok(()),
-        false => Err(Problem::local("nothing was done: you did not agree")),
+        false => Err(CommandError::local("nothing was done: you did not agree")),
     }
 }
 
@@ -225,15 +235,15 @@ struct Run<'a> {
 impl Run<'_> {
     /// Injects the fault and holds it for its duration.
     async fn fault(&self, leases: &Leases, probes: &Probes) -> Ending {
-        sleep(BEFORE).await;
+        sleep(BASELINE_TIME).await;
         probes.enter(Phase::During);
         match self.make(leases).await {
             Ok(()) => {
                 let until = Instant::now() + self.lasts;
-                while Instant::now() + TOLD_EVERY < until {
-                    sleep(TOLD_EVERY).await;
+                while Instant::now() + PROGRESS_INTERVAL < until {
+                    sleep(PROGRESS_INTERVAL).await;
                     let left = span(millis(until.saturating_duration_since(Instant::now())));
-                    self.output.note(&format!("{}; {left} left", probes.so_far()));
+                    self.output.note(&format!("{}; {left} left", probes.progress()));
                 }
                 sleep_until(until).await;
                 Ending::AsPlanned
@@ -255,7 +265,7 @@ impl Run<'_> {
                 let message = DrainRequest { region: region.clone(), ..DrainRequest::default() };
                 let nodes = self.client.drain(message).await?.nodes;
                 self.output.note(&format!("{region} leaves service"));
-                let missing = Goal::Drained.wait(self.client, &nodes, DRAINED_WITHIN, |_| {}).await?;
+                let missing = Goal::Drained.wait(self.client, &nodes, DRAIN_TIMEOUT, |_| {}).await?;
                 if !missing.is_empty() {
                     return Err(Error::Unavailable { message: missing.join("; ") });
                 }
@@ -270,14 +280,14 @@ impl Run<'_> {
     }
 
     /// Undoes the fault. On failure the leases are left to expire, so that the nodes undo it themselves.
-    async fn heal(&self, leases: &Leases, ending: &Ending) -> Result<(), Problem> {
+    async fn heal(&self, leases: &Leases, ending: &Ending) -> Result<(), CommandError> {
         if let Fault::RegionDrain { region } = &self.plan.fault {
-            let deadline = Instant::now() + HEALED_WITHIN;
+            let deadline = Instant::now() + HEAL_TIMEOUT;
             let undrain =
                 || DrainRequest { region: region.clone(), undrain: true, ..DrainRequest::default() };
             while let Err(error) = self.client.drain(undrain()).await {
                 if Instant::now() > deadline {
-                    return Err(Problem::from(error).hint(format!(
+                    return Err(CommandError::from(error).hint(format!(
                         "the cluster puts {region} back by itself as soon as it can; `meridian status` shows whether it has, \
                          and `meridian undrain --region {region}` does it"
                     )));
@@ -292,11 +302,11 @@ impl Run<'_> {
     }
 
     /// Waits until the cluster is as healthy as before, and returns the leader.
-    async fn until_well(&self, before: &ClusterStatusResponse) -> Result<u64, String> {
-        let deadline = Instant::now() + WELL_WITHIN;
+    async fn wait_for_recovery(&self, before: &ClusterStatusResponse) -> Result<u64, String> {
+        let deadline = Instant::now() + RECOVERY_TIMEOUT;
         loop {
             let missing = match self.client.cluster_status().await {
-                Ok(now) => match plan::is_well(before, &now) {
+                Ok(now) => match plan::is_healthy(before, &now) {
                     Ok(leader) => return Ok(leader),
                     Err(missing) => missing,
                 },

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use crate::exit::examples;
 use crate::names::Name;
-use crate::output::{End, Output};
+use crate::output::{Exit, Output};
 use crate::table::{Column, write_table};
 use crate::text::{age, clean};
 use crate::view::View;
@@ -50,7 +50,7 @@ pub enum EventsCommand {
     },
 }
 
-pub(crate) async fn run(client: &Client, command: EventsCommand, output: Output) -> Result<(), End> {
+pub(crate) async fn run(client: &Client, command: EventsCommand, output: Output) -> Result<(), Exit> {
     match command {
         EventsCommand::Tail { project, follow } => tail(client, project.as_str(), follow, output).await,
         EventsCommand::Count { project } => {
@@ -60,7 +60,7 @@ pub(crate) async fn run(client: &Client, command: EventsCommand, output: Output)
     }
 }
 
-async fn tail(client: &Client, project: &str, follow: bool, output: Output) -> Result<(), End> {
+async fn tail(client: &Client, project: &str, follow: bool, output: Output) -> Result<(), Exit> {
     let mut events = client.live_events(project);
     show(events.next().await?, output)?;
     if !follow {
@@ -86,7 +86,7 @@ async fn tail(client: &Client, project: &str, follow: bool, output: Output) -> R
     }
 }
 
-fn show(message: TailEventsResponse, output: Output) -> Result<(), End> {
+fn show(message: TailEventsResponse, output: Output) -> Result<(), Exit> {
     if message.skipped > 0 {
         output.note(&format!("{} more came at once and are only counted", message.skipped));
     }

@@ -15,7 +15,7 @@ use serde::Serialize;
 use super::history::{Release, release};
 use crate::flags::up_to_a_day;
 use crate::names::EnvironmentName;
-use crate::output::{End, Output};
+use crate::output::{Exit, Output};
 use crate::text::{clean, millis};
 use crate::view::{View, line};
 use embed::embedded;
@@ -34,7 +34,7 @@ pub struct Get {
     )]
     pub version: Option<u64>,
     #[command(flatten)]
-    pub proof: Proof,
+    pub consistency: Consistency,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -49,26 +49,26 @@ pub struct Watch {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub count: Option<u64>,
     #[command(flatten)]
-    pub proof: Proof,
+    pub consistency: Consistency,
 }
 
 /// The consistency requirement of a read. Without one, reads work even during a full partition.
 #[derive(Clone, Copy, Debug, Default, Args)]
-pub struct Proof {
+pub struct Consistency {
     /// Require a node that is at most this stale, e.g. 5s
-    #[arg(long, value_name = "TIME", value_parser = up_to_a_day, help_heading = PROOF)]
+    #[arg(long, value_name = "TIME", value_parser = up_to_a_day, help_heading = CONSISTENCY_HEADING)]
     pub max_staleness: Option<Duration>,
     /// Require this version or a newer one, to read your own write
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..), help_heading = PROOF)]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..), help_heading = CONSISTENCY_HEADING)]
     pub at_least_version: Option<u64>,
     /// Require all changes committed before the request. Costs a round trip to the leader
-    #[arg(long, help_heading = PROOF)]
+    #[arg(long, help_heading = CONSISTENCY_HEADING)]
     pub linearizable: bool,
 }
 
-const PROOF: &str = "Freshness to prove (refused with exit code 9 where it cannot be)";
+const CONSISTENCY_HEADING: &str = "Consistency (exit code 9 if no node can meet it)";
 
-impl Proof {
+impl Consistency {
     pub(crate) fn demand(self) -> Option<Demand> {
         let Self { max_staleness, at_least_version, linearizable } = self;
         let is_asked = max_staleness.is_some() || at_least_version.is_some() || linearizable;
@@ -80,15 +80,15 @@ impl Proof {
     }
 }
 
-pub(crate) async fn get(client: &Client, get: Get, output: Output) -> Result<(), End> {
-    let Get { environment, version, proof } = get;
+pub(crate) async fn get(client: &Client, get: Get, output: Output) -> Result<(), Exit> {
+    let Get { environment, version, consistency } = get;
     let document = match version {
         Some(version) => Document::from(release(client, &environment, version).await?),
         None => {
             let (project, environment) = environment.parts();
-            let message =
-                GetConfigRequest { project, environment, demand: proof.demand(), ..Default::default() };
-            match client.get_config(message).await? {
+            let request =
+                GetConfigRequest { project, environment, demand: consistency.demand(), ..Default::default() };
+            match client.get_config(request).await? {
                 Fetched::Config(config) => config.into(),
                 // Every version is newer than none.
                 Fetched::NotModified(_) => return Err(Error::Malformed { missing: "document" }.into()),
@@ -107,11 +107,11 @@ pub(crate) async fn watch(
     watch: Watch,
     deadline: Duration,
     output: Output,
-) -> Result<(), End> {
-    let Watch { environment: EnvironmentName { project, environment }, since, count, proof } = watch;
+) -> Result<(), Exit> {
+    let Watch { environment: EnvironmentName { project, environment }, since, count, consistency } = watch;
     let mut watch = client.watch(project.as_str(), environment.as_str(), since).patched(None);
-    if let Some(demand) = proof.demand() {
-        watch = watch.demand(demand);
+    if let Some(demand) = consistency.demand() {
+        watch = watch.consistency(demand);
     }
     let mut interrupted = pin!(tokio::signal::ctrl_c());
     let mut connect_timeout = pin!(tokio::time::sleep(deadline));
@@ -157,11 +157,11 @@ pub(crate) struct Document {
     #[serde(serialize_with = "embedded")]
     document: Bytes,
     #[serde(flatten)]
-    stamp: Option<Stamp>,
+    stamp: Option<Freshness>,
 }
 
 #[derive(Serialize)]
-struct Stamp {
+struct Freshness {
     /// Index of the last log entry that the node had applied.
     revision: u64,
     node: u64,
@@ -179,7 +179,7 @@ impl From<Config> for Document {
             fresh_as_of: Some(freshness.fresh_as_of_ms),
             region: Some(freshness.region),
             document,
-            stamp: Some(Stamp {
+            stamp: Some(Freshness {
                 revision: freshness.revision,
                 node: freshness.node,
                 degraded: freshness.degraded,
@@ -199,7 +199,7 @@ impl From<StoredRelease> for Document {
 impl Document {
     /// A warning, if the responding node may be stale.
     pub(crate) fn note(&self) -> Option<String> {
-        let Stamp { node, degraded, .. } = self.stamp.as_ref()?;
+        let Freshness { node, degraded, .. } = self.stamp.as_ref()?;
         let region = self.region.as_deref().unwrap_or_default();
         let note = format!("note: node {node} in {} {}", clean(region), clean(degraded));
         (!degraded.is_empty()).then_some(note)

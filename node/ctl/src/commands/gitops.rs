@@ -21,17 +21,17 @@ use uuid::Uuid;
 
 use super::history::{self, unified};
 use super::publish::{Accepted, Change, ChangeKind};
-use super::quota::OwnLimit;
-use crate::error::{FindingView, Kind, Problem};
+use super::quota::QuotaOverride;
+use crate::error::{CommandError, FindingView, Kind};
 use crate::format::{DocumentFormat, file_endings, format_name};
 use crate::names::EnvironmentName;
-use crate::output::{End, Output};
+use crate::output::{Exit, Output};
 use crate::{exit, input};
 use directory::{ConfigFile, Directory};
-use report::{ChangedLimit, Drift, Drifted, Plan, PlannedRelease, Readers};
+use report::{ChangedQuota, Drift, Drifted, Plan, PlannedRelease, Readers};
 
 /// `drift` searches this many releases, which is all that an environment retains.
-const KEPT: u32 = 1_000;
+const MAX_HISTORY: u32 = 1_000;
 
 #[derive(Clone, Debug, Args)]
 pub struct PlanArgs {
@@ -63,15 +63,15 @@ pub struct Configs {
     pub directory: PathBuf,
 }
 
-pub(crate) async fn plan(client: &Client, args: PlanArgs, output: Output) -> Result<(), End> {
+pub(crate) async fn plan(client: &Client, args: PlanArgs, output: Output) -> Result<(), Exit> {
     let plan = make_plan(client, &args.configs.directory, args.message, output).await?;
     output.show(&plan)?;
-    if plan.is_empty() { Ok(()) } else { Err(End::Told(exit::DIFFERENT)) }
+    if plan.is_empty() { Ok(()) } else { Err(Exit::Code(exit::DIFFERENT)) }
 }
 
-pub(crate) async fn drift(client: &Client, args: Configs, output: Output) -> Result<(), End> {
+pub(crate) async fn drift(client: &Client, args: Configs, output: Output) -> Result<(), Exit> {
     let Directory { configs, limits } = directory::read(&args.directory)?;
-    let state = State::of(client).await?;
+    let state = ClusterState::of(client).await?;
     let (mut drifted, mut unchanged) = (Vec::new(), 0);
     for file in configs {
         let digest = digest(&input::document(&file.path.to_string_lossy())?);
@@ -80,25 +80,25 @@ pub(crate) async fn drift(client: &Client, args: Configs, output: Output) -> Res
             unchanged += 1;
             continue;
         }
-        let history = match history::releases(client, &file.environment, KEPT).await {
+        let history = match history::releases(client, &file.environment, MAX_HISTORY).await {
             Err(Error::NotFound { .. }) => Vec::new(),
             history => history?,
         };
         drifted.push(Drifted::new(&file.environment, &digest, file.format, history));
     }
-    let (limits, kept) = state.changed_limits(limits);
+    let (limits, kept) = state.changed_quotas(limits);
     let drift = Drift { environments: drifted, limits, unchanged: unchanged + kept };
     output.show(&drift)?;
-    if drift.is_empty() { Ok(()) } else { Err(End::Told(exit::DIFFERENT)) }
+    if drift.is_empty() { Ok(()) } else { Err(Exit::Code(exit::DIFFERENT)) }
 }
 
-pub(crate) async fn apply(client: &Client, args: Apply, output: Output) -> Result<(), End> {
+pub(crate) async fn apply(client: &Client, args: Apply, output: Output) -> Result<(), Exit> {
     let plan = match (args.plan, args.directory) {
         (Some(file), _) => input::plan(&file)?,
         (None, Some(directory)) => make_plan(client, &directory, args.message, output).await?,
-        (None, None) => return Err(Problem::local("neither a directory nor a plan was given").into()),
+        (None, None) => return Err(CommandError::local("neither a directory nor a plan was given").into()),
     };
-    let state = State::of(client).await?;
+    let state = ClusterState::of(client).await?;
     state.must_be_as_planned(&plan)?;
     let Plan { message, mut changes, mut limits, .. } = plan;
     // Skips changes that an earlier run has applied.
@@ -114,16 +114,16 @@ pub(crate) async fn apply(client: &Client, args: Apply, output: Output) -> Resul
     for change in changes {
         publish(client, &state, change, &message, &accepted, output).await?;
     }
-    for ChangedLimit { project, directory, .. } in limits {
+    for ChangedQuota { project, directory, .. } in limits {
         let target = Some(set_limit_request::Target::Project(project));
         let message = SetLimitRequest { target, quota: Some(directory), request_id: String::new() };
-        output.show(&OwnLimit::from(client.set_limit(message).await.map_err(again)?))?;
+        output.show(&QuotaOverride::from(client.set_limit(message).await.map_err(retry_hint)?))?;
     }
     Ok(())
 }
 
 /// Checks all formats before the first publish, because the cluster would refuse only midway.
-fn must_keep_formats(state: &State, changes: &mut [PlannedRelease]) -> Result<(), Problem> {
+fn must_keep_formats(state: &ClusterState, changes: &mut [PlannedRelease]) -> Result<(), CommandError> {
     let changed = changes.iter_mut().filter_map(|change| {
         change.format_now = state.other_format(&change.name(), change.format);
         Some(format!("{}: {}", change.name(), change.format_change()?))
@@ -133,13 +133,13 @@ fn must_keep_formats(state: &State, changes: &mut [PlannedRelease]) -> Result<()
         return Ok(());
     }
     let message = format!("nothing was changed, because a format would be: {}", changed.join("; "));
-    Err(Problem::local(message).reason("format-change").hint(
+    Err(CommandError::local(message).reason("format-change").hint(
         "give the file the ending of its format, such as production.statsig.json; or accept the change with \
          `--accept format`",
     ))
 }
 
-struct State {
+struct ClusterState {
     cluster_id: String,
     regions: Vec<String>,
     projects: BTreeSet<String>,
@@ -149,8 +149,8 @@ struct State {
     limits: BTreeMap<String, Quota>,
 }
 
-impl State {
-    async fn of(client: &Client) -> Result<Self, Problem> {
+impl ClusterState {
+    async fn of(client: &Client) -> Result<Self, CommandError> {
         let status = client.cluster_status().await?;
         let regions: BTreeSet<String> = status.nodes.into_iter().map(|node| node.region).collect();
         let (mut projects, mut environments) = (BTreeSet::new(), BTreeMap::new());
@@ -162,8 +162,10 @@ impl State {
             projects.insert(project.name);
         }
         if environments.values().any(|head| head.version > 0 && head.digest.is_empty()) {
-            return Err(Problem::local("the node that answered is too old to tell which documents it has")
-                .hint("upgrade it, or name another one with --endpoints"));
+            return Err(CommandError::local(
+                "the node that answered is too old to tell which documents it has",
+            )
+            .hint("upgrade it, or name another one with --endpoints"));
         }
         let limits = client.list_limits().await?.limits.into_iter();
         let of_project = limits.filter_map(|limit| match limit.target {
@@ -185,11 +187,11 @@ impl State {
     }
 
     /// Returns the quotas that differ from the directory, and the number that match.
-    fn changed_limits(&self, limits: Vec<(String, Quota)>) -> (Vec<ChangedLimit>, usize) {
+    fn changed_quotas(&self, limits: Vec<(String, Quota)>) -> (Vec<ChangedQuota>, usize) {
         let count = limits.len();
         let changed = limits.into_iter().filter_map(|(project, directory)| {
             let now = self.limits.get(&project).copied();
-            (now != Some(directory)).then_some(ChangedLimit { project, now, directory })
+            (now != Some(directory)).then_some(ChangedQuota { project, now, directory })
         });
         let changed: Vec<_> = changed.collect();
         let kept = count - changed.len();
@@ -209,11 +211,11 @@ impl State {
     }
 
     /// Checks that each item is unchanged since the plan or already applied, which makes a second run safe.
-    fn must_be_as_planned(&self, plan: &Plan) -> Result<(), Problem> {
+    fn must_be_as_planned(&self, plan: &Plan) -> Result<(), CommandError> {
         if self.cluster_id != plan.cluster_id {
             let message =
                 format!("the plan is for cluster {}, and this is {}", plan.cluster_id, self.cluster_id);
-            return Err(Problem::local(message).hint("name nodes of the other cluster with --endpoints"));
+            return Err(CommandError::local(message).hint("name nodes of the other cluster with --endpoints"));
         }
         let releases = plan.changes.iter().filter_map(|change| {
             let (name, expected) = (change.name(), change.expect_version);
@@ -221,7 +223,7 @@ impl State {
             let moved = version != expected && !self.has(change);
             moved.then(|| format!("{name} is at version {version}, no longer at {expected}"))
         });
-        let limits = plan.limits.iter().filter_map(|ChangedLimit { project, now: before, directory }| {
+        let limits = plan.limits.iter().filter_map(|ChangedQuota { project, now: before, directory }| {
             let now = self.limits.get(project);
             let moved = now != before.as_ref() && now != Some(directory);
             moved.then(|| format!("the limit of {project} was changed"))
@@ -231,15 +233,15 @@ impl State {
             return Ok(());
         }
         let message = format!("nothing was changed, for the plan is out of date: {}", moved.join("; "));
-        Err(Problem::new(Kind::VersionConflict, message)
+        Err(CommandError::new(Kind::VersionConflict, message)
             .hint("look at it with `meridian drift`, then plan again"))
     }
 }
 
 /// Reports every invalid document, not only the first.
-async fn make_plan(client: &Client, directory: &Path, message: String, output: Output) -> Result<Plan, End> {
+async fn make_plan(client: &Client, directory: &Path, message: String, output: Output) -> Result<Plan, Exit> {
     let Directory { configs, limits } = directory::read(directory)?;
-    let state = State::of(client).await?;
+    let state = ClusterState::of(client).await?;
     let (mut changes, mut refused, mut unchanged) = (Vec::new(), None, 0);
     for file in configs {
         let document = input::document(&file.path.to_string_lossy())?;
@@ -252,7 +254,7 @@ async fn make_plan(client: &Client, directory: &Path, message: String, output: O
             Ok(change) => changes.push(change),
             Err(problem) => {
                 if let Some(earlier) = refused.replace(problem) {
-                    output.problem(&earlier);
+                    output.error(&earlier);
                 }
             }
         }
@@ -260,19 +262,19 @@ async fn make_plan(client: &Client, directory: &Path, message: String, output: O
     if let Some(problem) = refused {
         return Err(problem.into());
     }
-    let (limits, kept) = state.changed_limits(limits);
+    let (limits, kept) = state.changed_quotas(limits);
     Ok(Plan { cluster_id: state.cluster_id, message, changes, limits, unchanged: unchanged + kept })
 }
 
 async fn plan_release(
     client: &Client,
-    state: &State,
+    state: &ClusterState,
     ConfigFile { environment, format, path }: ConfigFile,
     document: Bytes,
     head: &Environment,
-) -> Result<PlannedRelease, Problem> {
+) -> Result<PlannedRelease, CommandError> {
     let path = path.display().to_string();
-    let about = |error: Error| Problem::from(error).about(&path);
+    let about = |error: Error| CommandError::from(error).about(&path);
     let (project, name) = environment.parts();
     let dry_run = PublishRequest {
         project: project.clone(),
@@ -308,7 +310,7 @@ async fn plan_release(
     let diff = unified((&shown, &before), (&path, &document));
     let digest = digest(&document);
     let document = String::from_utf8(document.into())
-        .map_err(|_| Problem::local("is not UTF-8, which JSON has to be").about(&path))?;
+        .map_err(|_| CommandError::local("is not UTF-8, which JSON has to be").about(&path))?;
     Ok(PlannedRelease {
         project,
         environment: name,
@@ -327,23 +329,25 @@ async fn plan_release(
 /// Publishes one change, and creates its project and environment if necessary.
 async fn publish(
     client: &Client,
-    state: &State,
+    state: &ClusterState,
     change: PlannedRelease,
     message: &str,
     accepted: &[Accept],
     output: Output,
-) -> Result<(), End> {
-    let name: EnvironmentName =
-        change.name().parse().map_err(|error| Problem::local(format!("the plan is damaged: {error}")))?;
+) -> Result<(), Exit> {
+    let name: EnvironmentName = change
+        .name()
+        .parse()
+        .map_err(|error| CommandError::local(format!("the plan is damaged: {error}")))?;
     let PlannedRelease { project, environment, expect_version, format, document, request_id, .. } = change;
     if !state.projects.contains(&project) {
         let message = CreateProjectRequest { project: project.clone(), request_id: String::new() };
-        made(client.create_project(message).await)?;
+        ignore_exists(client.create_project(message).await)?;
     }
     if !state.environments.contains_key(&name.to_string()) {
         let (project, environment) = (project.clone(), environment.clone());
         let message = CreateEnvironmentRequest { project, environment, request_id: String::new() };
-        made(client.create_environment(message).await)?;
+        ignore_exists(client.create_environment(message).await)?;
     }
     let message = PublishRequest {
         project,
@@ -355,20 +359,20 @@ async fn publish(
         validate_only: false,
         request_id,
     };
-    let published = client.publish_accepting(message, accepted).await.map_err(again)?;
+    let published = client.publish_accepting(message, accepted).await.map_err(retry_hint)?;
     output.show(&Change::new(ChangeKind::Publish, &name, published))
 }
 
 /// Treats "exists" as success, because an earlier change of the plan may have created it.
-fn made<T>(answer: Result<T, Error>) -> Result<(), Problem> {
+fn ignore_exists<T>(answer: Result<T, Error>) -> Result<(), CommandError> {
     match answer {
         Err(Error::Refused { reason, .. }) if reason == "exists" => Ok(()),
-        answer => answer.map(drop).map_err(again),
+        answer => answer.map(drop).map_err(retry_hint),
     }
 }
 
-fn again(error: Error) -> Problem {
-    Problem::hint_if_unknown(
+fn retry_hint(error: Error) -> CommandError {
+    CommandError::hint_if_unknown(
         error,
         "it may have been made: apply the same again, and nothing is published twice",
     )

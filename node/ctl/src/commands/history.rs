@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use crate::format::format_name;
 use crate::names::EnvironmentName;
-use crate::output::{End, Output};
+use crate::output::{Exit, Output};
 use crate::table::Column;
 use crate::text::{age, clean, short, size};
 use crate::view::{View, list};
@@ -59,7 +59,7 @@ pub(crate) async fn diff(
     from: u64,
     to: u64,
     output: Output,
-) -> Result<(), End> {
+) -> Result<(), Exit> {
     let (from, to) = (release(client, environment, from).await?, release(client, environment, to).await?);
     let diff = Diff::between(environment, &from, &to);
     if let Some(note) = diff.note() {
@@ -176,9 +176,9 @@ impl View for Diff {
 /// Diffs two named documents, ignoring layout and key order.
 pub(crate) fn unified(from: (&str, &[u8]), to: (&str, &[u8])) -> String {
     /// Unrelated documents take quadratic time. After the timeout the diff is correct but not minimal.
-    const MINIMAL_WITHIN: Duration = Duration::from_secs(2);
+    const DIFF_TIMEOUT: Duration = Duration::from_secs(2);
     similar::TextDiff::configure()
-        .timeout(MINIMAL_WITHIN)
+        .timeout(DIFF_TIMEOUT)
         .diff_lines(formatted(from.1), formatted(to.1))
         .unified_diff()
         .header(from.0, to.0)

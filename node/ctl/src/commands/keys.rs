@@ -12,12 +12,12 @@ use meridian_client::{Client, Error, Secret};
 use serde::Serialize;
 use uuid::Uuid;
 
-use crate::error::Problem;
+use crate::error::CommandError;
 use crate::exit::examples;
-use crate::flags::{Repeat, Validity, or_empty, overlap, secret};
+use crate::flags::{Retry, Validity, or_empty, overlap, secret};
 use crate::input;
 use crate::names::{EnvironmentName, Name};
-use crate::output::{End, Output};
+use crate::output::{Exit, Output};
 use crate::secret::{Kind, generate};
 use crate::table::Column;
 use crate::text::{age, clean, millis, until};
@@ -55,7 +55,7 @@ pub enum KeyCommand {
         /// The key's id, from `key list`
         id: Name,
         #[command(flatten)]
-        repeat: Repeat,
+        retry: Retry,
     },
     /// Replace a key and print the new secret once on stdout. The old key stays valid during the overlap
     #[command(after_help = examples!(
@@ -87,25 +87,25 @@ pub struct Import {
 
 impl Import {
     /// The imported secret, or a new one.
-    fn secret(&self) -> Result<Secret, Problem> {
+    fn secret(&self) -> Result<Secret, CommandError> {
         self.import.as_ref().map_or_else(|| new_secret(Kind::SdkKey), input::secret)
     }
 
     /// A generated secret is not printed when the outcome is unknown. The hint says how to recover.
-    fn failed(&self, error: Error, hint: &str) -> Problem {
-        if self.import.is_some() { error.into() } else { Problem::hint_if_unknown(error, hint) }
+    fn failed(&self, error: Error, hint: &str) -> CommandError {
+        if self.import.is_some() { error.into() } else { CommandError::hint_if_unknown(error, hint) }
     }
 }
 
-pub(super) fn new_secret(kind: Kind) -> Result<Secret, Problem> {
-    generate(kind).map_err(|error| Problem::local(format!("cannot make a secret: {error}")))
+pub(super) fn new_secret(kind: Kind) -> Result<Secret, CommandError> {
+    generate(kind).map_err(|error| CommandError::local(format!("cannot make a secret: {error}")))
 }
 
-pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) -> Result<(), End> {
+pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) -> Result<(), Exit> {
     match command {
         KeyCommand::Create { environment, label, validity, import } => {
             let secret = import.secret()?;
-            let message = CreateKeyRequest {
+            let request = CreateKeyRequest {
                 project: environment.project.to_string(),
                 environment: environment.environment.to_string(),
                 secret: secret.expose().to_owned(),
@@ -117,7 +117,7 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
                 "the key may have been made, and its secret is lost: find it with `meridian key list {environment}`, \
                  revoke it and create another"
             );
-            let key = client.create_key(message).await.map_err(|error| import.failed(error, &hint))?;
+            let key = client.create_key(request).await.map_err(|error| import.failed(error, &hint))?;
             if import.import.is_none() {
                 output
                     .note(&format!("key {} of {environment}: its secret is shown this once", clean(&key.id)));
@@ -128,13 +128,13 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
             let (project, environment) = environment.map(|name| name.parts()).unwrap_or_default();
             output.show(&listed(client.keys(ListKeysRequest { project, environment }).await?))
         }
-        KeyCommand::Revoke { id, repeat } => {
-            let message = RevokeKeyRequest { id: id.to_string(), request_id: repeat.id() };
-            output.show(&revoked(client.revoke_key(message).await?))
+        KeyCommand::Revoke { id, retry } => {
+            let request = RevokeKeyRequest { id: id.to_string(), request_id: retry.id() };
+            output.show(&revoked(client.revoke_key(request).await?))
         }
         KeyCommand::Rotate { id, overlap, validity, import } => {
             let secret = import.secret()?;
-            let message = RotateKeyRequest {
+            let request = RotateKeyRequest {
                 id: id.to_string(),
                 secret: secret.expose().to_owned(),
                 overlap_ms: millis(overlap),
@@ -145,7 +145,7 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
                 "it may have been rotated, and the new secret is lost: `meridian key list` shows whether there is a new \
                  key; if so, revoke that one and rotate again. If {id} is about to end then, create another key"
             );
-            let (key, old) = client.rotate_key(message).await.map_err(|error| import.failed(error, &hint))?;
+            let (key, old) = client.rotate_key(request).await.map_err(|error| import.failed(error, &hint))?;
             if import.import.is_none() {
                 let (new, old) = (clean(&key.id), clean(&old.id));
                 output.note(&format!("key {new} comes in place of {old}: its secret is shown this once"));

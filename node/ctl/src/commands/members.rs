@@ -13,7 +13,7 @@ use serde::Serialize;
 use super::status::{MEMBER_COLUMNS, Node};
 use crate::exit::examples;
 use crate::flags::node_id;
-use crate::output::{End, Output};
+use crate::output::{Exit, Output};
 use crate::table::write_table;
 use crate::text::{clean, node_list};
 use crate::view::{View, list};
@@ -35,25 +35,25 @@ pub enum MemberCommand {
         #[arg(value_name = "PEER_ADDRESS", value_parser = host_and_port)]
         peer_address: String,
         #[command(flatten)]
-        caution: Caution,
+        checks: Checks,
     },
 
     /// Promote learners to voters. They must have caught up
     ///
     /// Promote two at once to keep the number of voters odd.
     #[command(after_help = examples!("meridian member promote 4 5"))]
-    Promote(Named),
+    Promote(NodeArgs),
 
     /// Demote voters to learners, which keep serving reads
     #[command(after_help = examples!("meridian member demote 4 5"))]
-    Demote(Named),
+    Demote(NodeArgs),
 
     /// Remove nodes from the cluster permanently
     ///
     /// A removed node stops when it learns of its removal. Its id cannot be reused: to bring the machine
     /// back, give it a new id and an empty data directory.
     #[command(after_help = examples!("meridian member remove 6", "meridian member remove 4 5 --dry-run"))]
-    Remove(Named),
+    Remove(NodeArgs),
 
     /// Promote a learner and permanently remove a voter, in one step
     #[command(after_help = examples!("meridian member replace 2 6"))]
@@ -65,21 +65,21 @@ pub enum MemberCommand {
         #[arg(value_parser = node_id())]
         new: u64,
         #[command(flatten)]
-        caution: Caution,
+        checks: Checks,
     },
 }
 
 #[derive(Clone, Debug, Args)]
-pub struct Named {
+pub struct NodeArgs {
     /// Node ids, from `member list`
     #[arg(value_name = "NODE", required = true, value_parser = node_id())]
     pub nodes: Vec<u64>,
     #[command(flatten)]
-    pub caution: Caution,
+    pub checks: Checks,
 }
 
 #[derive(Clone, Copy, Debug, Default, Args)]
-pub struct Caution {
+pub struct Checks {
     /// Allow an even number of voters, a majority in one region, or an unreachable majority. The output lists
     /// each overridden rule
     #[arg(long)]
@@ -101,35 +101,35 @@ fn host_and_port(text: &str) -> Result<String, String> {
     }
 }
 
-pub(crate) async fn run(client: &Client, command: MemberCommand, output: Output) -> Result<(), End> {
-    let of_nodes = |change: fn(NodeSet) -> Change, verb, Named { nodes, caution }| {
+pub(crate) async fn run(client: &Client, command: MemberCommand, output: Output) -> Result<(), Exit> {
+    let of_nodes = |change: fn(NodeSet) -> Change, verb, NodeArgs { nodes, checks }| {
         let names = node_list(&nodes);
-        (change(NodeSet { nodes }), format!("{verb} {names}"), format!("{names} can be {verb}"), caution)
+        (change(NodeSet { nodes }), format!("{verb} {names}"), format!("{names} can be {verb}"), checks)
     };
-    let (change, done, can, Caution { force, dry_run }) = match command {
+    let (change, done, can, Checks { force, dry_run }) = match command {
         MemberCommand::List => {
             let members = client.cluster_status().await?.nodes.into_iter().map(Node::from).collect();
             return output.show(&list("members", members, MEMBER_COLUMNS));
         }
-        MemberCommand::Add { peer_address, caution } => (
+        MemberCommand::Add { peer_address, checks } => (
             Change::Add(AddMember { peer_address: peer_address.clone() }),
             format!("the node at {peer_address} is a learner now"),
             format!("the node at {peer_address} can be let in"),
-            caution,
+            checks,
         ),
         MemberCommand::Promote(args) => of_nodes(Change::Promote, "promoted", args),
         MemberCommand::Demote(args) => of_nodes(Change::Demote, "demoted", args),
         MemberCommand::Remove(args) => of_nodes(Change::Remove, "removed", args),
-        MemberCommand::Replace { old, new, caution } => (
+        MemberCommand::Replace { old, new, checks } => (
             Change::Replace(ReplaceMember { old, new }),
             format!("node {new} votes in the place of node {old}, which has left"),
             format!("node {new} can take the place of node {old}"),
-            caution,
+            checks,
         ),
     };
-    let message = ChangeMembersRequest { change: Some(change), force, validate_only: dry_run };
-    let answer = client.change_members(message).await?;
-    output.show(&ChangedMembers::new(if dry_run { can } else { done }, dry_run, answer))
+    let request = ChangeMembersRequest { change: Some(change), force, validate_only: dry_run };
+    let response = client.change_members(request).await?;
+    output.show(&ChangedMembers::new(if dry_run { can } else { done }, dry_run, response))
 }
 
 #[derive(Serialize)]
@@ -144,8 +144,8 @@ pub(crate) struct ChangedMembers {
 }
 
 impl ChangedMembers {
-    pub(crate) fn new(done: String, validate_only: bool, answer: ChangeMembersResponse) -> Self {
-        let ChangeMembersResponse { members, overridden } = answer;
+    pub(crate) fn new(done: String, validate_only: bool, response: ChangeMembersResponse) -> Self {
+        let ChangeMembersResponse { members, overridden } = response;
         Self { done, validate_only, overridden, members: members.into_iter().map(Node::from).collect() }
     }
 }
@@ -173,7 +173,7 @@ mod tests {
     #[test]
     fn member_change_forced_lists_overrides() {
         let node = admin::Node { id: 4, region: "a".into(), role: "voter".into(), ..Default::default() };
-        let answer = || ChangeMembersResponse {
+        let response = || ChangeMembersResponse {
             members: vec![node.clone()],
             overridden: vec!["4 voters: an even number".into()],
         };
@@ -186,12 +186,12 @@ mod tests {
                     ID  REGION  ZONE  ROLE   LAG  PEERS  CLIENTS\n\
                     4   a             voter  0\n";
         check(
-            &ChangedMembers::new("promoted node 4".into(), false, answer()),
+            &ChangedMembers::new("promoted node 4".into(), false, response()),
             &format!("promoted node 4\n{rest}"),
             &json(false),
         );
         check(
-            &ChangedMembers::new("node 4 can be promoted".into(), true, answer()),
+            &ChangedMembers::new("node 4 can be promoted".into(), true, response()),
             &format!("valid: node 4 can be promoted; nothing was changed. The members would be:\n{rest}"),
             &json(true),
         );

@@ -10,11 +10,11 @@ use meridian_client::{Client, Secret};
 use serde::Serialize;
 
 use super::keys::new_secret;
-use crate::error::Problem;
+use crate::error::CommandError;
 use crate::exit::examples;
-use crate::flags::{Repeat, Validity, or_empty, overlap};
+use crate::flags::{Retry, Validity, or_empty, overlap};
 use crate::names::Name;
-use crate::output::{End, Output};
+use crate::output::{Exit, Output};
 use crate::secret::Kind;
 use crate::table::Column;
 use crate::text::{age, clean, millis, until};
@@ -50,7 +50,7 @@ pub enum OperatorCommand {
         /// The token's id, from `operator list`
         id: Name,
         #[command(flatten)]
-        repeat: Repeat,
+        retry: Retry,
     },
     /// Replace a token and print the new one once on stdout. The old token stays valid during the overlap
     #[command(after_help = examples!(
@@ -91,11 +91,11 @@ impl From<Role> for admin::Role {
     }
 }
 
-pub(crate) async fn run(client: &Client, command: OperatorCommand, output: Output) -> Result<(), End> {
+pub(crate) async fn run(client: &Client, command: OperatorCommand, output: Output) -> Result<(), Exit> {
     match command {
         OperatorCommand::Create { name, role, projects, validity } => {
             let token = new_secret(Kind::OperatorToken)?;
-            let message = CreateOperatorRequest {
+            let request = CreateOperatorRequest {
                 name,
                 role: admin::Role::from(role).into(),
                 projects: projects.iter().map(Name::to_string).collect(),
@@ -105,20 +105,20 @@ pub(crate) async fn run(client: &Client, command: OperatorCommand, output: Outpu
             };
             let hint = "the operator may have been made, and the token is lost: find it with \
                         `meridian operator list`, revoke it and create another";
-            let created = client.create_operator(message).await;
-            let operator = created.map_err(|error| Problem::hint_if_unknown(error, hint))?;
+            let created = client.create_operator(request).await;
+            let operator = created.map_err(|error| CommandError::hint_if_unknown(error, hint))?;
             let (name, id) = (clean(&operator.name), clean(&operator.id));
             output.note(&format!("operator {name} with token {id}: it is shown this once"));
             output.show(&issued(operator, token, None))
         }
         OperatorCommand::List => output.show(&listed(client.operators().await?)),
-        OperatorCommand::Revoke { id, repeat } => {
-            let message = RevokeOperatorRequest { id: id.to_string(), request_id: repeat.id() };
-            output.show(&revoked(client.revoke_operator(message).await?))
+        OperatorCommand::Revoke { id, retry } => {
+            let request = RevokeOperatorRequest { id: id.to_string(), request_id: retry.id() };
+            output.show(&revoked(client.revoke_operator(request).await?))
         }
         OperatorCommand::Rotate { id, overlap, validity } => {
             let token = new_secret(Kind::OperatorToken)?;
-            let message = RotateOperatorRequest {
+            let request = RotateOperatorRequest {
                 id: or_empty(id),
                 token: token.expose().to_owned(),
                 overlap_ms: millis(overlap),
@@ -127,8 +127,8 @@ pub(crate) async fn run(client: &Client, command: OperatorCommand, output: Outpu
             };
             let hint = "it may have been rotated, and the new token is lost: if `meridian operator list` \
                         shows a new one, revoke it and rotate again before the old one expires";
-            let rotated = client.rotate_operator(message).await;
-            let (operator, old) = rotated.map_err(|error| Problem::hint_if_unknown(error, hint))?;
+            let rotated = client.rotate_operator(request).await;
+            let (operator, old) = rotated.map_err(|error| CommandError::hint_if_unknown(error, hint))?;
             let (new, old_id) = (clean(&operator.id), clean(&old.id));
             output.note(&format!("token {new} comes in place of {old_id}: it is shown this once"));
             output.show(&issued(operator, token, Some(old)))

@@ -8,7 +8,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use crate::exit;
-use crate::output::{End, Output};
+use crate::output::{Exit, Output};
 use crate::text::{age, clean};
 use crate::view::View;
 
@@ -22,13 +22,13 @@ pub struct OutcomeArgs {
     pub settle: bool,
 }
 
-pub(crate) async fn run(client: &Client, args: OutcomeArgs, output: Output) -> Result<(), End> {
+pub(crate) async fn run(client: &Client, args: OutcomeArgs, output: Output) -> Result<(), Exit> {
     let OutcomeArgs { request_id, settle } = args;
     let outcome = Outcome::new(request_id, client.outcome(&request_id.to_string(), settle).await?);
     output.show(&outcome)?;
     match outcome.exit_code() {
         exit::OK => Ok(()),
-        code => Err(End::Told(code)),
+        code => Err(Exit::Code(code)),
     }
 }
 

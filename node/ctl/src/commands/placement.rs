@@ -8,11 +8,11 @@ use meridian_client::proto::admin::{self, Placement, SetPlacementRequest};
 use meridian_client::{Client, Error};
 use serde::Serialize;
 
-use crate::error::{Kind, Problem};
+use crate::error::{CommandError, Kind};
 use crate::exit::examples;
 use crate::flags::{node_id, up_to_a_day};
 use crate::names::Name;
-use crate::output::{End, Output};
+use crate::output::{Exit, Output};
 use crate::text::{clean, millis, span};
 use crate::view::{View, line};
 
@@ -78,14 +78,14 @@ pub struct SetPlacement {
     pub expect_version: Option<u64>,
 }
 
-pub(crate) async fn leader(client: &Client, command: LeaderCommand, output: Output) -> Result<(), End> {
+pub(crate) async fn leader(client: &Client, command: LeaderCommand, output: Output) -> Result<(), Exit> {
     if let LeaderCommand::Transfer { to } = command {
         let leader = client.transfer_leader(to.unwrap_or_default()).await?;
         output.note(&format!("node {leader} leads now"));
     }
     let nodes = client.cluster_status().await?.nodes;
     let leader = find_leader(&nodes).ok_or_else(|| {
-        Problem::new(Kind::Unhealthy, "no node leads, as far as the node that answered knows")
+        CommandError::new(Kind::Unhealthy, "no node leads, as far as the node that answered knows")
             .hint("`meridian status` says which voters answer; reads go on meanwhile, changes wait")
     })?;
     output.show(&leading(leader.clone()))
@@ -96,7 +96,11 @@ pub(super) fn find_leader(nodes: &[admin::Node]) -> Option<&admin::Node> {
     nodes.iter().filter(|node| node.is_leader).max_by_key(|node| node.term)
 }
 
-pub(crate) async fn placement(client: &Client, command: PlacementCommand, output: Output) -> Result<(), End> {
+pub(crate) async fn placement(
+    client: &Client,
+    command: PlacementCommand,
+    output: Output,
+) -> Result<(), Exit> {
     match command {
         PlacementCommand::Show => output.show(&client.placement().await?),
         PlacementCommand::Set(set) => output.show(&set_placement(client, set).await?),
@@ -104,7 +108,7 @@ pub(crate) async fn placement(client: &Client, command: PlacementCommand, output
 }
 
 /// Fills omitted settings from the current placement. The version check catches concurrent changes.
-async fn set_placement(client: &Client, set: SetPlacement) -> Result<admin::Placement, Problem> {
+async fn set_placement(client: &Client, set: SetPlacement) -> Result<admin::Placement, CommandError> {
     let SetPlacement { regions, anywhere, repair_after, no_repair, expect_version } = set;
     let current = client.placement().await?;
     let regions = match (regions.is_empty(), anywhere) {
@@ -113,19 +117,19 @@ async fn set_placement(client: &Client, set: SetPlacement) -> Result<admin::Plac
         (true, false) => current.regions,
     };
     let repair_after_ms = repair_after.map(millis).or(current.repair_after_ms.filter(|_| !no_repair));
-    let message = SetPlacementRequest {
+    let request = SetPlacementRequest {
         regions,
         repair_after_ms,
         expect_version: Some(expect_version.unwrap_or(current.version)),
         request_id: String::new(),
     };
-    client.set_placement(message).await.map_err(|error| match &error {
+    client.set_placement(request).await.map_err(|error| match &error {
         Error::Unknown { request_id, .. } => {
             let hint = format!(
                 "it may have been set: `meridian placement show` tells what is in force, `meridian outcome {request_id}` \
                  what became of this request"
             );
-            Problem::from(error).hint(hint)
+            CommandError::from(error).hint(hint)
         }
         _ => error.into(),
     })

@@ -8,10 +8,10 @@ use meridian_client::proto::admin::{self, CreateEnvironmentRequest, CreateProjec
 use serde::Serialize;
 
 use crate::exit::examples;
-use crate::flags::Repeat;
+use crate::flags::Retry;
 use crate::format::format_name;
 use crate::names::{EnvironmentName, Name};
-use crate::output::{End, Output};
+use crate::output::{Exit, Output};
 use crate::table::{Column, write_table};
 use crate::text::age;
 use crate::view::{View, line};
@@ -24,7 +24,7 @@ pub enum ProjectCommand {
         /// The project's name
         name: Name,
         #[command(flatten)]
-        repeat: Repeat,
+        retry: Retry,
     },
     /// List projects and their environments
     #[command(after_help = examples!("meridian project list"))]
@@ -40,25 +40,25 @@ pub enum EnvCommand {
         #[arg(value_name = "PROJECT/ENV")]
         environment: EnvironmentName,
         #[command(flatten)]
-        repeat: Repeat,
+        retry: Retry,
     },
 }
 
-pub(crate) async fn project(client: &Client, command: ProjectCommand, output: Output) -> Result<(), End> {
+pub(crate) async fn project(client: &Client, command: ProjectCommand, output: Output) -> Result<(), Exit> {
     match command {
-        ProjectCommand::Create { name, repeat } => {
-            let message = CreateProjectRequest { project: name.to_string(), request_id: repeat.id() };
-            output.show(&created_project(client.create_project(message).await?))
+        ProjectCommand::Create { name, retry } => {
+            let request = CreateProjectRequest { project: name.to_string(), request_id: retry.id() };
+            output.show(&created_project(client.create_project(request).await?))
         }
         ProjectCommand::List => output.show(&Projects::from(client.projects().await?)),
     }
 }
 
-pub(crate) async fn environment(client: &Client, command: EnvCommand, output: Output) -> Result<(), End> {
-    let EnvCommand::Create { environment, repeat } = command;
+pub(crate) async fn environment(client: &Client, command: EnvCommand, output: Output) -> Result<(), Exit> {
+    let EnvCommand::Create { environment, retry } = command;
     let (project, environment) = environment.parts();
-    let message = CreateEnvironmentRequest { project: project.clone(), environment, request_id: repeat.id() };
-    output.show(&created_environment(project, client.create_environment(message).await?))
+    let request = CreateEnvironmentRequest { project: project.clone(), environment, request_id: retry.id() };
+    output.show(&created_environment(project, client.create_environment(request).await?))
 }
 
 #[derive(Serialize)]

@@ -11,12 +11,12 @@ use serde::Serialize;
 
 use super::history::Release;
 use crate::error::FindingView;
-use crate::flags::Repeat;
+use crate::flags::Retry;
 use crate::format::DocumentFormat;
 use crate::global::Global;
 use crate::input;
 use crate::names::EnvironmentName;
-use crate::output::{End, Output};
+use crate::output::{Exit, Output};
 use crate::trace::Trace;
 use crate::view::View;
 
@@ -49,7 +49,7 @@ pub struct Publish {
     #[arg(long)]
     pub show_trace: bool,
     #[command(flatten)]
-    pub repeat: Repeat,
+    pub retry: Retry,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -68,7 +68,7 @@ pub struct Rollback {
     #[arg(long, default_value = "", hide_default_value = true)]
     pub message: String,
     #[command(flatten)]
-    pub repeat: Repeat,
+    pub retry: Retry,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -79,9 +79,9 @@ pub struct Accepted {
     pub accept: Vec<Accept>,
 }
 
-pub(crate) async fn publish(global: &Global, publish: Publish, output: Output) -> Result<(), End> {
+pub(crate) async fn publish(global: &Global, publish: Publish, output: Output) -> Result<(), Exit> {
     let Publish {
-        environment, file, format, expect_version, message, accepted, validate_only, repeat, ..
+        environment, file, format, expect_version, message, accepted, validate_only, retry, ..
     } = publish;
     let trace = Trace::given_or_new(publish.traceparent);
     let client = Client::new(Options { traceparent: Some(trace.traceparent()), ..global.options()? })?;
@@ -93,7 +93,7 @@ pub(crate) async fn publish(global: &Global, publish: Publish, output: Output) -
         expect_version,
         message,
         validate_only,
-        request_id: repeat.id(),
+        request_id: retry.id(),
     };
     let kind = if validate_only { ChangeKind::DryRun } else { ChangeKind::Publish };
     // Printed first, because the trace matters most when the publish fails.
@@ -105,15 +105,15 @@ pub(crate) async fn publish(global: &Global, publish: Publish, output: Output) -
     output.show(&Change { trace_id: Some(trace.id().to_owned()), ..change })
 }
 
-pub(crate) async fn rollback(client: &Client, rollback: Rollback, output: Output) -> Result<(), End> {
-    let Rollback { environment, to, expect_version, message, repeat } = rollback;
+pub(crate) async fn rollback(client: &Client, rollback: Rollback, output: Output) -> Result<(), Exit> {
+    let Rollback { environment, to, expect_version, message, retry } = rollback;
     let message = RollbackRequest {
         project: environment.project.to_string(),
         environment: environment.environment.to_string(),
         to_version: to.unwrap_or_default(),
         expect_version,
         message,
-        request_id: repeat.id(),
+        request_id: retry.id(),
     };
     output.show(&Change::new(ChangeKind::Rollback, &environment, client.rollback(message).await?))
 }

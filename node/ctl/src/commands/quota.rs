@@ -8,9 +8,9 @@ use meridian_client::proto::admin::{self, Quota, SetLimitRequest, limit, set_lim
 use serde::Serialize;
 
 use crate::exit::examples;
-use crate::flags::{Repeat, or_empty, rate};
+use crate::flags::{Retry, or_empty, rate};
 use crate::names::Name;
-use crate::output::{End, Output};
+use crate::output::{Exit, Output};
 use crate::table::{Column, write_table};
 use crate::text::clean;
 use crate::view::View;
@@ -32,7 +32,7 @@ pub enum QuotaCommand {
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000), allow_negative_numbers = true)]
         burst: u32,
         #[command(flatten)]
-        repeat: Repeat,
+        retry: Retry,
     },
     /// Show the quotas of projects and keys, and the defaults
     #[command(after_help = examples!("meridian limit show", "meridian limit show shop"))]
@@ -46,7 +46,7 @@ pub enum QuotaCommand {
         #[command(flatten)]
         target: Target,
         #[command(flatten)]
-        repeat: Repeat,
+        retry: Retry,
     },
 }
 
@@ -60,35 +60,35 @@ pub struct Target {
     pub key: Option<Name>,
 }
 
-pub(crate) async fn run(client: &Client, command: QuotaCommand, output: Output) -> Result<(), End> {
-    let (target, quota, repeat) = match command {
+pub(crate) async fn run(client: &Client, command: QuotaCommand, output: Output) -> Result<(), Exit> {
+    let (target, quota, retry) = match command {
         QuotaCommand::Show { project } => {
             let limits = client.list_limits().await?;
-            return output.show(&Limits::of(limits, project.as_ref().map(Name::as_str)));
+            return output.show(&Quotas::of(limits, project.as_ref().map(Name::as_str)));
         }
-        QuotaCommand::Set { target, rate, burst, repeat } => {
-            (target, Some(Quota { requests_per_second: rate, burst }), repeat)
+        QuotaCommand::Set { target, rate, burst, retry } => {
+            (target, Some(Quota { requests_per_second: rate, burst }), retry)
         }
-        QuotaCommand::Clear { target, repeat } => (target, None, repeat),
+        QuotaCommand::Clear { target, retry } => (target, None, retry),
     };
     let target = match target {
         Target { key: Some(key), .. } => set_limit_request::Target::Key(key.to_string()),
         Target { project, key: None } => set_limit_request::Target::Project(or_empty(project)),
     };
-    let message = SetLimitRequest { target: Some(target), quota, request_id: repeat.id() };
-    output.show(&OwnLimit::from(client.set_limit(message).await?))
+    let request = SetLimitRequest { target: Some(target), quota, request_id: retry.id() };
+    output.show(&QuotaOverride::from(client.set_limit(request).await?))
 }
 
 #[derive(Serialize)]
-pub(crate) struct Limits {
-    limits: Vec<OwnLimit>,
+pub(crate) struct Quotas {
+    limits: Vec<QuotaOverride>,
     /// The defaults of the responding node.
-    common: Common,
+    common: Defaults,
 }
 
 /// The quota of one project or key.
 #[derive(Serialize)]
-pub(crate) struct OwnLimit {
+pub(crate) struct QuotaOverride {
     /// Either `project` or `key` is set.
     project: Option<String>,
     key: Option<String>,
@@ -100,7 +100,7 @@ pub(crate) struct OwnLimit {
 
 /// `None` means unlimited.
 #[derive(Serialize)]
-struct Common {
+struct Defaults {
     total: Option<Quota>,
     peer: Option<Quota>,
     project: Option<Quota>,
@@ -111,7 +111,7 @@ pub(super) fn describe(Quota { requests_per_second, burst }: Quota) -> String {
     format!("{requests_per_second} requests a second, {burst} at once, on each node")
 }
 
-impl From<admin::Limit> for OwnLimit {
+impl From<admin::Limit> for QuotaOverride {
     fn from(limit: admin::Limit) -> Self {
         let admin::Limit { target, quota, environment } = limit;
         let (project, key) = match target {
@@ -124,7 +124,7 @@ impl From<admin::Limit> for OwnLimit {
     }
 }
 
-impl OwnLimit {
+impl QuotaOverride {
     fn is_of(&self, project: &str) -> bool {
         let of_key = || self.environment.as_ref()?.split_once('/').map(|(of_key, _)| of_key);
         self.project.as_deref().or_else(of_key) == Some(project)
@@ -141,17 +141,17 @@ impl OwnLimit {
     }
 }
 
-impl Limits {
+impl Quotas {
     /// With `project`, keeps only the quotas of that project and its keys.
-    pub(crate) fn of(answer: admin::ListLimitsResponse, project: Option<&str>) -> Self {
-        let admin::ListLimitsResponse { limits, total, peer, project: of_project, key } = answer;
-        let limits = limits.into_iter().map(OwnLimit::from);
+    pub(crate) fn of(response: admin::ListLimitsResponse, project: Option<&str>) -> Self {
+        let admin::ListLimitsResponse { limits, total, peer, project: of_project, key } = response;
+        let limits = limits.into_iter().map(QuotaOverride::from);
         let limits = limits.filter(|limit| project.is_none_or(|project| limit.is_of(project))).collect();
-        Self { limits, common: Common { total, peer, project: of_project, key } }
+        Self { limits, common: Defaults { total, peer, project: of_project, key } }
     }
 }
 
-impl View for Limits {
+impl View for Quotas {
     fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         const COLUMNS: &[Column<(String, Option<Quota>)>] = &[
             ("ON EACH NODE", |(subject, _), _| subject.clone()),
@@ -169,7 +169,7 @@ impl View for Limits {
     }
 }
 
-impl View for OwnLimit {
+impl View for QuotaOverride {
     fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         match self.quota {
             Some(quota) => writeln!(to, "{}: {}", self.subject(), describe(quota)),
@@ -199,7 +199,7 @@ mod tests {
 
     #[test]
     fn quota_list_matches_golden() {
-        let answer = admin::ListLimitsResponse {
+        let response = admin::ListLimitsResponse {
             limits: vec![of_shop(), of_key("shop/live"), of_key("web/live")],
             total: quota(50_000.0, 50_000),
             peer: None,
@@ -207,7 +207,7 @@ mod tests {
             key: quota(5_000.0, 10_000),
         };
         check(
-            &Limits::of(answer, Some("shop")),
+            &Quotas::of(response, Some("shop")),
             "ON EACH NODE                       REQUESTS/S  AT ONCE\n\
              project shop                       500         1000\n\
              key 9f86d081884c7d65 of shop/live  0.5         10\n\
@@ -222,12 +222,12 @@ mod tests {
     #[test]
     fn quota_change_matches_golden() {
         check(
-            &OwnLimit::from(of_shop()),
+            &QuotaOverride::from(of_shop()),
             "project shop: 500 requests a second, 1000 at once, on each node\n",
             r#"{"project":"shop","key":null,"environment":null,"quota":{"requests_per_second":500.0,"burst":1000}}"#,
         );
         check(
-            &OwnLimit::from(admin::Limit { quota: None, ..of_key("shop/live") }),
+            &QuotaOverride::from(admin::Limit { quota: None, ..of_key("shop/live") }),
             "key 9f86d081884c7d65 of shop/live: the common limit counts\n",
             r#"{"project":null,"key":"9f86d081884c7d65","environment":"shop/live","quota":null}"#,
         );

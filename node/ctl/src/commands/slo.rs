@@ -11,7 +11,7 @@ use meridian_client::proto::admin::{self, GetServiceLevelsResponse};
 use serde::Serialize;
 
 use crate::exit::examples;
-use crate::output::{End, Output};
+use crate::output::{Exit, Output};
 use crate::table::{Column, write_table};
 use crate::text::id_list;
 use crate::view::View;
@@ -43,7 +43,7 @@ pub enum SloCommand {
     },
 }
 
-pub(crate) async fn run(client: &Client, slo: Slo, output: Output) -> Result<(), End> {
+pub(crate) async fn run(client: &Client, slo: Slo, output: Output) -> Result<(), Exit> {
     let response = client.service_levels().await?;
     match slo.command {
         None => output.show(&ServiceLevels::new(response, slo.projects))?,

@@ -14,10 +14,10 @@ use meridian_client::{Client, Error};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use crate::error::Problem;
+use crate::error::CommandError;
 use crate::exit;
 use crate::flags::up_to_an_hour;
-use crate::output::{End, Output};
+use crate::output::{Exit, Output};
 use crate::table::{Column, write_table};
 use crate::text::{clean, span};
 use crate::view::View;
@@ -68,30 +68,30 @@ pub enum WaitFor {
     Healthy,
 }
 
-pub(crate) async fn run(client: &Client, args: StatusArgs, output: Output) -> Result<(), End> {
+pub(crate) async fn run(client: &Client, args: StatusArgs, output: Output) -> Result<(), Exit> {
     let StatusArgs { check, wait, timeout } = args;
     let deadline = Instant::now() + timeout;
-    let (seen, is_well) = loop {
-        let seen = client.cluster_status().await.map(Status::from);
-        let is_well = seen.as_ref().is_ok_and(Status::is_well);
+    let (status, is_healthy) = loop {
+        let status = client.cluster_status().await.map(Status::from);
+        let is_healthy = status.as_ref().is_ok_and(Status::is_healthy);
         // A starting node fails in several ways, but a wrong token stays wrong.
-        let is_final = seen.as_ref().is_err_and(|error| !error.is_retryable());
-        if wait.is_none() || is_well || is_final || Instant::now() + POLL_INTERVAL >= deadline {
-            break (seen, is_well);
+        let is_final = status.as_ref().is_err_and(|error| !error.is_retryable());
+        if wait.is_none() || is_healthy || is_final || Instant::now() + POLL_INTERVAL >= deadline {
+            break (status, is_healthy);
         }
         sleep(POLL_INTERVAL).await;
     };
-    output.show(&seen.map_err(not_even_status)?)?;
-    match (is_well, wait.is_some(), check) {
+    output.show(&status.map_err(status_error)?)?;
+    match (is_healthy, wait.is_some(), check) {
         (true, _, _) | (false, false, false) => Ok(()),
-        (false, true, _) => Err(End::Told(exit::NOT_IN_TIME)),
-        (false, false, true) => Err(End::Told(exit::UNHEALTHY)),
+        (false, true, _) => Err(Exit::Code(exit::NOT_IN_TIME)),
+        (false, false, true) => Err(Exit::Code(exit::UNHEALTHY)),
     }
 }
 
-pub(super) fn not_even_status(error: Error) -> Problem {
+pub(super) fn status_error(error: Error) -> CommandError {
     match error {
-        Error::Unavailable { .. } => Problem::from(error).hint(
+        Error::Unavailable { .. } => CommandError::from(error).hint(
             "none of these endpoints answers as a node; each node's own log says how it is, and `curl ADMIN/readyz` asks \
              one that runs. If others are left, name them with --endpoints or MERIDIAN_ENDPOINTS",
         ),
@@ -190,10 +190,10 @@ impl From<Message> for Node {
 
 impl Status {
     /// Whether there is a leader and no problem, and each node is healthy or deliberately drained.
-    pub(crate) fn is_well(&self) -> bool {
+    pub(crate) fn is_healthy(&self) -> bool {
         let is_led = self.nodes.iter().any(|node| node.is_leader);
-        let is_well = |node: &Node| node.healthy || node.is_out_of_service();
-        self.problems.is_empty() && is_led && self.nodes.iter().all(is_well)
+        let is_healthy = |node: &Node| node.healthy || node.is_out_of_service();
+        self.problems.is_empty() && is_led && self.nodes.iter().all(is_healthy)
     }
 }
 
@@ -334,7 +334,7 @@ mod tests {
             (vec![leader(), dead()], &[], false),
             (vec![leader()], &["no node leads"], false),
         ] {
-            assert_eq!(status(nodes, problems, None).is_well(), well);
+            assert_eq!(status(nodes, problems, None).is_healthy(), well);
         }
     }
 

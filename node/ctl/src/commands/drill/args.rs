@@ -23,7 +23,7 @@ pub enum DrillCommand {
         #[arg(long, value_name = "NODE", value_parser = node_id())]
         to: Option<u64>,
         #[command(flatten)]
-        manner: Manner,
+        args: DrillOptions,
     },
 
     /// Drain a region temporarily and report client errors
@@ -38,7 +38,7 @@ pub enum DrillCommand {
         #[arg(long = "for", value_name = "TIME", default_value = "60s", value_parser = up_to_five_minutes)]
         lasts: Duration,
         #[command(flatten)]
-        manner: Manner,
+        args: DrillOptions,
     },
 
     /// Partition a node from its peers temporarily and report client errors
@@ -60,12 +60,12 @@ pub enum DrillCommand {
         #[arg(long = "for", value_name = "TIME", default_value = "30s", value_parser = up_to_five_minutes)]
         lasts: Duration,
         #[command(flatten)]
-        manner: Manner,
+        args: DrillOptions,
     },
 }
 
 #[derive(Clone, Debug, Args)]
-pub struct Manner {
+pub struct DrillOptions {
     /// Also test publishing, to this environment. It must be empty or hold only releases from drills
     #[arg(long, value_name = "PROJECT/ENV")]
     pub publish: Option<EnvironmentName>,

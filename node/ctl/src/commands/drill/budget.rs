@@ -10,9 +10,9 @@ const ANSWERS_PER_FAILURE: u64 = 10_000;
 
 /// Smaller samples are judged as if they had this size, because a single failure would otherwise spend over a
 /// tenth of the budget.
-const ANSWERS_MIN: u64 = 100_000;
+const MIN_ANSWERS: u64 = 100_000;
 
-const PERCENT_MIN: u64 = 25;
+const MIN_PERCENT_LEFT: u64 = 25;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Budget {
@@ -40,19 +40,19 @@ impl Budget {
     /// Rounds down, and returns 0 for an overspent budget.
     fn left_percent(&self) -> u64 {
         let spent = u128::from(self.failed) * u128::from(ANSWERS_PER_FAILURE) * 100;
-        let spent = spent.div_ceil(self.answers().max(ANSWERS_MIN).into());
+        let spent = spent.div_ceil(self.answers().max(MIN_ANSWERS).into());
         100_u64.saturating_sub(spent.try_into().unwrap_or(u64::MAX))
     }
 
     pub(super) fn is_low(&self) -> bool {
-        self.left_percent() < PERCENT_MIN
+        self.left_percent() < MIN_PERCENT_LEFT
     }
 
     pub(super) fn text(&self) -> String {
         let Self { failed, window_ms, .. } = self;
         let counted =
             format!("{failed} of {} answers to readers failed in {}", self.answers(), span(*window_ms));
-        if self.answers() < ANSWERS_MIN && !self.is_low() {
+        if self.answers() < MIN_ANSWERS && !self.is_low() {
             return format!("error budget: too few answers to tell; {counted}");
         }
         let left = self.left_percent();
@@ -70,7 +70,7 @@ mod tests {
 
     #[test]
     fn budget_below_quarter_is_low() {
-        for (good, failed, is_low, says) in [
+        for (good, failed, is_low, text) in [
             (0, 0, false, "too few answers to tell; 0 of 0"),
             (99_000, 0, false, "too few"),
             (10, 7, false, "too few"),
@@ -84,7 +84,7 @@ mod tests {
         ] {
             let budget = Budget::of(&[node(good, failed, 1_000)]);
             assert_eq!(budget.is_low(), is_low, "{budget:?}");
-            assert!(budget.text().contains(says), "{}", budget.text());
+            assert!(budget.text().contains(text), "{}", budget.text());
         }
     }
 

@@ -15,16 +15,16 @@ use uuid::Uuid;
 
 use super::plan::{Fault, Plan};
 use super::report::Ending;
-use crate::error::Problem;
+use crate::error::CommandError;
 use crate::text::millis;
 
 /// A node undoes its part this long after the last renewal.
 const LEASE: Duration = Duration::from_secs(6);
 
 /// Allows three attempts per lease.
-const RENEWED_EVERY: Duration = Duration::from_millis(1_500);
+const RENEW_INTERVAL: Duration = Duration::from_millis(1_500);
 
-const DEADLINE: Duration = Duration::from_secs(2);
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct Leases {
     clients: BTreeMap<u64, Client>,
@@ -48,13 +48,13 @@ impl Leases {
         drill: Uuid,
         plan: &Plan,
         status: &ClusterStatusResponse,
-    ) -> Result<Self, Problem> {
+    ) -> Result<Self, CommandError> {
         let mut clients = BTreeMap::new();
         for node in status.nodes.iter().filter(|node| plan.nodes.contains(&node.id)) {
             let alone = Options {
                 endpoints: vec![endpoint(options, node)?],
-                deadline: DEADLINE,
-                attempt_timeout: DEADLINE,
+                deadline: CALL_TIMEOUT,
+                attempt_timeout: CALL_TIMEOUT,
                 ..options.clone()
             };
             clients.insert(node.id, Client::new(alone)?);
@@ -94,7 +94,7 @@ impl Leases {
     pub(super) async fn lost(&self) -> String {
         let mut renewed: BTreeMap<u64, Instant> = BTreeMap::new();
         loop {
-            sleep(RENEWED_EVERY).await;
+            sleep(RENEW_INTERVAL).await;
             let stage = self.stage.lock().await;
             if *stage == Stage::Nothing {
                 continue;
@@ -136,9 +136,9 @@ impl Leases {
 }
 
 /// A node's client endpoint, with its region and this command's scheme.
-pub(super) fn endpoint(options: &Options, node: &Node) -> Result<Endpoint, Problem> {
+pub(super) fn endpoint(options: &Options, node: &Node) -> Result<Endpoint, CommandError> {
     let Node { region, grpc_address, .. } = node;
-    let wrong = |error| Problem::local(format!("node {} has no valid address: {error}", node.id));
+    let wrong = |error| CommandError::local(format!("node {} has no valid address: {error}", node.id));
     let endpoint = format!("{region}={grpc_address}").parse().map_err(wrong)?;
     Ok(options.with_scheme(endpoint))
 }

@@ -46,7 +46,7 @@ impl Plan {
     pub(super) fn new(fault: Fault, status: &ClusterStatusResponse) -> Result<Self, String> {
         let nodes = status.nodes.as_slice();
         let leader = find_leader(nodes).ok_or("no node leads")?.id;
-        let (purpose, hurt, cut_from) = match &fault {
+        let (purpose, affected, cut_from) = match &fault {
             Fault::LeaderTransfer { to: Some(to) } if *to == leader => {
                 return Err(format!("node {to} leads already: name another one"));
             }
@@ -55,8 +55,12 @@ impl Plan {
                 (format!("leader-transfer: node {leader} hands over to {to}"), vec![leader], vec![])
             }
             Fault::RegionDrain { region } => {
-                let hurt = in_region(nodes, region)?;
-                (format!("region-drain: {region} (node {}) out of service", id_list(&hurt)), hurt, vec![])
+                let affected = in_region(nodes, region)?;
+                (
+                    format!("region-drain: {region} (node {}) out of service", id_list(&affected)),
+                    affected,
+                    vec![],
+                )
             }
             Fault::PeerCut { node, from } => {
                 let cut_from = peers(nodes, *node, from)?;
@@ -64,31 +68,31 @@ impl Plan {
                 (purpose, vec![*node], cut_from)
             }
         };
-        let takes_part = |node: &&Node| is_voter(node) || hurt.contains(&node.id);
+        let takes_part = |node: &&Node| is_voter(node) || affected.contains(&node.id);
         for node in nodes.iter().filter(takes_part) {
-            is_fit(node)?;
+            check_ready(node)?;
         }
         let voters = nodes.iter().filter(|node| is_voter(node)).count();
-        let left = nodes.iter().filter(|node| is_voter(node) && !hurt.contains(&node.id)).count();
+        let left = nodes.iter().filter(|node| is_voter(node) && !affected.contains(&node.id)).count();
         let majority = voters / 2 + 1;
         if left < majority {
             return Err(format!(
                 "without node {} there would be {left} of {voters} voters, and {majority} are needed to publish",
-                id_list(&hurt)
+                id_list(&affected)
             ));
         }
-        let drained = if matches!(fault, Fault::RegionDrain { .. }) { hurt.clone() } else { vec![] };
+        let drained = if matches!(fault, Fault::RegionDrain { .. }) { affected.clone() } else { vec![] };
         let nodes = nodes.iter().filter(takes_part).map(|node| node.id).collect();
         Ok(Self { fault, purpose, leader, drained, cut_from, nodes })
     }
 }
 
 /// Checks that all previously healthy nodes are healthy and that no problem is new. Returns the leader.
-pub(super) fn is_well(before: &ClusterStatusResponse, now: &ClusterStatusResponse) -> Result<u64, String> {
-    let was_fit: BTreeSet<u64> =
-        before.nodes.iter().filter(|node| is_fit(node).is_ok()).map(|node| node.id).collect();
-    for node in now.nodes.iter().filter(|node| was_fit.contains(&node.id)) {
-        is_fit(node)?;
+pub(super) fn is_healthy(before: &ClusterStatusResponse, now: &ClusterStatusResponse) -> Result<u64, String> {
+    let was_ready: BTreeSet<u64> =
+        before.nodes.iter().filter(|node| check_ready(node).is_ok()).map(|node| node.id).collect();
+    for node in now.nodes.iter().filter(|node| was_ready.contains(&node.id)) {
+        check_ready(node)?;
     }
     match now.problems.iter().find(|problem| !before.problems.contains(problem)) {
         Some(problem) => Err(clean(problem).into_owned()),
@@ -97,7 +101,7 @@ pub(super) fn is_well(before: &ClusterStatusResponse, now: &ClusterStatusRespons
 }
 
 /// Checks that a node is serving, healthy and not in a drill.
-fn is_fit(node: &Node) -> Result<(), String> {
+fn check_ready(node: &Node) -> Result<(), String> {
     let id = node.id;
     match (node.service(), &node.drill) {
         (_, Some(drill)) => Err(format!(
@@ -133,21 +137,21 @@ fn peers(nodes: &[Node], node: u64, from: &[String]) -> Result<Vec<u64>, String>
     if !is_member(node) {
         return Err(format!("node {node} is not a member"));
     }
-    let mut meant = BTreeSet::new();
+    let mut targets = BTreeSet::new();
     for name in from {
         match name.parse() {
-            Ok(id) if is_member(id) => drop(meant.insert(id)),
+            Ok(id) if is_member(id) => drop(targets.insert(id)),
             Ok(id) => return Err(format!("node {id} is not a member")),
-            Err(_) => meant.extend(in_region(nodes, name)?),
+            Err(_) => targets.extend(in_region(nodes, name)?),
         }
     }
     if from.is_empty() {
-        meant.extend(nodes.iter().map(|node| node.id));
+        targets.extend(nodes.iter().map(|node| node.id));
     }
-    meant.remove(&node);
-    match meant.is_empty() {
+    targets.remove(&node);
+    match targets.is_empty() {
         true => Err(format!("node {node} has no peer to be cut off from")),
-        false => Ok(meant.into_iter().collect()),
+        false => Ok(targets.into_iter().collect()),
     }
 }
 
@@ -200,11 +204,11 @@ mod tests {
 
     #[test]
     fn plan_intolerable_fault_is_refused() {
-        let check = |fault: Fault, change: fn(&mut Vec<Node>), says: &str| {
+        let check = |fault: Fault, change: fn(&mut Vec<Node>), text: &str| {
             let mut status = cluster();
             change(&mut status.nodes);
             let refused = Plan::new(fault, &status).unwrap_err();
-            assert!(refused.contains(says), "{refused:?} should contain {says:?}");
+            assert!(refused.contains(text), "{refused:?} should contain {text:?}");
         };
         let transfer = || Fault::LeaderTransfer { to: None };
         check(transfer(), |nodes| nodes[0].is_leader = false, "no node leads");
@@ -235,7 +239,7 @@ mod tests {
             before.nodes[5].healthy = false;
             let mut now = before.clone();
             change(&mut now);
-            match (is_well(&before, &now), expected) {
+            match (is_healthy(&before, &now), expected) {
                 (Ok(leader), Ok(expected)) => assert_eq!(leader, expected),
                 (Err(why), Err(expected)) => assert!(why.contains(expected), "{why}"),
                 (found, expected) => panic!("{found:?} instead of {expected:?}"),

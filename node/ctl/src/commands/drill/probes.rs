@@ -17,15 +17,15 @@ use uuid::Uuid;
 
 use super::leases;
 use super::report::{Observed, Publishes, Reads};
-use crate::error::Problem;
+use crate::error::CommandError;
 use crate::names::EnvironmentName;
 use crate::text::millis;
 
 /// Starts the message of each release that a drill publishes, so that the next drill recognises it.
-pub(super) const CANARY: &str = "drill ";
+pub(super) const CANARY_PREFIX: &str = "drill ";
 
 /// Applies to each region's reads, and to the pause between publishes.
-const EVERY: Duration = Duration::from_millis(200);
+const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Also bounds the reads in flight.
 const READ_DEADLINE: Duration = Duration::from_secs(2);
@@ -34,7 +34,7 @@ const READ_DEADLINE: Duration = Duration::from_secs(2);
 const PUBLISH_DEADLINE: Duration = Duration::from_secs(10);
 
 /// This many failed reads abort the drill. A single one may be chance.
-const FAILED_READS_MAX: u64 = 3;
+const MAX_FAILED_READS: u64 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Phase {
@@ -47,13 +47,13 @@ pub(super) enum Phase {
 /// Dropping it stops the probes at once.
 pub(super) struct Probes {
     phase: watch::Sender<Phase>,
-    seen: Arc<Seen>,
+    recorder: Arc<Recorder>,
     tasks: JoinSet<()>,
 }
 
-struct Seen {
+struct Recorder {
     counts: Mutex<Counts>,
-    trouble: watch::Sender<Option<String>>,
+    abort_reason: watch::Sender<Option<String>>,
 }
 
 #[derive(Default)]
@@ -72,7 +72,7 @@ impl Probes {
         read: EnvironmentName,
         publish: Option<EnvironmentName>,
         drill: Uuid,
-    ) -> Result<Self, Problem> {
+    ) -> Result<Self, CommandError> {
         let endpoints = status.nodes.iter().map(|node| leases::endpoint(options, node));
         let endpoints: Vec<Endpoint> = endpoints.collect::<Result<_, _>>()?;
         let client = |region: Option<&str>, deadline| {
@@ -81,19 +81,19 @@ impl Probes {
         };
         let publishes = publish.as_ref().map(|environment| Publishes::new(environment.to_string()));
         let counts = Mutex::new(Counts { publishes, ..Counts::default() });
-        let seen = Arc::new(Seen { counts, trouble: watch::Sender::new(None) });
+        let recorder = Arc::new(Recorder { counts, abort_reason: watch::Sender::new(None) });
         let (phase, mut tasks) = (watch::Sender::new(Phase::Before), JoinSet::new());
         let regions: BTreeSet<&str> = status.nodes.iter().map(|node| node.region.as_str()).collect();
         for region in regions {
             let client = client(Some(region), READ_DEADLINE)?;
             let reader = client.reader(read.project.as_str(), read.environment.as_str());
-            tasks.spawn(keep_reading(reader, region.to_owned(), phase.subscribe(), seen.clone()));
+            tasks.spawn(keep_reading(reader, region.to_owned(), phase.subscribe(), recorder.clone()));
         }
         if let Some(environment) = publish {
             let client = client(None, PUBLISH_DEADLINE)?;
-            tasks.spawn(keep_publishing(client, environment, drill, phase.subscribe(), seen.clone()));
+            tasks.spawn(keep_publishing(client, environment, drill, phase.subscribe(), recorder.clone()));
         }
-        Ok(Self { phase, seen, tasks })
+        Ok(Self { phase, recorder, tasks })
     }
 
     /// Requests that start from now on count for this phase.
@@ -102,9 +102,9 @@ impl Probes {
     }
 
     /// Waits until failures require an abort, and returns the reason.
-    pub(super) async fn trouble(&self) -> String {
-        let mut trouble = self.seen.trouble.subscribe();
-        match trouble.wait_for(Option::is_some).await.map(|trouble| trouble.clone()) {
+    pub(super) async fn abort_reason(&self) -> String {
+        let mut abort_reason = self.recorder.abort_reason.subscribe();
+        match abort_reason.wait_for(Option::is_some).await.map(|abort_reason| abort_reason.clone()) {
             Ok(Some(why)) => why,
             // The probes have stopped.
             _ => std::future::pending().await,
@@ -112,8 +112,8 @@ impl Probes {
     }
 
     /// A progress line.
-    pub(super) fn so_far(&self) -> String {
-        let counts = self.seen.counts();
+    pub(super) fn progress(&self) -> String {
+        let counts = self.recorder.counts();
         let reads: u64 = counts.reads.values().map(|reads| reads.good + reads.failed).sum();
         let reads = format!("{reads} reads, {} failed", counts.failed_reads);
         match &counts.publishes {
@@ -128,7 +128,7 @@ impl Probes {
     pub(super) async fn end(self) -> Observed {
         self.enter(Phase::Over);
         self.tasks.join_all().await;
-        let mut counts = self.seen.counts();
+        let mut counts = self.recorder.counts();
         let reads = std::mem::take(&mut counts.reads).into_iter();
         Observed {
             reads: reads
@@ -149,7 +149,7 @@ impl Phase {
     }
 }
 
-impl Seen {
+impl Recorder {
     fn counts(&self) -> MutexGuard<'_, Counts> {
         self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -165,9 +165,9 @@ impl Seen {
         reads.failed += 1;
         reads.last_failure = Some(error.to_string());
         counts.failed_reads += 1;
-        if counts.failed_reads >= FAILED_READS_MAX {
+        if counts.failed_reads >= MAX_FAILED_READS {
             let text = format!("{} reads failed, the last one in {region}: {error}", counts.failed_reads);
-            self.trouble.send_replace(Some(text));
+            self.abort_reason.send_replace(Some(text));
         }
     }
 
@@ -185,14 +185,19 @@ impl Seen {
             Some(error) => {
                 publishes.failed += 1;
                 publishes.last_failure = Some(error.to_string());
-                self.trouble.send_replace(Some(format!("a publish failed: {error}")));
+                self.abort_reason.send_replace(Some(format!("a publish failed: {error}")));
             }
         }
     }
 }
 
-async fn keep_reading(reader: Reader, region: String, phase: watch::Receiver<Phase>, seen: Arc<Seen>) {
-    let mut ticks = interval(EVERY);
+async fn keep_reading(
+    reader: Reader,
+    region: String,
+    phase: watch::Receiver<Phase>,
+    recorder: Arc<Recorder>,
+) {
+    let mut ticks = interval(PROBE_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let mut under_way = JoinSet::new();
     loop {
@@ -201,11 +206,11 @@ async fn keep_reading(reader: Reader, region: String, phase: watch::Receiver<Pha
         if now == Phase::Over {
             break;
         }
-        let (reader, region, seen) = (reader.clone(), region.clone(), seen.clone());
+        let (reader, region, recorder) = (reader.clone(), region.clone(), recorder.clone());
         under_way.spawn(async move {
             let began = Instant::now();
             let answer = reader.read().await;
-            seen.read(&region, now, began.elapsed(), answer.err().as_ref());
+            recorder.read(&region, now, began.elapsed(), answer.err().as_ref());
         });
         while under_way.try_join_next().is_some() {}
     }
@@ -217,7 +222,7 @@ async fn keep_publishing(
     environment: EnvironmentName,
     drill: Uuid,
     phase: watch::Receiver<Phase>,
-    seen: Arc<Seen>,
+    recorder: Arc<Recorder>,
 ) {
     let drill = drill.to_string();
     let mut number = 0;
@@ -225,8 +230,8 @@ async fn keep_publishing(
         number += 1;
         let began = Instant::now();
         let answer = client.publish(canary(&environment, &drill, number)).await;
-        seen.published(began, answer.err().as_ref());
-        sleep(EVERY).await;
+        recorder.published(began, answer.err().as_ref());
+        sleep(PROBE_INTERVAL).await;
     }
 }
 
@@ -237,7 +242,7 @@ pub(super) fn canary(environment: &EnvironmentName, drill: &str, number: u64) ->
         environment: environment.environment.to_string(),
         format: Format::Json.into(),
         document: document.into(),
-        message: format!("{CANARY}{drill}"),
+        message: format!("{CANARY_PREFIX}{drill}"),
         ..PublishRequest::default()
     }
 }

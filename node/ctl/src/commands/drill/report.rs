@@ -11,7 +11,7 @@ use crate::view::View;
 
 /// The longest acceptable gap between publishes. It covers an election with a failed first round at the
 /// slowest timing, and the client's move to the new leader.
-const GAP_MAX_MS: u64 = 5_000;
+const MAX_GAP_MS: u64 = 5_000;
 
 #[derive(Serialize)]
 pub(crate) struct DrillReport {
@@ -114,8 +114,8 @@ impl DrillReport {
             if let Some(last) = &publishes.last_failure {
                 broken.push(format!("{} publishes failed, the last one: {last}", publishes.failed));
             }
-            if publishes.longest_gap_ms > GAP_MAX_MS {
-                let (gap, most) = (span(publishes.longest_gap_ms), span(GAP_MAX_MS));
+            if publishes.longest_gap_ms > MAX_GAP_MS {
+                let (gap, most) = (span(publishes.longest_gap_ms), span(MAX_GAP_MS));
                 broken.push(format!("nothing could be published for {gap}, and {most} is the most"));
             }
         }
@@ -230,7 +230,7 @@ mod tests {
             let broken = report.judged().broken;
             match expected {
                 None => assert_eq!(broken, [""; 0]),
-                Some(says) => assert!(broken.len() == 1 && broken[0].contains(says), "{broken:?}"),
+                Some(text) => assert!(broken.len() == 1 && broken[0].contains(text), "{broken:?}"),
             }
         };
         check(|_| {}, None);

@@ -4,7 +4,7 @@
 //! configs/shop/production.json            any JSON, for environment production of project shop
 //! configs/shop/staging.statsig.json       a Statsig project
 //! configs/blog/production.flagd.json      a flagd flag set
-//! configs/shop/project.toml               what the project may ask for
+//! configs/shop/project.toml               the project's quota
 //! ```
 //!
 //! Top-level files, dotfiles and Markdown are ignored. Any other file is an error, because a config with a
@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use meridian_client::proto::admin::Quota;
 use serde::Deserialize;
 
-use crate::error::Problem;
+use crate::error::CommandError;
 use crate::format::{DocumentFormat, file_endings};
 use crate::names::{EnvironmentName, NameError};
 
@@ -42,14 +42,14 @@ struct Project {
     limit: Quota,
 }
 
-const PROJECT: &str = "project.toml";
+const PROJECT_FILE: &str = "project.toml";
 
 /// Reads file names and quotas, but not the documents.
-pub(crate) fn read(directory: &Path) -> Result<Directory, Problem> {
+pub(crate) fn read(directory: &Path) -> Result<Directory, CommandError> {
     let (mut configs, mut limits) = (Vec::new(), Vec::new());
     for project in entries(directory)?.into_iter().filter(|entry| entry.path().is_dir()) {
         for file in entries(&project.path())? {
-            if file.file_name() == PROJECT {
+            if file.file_name() == PROJECT_FILE {
                 limits.push((name(&project), limit(&file.path())?));
             } else if file.path().extension().is_none_or(|extension| extension != "md") {
                 configs.push(config(&project, &file)?);
@@ -57,22 +57,22 @@ pub(crate) fn read(directory: &Path) -> Result<Directory, Problem> {
         }
     }
     if configs.is_empty() && limits.is_empty() {
-        return Err(Problem::local(format!("{} holds no configs", directory.display()))
+        return Err(CommandError::local(format!("{} holds no configs", directory.display()))
             .hint("write PROJECT/ENVIRONMENT.json in it, for example shop/production.json"));
     }
     configs.sort_by_cached_key(|file: &ConfigFile| file.environment.to_string());
     limits.sort_by(|(one, _), (other, _)| one.cmp(other));
     if let Some(twice) = configs.windows(2).find(|pair| pair[0].environment == pair[1].environment) {
         let [first, second] = [&twice[0], &twice[1]].map(|file| file.path.display());
-        return Err(Problem::local(format!("{first} and {second} are for the same environment"))
+        return Err(CommandError::local(format!("{first} and {second} are for the same environment"))
             .hint("remove one of them"));
     }
     Ok(Directory { configs, limits })
 }
 
-fn limit(path: &Path) -> Result<Quota, Problem> {
+fn limit(path: &Path) -> Result<Quota, CommandError> {
     let wrong = |why: String| {
-        Problem::local(format!("{}: {}", path.display(), why.trim_end()))
+        CommandError::local(format!("{}: {}", path.display(), why.trim_end()))
             .hint("write limit = { requests_per_second = 500, burst = 1000 }")
     };
     let text = fs::read_to_string(path).map_err(|error| wrong(error.to_string()))?;
@@ -84,9 +84,9 @@ fn name(entry: &DirEntry) -> String {
     entry.file_name().to_string_lossy().into_owned()
 }
 
-fn config(project: &DirEntry, file: &DirEntry) -> Result<ConfigFile, Problem> {
+fn config(project: &DirEntry, file: &DirEntry) -> Result<ConfigFile, CommandError> {
     let path = file.path();
-    let wrong = |why: String| Problem::local(format!("{}: {why}", path.display()));
+    let wrong = |why: String| CommandError::local(format!("{}: {why}", path.display()));
     let (project, file) = (name(project), name(file));
     let Some((environment, format)) = DocumentFormat::split_file_name(&file) else {
         let hint = format!("name it ENVIRONMENT{}, or let its name begin with a dot", file_endings());
@@ -97,10 +97,10 @@ fn config(project: &DirEntry, file: &DirEntry) -> Result<ConfigFile, Problem> {
     Ok(ConfigFile { environment, format, path })
 }
 
-fn entries(directory: &Path) -> Result<Vec<DirEntry>, Problem> {
+fn entries(directory: &Path) -> Result<Vec<DirEntry>, CommandError> {
     let read = fs::read_dir(directory).and_then(Iterator::collect::<io::Result<Vec<_>>>);
     let entries = read.map_err(|error| {
-        Problem::local(format!("cannot read {}: {error}", directory.display()))
+        CommandError::local(format!("cannot read {}: {error}", directory.display()))
             .hint("name a directory that holds PROJECT/ENVIRONMENT.json")
     })?;
     Ok(entries.into_iter().filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b".")).collect())
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn directory_unrecognised_file_is_refused() {
-        for (files, told) in [
+        for (files, expected) in [
             (&["shop/production.jsn"][..], "name it ENVIRONMENT.json"),
             (&["shop/production.yaml"], "is not a config"),
             (&["shop/live/eu.json"], "live: is not a config"),
@@ -150,7 +150,7 @@ mod tests {
             (&["README.md"], "holds no configs"),
         ] {
             let problem = found(files).unwrap_err();
-            assert!(problem.contains(told), "{files:?}: {problem}");
+            assert!(problem.contains(expected), "{files:?}: {problem}");
         }
         let absent = read(Path::new("/no/such/directory")).unwrap_err().text();
         assert!(absent.contains("cannot read /no/such/directory"), "{absent}");
@@ -159,7 +159,7 @@ mod tests {
     #[test]
     fn directory_reads_project_quota() {
         let directory = tempfile::tempdir().unwrap();
-        let file = directory.path().join("shop").join(PROJECT);
+        let file = directory.path().join("shop").join(PROJECT_FILE);
         fs::create_dir(directory.path().join("shop")).unwrap();
         fs::write(&file, "limit = { requests_per_second = 500, burst = 1000 }").unwrap();
         let Directory { configs, limits } = read(directory.path()).unwrap();

@@ -20,7 +20,7 @@ pub(crate) struct Plan {
     /// The message for each new release.
     pub(crate) message: String,
     pub(crate) changes: Vec<PlannedRelease>,
-    pub(crate) limits: Vec<ChangedLimit>,
+    pub(crate) limits: Vec<ChangedQuota>,
     /// The number of environments and quotas that match the directory.
     pub(crate) unchanged: usize,
 }
@@ -50,14 +50,14 @@ pub(crate) struct PlannedRelease {
 
 /// A project whose quota differs from the directory.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct ChangedLimit {
+pub(crate) struct ChangedQuota {
     pub(crate) project: String,
     /// `None` if the default quota applies.
     pub(crate) now: Option<Quota>,
     pub(crate) directory: Quota,
 }
 
-impl ChangedLimit {
+impl ChangedQuota {
     fn text(&self) -> String {
         let now = self.now.map_or_else(|| "the common one".to_owned(), describe);
         format!("limit of {}: {}; now {now}", self.project, describe(self.directory))
@@ -123,7 +123,7 @@ impl View for Plan {
 #[derive(Serialize)]
 pub(crate) struct Drift {
     pub(crate) environments: Vec<Drifted>,
-    pub(crate) limits: Vec<ChangedLimit>,
+    pub(crate) limits: Vec<ChangedQuota>,
     pub(crate) unchanged: usize,
 }
 
@@ -192,8 +192,8 @@ mod tests {
         Quota { requests_per_second: requests_per_second.into(), burst: 9 }
     }
 
-    fn limit(now: Option<Quota>) -> ChangedLimit {
-        ChangedLimit { project: "shop".into(), now, directory: quota(5) }
+    fn limit(now: Option<Quota>) -> ChangedQuota {
+        ChangedQuota { project: "shop".into(), now, directory: quota(5) }
     }
 
     #[test]

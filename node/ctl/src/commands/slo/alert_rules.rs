@@ -11,19 +11,19 @@ use serde::Serialize;
 
 use crate::view::View;
 
-const PACES: [Pace; 3] = [
-    Pace { factor: 14.4, long: "1h", short: "5m", severity: PAGE },
-    Pace { factor: 6.0, long: "6h", short: "30m", severity: PAGE },
-    Pace { factor: 1.0, long: "3d", short: "6h", severity: TICKET },
+const BURN_RATES: [BurnRate; 3] = [
+    BurnRate { factor: 14.4, long: "1h", short: "5m", severity: PAGE },
+    BurnRate { factor: 6.0, long: "6h", short: "30m", severity: PAGE },
+    BurnRate { factor: 1.0, long: "3d", short: "6h", severity: TICKET },
 ];
 
 const PAGE: &str = "page";
 const TICKET: &str = "ticket";
 
 /// Prevents alerts at low traffic, where a single error is a large share.
-const FEWEST_ERRORS: u32 = 10;
+const MIN_ERRORS: u32 = 10;
 
-struct Pace {
+struct BurnRate {
     factor: f64,
     long: &'static str,
     short: &'static str,
@@ -31,7 +31,7 @@ struct Pace {
 }
 
 /// Each objective with its alert name and summary. The alert name is also the runbook's name.
-const PROMISES: [(&str, &str, &str); 6] = [
+const OBJECTIVES: [(&str, &str, &str); 6] = [
     ("reads", "MeridianReadsFail", "answers to readers fail"),
     ("latency", "MeridianReadsSlow", "reads are answered late"),
     ("freshness", "MeridianStale", "nodes miss what was committed"),
@@ -83,16 +83,16 @@ impl Rules {
     /// `runbooks` is the base URL for the alerts' links.
     pub(crate) fn new(objectives: &[Objective], runbooks: &str) -> Self {
         let runbooks = runbooks.trim_end_matches('/');
-        let promises = objectives.iter().flat_map(|objective| {
-            let known = PROMISES.iter().find(|(slo, ..)| *slo == objective.slo);
+        let alerts = objectives.iter().flat_map(|objective| {
+            let known = OBJECTIVES.iter().find(|(slo, ..)| *slo == objective.slo);
             known
-                .map(|(slo, alert, says)| promise(slo, alert, says, objective, runbooks))
+                .map(|(slo, alert, text)| objective_alerts(slo, alert, text, objective, runbooks))
                 .into_iter()
                 .flatten()
         });
         Self {
             groups: vec![
-                Group { name: "meridian-slo", rules: shares().chain(promises).collect() },
+                Group { name: "meridian-slo", rules: shares().chain(alerts).collect() },
                 Group { name: "meridian-cluster", rules: cluster(runbooks) },
             ],
         }
@@ -128,7 +128,7 @@ fn shares() -> impl Iterator<Item = Rule> {
             sum(format!("rate({EVENTS}[{window}])"))
         ),
     });
-    let errors = PACES.map(|Pace { long, .. }| Rule::Record {
+    let errors = BURN_RATES.map(|BurnRate { long, .. }| Rule::Record {
         record: format!("meridian:slo_errors:increase{long}"),
         expr: sum(format!("increase({EVENTS}{{outcome=\"bad\"}}[{long}])")),
     });
@@ -136,30 +136,30 @@ fn shares() -> impl Iterator<Item = Rule> {
 }
 
 /// The page and the ticket alert of one objective.
-fn promise(
+fn objective_alerts(
     slo: &str,
     alert: &'static str,
-    says: &str,
+    text: &str,
     objective: &Objective,
     runbooks: &str,
 ) -> impl Iterator<Item = Rule> {
     let allowed = f64::from(objective.allowed_per_million) / 1e6;
-    let is_passed = |Pace { factor, long, short, .. }: &Pace| {
+    let is_passed = |BurnRate { factor, long, short, .. }: &BurnRate| {
         let share = |window| {
             format!("meridian:slo_errors:ratio_rate{window}{{slo=\"{slo}\"}} > {factor} * {allowed}")
         };
-        let errors = format!("meridian:slo_errors:increase{long}{{slo=\"{slo}\"}} >= {FEWEST_ERRORS}");
+        let errors = format!("meridian:slo_errors:increase{long}{{slo=\"{slo}\"}} >= {MIN_ERRORS}");
         format!("(\n  {}\n  and {}\n  and {errors}\n)", share(long), share(short))
     };
     let rules = [PAGE, TICKET].map(|severity| {
-        let paces = PACES.iter().filter(|pace| pace.severity == severity);
+        let rates = BURN_RATES.iter().filter(|rate| rate.severity == severity);
         Rule::Alert {
             alert,
-            expr: paces.map(is_passed).collect::<Vec<_>>().join(" or "),
+            expr: rates.map(is_passed).collect::<Vec<_>>().join(" or "),
             lasts: None,
             labels: Labels { severity },
             annotations: Annotations {
-                summary: format!("{{{{ $labels.region }}}}: {says}, faster than promised"),
+                summary: format!("{{{{ $labels.region }}}}: {text}, faster than promised"),
                 runbook_url: format!("{runbooks}/{alert}.md"),
             },
         }
@@ -269,7 +269,7 @@ mod tests {
     use super::*;
 
     fn rules() -> serde_json::Value {
-        let objectives = PROMISES.map(|(slo, ..)| Objective {
+        let objectives = OBJECTIVES.map(|(slo, ..)| Objective {
             slo: slo.to_owned(),
             allowed_per_million: 100,
             ..Objective::default()

@@ -1,16 +1,35 @@
-//! Tells the program which commit it is built from: `meridian --version` says so.
+//! Embeds the commit for `meridian --version`, and the pages for `meridian help TOPIC`.
 
+use std::error::Error;
 use std::process::Command;
+use std::{env, fs};
 
-fn main() {
+fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=build.rs");
-    // The log of HEAD changes with each commit. There is none where the sources are not a checkout.
+    // The log of HEAD changes with each commit. It is absent outside a git checkout.
     let log = git(&["rev-parse", "--path-format=absolute", "--git-path", "logs/HEAD"]);
     if let Some(log) = log.filter(|log| std::path::Path::new(log).exists()) {
         println!("cargo::rerun-if-changed={log}");
     }
     let commit = git(&["log", "-1", "--format=%h of %cs"]).unwrap_or_else(|| "unknown".to_owned());
     println!("cargo::rustc-env=MERIDIAN_COMMIT={commit}");
+    embed_pages()
+}
+
+fn embed_pages() -> Result<(), Box<dyn Error>> {
+    let mut pages = Vec::new();
+    for directory in ["../docs/operations", "../docs/operations/alerts"] {
+        println!("cargo::rerun-if-changed={directory}");
+        for entry in fs::read_dir(directory).map_err(|error| format!("{directory}: {error}"))? {
+            let name = entry?.file_name().to_string_lossy().into_owned();
+            if name.ends_with(".md") {
+                let text = fs::read_to_string(format!("{directory}/{name}"))?;
+                pages.push((name, text));
+            }
+        }
+    }
+    pages.sort();
+    Ok(fs::write(env::var("OUT_DIR")? + "/pages.rs", format!("&{pages:?}"))?)
 }
 
 fn git(arguments: &[&str]) -> Option<String> {

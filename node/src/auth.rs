@@ -21,7 +21,6 @@ use crate::observability::slo::Canaries;
 pub mod denials;
 mod operator;
 mod origin;
-pub mod token;
 
 pub use denials::{Denials, Reason};
 pub use operator::{Lack, Operator};

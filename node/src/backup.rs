@@ -17,18 +17,19 @@ use tempfile::NamedTempFile;
 pub use command::{Backup, run};
 pub use target::Target;
 
-/// Puts a verified file where it is to be kept, and reads it back from there.
-async fn keep(file: &Path, target: &Target) -> anyhow::Result<()> {
+/// Verifies a local backup file, stores it at `target`, and reads it back from there.
+pub(crate) async fn store(file: &Path, target: &Target) -> anyhow::Result<Archive> {
+    let archive = verify(file.to_owned()).await?;
     let written = target.put(file).await?;
     ensure!(
         target.digest().await? == written,
         "{target} does not read back as it was written: remove it, and take another backup"
     );
-    Ok(())
+    Ok(archive)
 }
 
-/// Proves a backup wherever it is. What is not a local file is first fetched into a temporary one in `spool`, which
-/// lives as long as the second value.
+/// Verifies a backup. A remote one is downloaded to a temporary file in `spool`, which the caller must keep
+/// while it uses the archive.
 pub async fn verified(target: &Target, spool: &Path) -> anyhow::Result<(Archive, Option<NamedTempFile>)> {
     if let Some(path) = target.local() {
         return Ok((verify(path).await?, None));
@@ -43,10 +44,12 @@ fn temporary_file(directory: &Path) -> anyhow::Result<NamedTempFile> {
         .with_context(|| format!("cannot make a temporary file in {}", directory.display()))
 }
 
-/// Reading takes seconds for a large one.
 async fn verify(path: PathBuf) -> anyhow::Result<Archive> {
-    match tokio::task::spawn_blocking(move || recovery::verify(&path)).await {
-        Ok(verified) => Ok(verified?),
-        Err(panicked) => std::panic::resume_unwind(panicked.into_panic()),
-    }
+    Ok(blocking(move || recovery::verify(&path)).await?)
+}
+
+/// Runs file work off the async threads, and passes its panic on.
+pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    let result = tokio::task::spawn_blocking(work).await;
+    result.unwrap_or_else(|panicked| std::panic::resume_unwind(panicked.into_panic()))
 }

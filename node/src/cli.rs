@@ -12,22 +12,23 @@ use crate::manual;
 ///
 /// Regional nodes agree on versioned configs (feature gates, experiments,
 /// dynamic configs) through Raft, keep them in memory and serve them over gRPC
-/// and HTTP. A region may vanish and nobody who reads a config notices.
+/// and HTTP. Clients keep reading when a region fails.
 ///
-/// To try it:      meridian dev
-/// To begin one:   meridian init --help
-/// To run a node:  meridian check-config node.toml
-///                 meridian serve --config node.toml
-/// To add readers: meridian edge --help
-/// To publish:     meridian publish shop/live config.json --format json
-/// If in doubt:    meridian doctor
+/// Try it:            meridian dev
+/// Create a cluster:  meridian init --help
+/// Run a node:        meridian check-config node.toml
+///                    meridian serve --config node.toml
+/// Scale reads:       meridian edge --help
+/// Publish:           meridian publish shop/live config.json --format json
+/// Find problems:     meridian doctor
 #[derive(Debug, Parser)]
 #[command(
     name = "meridian",
     version,
     long_version = manual::version(),
     verbatim_doc_comment,
-    after_help = "Exit codes of init, serve, edge, check-config, token, cert, bundle and dev: 0 done, 1 failed, 2 wrong usage or configuration. \
+    after_help = "`meridian help TOPIC` prints an operations page or an alert's runbook; `meridian help topics` lists them.\n\n\
+                  Exit codes of init, serve, edge, check-config, token, cert, bundle and dev: 0 done, 1 failed, 2 wrong usage or configuration. \
                   The operator commands list theirs in their own help."
 )]
 pub(crate) struct Cli {
@@ -40,10 +41,10 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Make the files of a new cluster: configurations, certificates, the first operator token
+    /// Create the files of a new cluster: configurations, certificates and the first operator token
     ///
-    /// One directory per founder, complete: copy it to its machine and start the node. The tokens are printed once and
-    /// kept nowhere; the configurations hold their hashes. What works and is seldom meant is said as a warning.
+    /// Writes one directory per founder: copy it to its machine and start the node. The tokens are printed
+    /// once, and the configurations hold only their hashes. Likely mistakes are reported as warnings.
     #[command(after_help = "Examples:\n  \
         meridian init ./cluster --cluster-id prod --node 1=us-east/a@10.0.0.1 --node 2=eu-west/a@10.1.0.1 \
         --node 3=ap-south/a@10.2.0.1\n  \
@@ -53,19 +54,19 @@ pub(crate) enum Command {
 
     /// Run a node
     ///
-    /// Runs until SIGTERM or SIGINT, then hands leadership over, finishes what it is answering and exits with 0; a
-    /// second signal ends it at once. SIGUSR1 is for a learner that does not come back, such as one of a group that shrinks:
-    /// it leaves the cluster for good before it exits. Logs go to stderr.
+    /// On SIGTERM or SIGINT the node hands over leadership, finishes its requests and exits with 0. A second
+    /// signal ends it at once. On SIGUSR1 a learner first leaves the cluster permanently, for example when an
+    /// autoscaling group shrinks. Logs go to stderr.
     Serve(Serve),
 
-    /// Run an edge: serve readers what the cluster serves, without being a part of it
+    /// Run an edge: a read-only replica that is not a member of the cluster
     ///
-    /// It follows one node, or another edge, over one stream, keeps a copy in memory and on its disk, and speaks all that nodes
-    /// speak with SDKs and proxies. There may be any number of edges, they come and go as they like, and nobody has to be told:
-    /// they are what a group that scales by itself runs. One whose upstreams are all gone serves on, and says how old what it
-    /// has may be.
+    /// An edge follows a node or another edge over one stream, keeps a copy in memory and on disk, and serves
+    /// all read protocols of a node. Edges start and stop without membership changes, so they suit
+    /// autoscaling groups. An edge that loses all upstreams keeps serving and reports its staleness.
     ///
-    /// It is configured like a node: by a file, by MERIDIAN_* variables, by flags. Runs until SIGTERM or SIGINT.
+    /// It is configured like a node: by a file, MERIDIAN_* variables and flags. It runs until SIGTERM or
+    /// SIGINT.
     #[command(after_help = "Examples:\n  \
         meridian operator create edges --role edge > edge.token\n  \
         meridian edge --upstream us-east=https://10.0.0.1:7400,eu-west=https://10.1.0.1:7400 \\\n    \
@@ -74,89 +75,89 @@ pub(crate) enum Command {
         meridian edge --config edge.toml --check")]
     Edge(Edge),
 
-    /// Check a configuration and show what would be in force, and why
+    /// Check a configuration and show the effective settings
     ///
-    /// Prints each setting with its origin, and warnings about what works but is seldom meant. Nothing is started.
+    /// Prints each setting with its origin, and warns about likely mistakes. Does not start a node.
     CheckConfig(CheckConfig),
 
-    /// Look at everything that goes wrong in clusters, and say what to do
+    /// Diagnose a cluster and suggest fixes
     ///
-    /// Asks whichever node answers how all of them are: quorum and votes, clocks, configurations, certificates, disks, the
-    /// way between voters, limits. Each finding has what was seen, what to do, and where to read more.
+    /// Checks quorum, votes, clocks, configurations, certificates, disks, latency between voters, and limits.
+    /// Each finding has an observation, advice, and a runbook that `meridian help` prints.
     ///
-    /// With --config it looks at this machine instead, for a node that does not run or does not start: the configuration as
-    /// `check-config` does, whether its addresses are free, its certificates, its disk, and what the machine allows it.
+    /// With --config it diagnoses a stopped node on this machine: its configuration, listen addresses,
+    /// certificates, disk and resource limits.
     #[command(after_help = "Examples:\n  \
         meridian doctor\n  \
         meridian doctor --output json | jq '.diagnoses[] | select(.severity != \"ok\")'\n  \
         meridian doctor --config /etc/meridian/node.toml\n\n\
-        Exit codes: 0 nothing that needs a human, though there may be warnings; 10 something does; 6 the token may not ask; 7 \
-        no node answered")]
+        Exit codes: 0 healthy or only warnings, 10 an operator must act, 6 not allowed, 7 no node answered")]
     Doctor(Doctor),
 
-    /// Make an operator token, and its hash for auth.operator_token_sha256
+    /// Generate an operator token and its hash for auth.operator_token_sha256
     ///
-    /// The token is shown once and kept nowhere.
+    /// The token is printed once and is not stored.
     Token,
 
-    /// Make certificates
+    /// Generate certificates
     #[command(subcommand)]
     Cert(meridian::commands::cert::Command),
 
-    /// Run a whole cluster on this machine, to try things on
+    /// Run a development cluster on this machine
     Dev(meridian::commands::dev::Args),
 
     /// Measure a cluster
     #[command(subcommand)]
     Bench(meridian::commands::bench::Command),
 
-    /// Copy everything the cluster holds to a file or an object store, and verify the copy
+    /// Back up the cluster to a file or an object store, and verify the copy
     ///
-    /// Taken from whichever node answers, beside its traffic, and of one instant. A local file is replaced whole or not
-    /// at all.
+    /// Any node can supply the backup, which is a consistent snapshot taken while the node serves. A local
+    /// file is replaced atomically.
     Backup(meridian::backup::Backup),
 
-    /// Make keys for signed configs, and check the files that applications start from without a node
+    /// Manage signing keys and verify bundles, the signed configs from which applications start offline
     #[command(subcommand)]
     Bundle(meridian::commands::bundle::Command),
 
-    /// Read the record of who did what, and check that nobody changed it
+    /// Read and verify the audit log
     #[command(subcommand)]
     Audit(meridian::commands::audit::Command),
 
-    /// Begin a cluster with a backup: put it into the empty data directory of a stopped node
+    /// Restore a backup into the empty data directory of a stopped node
     ///
-    /// The node then starts as the only voter, and others join it. Everything is verified before anything is written.
+    /// The node then starts as the only voter, and other nodes join it. The backup is verified before any
+    /// file is written.
     Restore(Restore),
 
-    /// Bring a cluster back that lost a majority of its voters, from the survivor that holds most
+    /// Recover a cluster that lost a majority of its voters
     ///
-    /// Stop what is left, run `meridian recover inspect --output json` on each survivor, then this on the one whose log
-    /// reaches furthest. What nobody holds any more is lost: it is said what that may be, and nothing happens before you
-    /// agree. With a majority of the voters left, start them instead.
+    /// Stop the survivors and run `meridian recover inspect --output json` on each. Then run this command on
+    /// the survivor with the longest log. Changes that no survivor holds are lost, so the command explains
+    /// the risk and asks for confirmation. If a majority of the voters survives, start them instead.
     Recover(meridian::commands::recover::Recover),
 
-    /// Print what a shell needs to complete this command line
+    /// Print a shell completion script
     #[command(after_help = "Examples:\n  \
         source <(meridian completions bash)\n  \
         meridian completions zsh > ~/.zfunc/_meridian\n  \
         meridian completions fish > ~/.config/fish/completions/meridian.fish")]
     Completions {
-        /// Which shell
+        /// The shell
         shell: clap_complete::Shell,
     },
 
-    /// Write the manual: a page for each command
+    /// Write a man page for each command
     #[command(hide = true)]
     Man {
-        /// Where to; it must exist
+        /// An existing output directory
         directory: PathBuf,
     },
 
-    /// Print all that programs may rest on: later releases still have it
+    /// Print the stable interface, which later releases keep
     #[command(hide = true)]
     Interface {
-        /// Only what nodes can be told in tables, with the values they take, as JSON
+        /// Print only the node settings inside tables, with their allowed values, as JSON
         #[arg(long)]
         settings: bool,
     },
@@ -181,21 +182,21 @@ pub(crate) struct Serve {
 
 #[derive(Debug, Args)]
 pub(crate) struct Edge {
-    /// Whom to follow, separated by commas: gRPC listeners of nodes or of other edges, best in several regions
+    /// Comma-separated gRPC endpoints of nodes or other edges to follow, ideally in several regions
     ///
-    /// Those of the edge's own region are preferred where each says its own, as in us-east=https://10.0.0.1:7400. The same as
+    /// The edge prefers endpoints labelled with its own region, as in us-east=https://10.0.0.1:7400. Same as
     /// --set upstream.endpoints=…
     #[arg(long, value_name = "ENDPOINTS")]
     pub(crate) upstream: Option<String>,
 
-    /// Configuration, TOML or JSON; without it the environment and flags say everything
+    /// Configuration, TOML or JSON; optional if variables and flags supply all settings
     #[arg(long, value_name = "FILE", env = "MERIDIAN_CONFIG", default_value = NO_FILE, hide_default_value = true)]
     pub(crate) config: PathBuf,
 
     #[command(flatten)]
     pub(crate) overrides: Overrides,
 
-    /// Only check the configuration, and show what would be in force, and why
+    /// Only check the configuration and show the effective settings
     #[arg(long)]
     pub(crate) check: bool,
 
@@ -209,7 +210,7 @@ pub(crate) struct Restore {
     #[command(flatten)]
     pub(crate) source: meridian::commands::restore::Source,
 
-    /// Configuration of the node that is to be the first one
+    /// Configuration of the node that becomes the first voter
     #[arg(long, value_name = "FILE", env = "MERIDIAN_CONFIG")]
     pub(crate) config: PathBuf,
 
@@ -229,12 +230,12 @@ pub(crate) struct CheckConfig {
 
 #[derive(Debug, Args)]
 pub(crate) struct Doctor {
-    /// Configuration of a node that does not run: look at it, and at this machine
-    // Not from the environment: there it is set for the node, and would hide the cluster.
+    /// Diagnose the stopped node with this configuration, and this machine
+    // Ignores MERIDIAN_CONFIG, because on a node's machine it would hide the diagnosis of the cluster.
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
 
-    /// Set one key of it, as `serve` takes it
+    /// Override one key, as for `serve`
     #[arg(long, value_name = "KEY=VALUE", value_parser = setting, requires = "config")]
     pub(crate) set: Vec<(String, String)>,
 }
@@ -243,7 +244,7 @@ pub(crate) struct Doctor {
 pub(crate) struct Overrides {
     /// Set one key, e.g. --set listen.grpc=127.0.0.1:0
     ///
-    /// Wins over the environment, where the same key is MERIDIAN_LISTEN__GRPC, and that over the file.
+    /// Overrides the environment, where this key is MERIDIAN_LISTEN__GRPC, and the file.
     #[arg(long, value_name = "KEY=VALUE", value_parser = setting)]
     pub(crate) set: Vec<(String, String)>,
 }
@@ -260,7 +261,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_line_is_consistent() {
+    fn cli_definition_is_consistent() {
         Cli::command().debug_assert();
     }
 }

@@ -1,8 +1,8 @@
-//! What the daemon is told: read from a file, the environment and the command line into types that cannot be wrong.
+//! The configuration of a node, parsed from a file, the environment and flags.
 //!
-//! Flags beat the environment, which beats a credential, which beats the file. Every problem is reported at once, each with its key, its value,
-//! where it came from and the way out; a key that nobody knows is a problem too. Nothing here opens a socket or looks
-//! into the data directory.
+//! Flags override the environment, which overrides a systemd credential, which overrides the file. All
+//! problems are reported together, each with its key, value, origin and remedy. Unknown keys are problems
+//! too. This module opens no socket and does not read the data directory.
 
 mod address;
 pub mod edge;
@@ -14,7 +14,6 @@ mod network;
 mod problem;
 mod reader;
 mod rules;
-mod secret;
 mod serving;
 mod setting;
 mod slo;
@@ -25,7 +24,7 @@ mod tests;
 mod tls;
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
@@ -38,151 +37,115 @@ pub use explain::explain;
 pub use joining::{Advertise, Join, Role};
 use joining::{GivenAdvertise, Identity};
 pub use limits::Limits;
+pub use meridian_client::Secret;
 pub use network::{Door, Network};
 pub use problem::{Invalid, Problem};
 pub use reader::{Origin, Setting};
 use reader::{Reader, Table};
-pub use secret::Secret;
 pub use serving::{Backup, Caching, Drain, EventSink, Freshness, SinkFormat};
 use setting::TokenHash;
 pub use slo::{Objectives, Slo};
 pub use source::Sources;
 pub use telemetry::{Collector, MetricsPush, Protocol, Sampling, Telemetry};
-pub use tls::{Clients, PeerTls, Tls};
+pub use tls::{ClientCertificates, Clients, PeerTls, Tls};
 
-/// Everything the daemon needs to know.
+/// A valid configuration. `docs/reference/configuration.md` describes each setting.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The same on every node; nodes of another cluster are refused.
     pub cluster_id: Name,
-    /// This node, above 0.
+    /// 0 on an edge.
     pub node_id: u64,
-    /// Where it stands, and whose pointer it follows.
     pub region: Name,
-    /// Failure domain within the region.
     pub zone: Name,
-    /// Everything it keeps is in here. Not empty.
     pub data_dir: PathBuf,
-    /// Whether it may speak to other machines without TLS.
     pub insecure: bool,
-    /// TLS towards SDKs and operators.
     pub tls: Option<Tls>,
-    /// TLS between nodes. There, unless `insecure`.
+    /// A node lacks it only if `insecure` is set.
     pub peer_tls: Option<PeerTls>,
-    /// Where it listens. Pairwise different, but for port 0.
     pub listen: Listen,
-    /// SHA-256 of each operator token.
     pub operator_token_hashes: Vec<[u8; 32]>,
-    /// Whether the console shows the cluster to whoever has no token. Only where nobody else reaches the admin listener.
+    /// Whether the console needs no token. Allowed only with a loopback admin listener.
     pub console_is_open: bool,
-    /// Heartbeat below the shortest election timeout, and that below the longest.
     pub timing: Timing,
-    /// How it logs.
     pub log: Log,
-    /// What this node is to become. A founder is a voter.
     pub role: Role,
-    /// How others reach this node.
     pub advertise: Advertise,
-    /// How this node gets in if it is no founder, and whom it lets in.
     pub join: Join,
-    /// When answers are marked as possibly old.
     pub freshness: Freshness,
-    /// How this node leaves service.
     pub drain: Drain,
-    /// What caches may do with configs over HTTP.
     pub caching: Caching,
-    /// Who may connect, and how long strangers may take.
     pub network: Network,
-    /// How much it takes on.
     pub limits: Limits,
-    /// Whether single requests are counted: without that, nothing is known of how readers fare.
+    /// Whether per-request metrics are recorded. Service levels depend on them.
     pub counts_requests: bool,
-    /// Where metrics go by themselves, if they do.
     pub metrics_push: Option<MetricsPush>,
-    /// What readers and operators are promised.
     pub objectives: Objectives,
-    /// Where backups go by themselves, if they do.
     pub backup: Option<Backup>,
-    /// PEM: the private key with which configs are signed for whoever starts without a node, if they are.
     pub bundle_key_file: Option<PathBuf>,
-    /// Where events of SDKs go on to, if they do.
     pub event_sink: Option<EventSink>,
-    /// Which requests it follows, and whom it tells.
     pub telemetry: Telemetry,
-    /// The first voters by node id. This node is among them, or `join` has seeds.
+    /// The initial voters by node id. Either this node is among them, or `join` has seeds.
     pub founders: BTreeMap<u64, Founder>,
 }
 
-/// Where the daemon listens. Port 0 takes a free one.
+/// The listen addresses. They differ from each other, except for port 0, which picks a free port.
 #[derive(Clone, Copy, Debug)]
 pub struct Listen {
-    /// SDKs, proxies and operators.
     pub grpc: SocketAddr,
-    /// Other nodes.
     pub peer: SocketAddr,
-    /// Config over HTTP.
     pub http: SocketAddr,
-    /// Health and metrics.
     pub admin: SocketAddr,
 }
 
 impl Listen {
-    /// Each address with its key.
+    pub(crate) fn consecutive(ip: IpAddr, base_port: u16) -> Self {
+        let [grpc, peer, http, admin] = [0, 1, 2, 3].map(|offset| SocketAddr::new(ip, base_port + offset));
+        Self { grpc, peer, http, admin }
+    }
+
     pub fn by_key(&self) -> [(&'static str, SocketAddr); 4] {
         [("grpc", self.grpc), ("peer", self.peer), ("http", self.http), ("admin", self.admin)]
     }
 }
 
-/// How the daemon logs.
 #[derive(Clone, Debug)]
 pub struct Log {
-    /// For people or for machines.
     pub format: LogFormat,
     /// A tracing filter that is known to parse.
     pub filter: String,
 }
 
-/// The shape of a log line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogFormat {
-    /// For people.
     Text,
-    /// One JSON object a line.
     Json,
 }
 
-/// A voter of the first membership.
+/// An initial voter, with the addresses at which peers and clients reach it.
 #[derive(Clone, Debug)]
 pub struct Founder {
-    /// Where it stands.
     pub region: Name,
-    /// Failure domain within the region.
     pub zone: Name,
-    /// Its peer listener, as the others reach it.
     pub peer: Address,
-    /// Its gRPC listener, as clients reach it.
     pub grpc: Address,
 }
 
-/// A configuration with what is known about it.
 #[derive(Clone, Debug)]
 pub struct Loaded<C = Config> {
-    /// What the daemon runs with.
     pub config: C,
-    /// Each setting as it is in force, with its origin, in the order of the documentation.
+    /// The effective settings with their origins.
     pub settings: Vec<Setting>,
-    /// What works, and probably is not what was meant.
+    /// Valid settings that are probably mistakes.
     pub warnings: Vec<String>,
 }
 
-/// Reads, merges and checks. All problems are found in one go, but for a file that cannot be read or parsed: nothing
-/// else is looked at then.
+/// Reads, merges and checks a node's configuration. An unreadable or malformed file is reported alone.
 pub fn load(sources: Sources) -> Result<Loaded, Invalid> {
     let directory = sources.file.parent().map(Path::to_owned).unwrap_or_default();
     let mut reader = Reader::new(source::merge(sources)?)?;
     let config = read(&mut reader, &directory);
     let mut warnings = Vec::new();
-    // What certificates must say follows from the rest.
+    // The expected certificate names depend on the other settings.
     if let Some(config) = config.as_ref().filter(|_| reader.is_content()) {
         warnings.extend(rules::warnings_of_entry(config));
         warnings.extend(config.warnings());
@@ -195,7 +158,7 @@ pub fn load(sources: Sources) -> Result<Loaded, Invalid> {
     }
 }
 
-/// `None` only when a problem was reported. `directory`: where paths of certificates count from.
+/// Returns `None` only after reporting a problem. Certificate paths are relative to `directory`.
 fn read(reader: &mut Reader, directory: &Path) -> Option<Config> {
     let mut root = reader.root();
     let cluster_id = root.required("cluster_id");
@@ -244,7 +207,7 @@ fn read(reader: &mut Reader, directory: &Path) -> Option<Config> {
     if reader.are_good(&["raft"]) {
         rules::timing(reader, &timing);
     }
-    // In the order of the list, so that problems can name the place; an id may still occur twice.
+    // Checked as a list, so that duplicate ids are found and problems name their index.
     let founders: Vec<(u64, Founder)> = founders?;
     rules::founders(reader, &founders);
     let founders: BTreeMap<u64, Founder> = founders.into_iter().collect();
@@ -307,13 +270,12 @@ fn read_auth(root: &mut Table<'_>) -> Vec<[u8; 32]> {
     hashes.into_iter().map(|hash| hash.0).collect()
 }
 
-/// `None`: nothing is signed.
 fn read_bundle(root: &mut Table<'_>, directory: &Path) -> Option<PathBuf> {
     root.table("bundle").find::<PathBuf>("key_file").map(|path| directory.join(path))
 }
 
 fn read_timing(root: &mut Table<'_>) -> Timing {
-    /// A clock outside of this is a mistake of unit: below, elections never end; above, no operator would wait for one.
+    /// A value outside this range is almost certainly in the wrong unit.
     const CLOCK_MS: RangeInclusive<u64> = 1..=60_000;
     let mut table = root.table("raft");
     let default = table.or("profile", Profile::default()).timing();
@@ -329,7 +291,7 @@ impl Log {
     fn read(root: &mut Table<'_>) -> Self {
         let mut table = root.table("log");
         let format = table.or("format", LogFormat::Text);
-        // openraft tells the story of every vote, and warns of each message to a node that is down.
+        // openraft logs every vote, and warns about every message to a node that is down.
         let filter = table.or("level", setting::Filter("info,openraft=error".to_owned()));
         Self { format, filter: filter.0 }
     }
@@ -343,13 +305,12 @@ fn read_founder(table: &mut Table<'_>) -> Option<(u64, Founder)> {
 }
 
 impl Config {
-    /// What works, and probably is not what was meant, for as long as the node runs. Without certificates, which change
-    /// meanwhile.
+    /// Warnings that hold while the node runs. Certificates are left out, because they can be replaced.
     pub(crate) fn warnings(&self) -> Vec<String> {
         rules::warnings(self)
     }
 
-    /// What replication needs of it, without certificates: [`crate::tls::Tls::peers`] has them.
+    /// The replication options without certificates, which [`crate::tls::Tls::peers`] supplies.
     pub fn replication(&self) -> Options {
         let door = self.network.peer.clone();
         let founder = |founder: &Founder| meridian_replication::Founder {

@@ -5,39 +5,41 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser as _};
 use futures::future::BoxFuture;
-use meridian::auth::token;
 use meridian::backup;
-use meridian::commands::{audit, bench, bundle, cert, dev, doctor, init, interface, recover, restore};
+use meridian::commands::{audit, bench, bundle, cert, dev, doctor, init, interface, recover, restore, token};
 use meridian::config::{self, Invalid, Loaded, Log, LogFormat, Sources};
 use meridian::observability::telemetry;
 use meridian::server::{self, Process};
-use meridian_ctl::{Global, OutputFormat};
+use meridian_ctl::OutputFormat;
+use meridian_ctl::exit::{FAILED, USAGE};
 use tokio::runtime::Runtime;
 
 mod cli;
 mod manual;
 
-/// A node allocates small things all the time; in glibc's allocator a busy one spent a sixth of its processor time.
+/// A busy node spends a sixth of its processor time in glibc's allocator, because it allocates many small
+/// objects.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 use cli::{CheckConfig, Cli, Command, Doctor, Edge, Restore, Serve};
 
-/// Something failed that may work another time.
-const FAILED: u8 = 1;
-/// The command line or the configuration is wrong, be it that the cluster does not take this node: another time is no
-/// better. As clap has it.
-const USAGE: u8 = 2;
-
 fn main() -> ExitCode {
-    let Cli { global, command } = Cli::parse();
-    run(global, command).unwrap_or_else(|error| {
+    let result = match manual::requested_topic() {
+        Some(topic) => show_topic(&topic),
+        None => run(Cli::parse()),
+    };
+    result.unwrap_or_else(|error| {
+        if let Some(invalid) = error.downcast_ref::<Invalid>() {
+            invalid.problems.iter().for_each(|problem| complain(&problem.to_string()));
+            return USAGE.into();
+        }
         complain(&format!("{error:#}"));
         FAILED.into()
     })
 }
 
-fn run(global: Global, command: Command) -> Ended {
+fn run(Cli { global, command }: Cli) -> Ended {
     let as_json = global.output == OutputFormat::Json;
     match command {
         Command::Serve(args) => return run_node(args),
@@ -53,7 +55,7 @@ fn run(global: Global, command: Command) -> Ended {
         Command::Dev(args) => block_on(dev::run(args, global.output))??,
         Command::Bench(command) => block_on(bench::run(global, command))??,
         Command::Man { directory } => manual::write_pages(&directory)?,
-        Command::Token => show_token(as_json)?,
+        Command::Token => print(&token::run(as_json)?)?,
         Command::Init(args) => print(&init::run(args, as_json)?)?,
         Command::Cert(command) => print(&cert::run(command, as_json)?)?,
         Command::Bundle(command) => print(&bundle::run(command, as_json)?)?,
@@ -69,8 +71,8 @@ fn run(global: Global, command: Command) -> Ended {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Runs a command that talks to others. It comes boxed, because an `async fn` is compiled where it is awaited: the binary
-/// would compile all commands once more.
+/// Takes a boxed future, because an `async fn` is compiled where it is awaited, and the binary would compile
+/// every command again.
 fn block_on<T>(command: BoxFuture<'_, T>) -> io::Result<T> {
     Ok(Runtime::new()?.block_on(command))
 }
@@ -94,19 +96,13 @@ fn run_edge(args: Edge, as_json: bool) -> Ended {
     run_process(loaded, |edge| &edge.common.log, |edge| server::edge::process(edge, until_stdin_closes))
 }
 
-/// What runs until it is stopped.
+/// Runs a node or an edge until it stops.
 fn run_process<C>(
     loaded: Result<Loaded<C>, Invalid>,
     log: fn(&C) -> &Log,
     process: impl FnOnce(C) -> Process,
 ) -> Ended {
-    let loaded = match loaded {
-        Ok(loaded) => loaded,
-        Err(invalid) => {
-            invalid.problems.iter().for_each(|problem| complain(&problem.to_string()));
-            return Ok(USAGE.into());
-        }
-    };
+    let loaded = loaded?;
     telemetry::start(log(&loaded.config));
     for warning in &loaded.warnings {
         tracing::warn!("{warning}");
@@ -114,14 +110,14 @@ fn run_process<C>(
     let log_format = log(&loaded.config).format;
     let runtime = server::runtime()?;
     let served = runtime.block_on(process(loaded.config));
-    // What was left behind goes with the process.
+    // Does not wait for leftover tasks, because the process is about to exit.
     runtime.shutdown_background();
     let Err(error) = served else { return Ok(ExitCode::SUCCESS) };
     match log_format {
         LogFormat::Text => complain(&format!("{error:#}")),
         LogFormat::Json => tracing::error!("{error:#}"),
     }
-    // Whoever supervises the process must not start a node again that the others do not want.
+    // Exit code 2 tells the supervisor not to restart a node that the cluster rejects.
     Ok(if error.is::<server::Unwelcome>() { USAGE } else { FAILED }.into())
 }
 
@@ -131,39 +127,31 @@ fn check(args: CheckConfig, as_json: bool) -> Ended {
 
 fn checked<C>(loaded: &Result<Loaded<C>, Invalid>, as_json: bool) -> Ended {
     match (loaded, as_json) {
-        (Err(invalid), false) => invalid.problems.iter().for_each(|problem| complain(&problem.to_string())),
+        (Err(invalid), false) => return Err(invalid.clone().into()),
         _ => print(&config::explain(loaded, as_json))?,
     }
     Ok(if loaded.is_ok() { ExitCode::SUCCESS } else { USAGE.into() })
 }
 
 fn restored(args: Restore) -> Ended {
-    let loaded = match config::load(Sources::of_process(args.config, args.overrides.set)) {
-        Ok(loaded) => loaded,
-        Err(invalid) => {
-            invalid.problems.iter().for_each(|problem| complain(&problem.to_string()));
-            return Ok(USAGE.into());
-        }
-    };
+    let loaded = config::load(Sources::of_process(args.config, args.overrides.set))?;
     print(&block_on(restore::run(args.source, &loaded.config))??)?;
     Ok(ExitCode::SUCCESS)
 }
 
-fn show_token(as_json: bool) -> io::Result<()> {
-    let token = token::generate()?;
-    let hash = token::hash(&token);
-    let shown = if as_json {
-        serde_json::json!({ "token": token, "sha256": hash }).to_string()
-    } else {
-        format!(
-            "token   {token}\nsha256  {hash}\n\nPut the hash into auth.operator_token_sha256 of every node, and keep the \
-             token: it is stored nowhere."
-        )
-    };
-    print(&shown)
+fn show_topic(topic: &str) -> Ended {
+    match manual::page(topic) {
+        Some(text) => print(text.trim_end())?,
+        None if topic == "topics" => print(&manual::topics())?,
+        None => {
+            complain(&format!("{topic:?} is neither a command nor a topic\n\n{}", manual::topics()));
+            return Ok(USAGE.into());
+        }
+    }
+    Ok(ExitCode::SUCCESS)
 }
 
-/// A result, on stdout. Who reads only its beginning has read enough.
+/// Ignores a broken pipe, because a consumer such as `head` has read enough.
 fn print(text: &str) -> io::Result<()> {
     match writeln!(io::stdout(), "{text}") {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
@@ -171,7 +159,7 @@ fn print(text: &str) -> io::Result<()> {
     }
 }
 
-/// If stderr is closed too, the exit code has to do.
+/// If stderr is closed, only the exit code reports the error.
 fn complain(problem: &str) {
     let _ = writeln!(io::stderr(), "error: {problem}");
 }

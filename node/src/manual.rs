@@ -1,4 +1,4 @@
-//! The command line as shells and `man` want to know it. All of it comes from its definition.
+//! Built-in documentation: help topics, man pages, shell completions and the version text.
 
 use std::io;
 use std::path::Path;
@@ -10,8 +10,45 @@ use meridian_proto::formats;
 
 use crate::cli::Cli;
 
-/// What `--version` says: the release, the commit that it is built from, and the versions of what it writes, which are the
-/// columns of the table in `docs/operations/upgrading.md`.
+/// The file name and text of each operations page and runbook, embedded by `build.rs`.
+const PAGES: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/pages.rs"));
+
+/// Returns the argument of `meridian help TOPIC`, unless it names a command.
+///
+/// Runs before clap, because replacing clap's `help` would also remove it from every subcommand.
+pub(crate) fn requested_topic() -> Option<String> {
+    let [_, command, topic] = Vec::from_iter(std::env::args_os()).try_into().ok()?;
+    let is_topic = command == "help" && topic != "help" && Cli::command().find_subcommand(&topic).is_none();
+    is_topic.then(|| topic.to_string_lossy().into_owned())
+}
+
+/// Finds a page by its name, or by a link such as `docs/operations/doctor.md#disk`.
+pub(crate) fn page(topic: &str) -> Option<&'static str> {
+    let (path, anchor) = topic.split_once('#').unwrap_or((topic, ""));
+    let file = Path::new(path).with_extension("md");
+    let file = file.file_name()?;
+    let (_, text) = PAGES.iter().find(|(name, _)| file.eq_ignore_ascii_case(name))?;
+    // A node of another version may link to a section that this version lacks.
+    Some(section(text, anchor).unwrap_or(text))
+}
+
+/// Returns the text from the heading with this anchor to the next second-level heading.
+fn section<'a>(page: &'a str, anchor: &str) -> Option<&'a str> {
+    let letters = |text: &str| text.replace(|c: char| !c.is_alphanumeric(), "").to_lowercase();
+    let mut sections = page.match_indices("\n##").map(|(start, _)| &page[start + 1..]);
+    sections.find(|text| text.lines().next().map(letters) == Some(letters(anchor)))?.split("\n## ").next()
+}
+
+pub(crate) fn topics() -> String {
+    let mut list = "Topics for `meridian help TOPIC`:".to_owned();
+    for (name, text) in PAGES {
+        let title = text.lines().next().unwrap_or_default().trim_start_matches(['#', ' ']);
+        list += &format!("\n  {name:32}  {title}");
+    }
+    list
+}
+
+/// The text of `--version`. The format versions are the columns in `docs/operations/upgrading.md`.
 pub(crate) fn version() -> &'static str {
     static VERSION: LazyLock<String> = LazyLock::new(|| {
         format!(
@@ -28,14 +65,13 @@ pub(crate) fn version() -> &'static str {
     &VERSION
 }
 
-/// A script that completes `meridian` in this shell.
 pub(crate) fn completions(shell: Shell) -> String {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), "meridian", &mut script);
     String::from_utf8(script).expect("a script is text, as the help in it is")
 }
 
-/// Writes `meridian.1` and `meridian-COMMAND.1` for each command, replacing those that are there.
+/// Writes `meridian.1`, and `meridian-COMMAND.1` for each command.
 pub(crate) fn write_pages(directory: &Path) -> io::Result<()> {
     clap_mangen::generate_to(Cli::command(), directory)
 }
@@ -48,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_shell_completes_commands_of_all_crates() {
+    fn completions_include_commands_of_all_crates() {
         for shell in Shell::value_variants() {
             let script = completions(*shell);
             assert!(script.contains("check-config") && script.contains("rollback"), "{shell}");
@@ -57,14 +93,14 @@ mod tests {
 
     /// Programs read the first line.
     #[test]
-    fn the_version_begins_with_the_release() {
+    fn version_starts_with_release() {
         let version = Cli::command().render_long_version();
         let release = concat!("meridian ", env!("CARGO_PKG_VERSION"), "\ncommit ");
         assert!(version.starts_with(release) && version.contains("state 1"), "{version}");
     }
 
     #[test]
-    fn each_command_has_a_page() {
+    fn man_pages_cover_visible_commands() {
         let directory = tempfile::tempdir().unwrap();
         write_pages(directory.path()).unwrap();
         let page = |name: &str| std::fs::read_to_string(directory.path().join(name)).unwrap();

@@ -1,11 +1,9 @@
-//! TLS of this node: what its listeners and its connections to other nodes speak with, and how that is renewed.
+//! TLS for the listeners and peer connections of a node, with certificate reloading.
 //!
-//! Certificates are looked at again every few seconds. What was replaced on disk holds for new connections; those that
-//! are open stay, and nothing is restarted. Files that cannot be used change nothing: the node goes on with what it
-//! has, says so in the log, and counts it.
+//! A certificate that is replaced on disk applies to new connections within seconds. If the new files are
+//! unusable, the node keeps the current certificate, and logs and counts the failure.
 //!
-//! A certificate that has expired does not keep a node from starting: it serves whoever still talks to it, and warns.
-//! Everything else that is wrong with the files does, `meridian check-config` included.
+//! At startup an expired certificate is only a warning. Any other problem with the files is an error.
 
 use std::fmt;
 use std::sync::Arc;
@@ -33,7 +31,7 @@ use material::{Facts, Peers, Server};
 pub use metrics::Metrics;
 use reload::{Fingerprint, Part, Watched};
 
-/// What one listener speaks with. Cheap to clone; all clones see a renewal.
+/// The TLS configuration of one listener. All clones see a reload.
 #[derive(Clone)]
 pub struct ServerTls {
     config: Arc<ArcSwap<ServerConfig>>,
@@ -44,7 +42,6 @@ impl ServerTls {
         Self { config: Arc::new(ArcSwap::from_pointee(config)) }
     }
 
-    /// For the next handshake. Never waits.
     pub fn current(&self) -> Arc<ServerConfig> {
         self.config.load_full()
     }
@@ -56,7 +53,6 @@ impl fmt::Debug for ServerTls {
     }
 }
 
-/// The TLS of one node, as far as its configuration asks for it.
 #[derive(Clone, Debug)]
 pub struct Tls {
     listeners: Option<Listeners>,
@@ -65,7 +61,7 @@ pub struct Tls {
     watched: Vec<Watched>,
 }
 
-/// Of the listeners that share one certificate.
+/// The listeners that share the public certificate.
 #[derive(Clone, Debug)]
 struct Listeners {
     grpc: ServerTls,
@@ -88,8 +84,10 @@ impl Listeners {
     }
 }
 
-/// gRPC, HTTP, admin. Whoever asks for health has no certificate of ours; and a browser that shows the console must not keep
-/// a connection that others wait for, as it would over HTTP/2.
+/// Returns the configurations for gRPC, HTTP and admin.
+///
+/// The admin listener asks for no client certificate, because health probes have none. It offers only
+/// HTTP/1.1, because an HTTP/2 browser would hold one of its few connections.
 fn configs(server: &Server) -> Result<[ServerConfig; 3], rustls::Error> {
     const BOTH: [&[u8]; 2] = [b"h2", b"http/1.1"];
     Ok([server.config(&BOTH[..1], true)?, server.config(&BOTH, true)?, server.config(&BOTH[1..], false)?])
@@ -109,14 +107,13 @@ pub fn open(config: &Config) -> Result<Tls, Wrong> {
     Ok(tls)
 }
 
-/// This node, as its certificate for the others names it.
 fn own_name(config: &Config) -> String {
     peer_name(config.cluster_id.as_str(), config.node_id)
 }
 
 impl Tls {
     fn open_listeners(&mut self, files: &config::Tls, now: UnixTime) -> Result<(), Wrong> {
-        // Before they are read: what is replaced meanwhile is then seen as new.
+        // Fingerprint first, so that a file replaced during the read counts as changed.
         let seen = Fingerprint::of(&Server::files(files));
         let server = Server::read(files, now)?;
         let listeners = Listeners::new(&server).map_err(|error| unusable(&Server::files(files), &error))?;
@@ -135,29 +132,26 @@ impl Tls {
         Ok(())
     }
 
-    /// Of the gRPC listener, if it speaks TLS.
     pub fn grpc(&self) -> Option<ServerTls> {
         self.listeners.as_ref().map(|listeners| listeners.grpc.clone())
     }
 
-    /// Of the HTTP listener, if it speaks TLS.
     pub fn http(&self) -> Option<ServerTls> {
         self.listeners.as_ref().map(|listeners| listeners.http.clone())
     }
 
-    /// Of the listener for health and metrics, which speaks TLS only beyond this machine.
+    /// The admin listener uses TLS only if it is not on loopback.
     pub fn admin(&self) -> Option<ServerTls> {
         let far = self.listeners.as_ref().filter(|_| self.admin_is_far);
         far.map(|listeners| listeners.admin.clone())
     }
 
-    /// Between this node and the others.
     pub fn peers(&self) -> Option<PeerTls> {
         self.peers.clone()
     }
 }
 
-/// What is wrong with the files of a configuration, and what will be or is seldom meant. Uses none of them.
+/// Checks the certificate files of a configuration, and returns errors and warnings.
 pub(crate) fn examine(config: &Config) -> (Vec<Wrong>, Vec<String>) {
     let now = UnixTime::now();
     let name = own_name(config);
@@ -173,7 +167,7 @@ pub(crate) fn examine(config: &Config) -> (Vec<Wrong>, Vec<String>) {
     (wrong, warnings)
 }
 
-/// When the certificates in the files of a configuration expire. Leaves out what cannot be read.
+/// Returns the expiry of each readable certificate file.
 pub(crate) fn certificates(config: &Config) -> Vec<Certificate> {
     let now = UnixTime::now();
     let server = config.tls.as_ref().and_then(|files| Server::read(files, now).ok());
@@ -194,7 +188,7 @@ fn told(facts: Facts, now: UnixTime) -> Vec<String> {
     untimely.chain(ending).chain(facts.warnings).collect()
 }
 
-/// The files fit, and rustls refuses them all the same.
+/// The error for files that pass our checks and that rustls still refuses.
 fn unusable(files: &[files::File], error: &dyn fmt::Display) -> Wrong {
     files[0].wrong(format!("cannot be used: {error}"))
 }

@@ -1,4 +1,4 @@
-//! `meridian backup`: what an operator takes by hand.
+//! `meridian backup`: takes or verifies one backup.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -11,35 +11,33 @@ use meridian_replication::offline::recovery::Archive;
 use serde_json::json;
 use tempfile::NamedTempFile;
 
-use super::{Target, keep, temporary_file, verified};
+use crate::backup::{Target, store, temporary_file, verified};
 
-/// `meridian backup`.
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub struct Backup {
     #[command(subcommand)]
     verify: Option<BackupCommand>,
 
-    /// Where it goes: a path, file:///path, or s3://bucket/key with credentials from AWS_… in the environment
+    /// Destination: a path, file:///path, or s3://bucket/key with credentials from the AWS_… variables
     #[arg(value_name = "FILE|URL", required = true)]
     target: Option<String>,
 
-    /// Replace what is there
+    /// Replace an existing backup
     #[arg(long)]
     overwrite: bool,
 }
 
 #[derive(Debug, Subcommand)]
 enum BackupCommand {
-    /// Read a backup to its end and say what is in it, or what is wrong with it
+    /// Read a whole backup and report its content or its damage
     Verify {
-        /// Where it is
+        /// The backup
         #[arg(value_name = "FILE|URL")]
         target: String,
     },
 }
 
-/// Runs it; the answer is what to print.
 pub fn run(global: Global, command: Backup) -> BoxFuture<'static, anyhow::Result<String>> {
     Box::pin(execute(global, command))
 }
@@ -57,13 +55,11 @@ async fn execute(global: Global, command: Backup) -> anyhow::Result<String> {
         "{target} exists: choose another name, or say --overwrite"
     );
     let received = receive(global, &spool(&target)).await?;
-    let local = Target::file(&received.path().to_string_lossy())?;
-    let (archive, _) = verified(&local, Path::new("")).await?;
-    keep(received.path(), &target).await?;
+    let archive = store(received.path(), &target).await?;
     Ok(shown("backed up", &archive, &target, as_json))
 }
 
-/// Beside the place of a local backup, where there must be room for it anyway.
+/// Prefers the directory of a local backup, because it must have room for the file anyway.
 fn spool(target: &Target) -> PathBuf {
     let beside = target.local().and_then(|path| path.parent().map(Path::to_owned));
     beside.unwrap_or_else(std::env::temp_dir)
@@ -71,7 +67,6 @@ fn spool(target: &Target) -> PathBuf {
 
 const NOT_SENT: &str = "the cluster sent no backup";
 
-/// What a node sends, as it announced it.
 async fn receive(global: Global, spool: &Path) -> anyhow::Result<NamedTempFile> {
     let client = global.client().context(NOT_SENT)?;
     let mut file = temporary_file(spool)?;

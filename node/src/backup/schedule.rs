@@ -1,9 +1,8 @@
-//! Backups that take themselves: by the leader, at an interval, the last few of them kept.
+//! Scheduled backups.
 //!
-//! Every node runs this and only the one that leads does anything, so there is one backup at a time but for the moments
-//! in which leadership changes; and a new leader waits until the last one is an interval old. No node takes more than one
-//! an interval, whatever its clock says: a clock that jumps costs a backup too many, and not the history. A backup that
-//! fails is counted, told in the log and tried again at the next turn. Nothing is removed before a newer one is verified.
+//! Every node runs this task, and only the leader acts. A new leader waits until the newest backup is one
+//! interval old. No node takes more than one backup per interval of monotonic time, so a clock jump cannot
+//! rotate the history away. Old backups are removed only after a new one is verified.
 
 use std::env::temp_dir;
 use std::io;
@@ -19,15 +18,13 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::kept::Kept;
-use super::{Target, keep, verified};
+use super::{Target, blocking, store};
 use crate::config;
 use crate::observability::telemetry::with_causes;
 
-/// How often it is looked whether a backup is due, at most: nodes that lead alternately must not each wait a whole
-/// interval.
+/// Shorter than most backup intervals, so that frequent leader changes do not postpone a backup.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What is known of the backups this node took.
 #[derive(Clone, Debug, Default)]
 pub struct Metrics {
     last_success: Gauge,
@@ -36,7 +33,6 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// Makes them, and shows them under `meridian_backup_…`.
     pub fn register(registry: &mut Registry) -> Self {
         let metrics = Self::default();
         registry.register_with_unit(
@@ -60,7 +56,7 @@ impl Metrics {
     }
 }
 
-/// Runs until `stopping`. A place that cannot be used is tried again at each turn: it may be mended from outside.
+/// Runs until `stopping`. A failed backup is logged, counted and retried after up to one interval.
 pub async fn run(handle: Handle, config: config::Backup, metrics: Metrics, stopping: CancellationToken) {
     let turns = async {
         let mut last = None;
@@ -83,7 +79,6 @@ pub async fn run(handle: Handle, config: config::Backup, metrics: Metrics, stopp
                 Err(error) => {
                     tracing::error!(error = with_causes(&*error), "no backup was taken");
                     metrics.failures.inc();
-                    // What failed is not tried again at once.
                     sleep(jittered(config.interval)).await;
                 }
             }
@@ -92,12 +87,9 @@ pub async fn run(handle: Handle, config: config::Backup, metrics: Metrics, stopp
     let _: Option<()> = stopping.run_until_cancelled(turns).await;
 }
 
-/// Half of it to all of it: nodes that started together do not look together.
+/// Returns 50 to 100 % of `time`, so that nodes that start together do not poll together.
 fn jittered(time: Duration) -> Duration {
-    let mut random = [0; 4];
-    // Without randomness they do look together, and that is all.
-    let _ = getrandom::fill(&mut random);
-    time.mul_f64(0.5 + f64::from(u32::from_be_bytes(random)) / f64::from(u32::MAX) / 2.0)
+    time.mul_f64(0.5 + fastrand::f64() / 2.0)
 }
 
 struct Taken {
@@ -106,7 +98,7 @@ struct Taken {
     size_bytes: u64,
 }
 
-/// `last` is when this process began the last one that it wrote, by a clock that nobody sets.
+/// `last` is the start of this process's last successful backup.
 async fn take_if_due(
     handle: &Handle,
     config: &config::Backup,
@@ -128,8 +120,7 @@ async fn take_if_due(
     let file = local_copy(export.file).await?;
     let written = Kept::new(cluster_id, at_ms, revision);
     let target = place.child(&written.name())?;
-    verified(&Target::file(&file.path().to_string_lossy())?, &temp_dir()).await?;
-    keep(file.path(), &target).await?;
+    store(file.path(), &target).await?;
     *last = Some(began);
 
     let kept = Kept::among(&place.names().await?, cluster_id);
@@ -139,19 +130,10 @@ async fn take_if_due(
     Ok(Some(Taken { place: target.to_string(), at_ms, size_bytes }))
 }
 
-/// The exported file has no name of its own that would last.
+/// Verification needs a path, which the exported file does not keep.
 async fn local_copy(mut from: std::fs::File) -> anyhow::Result<NamedTempFile> {
-    let copied = tokio::task::spawn_blocking(move || -> io::Result<NamedTempFile> {
-        let mut to = NamedTempFile::new()?;
-        io::copy(&mut from, &mut to)?;
-        Ok(to)
-    });
-    match copied.await {
-        Ok(copied) => {
-            copied.with_context(|| format!("cannot write a temporary file in {}", temp_dir().display()))
-        }
-        Err(panicked) => std::panic::resume_unwind(panicked.into_panic()),
-    }
+    let copy = move || NamedTempFile::new().and_then(|mut to| io::copy(&mut from, &mut to).map(|_| to));
+    blocking(copy).await.with_context(|| format!("cannot write a temporary file in {}", temp_dir().display()))
 }
 
 fn now_ms() -> u64 {

@@ -1,7 +1,7 @@
-//! Where a backup is: a local file or an object, behind one interface.
+//! The location of a backup: a local file or an S3 object.
 //!
-//! Both appear whole or not at all under their name: a local file is written beside its place, synced and renamed; an
-//! object is there once its upload is completed.
+//! Both appear atomically. A local file is synced and renamed, and an object exists once its upload
+//! completes.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -19,10 +19,10 @@ use object_store::{ObjectStore, ObjectStoreExt as _};
 use sha2::{Digest as _, Sha256};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-/// Read and sent at once, and the size of an upload's parts: stores take no smaller ones than 5 MB.
+/// The part size of a multipart upload. Object stores require at least 5 MB.
 const PIECE_BYTES: usize = 8 << 20;
 
-/// A place for one backup, or for several ([`Target::child`]).
+/// One backup, or a directory of backups (see [`Target::child`]).
 #[derive(Clone, Debug)]
 pub struct Target {
     store: Arc<dyn ObjectStore>,
@@ -32,8 +32,8 @@ pub struct Target {
 }
 
 impl Target {
-    /// A file: a path, `file:///path`, or `s3://bucket/key`. Credentials and the like come from the environment, as for
-    /// other tools: `AWS_ACCESS_KEY_ID`, `AWS_REGION`, `AWS_ENDPOINT`, `AWS_ALLOW_HTTP`, ….
+    /// Parses a path, `file:///path` or `s3://bucket/key`. S3 settings come from the usual variables, such as
+    /// `AWS_ACCESS_KEY_ID`, `AWS_REGION`, `AWS_ENDPOINT` and `AWS_ALLOW_HTTP`.
     pub fn file(text: &str) -> anyhow::Result<Self> {
         match scheme(text) {
             None => {
@@ -47,7 +47,7 @@ impl Target {
         }
     }
 
-    /// A place for many: a directory that exists, or a prefix of names in a bucket.
+    /// Parses an existing directory, or a prefix in a bucket.
     pub fn place(text: &str) -> anyhow::Result<Self> {
         match scheme(text) {
             None => Self::directory(Path::new(text.strip_prefix("file://").unwrap_or(text)), text),
@@ -74,15 +74,15 @@ impl Target {
         };
         let path =
             object_store::path::Path::parse(key.trim_end_matches('/')).ok().with_context(|| unknown(text))?;
-        // The store then refuses a part that was changed on its way.
+        // With a checksum, the store refuses a part that was corrupted in transit.
         let builder = AmazonS3Builder::from_env().with_url(text).with_checksum_algorithm(Checksum::SHA256);
         let store = builder.build().with_context(|| format!("cannot use {text}"))?;
         Ok(Self { store: Arc::new(store), path, local: None, shown: text.trim_end_matches('/').to_owned() })
     }
 
-    /// A file of exactly this name here, or an error if the store cannot keep that name.
+    /// The file with this name in the directory. Fails if the store would alter the name.
     pub fn child(&self, name: &str) -> anyhow::Result<Self> {
-        // Parsed, for a name that is merely converted has `#`, `~` and others percent-encoded.
+        // `PathPart::from` would percent-encode `#`, `~` and other characters.
         let part = PathPart::parse(name).ok();
         let part = part.filter(|part| self.local.is_none() || is_kept_as_written(part)).with_context(|| {
             format!("no backup can be kept under the name {name:?}: choose one of letters, digits, dots, dashes and underscores")
@@ -95,7 +95,6 @@ impl Target {
         })
     }
 
-    /// Where it is, if it is a local file.
     pub fn local(&self) -> Option<PathBuf> {
         self.local.clone()
     }
@@ -108,7 +107,7 @@ impl Target {
         }
     }
 
-    /// Writes it, whole or not at all, and answers the SHA-256 of what was sent.
+    /// Uploads a file atomically, and returns the SHA-256 of the bytes sent.
     pub(super) async fn put(&self, from: &Path) -> anyhow::Result<[u8; 32]> {
         let file = tokio::fs::File::open(from).await;
         let mut file = file.with_context(|| format!("cannot open {}", from.display()))?;
@@ -122,7 +121,7 @@ impl Target {
             }
             hash.update(&piece);
             if let Err(error) = writer.put(Bytes::from(piece)).await {
-                // Parts of it may stay in the store until its own rules remove them, if this fails too.
+                // If the abort fails too, the parts stay until the bucket's lifecycle rules remove them.
                 let _ = writer.abort().await;
                 return Err(error).with_context(|| format!("cannot write {self}"));
             }
@@ -131,7 +130,7 @@ impl Target {
         Ok(hash.finalize().into())
     }
 
-    /// The SHA-256 of what the store gives back.
+    /// Reads the stored backup and returns its SHA-256.
     pub(super) async fn digest(&self) -> anyhow::Result<[u8; 32]> {
         let mut hash = Sha256::new();
         let mut pieces = self.read().await?;
@@ -156,7 +155,7 @@ impl Target {
         Ok(found.into_stream())
     }
 
-    /// The names of the files here.
+    /// Lists the files directly in this directory.
     pub(super) async fn names(&self) -> anyhow::Result<Vec<String>> {
         let found: Vec<_> = self
             .store
@@ -191,8 +190,7 @@ fn scheme(text: &str) -> Option<&str> {
     text.split_once("://").map(|(scheme, _)| scheme).filter(|scheme| *scheme != "file")
 }
 
-/// The local store keeps some names for itself and reads others as a drive: `backup#1`, `C|`. Asking it is surer than
-/// knowing them.
+/// The local store reserves names like `backup#1`, and reads names like `C|` as a drive.
 fn is_kept_as_written(name: &PathPart<'_>) -> bool {
     let path = object_store::path::Path::ROOT.join(name.clone());
     let kept = LocalFileSystem::new().path_to_filesystem(&path);
@@ -205,7 +203,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_local_file_is_where_it_is_said_to_be() {
+    async fn backup_target_keeps_special_characters_in_names() {
         let dir = tempfile::tempdir().unwrap();
         let from = dir.path().join("from");
         std::fs::write(&from, "backup").unwrap();
@@ -233,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_the_store_cannot_keep_is_refused_before_anything_is_written() {
+    fn backup_target_refuses_reserved_names() {
         let dir = tempfile::tempdir().unwrap();
         for name in ["backup#1", "#22", "C|", "a\nb", "a\u{7f}"] {
             let refused = Target::file(dir.path().join(name).to_str().unwrap());

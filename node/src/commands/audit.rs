@@ -1,7 +1,6 @@
-//! `meridian audit`: reads the record of who did what, and checks that nobody changed it.
+//! `meridian audit`: reads and verifies the audit log.
 //!
-//! Most of it is asked of the cluster, like every operator's command; a stopped node's directory is read here, which is
-//! why it is not with them.
+//! This command is not in `meridian-ctl`, because it also reads the data directory of a stopped node.
 
 mod tail;
 mod verify;
@@ -16,35 +15,32 @@ use meridian_client::Error;
 use meridian_ctl::{Global, OutputFormat, exit};
 use meridian_replication::offline::{audit, recovery};
 
-/// `meridian audit`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Show the newest records, oldest first
     Tail(Tail),
-    /// Check that the records are as they were written, on the disk of every node
+    /// Verify the audit log on the disk of every node
     ///
-    /// Each node reads its records from its disk again and checks their chain of hashes; the chains must be the same on all
-    /// nodes. Exits with 10 if a record was changed, and with 7 if a node could not be asked.
+    /// Each node rereads its records and checks their hash chain. The chains must be equal on all nodes.
+    /// Exits with 10 if a record was changed, and with 7 if a node could not be checked.
     Verify(Verify),
 }
 
-/// `meridian audit tail`.
 #[derive(Debug, Args)]
 pub struct Tail {
-    /// How many
+    /// Number of records
     #[arg(long, default_value_t = 20, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000))]
     limit: u32,
 
-    /// Go on with what comes, until interrupted
+    /// Keep printing new records until interrupted
     #[arg(long, short)]
     follow: bool,
 
-    /// Only what concerns this project
+    /// Show only the records of this project
     #[arg(long, value_name = "PROJECT")]
     project: Option<String>,
 }
 
-/// `meridian audit verify`.
 #[derive(Debug, Args)]
 pub struct Verify {
     /// Check the data directory of a stopped node instead: its catalog and its newest snapshot. Needs room for a copy of
@@ -53,11 +49,8 @@ pub struct Verify {
     data_dir: Option<PathBuf>,
 }
 
-/// Why a command ended other than with its result.
 enum End {
-    /// What the cluster says.
     Cluster(Error),
-    /// Nobody reads the result any more, or it cannot be written.
     Output(io::Error),
 }
 
@@ -73,10 +66,7 @@ impl From<io::Error> for End {
     }
 }
 
-/// Runs it and prints what it brings. The answer is one of [`meridian_ctl::exit`].
-///
-/// # Errors
-/// If results cannot be written.
+/// Prints the result and returns a code of [`meridian_ctl::exit`]. Fails only if output cannot be written.
 pub fn run(global: Global, command: Command) -> BoxFuture<'static, io::Result<ExitCode>> {
     Box::pin(execute(global, command))
 }
@@ -91,7 +81,7 @@ async fn execute(global: Global, command: Command) -> io::Result<ExitCode> {
     match ended {
         Ok(code) => Ok(code.into()),
         Err(End::Cluster(error)) => Ok(meridian_ctl::tell(error, format)),
-        // Who reads only the beginning has read enough.
+        // A consumer such as `head` has read enough.
         Err(End::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(ExitCode::SUCCESS),
         Err(End::Output(error)) => Err(error),
     }

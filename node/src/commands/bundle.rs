@@ -1,6 +1,6 @@
-//! `meridian bundle`: keys for signed configs, and whether a file is what a cluster signed.
+//! `meridian bundle`: manages signing keys and verifies signed configs.
 //!
-//! What a bundle is, and what makes it good, is in [`meridian_client::bundle`]: applications open theirs with the same code.
+//! [`meridian_client::bundle`] defines the format, and applications verify bundles with the same code.
 
 use std::fs::OpenOptions;
 use std::io::{self, Write as _};
@@ -21,14 +21,13 @@ mod signing;
 
 pub use signing::Signing;
 
-/// `meridian bundle …`
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Show the public key of a signing key, or make a new one
+    /// Print the public key of a signing key, or generate a new key
     ///
-    /// Nodes sign with the key that `bundle.key_file` names in their configuration: the same on all of them. Whoever opens a
-    /// bundle needs the public key, which is no secret. To exchange a key, give them the new public key beside the old one, then
-    /// put the new file in the place of the old one.
+    /// All nodes sign with the key in `bundle.key_file`. Applications verify bundles with the public key,
+    /// which is not secret. To rotate, give applications the new public key in addition to the old one, then
+    /// replace the file.
     #[command(after_help = "Examples:\n  \
         meridian bundle key /etc/meridian/bundle-key.pem --new\n  \
         meridian bundle key /etc/meridian/bundle-key.pem")]
@@ -36,14 +35,14 @@ pub enum Command {
         /// The private key, in PEM
         #[arg(value_name = "FILE")]
         file: PathBuf,
-        /// Make it; never over one that is there
+        /// Generate the key; an existing file is never overwritten
         #[arg(long)]
         new: bool,
     },
 
-    /// Say whose config a bundle holds, if it is what a cluster signed
+    /// Verify a bundle's signature and describe its config
     ///
-    /// Asks no node. The config itself is all but the first three lines: `tail -n +4 FILE`.
+    /// Needs no node. The config follows the first three lines: `tail -n +4 FILE`.
     #[command(after_help = "Example:\n  \
         curl -f -H \"authorization: Bearer $KEY\" -o shop.bundle http://node:7402/v1/projects/shop/environments/live/bundle\n  \
         meridian bundle verify shop.bundle --key ed25519:… --max-age 7d\n\n\
@@ -52,16 +51,15 @@ pub enum Command {
         /// The bundle
         #[arg(value_name = "FILE")]
         file: PathBuf,
-        /// A public key that counts; once for each
+        /// A trusted public key; repeat for each
         #[arg(long = "key", value_name = "ED25519:…", required = true)]
         keys: Vec<PublicKey>,
-        /// Refuse what a cluster said longer ago, by this machine's clock: 12h, 7d, 4w
+        /// Refuse a bundle that is older than this by the local clock: 12h, 7d, 4w
         #[arg(long, value_name = "TIME", value_parser = meridian_ctl::up_to_ten_years)]
         max_age: Option<Duration>,
     },
 }
 
-/// Does it; the answer is what to print.
 pub fn run(command: Command, as_json: bool) -> anyhow::Result<String> {
     match command {
         Command::Key { file, new } => {
@@ -78,7 +76,7 @@ pub fn run(command: Command, as_json: bool) -> anyhow::Result<String> {
             let age = now.saturating_sub(Duration::from_millis(bundle.config.freshness.fresh_as_of_ms));
             ensure!(
                 max_age.is_none_or(|max_age| age <= max_age),
-                "{} is too old: it says what was so {} ago",
+                "{} is too old: it was current {} ago",
                 file.display(),
                 about(age.as_secs())
             );
@@ -95,7 +93,7 @@ fn make(path: &Path) -> anyhow::Result<()> {
             file.sync_all()
         });
     match written {
-        // Nodes may sign with it.
+        // Nodes may be signing with the existing key.
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
             bail!(
                 "{} is there already: name another file, or leave --new out to see its public key",

@@ -1,8 +1,8 @@
-//! `meridian cert dev`: a certificate authority for one cluster, and what it signs for nodes and clients.
+//! `meridian cert dev`: creates a certificate authority (CA) for one cluster, and certificates for its nodes
+//! and clients.
 //!
-//! For trying things out and for tests, and for clusters whose operator has no authority of their own; `meridian init`
-//! makes the same. Nothing that exists is overwritten unless a renewal was asked for, and then the authority stays, so
-//! that nodes with old and with new certificates trust each other all the while.
+//! Only a renewal overwrites files. It keeps the CA, so that nodes with old and new certificates trust each
+//! other.
 
 use std::path::PathBuf;
 
@@ -20,34 +20,32 @@ mod view;
 use folder::{Folder, Order, Signer};
 pub use node::Node;
 
-/// Longest life of a certificate: ten years, as long as the authority's.
+/// Ten years, the lifetime of the CA.
 pub(crate) const MOST_DAYS: i64 = 3_650;
 
-/// `meridian cert`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Make a test authority, certificates for the nodes, and one for SDKs and operators
+    /// Generate a certificate authority, node certificates, and a client certificate
     ///
-    /// Says which file goes into which configuration key. Each node's directory holds all it needs. Whoever has
-    /// ca-key.pem can speak for any node: keep it off the nodes.
+    /// Prints which file belongs in which configuration key. Each node's directory holds all files that the
+    /// node needs. Keep ca-key.pem off the nodes, because its holder can impersonate any node.
     #[command(after_help = "Example:\n  \
         meridian cert dev --dir certs --cluster-id shop --node 1=localhost,127.0.0.1 --node 2=node2.example,10.0.0.2\n  \
         meridian cert dev --dir certs --cluster-id shop --node 2=node2.example,10.0.0.2 --renew")]
     Dev(Dev),
 }
 
-/// `meridian cert dev`.
 #[derive(Debug, Args)]
 pub struct Dev {
-    /// Where everything goes
+    /// Output directory
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
 
-    /// As in the configuration of the nodes: it is part of the names by which peers know each other
+    /// The cluster_id of the nodes; it is part of the name in each peer certificate
     #[arg(long, value_name = "ID")]
     cluster_id: Name,
 
-    /// A node, and the names and addresses at which clients reach it; once for each
+    /// A node, and the names and addresses at which clients reach it; repeat for each
     #[arg(long = "node", value_name = "ID=NAME,…", required = true)]
     nodes: Vec<Node>,
 
@@ -55,14 +53,13 @@ pub struct Dev {
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..=MOST_DAYS))]
     days: u32,
 
-    /// Make new ones for these nodes and for clients, under the authority that is there
+    /// Renew the certificates of these nodes and of clients, with the existing authority
     ///
-    /// Running nodes take them up within seconds, without a restart.
+    /// Running nodes load them within seconds, without a restart.
     #[arg(long)]
     renew: bool,
 }
 
-/// Makes them; the answer is what to print.
 pub fn run(command: Command, as_json: bool) -> anyhow::Result<String> {
     let Command::Dev(Dev { dir, cluster_id, nodes, days, renew }) = command;
     if let Some((_, node)) =

@@ -1,14 +1,8 @@
-//! `meridian dev`: a whole cluster on this machine, to try things on.
+//! `meridian dev`: runs a whole cluster on this machine, for trying things out.
 //!
-//! One child process per region, each with its own data directory and four ports of loopback; a sample project,
-//! published; then a live board. What is guaranteed: no child outlives this process, however it ends, and a killed
-//! child stays dead unless `--restart` was given. With `--data-dir` the cluster, its operator token and its SDK key
-//! are found again at the next start; without it everything is thrown away at the end.
-//!
-//! The cluster is open: it has a join token, and the configuration of one node more lies ready to be started by hand.
-//!
-//! Left to others: everything that a node does. The children run `meridian serve`, and this process talks to them
-//! over gRPC as any operator would.
+//! Each region is a `meridian serve` child process with its own data directory and four loopback ports. This
+//! process publishes a sample project and shows a status board, over gRPC like any operator. No child
+//! outlives it.
 
 use std::io::{self, IsTerminal as _, Write as _};
 use std::path::PathBuf;
@@ -17,58 +11,53 @@ use std::time::Duration;
 use anyhow::Context as _;
 use futures::future::BoxFuture;
 use meridian_ctl::OutputFormat;
+use serde::{Deserialize, Serialize};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 mod announce;
 mod board;
 mod home;
 mod node;
-mod node_config;
-mod observe;
 mod ports;
 mod regions;
 mod seed;
-mod tls;
 
-pub use ports::{Listen, Ports};
+pub use ports::Ports;
 pub use regions::Regions;
-pub use tls::Encryption;
 
 use crate::server::asked_to_stop;
-use announce::Announcement;
-use board::Board;
-use home::{Home, Wanted};
+use board::{Board, Poller};
+use home::DataDir;
 use node::Nodes;
-use observe::Observer;
 
-/// Debug builds on a busy machine take seconds to elect their first leader; a start that takes longer hangs.
+/// Generous, because debug builds on a busy machine take seconds to elect their first leader.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How often the children are looked after and the board is drawn.
-const TICK: Duration = Duration::from_secs(1);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A development cluster on this machine.
-#[derive(Clone, Debug, clap::Args)]
+#[derive(Clone, Debug, Default, clap::Args)]
 pub struct Args {
-    /// Keep everything here and go on with it at the next start [default: a new temporary directory, removed at the end]
+    /// Keep the cluster here and resume it at the next start [default: a temporary directory, removed on
+    /// exit]
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
 
-    /// Region number i listens on N+10*i and the three ports after it; 0 picks free ports [default: as kept, else 7400]
+    /// Region number i listens on N+10*i and the next three ports; 0 picks free ports [default: as stored,
+    /// else 7400]
     #[arg(long, value_name = "N")]
     pub base_port: Option<u16>,
 
-    /// One node in each, nine at most; the first ones vote (an odd number, up to five), the rest are learners [default:
-    /// as kept, else us-east,eu-west,ap-south]
+    /// Up to nine regions with one node each; the first ones vote (an odd number, up to five), the rest are
+    /// learners [default: as stored, else us-east,eu-west,ap-south]
     #[arg(long, value_name = "A,B,C")]
     pub regions: Option<Regions>,
 
-    /// How clients and nodes speak: in plaintext, with certificates of the nodes, or of both; those are made, and where
-    /// they lie is said [default: as kept, else none]
+    /// TLS between clients and nodes; certificates are generated and their paths printed [default: as stored,
+    /// else none]
     #[arg(long, value_enum, value_name = "HOW")]
     pub tls: Option<Encryption>,
 
-    /// Start a node again when it dies
+    /// Restart a node when it dies
     #[arg(long)]
     pub restart: bool,
 
@@ -77,77 +66,79 @@ pub struct Args {
     pub until_stdin_closes: bool,
 }
 
-/// Runs a cluster until SIGINT or SIGTERM, or until stdin closes if that was asked for. When it returns, no child is
-/// left running.
+/// TLS towards clients. Nodes use mutual TLS among themselves unless it is `none`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub enum Encryption {
+    /// Plaintext, on loopback
+    #[default]
+    None,
+    /// Nodes present a certificate
+    Server,
+    /// Nodes present a certificate and require one from clients
+    Mutual,
+}
+
+/// Runs a cluster until the process is asked to stop. No child is running when it returns.
 ///
-/// On stdout: as text a board, redrawn once a second on a terminal, elsewhere a line per change; as JSON one line when
-/// the cluster is ready, and then nothing.
-///
-/// Fails if the cluster cannot be brought up; the error names the region and shows the end of its log.
+/// Text output is a board on a terminal and a line per change elsewhere. JSON output is a single line.
 pub fn run(args: Args, output: OutputFormat) -> BoxFuture<'static, anyhow::Result<()>> {
-    Box::pin(until_stopped(args, output))
+    Box::pin(async move {
+        let stop = asked_to_stop(args.until_stdin_closes).context("cannot catch signals")?;
+        let dir = DataDir::open(&args)?;
+        Ports::new(dir.record.base_port, dir.sites.len())?.check_free()?;
+        let mut nodes = Nodes::start(&dir)?;
+        let result = tokio::select! {
+            _ = stop => Ok(()),
+            result = supervise(&mut nodes, &dir, args.restart, output) => result,
+        };
+        nodes.stop().await;
+        result
+    })
 }
 
-async fn until_stopped(args: Args, output: OutputFormat) -> anyhow::Result<()> {
-    let stop = asked_to_stop(args.until_stdin_closes).context("cannot catch signals")?;
-    let home = Home::open(
-        args.data_dir,
-        Wanted { regions: args.regions, base_port: args.base_port, encryption: args.tls },
-    )?;
-    home.check_ports()?;
-    let mut nodes = Nodes::start(&home)?;
-    let result = tokio::select! {
-        _ = stop => Ok(()),
-        result = look_after(&mut nodes, &home, args.restart, output) => result,
-    };
-    nodes.stop().await;
-    result
-}
-
-/// Brings the cluster up, says so, and shows it. Only an error ends it.
-async fn look_after(
+/// Returns only with an error.
+async fn supervise(
     nodes: &mut Nodes,
-    home: &Home,
+    dir: &DataDir,
     restart: bool,
     output: OutputFormat,
 ) -> anyhow::Result<()> {
     tokio::select! {
-        ready = timeout(START_TIMEOUT, seed::until_ready(home)) => {
-            ready.context("the cluster did not become ready in time: give it a --data-dir and look into the logs there")??;
+        ready = timeout(START_TIMEOUT, seed::until_ready(dir)) => {
+            ready.context("the cluster did not become ready in time: pass --data-dir and read the logs there")??;
         }
-        death = nodes.first_death() => return Err(death),
+        exit = nodes.first_exit() => return Err(exit),
     }
-    let announcement = Announcement::new(home, &nodes.pids());
+    let banner = announce::text(dir);
     let mut out = io::stdout();
     let on_terminal = out.is_terminal();
     match output {
-        OutputFormat::Json => writeln!(out, "{}", announcement.json()?)?,
-        OutputFormat::Text if !on_terminal => writeln!(out, "{}", announcement.text())?,
+        OutputFormat::Json => writeln!(out, "{}", announce::json(dir, &nodes.processes()))?,
+        OutputFormat::Text if !on_terminal => writeln!(out, "{banner}")?,
         OutputFormat::Text => {}
     }
-    out.flush()?;
 
-    let mut observer = Observer::new(home)?;
-    let mut shown = Board::default();
-    let mut ticks = interval(TICK);
+    let mut poller = Poller::new(dir)?;
+    let mut previous = Board::default();
+    let mut ticks = interval(REFRESH_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
+        out.flush()?;
         ticks.tick().await;
         nodes.reap();
         if restart {
-            nodes.revive()?;
+            nodes.restart_exited()?;
         }
         if output == OutputFormat::Json {
             continue;
         }
-        let seen = observer.look().await;
-        let board = Board::new(nodes.processes(), seen, board::now_ms());
+        let board = poller.poll(nodes.processes()).await;
         if on_terminal {
-            write!(out, "{}", board::screen(&board, &announcement.text()))?;
+            write!(out, "{}", board.screen(&banner)?)?;
         } else {
-            board.changes_since(&shown).iter().try_for_each(|line| writeln!(out, "{line}"))?;
+            board.changes_since(&previous).iter().try_for_each(|line| writeln!(out, "{line}"))?;
         }
-        out.flush()?;
-        shown = board;
+        previous = board;
     }
 }

@@ -1,7 +1,6 @@
-//! `meridian doctor --config`: why a node would not start on this machine, or not do well.
+//! `meridian doctor --config`: diagnoses a stopped node from its configuration and its machine.
 //!
-//! Loads the configuration as the node would, binds its addresses for a moment, and looks at the machine. How a running
-//! cluster is, its nodes say themselves: `meridian doctor` only asks them.
+//! A running cluster diagnoses itself, and `meridian doctor` without `--config` only fetches the result.
 
 use std::net::TcpListener;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -15,7 +14,7 @@ use crate::observability::host_status::judge::{Told, judge};
 use crate::reads::freshness::millis;
 use crate::server;
 
-/// The most pressing first. Of a configuration that cannot be used, its problems only.
+/// Returns diagnoses, most urgent first. An invalid configuration yields only its problems.
 pub fn examine(sources: Sources) -> Vec<Diagnosis> {
     let Loaded { config, warnings, .. } = match config::load(sources) {
         Ok(loaded) => loaded,
@@ -29,10 +28,10 @@ pub fn examine(sources: Sources) -> Vec<Diagnosis> {
         }
     };
     let mut vitals = host_status::before_start(&config);
-    // Certificates that expire are judged below, by how soon.
+    // The host checks below report expiring certificates.
     let is_judged = |warning: &String| vitals.certificates.iter().any(|it| warning.starts_with(&it.setting));
     let warnings = warnings.into_iter().filter(|warning| !is_judged(warning)).collect();
-    // How the node gets into its cluster still matters.
+    // Includes the warnings about joining, which a running member leaves out.
     vitals.configuration_warnings = warnings;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let mut diagnoses = vec![listeners(&config)];
@@ -42,7 +41,7 @@ pub fn examine(sources: Sources) -> Vec<Diagnosis> {
     diagnoses
 }
 
-/// Each is bound and let go of at once.
+/// Binds and releases each listen address.
 fn listeners(config: &Config) -> Diagnosis {
     let taken = config.listen.by_key().into_iter().filter_map(|(key, address)| {
         let error = TcpListener::bind(address).err()?;
@@ -53,7 +52,7 @@ fn listeners(config: &Config) -> Diagnosis {
         [] => Subject::Listeners.well("all addresses are free"),
         some => Subject::Listeners.needs_human(
             some.join("; "),
-            "if it is this node itself that holds them, it runs: ask `meridian doctor` without --config",
+            "if this node holds them, it is running: use `meridian doctor` without --config",
         ),
     }
 }

@@ -1,65 +1,59 @@
-//! `meridian init`: the first steps of a real cluster in one command.
+//! `meridian init`: writes the files of a new cluster.
 //!
-//! Writes one directory per founder with everything that node needs: a configuration, the certificates it shows, the
-//! authority it trusts. Makes the first operator token, which is shown once; only its hash is written. What was written
-//! has been read back as a node would read it. The directory comes to be whole or not at all, and nothing that exists is
-//! touched.
-//!
-//! Left to others: starting the nodes, and letting more of them in.
+//! Each founder gets a directory with its configuration and certificates. Each configuration is loaded again
+//! as a node would load it. The directory appears atomically, and existing files are never touched.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::Args;
+use meridian_ctl::secret::Kind;
 use meridian_model::Name;
 use rustls::pki_types::ServerName;
 use tempfile::TempDir;
 
+mod node_config;
 mod site;
 #[cfg(test)]
 mod tests;
 mod view;
 
-use crate::auth::token;
-use crate::commands::cert::folder::{Folder, NodeFiles, Order, Pair, Signer, cannot_use};
-use crate::commands::cert::{self, MOST_DAYS};
-use crate::commands::config_template::{self, ClientCertificates, NodeFile};
-use crate::config::{self, Invalid, Problem, Sources};
+use super::cert::MOST_DAYS;
+use super::cert::folder::{Folder, NodeFiles, Order, Signer, cannot_use};
+use super::token;
+use crate::config::{self, ClientCertificates, Invalid, Problem, Sources};
+pub(super) use node_config::NodeConfig;
+pub(super) use site::DEFAULT_BASE_PORT;
 pub use site::Site;
 
-/// Where packages and the systemd unit of the documentation keep a node's data.
+/// The data directory of the packages and the systemd unit.
 const DATA_DIR: &str = "/var/lib/meridian";
 
-/// The configuration within a node's directory.
 const NODE_FILE: &str = "node.toml";
 
-/// Wherever a node is, an operator on its machine asks it under these.
-const OWN_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
-
-/// `meridian init`.
 #[derive(Debug, Args)]
 pub struct Init {
-    /// Where everything goes; must not exist, or be empty
+    /// Output directory; must be empty or not exist
     #[arg(value_name = "DIR")]
     directory: PathBuf,
 
-    /// Tells this cluster from others; a name, for good
+    /// Permanent name of the cluster
     #[arg(long, value_name = "ID")]
     cluster_id: Name,
 
-    /// A founder: its id, where it stands, and the host at which the others and clients reach it; once for each
+    /// A founder: its id, region, zone, and the host at which peers and clients reach it; repeat for each
     ///
-    /// It listens on ports 7400 to 7403, or with :PORT behind the host on that and the three after it. On loopback it is
-    /// reached from this machine only: for trying things out. Elsewhere it listens on all addresses.
+    /// The node listens on ports 7400 to 7403, or with HOST:PORT on that port and the next three. With a
+    /// loopback host it listens only there, otherwise on all addresses.
     #[arg(long = "node", value_name = "ID=REGION/ZONE@HOST", required = true)]
     nodes: Vec<Site>,
 
-    /// Another name under which clients reach every node, such as that of a load balancer
+    /// Additional name in every node's public certificate, such as a load balancer's
     #[arg(long = "public-name", value_name = "NAME", value_parser = public_name, conflicts_with = "no_tls")]
     public_names: Vec<ServerName<'static>>,
 
-    /// Whether SDKs and operators show a certificate, beside their key or token
+    /// Whether SDKs and operators present a certificate in addition to their key or token
     #[arg(long, value_enum, default_value_t = ClientCertificates::None, conflicts_with = "no_tls")]
     client_certificates: ClientCertificates,
 
@@ -67,11 +61,11 @@ pub struct Init {
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=MOST_DAYS))]
     days: u32,
 
-    /// Make no certificates: you put your own into the directories, under the names that the configurations have
+    /// Generate no certificates: put your own into the directories, under the names in the configurations
     #[arg(long, conflicts_with = "no_tls")]
     own_certificates: bool,
 
-    /// No encryption at all: for a network where everybody may read and publish
+    /// No encryption: only for a network on which every host may read and publish
     #[arg(long)]
     no_tls: bool,
 
@@ -79,16 +73,16 @@ pub struct Init {
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
 
-    /// Raft's clocks by how far apart the founders are: lan (a few ms), default (to 30 ms), wan (to 110 ms, round trip)
+    /// Raft timing, by the round trip between founders: lan (a few ms), default (up to 30 ms), wan (up to 110
+    /// ms)
     #[arg(long, value_parser = ["lan", "default", "wan"])]
     profile: Option<String>,
 
-    /// Make a token too with which more nodes are let in later
+    /// Also generate a token with which further nodes can join
     #[arg(long)]
     join_token: bool,
 }
 
-/// What is there afterwards. The tokens are nowhere else.
 struct Cluster {
     directory: PathBuf,
     args: Init,
@@ -97,7 +91,7 @@ struct Cluster {
     warnings: Vec<String>,
 }
 
-/// Makes it; the answer is what to print, tokens and all.
+/// Returns the text to print, which is the only copy of the tokens.
 pub fn run(args: Init, as_json: bool) -> anyhow::Result<String> {
     fit_together(&args.nodes)?;
     let directory = std::path::absolute(&args.directory).with_context(|| cannot_use(&args.directory))?;
@@ -107,8 +101,8 @@ pub fn run(args: Init, as_json: bool) -> anyhow::Result<String> {
             directory.display()
         );
     }
-    let join_token = args.join_token.then(token::generate_join).transpose().context("cannot make a token")?;
-    let operator_token = token::generate().context("cannot make a token")?;
+    let join_token = args.join_token.then(|| token::generate(Kind::JoinToken)).transpose()?;
+    let operator_token = token::generate(Kind::ConfiguredToken)?;
     let mut cluster = Cluster { directory, args, operator_token, join_token, warnings: Vec::new() };
 
     let parent = cluster.directory.parent().unwrap_or(Path::new("/"));
@@ -117,12 +111,12 @@ pub fn run(args: Init, as_json: bool) -> anyhow::Result<String> {
         TempDir::with_prefix_in(".meridian-init-", parent).with_context(|| cannot_use(parent))?;
     cluster.warnings = write(&cluster, unfinished.path())?;
     fs::rename(unfinished.path(), &cluster.directory).with_context(|| cannot_use(&cluster.directory))?;
-    // Not before: where it cannot be moved, the keys in it must not stay behind.
+    // Only after the rename, because a failure must not leave private keys behind.
     let _ = unfinished.keep();
     Ok(if as_json { view::json(&cluster) } else { view::text(&cluster) })
 }
 
-/// Rules that a node cannot see in its own configuration. Those that it can are checked by reading the configurations.
+/// Checks the rules that no single configuration reveals. Loading the configurations checks the rest.
 fn fit_together(nodes: &[Site]) -> anyhow::Result<()> {
     for (index, node) in nodes.iter().enumerate() {
         for other in &nodes[..index] {
@@ -133,7 +127,6 @@ fn fit_together(nodes: &[Site]) -> anyhow::Result<()> {
                 node.id
             );
             let (near, far) = if node.host.is_loopback() { (node, other) } else { (other, node) };
-            // Loopback is another place on each machine.
             ensure!(
                 near.host.is_loopback() == far.host.is_loopback(),
                 "node {} is on loopback and node {} is not, so they cannot reach each other: give the host of each as the \
@@ -150,7 +143,7 @@ fn is_empty_directory(path: &Path) -> bool {
     fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none())
 }
 
-/// Fills `directory`, and reads it back: the answer is what there is to warn about.
+/// Fills `directory`, loads each configuration, and returns the warnings.
 fn write(cluster: &Cluster, directory: &Path) -> anyhow::Result<Vec<String>> {
     let folder = Folder::at(directory);
     if !cluster.args.no_tls {
@@ -161,25 +154,23 @@ fn write(cluster: &Cluster, directory: &Path) -> anyhow::Result<Vec<String>> {
         let own = folder.node_directory(site.id);
         let path = own.join(NODE_FILE);
         let text = format!(
-            "# Node {} of cluster {}, as `meridian init` wrote it. Paths of certificates count from this file.\n\n{}",
+            "# Node {} of cluster {}, written by `meridian init`. Certificate paths are relative to this file.\n\n{}",
             site.id,
             cluster.args.cluster_id,
-            toml::to_string(&cluster.node_file(site))
-                .context("a path cannot be written into a configuration")?
+            cluster.node_config(site).to_toml()?
         );
         fs::create_dir_all(&own).and_then(|()| fs::write(&path, text)).with_context(|| cannot_use(&path))?;
-        let sources = Sources { file: path, environment: Vec::new(), flags: Vec::new() };
-        let loaded = config::load(sources)
+        let loaded = config::load(Sources::of_file(path))
             .map_err(|invalid| anyhow!("node {} could not run with this: {}", site.id, listed(&invalid)))?;
         for warning in loaded.warnings {
-            // Most are about the cluster, and each node gives them.
+            // Most warnings concern the cluster, so every node repeats them.
             if !warnings.contains(&warning) {
                 warnings.push(warning);
             }
         }
     }
     if cluster.args.own_certificates {
-        // They were needed for reading it back; their place is the operator's now.
+        // The generated certificates served only to load the configurations.
         folder.clear(&cluster.order())?;
     }
     Ok(warnings)
@@ -187,59 +178,27 @@ fn write(cluster: &Cluster, directory: &Path) -> anyhow::Result<Vec<String>> {
 
 impl Cluster {
     fn order(&self) -> Order {
-        let of_node = |site: &Site| {
-            let own =
-                OWN_NAMES.map(|name| ServerName::try_from(name).expect("each of them is a name or address"));
-            let mut names = vec![site.host.server_name()];
-            for name in own.into_iter().chain(self.args.public_names.iter().cloned()) {
-                if !names.contains(&name) {
-                    names.push(name);
-                }
-            }
-            cert::Node { id: site.id, names }
-        };
-        Order {
-            cluster_id: self.args.cluster_id.clone(),
-            nodes: self.args.nodes.iter().map(of_node).collect(),
-            days: self.args.days,
-        }
+        let Init { cluster_id, nodes, public_names, days, .. } = &self.args;
+        let nodes = nodes.iter().map(|site| site.certificate_names(public_names)).collect();
+        Order { cluster_id: cluster_id.clone(), nodes, days: *days }
     }
 
-    /// Its certificates are named without their directory, so that it can be copied anywhere.
-    fn node_file(&self, site: &Site) -> NodeFile {
+    fn node_config<'a>(&'a self, site: &'a Site) -> NodeConfig<'a> {
         let Init { cluster_id, nodes, client_certificates, no_tls, profile, .. } = &self.args;
-        let files = relative(&Folder::at("").node(site.id));
-        let founder = |site: &Site| config_template::Founder {
-            node_id: site.id,
-            region: site.region.to_string(),
-            zone: site.zone.to_string(),
-            peer: site.peer(),
-            grpc: site.grpc(),
-        };
-        NodeFile {
-            cluster_id: cluster_id.to_string(),
-            node_id: site.id,
-            region: site.region.to_string(),
-            zone: site.zone.to_string(),
-            role: None,
+        NodeConfig {
+            cluster_id: cluster_id.as_str(),
+            site,
+            founders: nodes,
             data_dir: self.data_dir(site),
-            insecure: *no_tls,
-            listen: site.listen(),
-            auth: config_template::Auth { operator_token_sha256: vec![token::hash(&self.operator_token)] },
-            console: None,
-            tls: (!no_tls).then(|| config_template::Tls::new(&files, *client_certificates)),
-            peer_tls: (!no_tls).then(|| config_template::PeerTls::new(&files)),
-            raft: profile.clone().map(|profile| config_template::Raft { profile }),
-            join: config_template::Join {
-                token_sha256: self.join_token.iter().map(|token| token::hash(token)).collect(),
-                ..config_template::Join::default()
-            },
-            drain: None,
-            founders: nodes.iter().map(founder).collect(),
+            operator_token: &self.operator_token,
+            join_token: self.join_token.clone(),
+            // Relative paths, so that the directory can be copied anywhere.
+            tls: (!no_tls).then(|| (NodeFiles::within(Path::new("")), *client_certificates)),
+            extra_tables: profile.iter().map(|name| format!("\n[raft]\nprofile = \"{name}\"\n")).collect(),
         }
     }
 
-    /// Nodes of one machine must not share it.
+    /// Loopback nodes share a machine, so each gets its own subdirectory.
     fn data_dir(&self, site: &Site) -> PathBuf {
         let own = format!("node-{}", site.id);
         match (&self.args.data_dir, site.host.is_loopback()) {
@@ -249,13 +208,6 @@ impl Cluster {
             (None, false) => DATA_DIR.into(),
         }
     }
-}
-
-/// The names of the files alone.
-fn relative(files: &NodeFiles) -> NodeFiles {
-    let name = |path: &Path| path.file_name().map(PathBuf::from).unwrap_or_default();
-    let pair = |pair: &Pair| Pair { certificate: name(&pair.certificate), key: name(&pair.key) };
-    NodeFiles { public: pair(&files.public), peer: pair(&files.peer), authority: name(&files.authority) }
 }
 
 fn public_name(text: &str) -> Result<ServerName<'static>, &'static str> {

@@ -1,7 +1,7 @@
-//! `meridian interface`: all that programs may rest on, a line for each thing. `tests/released` holds later builds to what a
-//! release printed.
+//! `meridian interface`: prints the stable interface, one item per line.
 //!
-//! Each line comes from where the program has it. A mark in brackets may go later, and none may come.
+//! `tests/released` checks later builds against the output of a release. A later build may drop a mark such
+//! as `(required)`, but must not add one.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -15,12 +15,11 @@ use crate::config::known::{self, Known, Unset};
 use crate::grpc::reason;
 use crate::http;
 
-/// What this program answers to, and what it says.
 pub fn lines(program: &Command) -> BTreeSet<String> {
     let mut lines = BTreeSet::new();
     of_command("command", program, &mut lines);
     for (daemon, settings) in [("node", known::of_nodes()), ("edge", known::of_edges())] {
-        settings.iter().for_each(|setting| of_setting(daemon, setting, &mut lines));
+        with_aliases(settings).for_each(|setting| of_setting(daemon, &setting, &mut lines));
     }
     let public = [
         routes(&http::config::routes()),
@@ -28,7 +27,7 @@ pub fn lines(program: &Command) -> BTreeSet<String> {
         routes(&http::statsig::routes()),
         routes(&http::events::routes()),
     ];
-    // What the page of the console reads belongs to it.
+    // The console's other routes are private to its page.
     let console = routes(&http::console::routes()).into_iter().filter(|route| route.ends_with("/console/"));
     let admin = routes(&http::admin::routes()).into_iter().chain(console);
     lines.extend(public.concat().iter().map(|route| format!("route http {route}")));
@@ -42,16 +41,18 @@ pub fn lines(program: &Command) -> BTreeSet<String> {
     lines
 }
 
-/// What nodes can be told in tables, and which values they take: as JSON, a line for each setting.
+/// Returns the node settings inside tables and their allowed values, as JSON with one line per setting.
 pub fn settings() -> String {
-    let in_table = |known: &Known| known.key.contains('.') && !known.key.contains('[');
-    let settings: BTreeSet<String> = known::of_nodes()
-        .iter()
-        .filter(|known| in_table(known))
-        .map(|known| (&known.key, serde_json::to_string(&known.takes).expect("texts and numbers are JSON")))
+    let settings: BTreeSet<String> = with_aliases(known::of_nodes())
+        .filter(|known| known.key.contains('.') && !known.key.contains('['))
+        .map(|known| (known.key, serde_json::to_string(&known.takes).expect("texts and numbers are JSON")))
         .map(|(key, takes)| format!("  {key:?}: {takes}"))
         .collect();
     format!("{{\n{}\n}}", Vec::from_iter(settings).join(",\n"))
+}
+
+fn with_aliases(settings: Vec<Known>) -> impl Iterator<Item = Known> {
+    settings.into_iter().flat_map(|setting| setting.alias().into_iter().chain([setting]))
 }
 
 fn of_command(path: &str, command: &Command, lines: &mut BTreeSet<String>) {
@@ -118,7 +119,8 @@ fn marked<const N: usize>(thing: &str, marks: [(bool, &str); N]) -> String {
     line
 }
 
-/// Each method with its path. A router tells them in its `Debug` form only: by number, what is answered and where.
+/// Lists each method and path. Parses the router's `Debug` output, because axum has no API for listing
+/// routes.
 fn routes<S>(router: &Router<S>) -> Vec<String> {
     let shown = format!("{router:?}");
     let shown = shown.split("fallback_router").next().unwrap_or_default();
@@ -128,7 +130,7 @@ fn routes<S>(router: &Router<S>) -> Vec<String> {
         let allowed = answer.split_once("allow_header: ").map_or("", |(_, allowed)| allowed);
         let methods = allowed.strip_prefix("Bytes(b").and_then(|methods| methods.split('"').nth(1));
         let path = path.split('"').next().unwrap_or_default();
-        // Where there is GET, there is HEAD.
+        // GET implies HEAD.
         let methods = methods.unwrap_or("any").split(',').filter(|method| *method != "HEAD");
         routes.extend(methods.map(|method| format!("{method} {path}")));
     }

@@ -1,7 +1,6 @@
-//! `meridian recover`: brings a cluster back that lost a majority of its voters, from the survivor that holds most.
+//! `meridian recover`: rebuilds a cluster that lost its quorum from the survivor with the longest log.
 //!
-//! Works on the data of stopped nodes and speaks to nobody. Without the phrase that names what cannot be taken back it
-//! changes nothing.
+//! Works offline on the data of stopped nodes, and changes nothing without the confirmation phrase.
 
 use std::fs;
 use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
@@ -13,37 +12,36 @@ use meridian_replication::offline::recovery::{Inspection, Recovered, Stopped, Ve
 
 mod text;
 
-/// `meridian recover`.
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub struct Recover {
     #[command(subcommand)]
     inspect: Option<RecoverCommand>,
 
-    /// Data directory of the stopped node to go on from
+    /// Data directory of the stopped node to recover from
     #[arg(long, value_name = "DIR", required = true)]
     data_dir: Option<PathBuf>,
 
-    /// What `meridian recover inspect --output json` said of another survivor; once for each
+    /// Output of `meridian recover inspect --output json` for another survivor; repeat for each
     #[arg(long, value_name = "FILE")]
     survivor: Vec<PathBuf>,
 
-    /// The phrase that agrees, where nobody can be asked to type it
+    /// The confirmation phrase, for use without a terminal
     #[arg(long, value_name = "PHRASE")]
     confirm: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]
 enum RecoverCommand {
-    /// Say what a stopped node knows: its members, how far its log reaches, what changed last
+    /// Show a stopped node's members, log position and latest changes
     Inspect {
-        /// Its data directory
+        /// Data directory of the stopped node
         #[arg(long, value_name = "DIR")]
         data_dir: PathBuf,
     },
 }
 
-/// Runs it; the answer is what to print. Call it outside of any async runtime.
+/// Returns the text to print. Must be called outside an async runtime.
 pub fn run(command: Recover, as_json: bool) -> anyhow::Result<String> {
     if let Some(RecoverCommand::Inspect { data_dir }) = command.inspect {
         let stopped = Stopped::open(&data_dir)?;
@@ -73,7 +71,7 @@ fn read(path: &Path) -> anyhow::Result<Inspection> {
 
 fn agree(verdict: &Verdict, warning: &str, confirmed: Option<&str>) -> anyhow::Result<()> {
     let phrase = verdict.phrase();
-    // If stderr is closed, the phrase still has to be known.
+    // A closed stderr is harmless, because the phrase is still required.
     let _ = writeln!(io::stderr(), "{warning}");
     let typed = match confirmed {
         Some(typed) => typed.to_owned(),

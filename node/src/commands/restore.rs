@@ -1,4 +1,4 @@
-//! `meridian restore`: begins a cluster with what a backup holds, on a node that is stopped and empty.
+//! `meridian restore`: starts a new cluster from a backup, in the empty data directory of a stopped node.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
@@ -7,29 +7,28 @@ use clap::Args;
 use futures::future::BoxFuture;
 use meridian_replication::offline::recovery::{self, Restore};
 
-use crate::backup::{Target, verified};
+use crate::backup::{Target, blocking, verified};
 use crate::config::Config;
 
-/// `meridian restore`, beside the configuration of the node.
 #[derive(Debug, Args)]
 pub struct Source {
     /// The backup: a path, file:///path, or s3://bucket/key with credentials from AWS_… in the environment
     #[arg(value_name = "FILE|URL")]
     target: String,
 
-    /// Take a backup of this other cluster, whose data begins the one of the configuration
+    /// Accept a backup of this other cluster, and restore it under the configured cluster_id
     #[arg(long, value_name = "CLUSTER")]
     from_cluster: Option<String>,
 }
 
-/// Verifies the backup, then puts it into the node's data directory. The answer is what to print.
+/// Verifies and restores the backup, and returns the text to print.
 pub fn run(source: Source, config: &Config) -> BoxFuture<'_, anyhow::Result<String>> {
     Box::pin(restored(source, config))
 }
 
 async fn restored(source: Source, config: &Config) -> anyhow::Result<String> {
     let target = Target::file(&source.target)?;
-    // There is room for it, or there is none for the restored data either.
+    // Downloads next to the data directory, because that disk must have room for the data anyway.
     let beside = config.data_dir.parent().filter(|parent| parent.is_dir()).map(Path::to_owned);
     let spool = beside.unwrap_or_else(std::env::temp_dir);
     let (archive, fetched) = verified(&target, &spool).await?;
@@ -43,8 +42,7 @@ async fn restored(source: Source, config: &Config) -> anyhow::Result<String> {
     };
     let (node_id, cluster_id) = (restore.node_id, restore.cluster_id.clone());
     let revision = archive.revision;
-    let restored = tokio::task::spawn_blocking(move || recovery::restore(&archive, &restore)).await;
-    restored.unwrap_or_else(|panicked| std::panic::resume_unwind(panicked.into_panic()))?;
+    blocking(move || recovery::restore(&archive, &restore)).await?;
     drop(fetched);
     let data_dir = config.data_dir.display();
     let roots = match std::fs::metadata(&config.data_dir) {

@@ -4,11 +4,10 @@ use std::fmt;
 use std::net::Ipv6Addr;
 use std::str::FromStr;
 
-/// A host name or IP address with a port above 0. IPv6 addresses stand in brackets.
+/// A host name or IP address with a non-zero port. IPv6 addresses are in brackets.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Address(String);
 
-/// Why a text is not an [`Address`].
 #[derive(Debug, thiserror::Error)]
 #[error("is not host:port: write a host name or IP address, a colon and a port from 1 to 65535")]
 pub struct NotAnAddress;
@@ -42,7 +41,6 @@ impl fmt::Display for Address {
 }
 
 impl Address {
-    /// The port.
     pub fn port(&self) -> u16 {
         self.0
             .rsplit_once(':')
@@ -50,7 +48,7 @@ impl Address {
             .expect("it was parsed when this was made")
     }
 
-    /// Whether it is an address that means "all of my own", which nobody else can dial.
+    /// Whether the host is `0.0.0.0` or `[::]`, which other machines cannot dial.
     pub fn is_unspecified(&self) -> bool {
         self.0.parse::<std::net::SocketAddr>().is_ok_and(|address| address.ip().is_unspecified())
     }

@@ -1,38 +1,33 @@
-//! What an edge is told: what a node is, less all that takes a part in the cluster, and whom it follows instead.
+//! The configuration of an edge: a node's serving settings plus an upstream.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use figment::value::Value;
 use meridian_client::tls::Identity;
 use meridian_client::{Endpoint, Options};
 use meridian_model::Name;
 use meridian_replication::Profile;
 
-use super::known::Takes;
 use super::reader::{Reader, Table};
-use super::setting::{Parse, Raw};
+use super::setting::ListItem;
 use super::{
     Advertise, Caching, Config, Drain, EventSink, Freshness, Invalid, Join, Limits, Listen, Loaded, Log,
     MetricsPush, Network, Objectives, Role, Sources, Telemetry, Tls, joining, read_auth, read_bundle, rules,
     source,
 };
 
-/// Everything that an edge needs to know.
 #[derive(Clone, Debug)]
 pub struct Edge {
-    /// What it has in common with nodes. What only members need is as if nobody had set it, and nobody looks at it.
+    /// The settings shared with nodes. Membership settings hold unused placeholders.
     pub common: Config,
-    /// How it reaches whom it follows.
     pub upstream: Options,
 }
 
-/// Where no file is named: the environment and flags may say everything.
+/// The default of `--config`, because variables and flags are enough to configure an edge.
 pub const NO_FILE: &str = "/dev/null";
 
-/// As [`super::load`], for an edge.
 pub fn load(sources: Sources) -> Result<Loaded<Edge>, Invalid> {
     let has_file = sources.file != Path::new(NO_FILE);
     let directory = sources.file.parent().filter(|_| has_file).map(Path::to_owned).unwrap_or_default();
@@ -119,7 +114,7 @@ pub(super) fn read(reader: &mut Reader, directory: &Path) -> Option<Edge> {
     Some(Edge { common, upstream })
 }
 
-/// As a node's, without one for other nodes.
+/// An edge has no peer listener.
 fn read_listen(root: &mut Table<'_>) -> Listen {
     let mut table = root.table("listen");
     let mut address = |key, port| table.or(key, SocketAddr::from(([127, 0, 0, 1], port)));
@@ -162,20 +157,17 @@ fn read_upstream(root: &mut Table<'_>, directory: &Path) -> Option<Options> {
     let tls = meridian_client::Tls { ca_pem, identity, server_name };
     let is_asked = tls.ca_pem.is_some() || tls.identity.is_some() || tls.server_name.is_some();
     if is_asked && let Err(error) = tls.rustls() {
-        table.refuse("ca_file", format!("does not do: {error}"));
+        table.refuse("ca_file", format!("cannot be used: {error}"));
         return None;
     }
-    let token = Some(meridian_client::Secret::from(token.expose()));
-    Some(Options { token, tls: is_asked.then_some(tls), ..Options::new(endpoints?) })
+    Some(Options { token: Some(token), tls: is_asked.then_some(tls), ..Options::new(endpoints?) })
 }
 
-/// Of an edge that is not told to do without.
 fn encryption(reader: &mut Reader, upstream: &Options) {
     if upstream.endpoints.iter().any(|endpoint| !upstream.speaks_tls(endpoint) && !endpoint.is_local()) {
         reader.refuse(
             "upstream.endpoints",
-            "would be spoken to without TLS, and be shown the token: write https://, or set insecure = true if everybody on \
-             that network may read along",
+            "would receive the token without TLS: write https://, or set insecure = true if the network is trusted",
         );
     }
 }
@@ -195,31 +187,20 @@ fn warnings(config: &Config) -> Vec<String> {
     warnings
 }
 
-/// A list in a file; in the environment, separated by commas.
-impl Parse for Vec<Endpoint> {
-    fn takes() -> Takes {
-        Takes::of("list")
+impl ListItem for Endpoint {
+    const PLURAL: &str = "endpoints";
+
+    fn parse(text: &str) -> Result<Self, String> {
+        text.parse().map_err(|error| format!("holds {error}"))
     }
 
-    fn parse(raw: Raw<'_>) -> Result<Self, String> {
-        let texts: Vec<&str> = match raw.value {
-            Value::Array(_, items) => items.iter().map(|item| item.as_str().unwrap_or_default()).collect(),
-            Value::String(_, text) if raw.is_text => {
-                text.split(',').map(str::trim).filter(|item| !item.is_empty()).collect()
-            }
-            _ => return Err("is not a list of endpoints".to_owned()),
-        };
-        if !(1..=Options::ENDPOINTS).contains(&texts.len()) {
-            return Err(format!(
-                "has {} endpoints: name 1 to {} nodes or edges to follow, such as us-east=https://10.0.0.1:7400",
-                texts.len(),
+    fn check_count(count: usize) -> Result<(), String> {
+        match count {
+            1..=Options::ENDPOINTS => Ok(()),
+            _ => Err(format!(
+                "has {count} endpoints: name 1 to {} nodes or edges to follow, such as us-east=https://10.0.0.1:7400",
                 Options::ENDPOINTS
-            ));
+            )),
         }
-        texts.into_iter().map(|text| text.parse().map_err(|error| format!("holds {error}"))).collect()
-    }
-
-    fn show(&self) -> serde_json::Value {
-        self.iter().map(Endpoint::to_string).collect()
     }
 }

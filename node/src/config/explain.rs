@@ -1,13 +1,14 @@
-//! What `meridian check-config` prints: the configuration in force, where it came from, and what to think twice about.
+//! The output of `meridian check-config`: the effective settings, their origins, and warnings.
 
 use std::fmt::Write as _;
 
 use serde_json::{Map, Value, json};
 
 use super::reader::Setting;
+use super::source::old_name;
 use super::{Invalid, Loaded};
 
-/// The explanation, for people or as one JSON object. It holds no secret: settings that are one are not shown.
+/// Renders text or one JSON object. Secrets are hidden.
 pub fn explain<C>(loaded: &Result<Loaded<C>, Invalid>, as_json: bool) -> String {
     match (loaded, as_json) {
         (Ok(loaded), false) => for_people(loaded),
@@ -22,13 +23,15 @@ pub fn explain<C>(loaded: &Result<Loaded<C>, Invalid>, as_json: bool) -> String 
     }
 }
 
-/// By key: value and origin.
+/// Lists a renamed setting under both names, because scripts may look up either.
 fn settings(settings: &[Setting]) -> Map<String, Value> {
-    let described = |setting: &Setting| {
-        let origin = setting.origin.as_deref().unwrap_or("default");
-        (setting.key.clone(), json!({ "value": setting.value, "origin": origin }))
-    };
-    settings.iter().map(described).collect()
+    let mut by_key = Map::new();
+    for Setting { key, value, origin } in settings {
+        let entry = json!({ "value": value, "origin": origin.as_deref().unwrap_or("default") });
+        by_key.extend(old_name(key).map(|old| (old.to_owned(), entry.clone())));
+        by_key.insert(key.clone(), entry);
+    }
+    by_key
 }
 
 fn for_people<C>(loaded: &Loaded<C>) -> String {
@@ -51,7 +54,7 @@ fn for_people<C>(loaded: &Loaded<C>) -> String {
     out
 }
 
-/// Wide enough for most: one long value must not push every origin out of sight.
+/// Ignores very long values, because they would push every origin off the screen.
 fn width(lengths: impl Iterator<Item = usize>) -> usize {
     const WIDEST: usize = 36;
     lengths.filter(|length| *length <= WIDEST).max().unwrap_or(0)

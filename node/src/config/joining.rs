@@ -1,4 +1,4 @@
-//! How a node gets into a cluster, and how the others reach it: as a founder, or by asking members that exist.
+//! Membership settings: the node's role, its advertised addresses, and how it joins a cluster.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -10,45 +10,39 @@ use std::path::{Path, PathBuf};
 use meridian_model::Name;
 
 use super::reader::{Reader, Table};
-use super::setting::TokenHash;
+use super::setting::{TokenHash, parse_token};
 use super::{Address, Founder, Listen, Secret};
 
-/// What a node is to become.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
-    /// It counts in elections. A node that joins becomes a learner first.
+    /// A joining node starts as a learner and is promoted later.
     #[default]
     Voter,
-    /// It serves readers and has no vote.
     Learner,
 }
 
-/// How others reach this node.
+/// The addresses at which clients and peers reach this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Advertise {
-    /// Its gRPC listener, as clients reach it.
     pub grpc: Address,
-    /// Its peer listener, as other nodes reach it.
     pub peer: Address,
 }
 
-/// How a node that is no founder gets in, and whom this one lets in.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Join {
-    /// Peer addresses of members to ask.
+    /// Peer addresses of existing members.
     pub seeds: Vec<Address>,
-    /// What this node shows to be let in. Without it, it waits until an operator adds it.
+    /// Without a token, the node waits until an operator adds it.
     pub token: Option<Secret>,
-    /// SHA-256 of the tokens with which others are let in.
+    /// Hashes of the tokens that this node accepts from joining nodes.
     pub token_sha256: Vec<[u8; 32]>,
-    /// A learner that is silent for so long does not come back, and is removed. `None`: it may come back at any time.
+    /// The leader removes this learner after so much silence.
     pub forget_after_ms: Option<u64>,
 }
 
-/// Longer than a machine takes to start again; at most 30 days.
+/// From the duration of a reboot to 30 days.
 const FORGET_AFTER_MS: RangeInclusive<u64> = 60_000..=2_592_000_000;
 
-/// The addresses that were set, if any.
 #[derive(Clone, Debug, Default)]
 pub(super) struct GivenAdvertise {
     grpc: Option<Address>,
@@ -75,7 +69,7 @@ impl Join {
     }
 }
 
-/// The token in a table, or in the file that it names.
+/// Reads the table's `token`, or the file that its `token_file` names.
 pub(super) fn read_token(table: &mut Table<'_>) -> Option<Secret> {
     let (token, file) = (table.find::<Secret>("token"), table.find::<PathBuf>("token_file"));
     let Some(path) = file else { return token };
@@ -90,17 +84,15 @@ pub(super) fn read_token(table: &mut Table<'_>) -> Option<Secret> {
     None
 }
 
-/// A token and white space around it.
 fn token_in(path: &Path) -> Result<Secret, String> {
-    /// More than any token: a file given by mistake is not read to its end.
+    /// Bounds the read in case the path names a device or a log.
     const FILE_BYTES: u64 = 4 << 10;
     let mut text = String::new();
     let read = File::open(path).and_then(|file| file.take(FILE_BYTES).read_to_string(&mut text));
     read.map_err(|error| format!("cannot be read: {error}"))?;
-    Secret::parse(text.trim())
+    parse_token(text.trim())
 }
 
-/// Who this node is, as far as its membership goes.
 pub(super) struct Identity<'a> {
     pub(super) node_id: u64,
     pub(super) region: &'a Name,
@@ -108,7 +100,7 @@ pub(super) struct Identity<'a> {
     pub(super) role: Role,
 }
 
-/// A node is a founder, or knows whom to ask.
+/// Checks that the node has seeds, or matches its entry among the founders.
 pub(super) fn check(reader: &mut Reader, own: &Identity<'_>, founders: &BTreeMap<u64, Founder>, join: &Join) {
     let Identity { node_id, region, zone, role } = *own;
     let Some(listed) = founders.get(&node_id) else {
@@ -142,7 +134,7 @@ pub(super) fn check(reader: &mut Reader, own: &Identity<'_>, founders: &BTreeMap
     }
 }
 
-/// How others reach this node: as it says, else as the founders' list says, else where it listens.
+/// Takes each address from `advertise`, else from the node's founder entry, else from `listen`.
 pub(super) fn advertise(
     reader: &mut Reader,
     given: GivenAdvertise,
@@ -164,8 +156,8 @@ pub(super) fn advertise(
             (None, None) if listen.ip().is_unspecified() || listen.port() == 0 => {
                 reader.refuse(
                     &key,
-                    format!("is missing: listen.{name} is {listen}, which nobody can dial; write host:port as others \
-                             reach this node"),
+                    format!("is missing: listen.{name} is {listen}, which cannot be dialled; write the host:port at \
+                             which other machines reach this node"),
                 );
                 None
             }

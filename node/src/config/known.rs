@@ -1,5 +1,5 @@
-//! Every setting there is: its key, what it takes, and what follows without it. Each is noted down where a configuration is
-//! read, so that none is listed twice.
+//! The schema of the configuration. The reader records each setting that it is asked for, so the schema
+//! cannot differ from the parser.
 
 use std::path::Path;
 
@@ -10,57 +10,56 @@ use serde_json::{Value, json};
 
 use super::reader::{Reader, variable};
 use super::setting::Parse;
+use super::source::old_name;
 use super::{edge, read};
 
-/// A setting that a configuration may have.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Known {
-    /// Such as `listen.grpc`; `founders[].peer` is in each table of a list.
+    /// For example `listen.grpc`, or `founders[].peer` for a key in each table of a list.
     pub key: String,
-    /// Its environment variable. What is in a list has none.
+    /// Keys inside a list have no environment variable.
     pub variable: Option<String>,
-    /// What may be its value.
     pub takes: Takes,
-    /// What follows if it is not set.
     pub unset: Unset,
 }
 
-/// What follows if a setting is not set.
+/// The effect of leaving a setting out.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Unset {
-    /// Nothing starts without it.
     Refused,
-    /// Something is left undone, or follows from other settings.
+    /// A feature is off, or the value follows from other settings.
     Absent,
-    /// This value holds.
     Default(Value),
 }
 
-/// What may be the value of a setting.
+/// The values that a setting accepts. Terraform reads this as `known.json`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Takes {
     /// `text`, `number`, `truth` or `list`.
     #[serde(rename = "takes")]
     pub kind: &'static str,
-    /// The least number.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from: Option<Value>,
-    /// The largest.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub to: Option<Value>,
-    /// The only texts; empty: any that fits.
+    /// The allowed words, if the setting is an enumeration.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub among: Vec<&'static str>,
 }
 
 impl Takes {
-    /// Anything of this kind.
     pub(super) fn of(kind: &'static str) -> Self {
         Self { kind, from: None, to: None, among: Vec::new() }
     }
 }
 
 impl Known {
+    /// The same setting under its old name, if it was renamed.
+    pub fn alias(&self) -> Option<Self> {
+        let key = old_name(&self.key)?;
+        Some(Self { key: key.to_owned(), variable: Some(variable(key)), ..self.clone() })
+    }
+
     pub(super) fn new<T: Parse>(key: &str, unset: Unset) -> Self {
         let is_in_list = key.contains('[');
         Self {
@@ -72,17 +71,15 @@ impl Known {
     }
 }
 
-/// What `meridian serve` knows.
 pub fn of_nodes() -> Vec<Known> {
     asked_for(|reader| drop(read(reader, Path::new(""))))
 }
 
-/// What `meridian edge` knows.
 pub fn of_edges() -> Vec<Known> {
     asked_for(|reader| drop(edge::read(reader, Path::new(""))))
 }
 
-/// Has a configuration read that sets nothing, but has the tables that are looked into only if they are there.
+/// Reads an empty configuration. The optional tables are present, because the reader skips absent ones.
 fn asked_for(read: impl FnOnce(&mut Reader)) -> Vec<Known> {
     let tables = json!({ "tls": {}, "peer_tls": {}, "founders": [{}] });
     let figment = Figment::from(Serialized::defaults(tables));

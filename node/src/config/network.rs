@@ -1,44 +1,38 @@
-//! Who may connect to which listener, and how long a stranger may take to come to the point.
+//! The `[network]` table: the addresses that may connect to each listener, and connection timeouts.
 
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use figment::value::Value;
 use ipnet::{IpNet, Ipv4Net};
 
-use super::known::Takes;
 use super::reader::Table;
-use super::setting::{Parse, Raw};
+use super::setting::ListItem;
 
-/// What is asked of connections before they have proved anything.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Network {
-    /// Who may connect to the gRPC listener.
     pub grpc: Door,
-    /// Who may connect to the listener for other nodes.
     pub peer: Door,
-    /// Who may connect to the HTTP listener.
     pub http: Door,
-    /// Who may connect to the listener for health and metrics.
     pub admin: Door,
     /// From connecting to the end of the first TLS handshake.
     pub handshake_timeout: Duration,
-    /// From there, or from the last answer, to the end of the next header. Also how late the rest of a request may be.
+    /// From the handshake or the last response to the end of the next header. Also the grace for a request
+    /// body.
     pub header_timeout: Duration,
 }
 
-/// The addresses that may connect to a listener. The default lets in everybody.
+/// The addresses that may connect to a listener. The default allows all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Door {
-    /// Only they, unless it is empty.
+    /// An empty list allows all addresses.
     pub allow: Vec<IpNet>,
-    /// Not they, whatever `allow` says.
+    /// Overrides `allow`.
     pub deny: Vec<IpNet>,
 }
 
 impl Door {
-    /// Whether somebody from there may connect. An IPv4 address is the same when it comes mapped into IPv6.
+    /// Treats an IPv4-mapped IPv6 address as IPv4.
     pub fn admits(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
         let holds = |networks: &[IpNet]| networks.iter().any(|network| network.contains(&address));
@@ -46,7 +40,7 @@ impl Door {
     }
 }
 
-/// Below, clients that are merely far away are cut off; above, places are given to whoever says nothing.
+/// Less would cut off distant clients. More would let silent clients hold connection slots.
 const TIMEOUT_MS: RangeInclusive<u64> = 100..=600_000;
 
 impl Network {
@@ -68,39 +62,22 @@ impl Network {
     }
 }
 
-/// A list in a file; in the environment, separated by commas. A lone address is a network of one.
-impl Parse for Vec<IpNet> {
-    fn takes() -> Takes {
-        Takes::of("list")
-    }
+/// A single address is a network of one.
+impl ListItem for IpNet {
+    const PLURAL: &str = "networks";
 
-    fn parse(raw: Raw<'_>) -> Result<Self, String> {
-        let texts: Vec<&str> = match raw.value {
-            Value::Array(_, items) => items.iter().map(|item| item.as_str().unwrap_or_default()).collect(),
-            Value::String(_, text) if raw.is_text => {
-                text.split(',').map(str::trim).filter(|item| !item.is_empty()).collect()
-            }
-            _ => return Err("is not a list of networks".to_owned()),
-        };
-        texts.into_iter().map(network).collect()
-    }
-
-    fn show(&self) -> serde_json::Value {
-        self.iter().map(IpNet::to_string).collect()
+    fn parse(text: &str) -> Result<Self, String> {
+        let parsed = text.parse().or_else(|_| text.parse::<IpAddr>().map(Self::from));
+        let network: Self = parsed
+            .map_err(|_| format!("holds {text:?}: write networks such as 10.0.0.0/8, or single addresses"))?;
+        if network.trunc() != network {
+            return Err(format!("holds {text:?}, an address within a network: write {}", network.trunc()));
+        }
+        Ok(unmapped(network))
     }
 }
 
-fn network(text: &str) -> Result<IpNet, String> {
-    let parsed = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
-    let network: IpNet = parsed
-        .map_err(|_| format!("holds {text:?}: write networks such as 10.0.0.0/8, or single addresses"))?;
-    if network.trunc() != network {
-        return Err(format!("holds {text:?}, an address within a network: write {}", network.trunc()));
-    }
-    Ok(unmapped(network))
-}
-
-/// A network within `::ffff:0:0/96` is one of IPv4: addresses are compared in that form.
+/// Converts a network within `::ffff:0:0/96` to IPv4, because addresses are compared in that form.
 fn unmapped(network: IpNet) -> IpNet {
     const MAPPED_BITS: u8 = 96;
     let IpNet::V6(v6) = network else { return network };
@@ -117,12 +94,12 @@ mod tests {
     use super::*;
 
     fn door(allow: &[&str], deny: &[&str]) -> Door {
-        let networks = |texts: &[&str]| texts.iter().map(|text| network(text).unwrap()).collect();
+        let networks = |texts: &[&str]| texts.iter().map(|text| IpNet::parse(text).unwrap()).collect();
         Door { allow: networks(allow), deny: networks(deny) }
     }
 
     #[test]
-    fn denied_wins_and_an_empty_list_allows_everybody() {
+    fn ip_filter_deny_overrides_allow() {
         let check = |allow: &[&str], deny: &[&str], admitted: &[&str], refused: &[&str]| {
             let door = door(allow, deny);
             for (addresses, expected) in [(admitted, true), (refused, false)] {
@@ -142,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_network_is_refused_with_the_way_out() {
+    fn network_invalid_is_refused_with_remedy() {
         for (text, way_out) in [
             ("10.0.0.1/8", "write 10.0.0.0/8"),
             ("10.0.0.0/33", "write networks such as"),
@@ -150,7 +127,7 @@ mod tests {
             ("", "write networks such as"),
             ("10.0.0.1:80", "write networks such as"),
         ] {
-            let problem = network(text).unwrap_err();
+            let problem = IpNet::parse(text).unwrap_err();
             assert!(problem.contains(way_out), "{problem}");
         }
     }

@@ -1,17 +1,16 @@
-//! What is wrong with a configuration, in words for whoever wrote it.
+//! Configuration errors.
 
 use std::fmt;
 
-/// One thing to repair.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct Problem {
-    /// Which setting, such as `founders[1].zone`; `None` when it is about the file as a whole.
+    /// For example `founders[1].zone`. `None` if the problem concerns a whole file.
     pub key: Option<String>,
-    /// What it was set to, shortened; `None` when it is missing or could be a secret.
+    /// The shortened value. `None` if it is missing or could be a secret.
     pub value: Option<String>,
-    /// Who set it: a file, a variable, a flag.
+    /// The file, variable or flag that set the value.
     pub origin: Option<String>,
-    /// What is wrong, and the way out.
+    /// The mistake and its remedy.
     pub problem: String,
 }
 
@@ -34,11 +33,10 @@ impl fmt::Display for Problem {
     }
 }
 
-/// A configuration that the daemon refuses to run with. One line per problem.
+/// At least one problem. Displays one line for each.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", .problems.iter().map(Problem::to_string).collect::<Vec<_>>().join("\n"))]
 pub struct Invalid {
-    /// At least one.
     pub problems: Vec<Problem>,
 }
 

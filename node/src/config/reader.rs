@@ -1,5 +1,4 @@
-//! Takes settings out of the merged sources, one by one, and remembers what it saw: what is in force and whence it
-//! came, what was wrong, and which keys nobody asked for.
+//! Takes settings out of the merged sources, and records their origins, problems and unknown keys.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -12,17 +11,14 @@ use super::problem::{Invalid, Problem};
 use super::setting::{Parse, Raw, show};
 use super::source::PREFIX;
 
-/// Who set a value; `None` when nobody did and the default holds.
+/// The file, variable or flag that set a value. `None` for a default.
 pub type Origin = Option<String>;
 
-/// A setting that is in force.
+/// An effective setting.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Setting {
-    /// Such as `listen.grpc`.
     pub key: String,
-    /// Its value.
     pub value: serde_json::Value,
-    /// Who set it.
     pub origin: Origin,
 }
 
@@ -34,8 +30,9 @@ pub(super) struct Reader {
     known: Vec<Known>,
 }
 
-/// A table whose settings are being taken. A setting that is refused counts as unset from there on: nothing starts with it. A key
-/// that was not taken is reported when the table is dropped.
+/// A table that is being read. Dropping it reports the remaining keys as unknown.
+///
+/// An invalid value is reported and then treated as unset, so that further problems are found too.
 pub(super) struct Table<'a> {
     reader: &'a mut Reader,
     path: String,
@@ -43,7 +40,7 @@ pub(super) struct Table<'a> {
     asked: Vec<&'static str>,
 }
 
-/// What is read where nothing is set.
+/// Reads an empty configuration, which yields the defaults.
 pub(super) fn unset<T>(read: impl FnOnce(&mut Table<'_>) -> T) -> T {
     let mut reader = Reader::new(Figment::new()).expect("an empty configuration can be read");
     read(&mut reader.root())
@@ -57,13 +54,13 @@ impl Reader {
         Ok(Self { figment, root, settings: Vec::new(), problems: Vec::new(), known: Vec::new() })
     }
 
-    /// The outermost table. Taken once.
+    /// The top-level table. Call this only once.
     pub(super) fn root(&mut self) -> Table<'_> {
         let fields = std::mem::take(&mut self.root);
         Table { reader: self, path: String::new(), fields, asked: Vec::new() }
     }
 
-    /// Says that a setting which was read is wrong together with another one.
+    /// Reports a problem with a setting that has been read.
     pub(super) fn refuse(&mut self, key: &str, problem: impl Into<String>) {
         let setting = self.settings.iter().find(|setting| setting.key == key);
         self.problems.push(Problem {
@@ -74,7 +71,8 @@ impl Reader {
         });
     }
 
-    /// Whether nothing was wrong with these settings and tables. What they mean together is looked at only then.
+    /// Whether these settings and tables have no problems. Rules that combine settings check this first, to
+    /// avoid follow-up errors.
     pub(super) fn are_good(&self, keys: &[&str]) -> bool {
         let is_within = |wrong: &str, key: &str| {
             wrong.strip_prefix(key).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
@@ -83,17 +81,15 @@ impl Reader {
         !wrong.into_iter().any(|wrong| keys.iter().any(|key| is_within(wrong, key)))
     }
 
-    /// All that was asked for, whether it was set or not.
+    /// Every setting that was asked for, set or not.
     pub(super) fn known(self) -> Vec<Known> {
         self.known
     }
 
-    /// Whether nothing was wrong so far.
     pub(super) fn is_content(&self) -> bool {
         self.problems.is_empty()
     }
 
-    /// What was in force, and what was wrong.
     pub(super) fn finish(self) -> (Vec<Setting>, Vec<Problem>) {
         (self.settings, self.problems)
     }
@@ -130,7 +126,7 @@ impl Reader {
 }
 
 impl Table<'_> {
-    /// A table within this one; empty when it is absent.
+    /// A nested table, which is empty if absent.
     pub(super) fn table(&mut self, key: &'static str) -> Table<'_> {
         let path = self.path_of(key);
         let fields = match self.take(key) {
@@ -144,14 +140,14 @@ impl Table<'_> {
         Table { reader: self.reader, path, fields, asked: Vec::new() }
     }
 
-    /// A table that means something by being there.
+    /// A nested table whose presence turns a feature on.
     pub(super) fn table_if_set(&mut self, key: &'static str) -> Option<Table<'_>> {
         let is_set = self.fields.contains_key(key);
         let table = self.table(key);
         is_set.then_some(table)
     }
 
-    /// Reads each table of a list, which has at least one; nothing when it is absent. `None` was reported.
+    /// Reads each table of an optional, non-empty list. Returns `None` after reporting a problem.
     pub(super) fn each<T>(
         &mut self,
         key: &'static str,
@@ -176,12 +172,12 @@ impl Table<'_> {
             };
             read(&mut Table { reader: self.reader, path, fields: fields.clone(), asked: Vec::new() })
         });
-        // Every item is looked at before the list is given up.
+        // Collected first, because collecting into an `Option` would stop at the first problem.
         let tables: Vec<Option<T>> = tables.collect();
         tables.into_iter().collect()
     }
 
-    /// A setting that must be there. `None` was reported.
+    /// Returns `None` after reporting a problem.
     pub(super) fn required<T: Parse>(&mut self, key: &'static str) -> Option<T> {
         let path = self.path_of(key);
         self.reader.known.push(Known::new::<T>(&path, Unset::Refused));
@@ -197,7 +193,6 @@ impl Table<'_> {
         self.reader.parse(path, &value)
     }
 
-    /// A setting with a default.
     pub(super) fn or<T: Parse>(&mut self, key: &'static str, default: T) -> T {
         let (path, shown) = (self.path_of(key), default.show());
         self.reader.known.push(Known::new::<T>(&path, Unset::Default(shown.clone())));
@@ -210,7 +205,7 @@ impl Table<'_> {
         }
     }
 
-    /// A setting that means something only when it is there.
+    /// An optional setting without a default.
     pub(super) fn find<T: Parse>(&mut self, key: &'static str) -> Option<T> {
         let path = self.path_of(key);
         self.reader.known.push(Known::new::<T>(&path, Unset::Absent));
@@ -218,7 +213,7 @@ impl Table<'_> {
         self.reader.parse(path, &value)
     }
 
-    /// A number in this range. `unit` follows the range in a sentence.
+    /// A number within `range`. `unit` follows the range in the error message.
     pub(super) fn number(
         &mut self,
         key: &'static str,
@@ -231,7 +226,6 @@ impl Table<'_> {
         given
     }
 
-    /// The same, of things that are counted in memory.
     pub(super) fn count(
         &mut self,
         key: &'static str,
@@ -242,7 +236,6 @@ impl Table<'_> {
         self.number(key, default, range, unit).try_into().unwrap_or(usize::MAX)
     }
 
-    /// The same in milliseconds.
     pub(super) fn ms(&mut self, key: &'static str, default: u64, range: RangeInclusive<u64>) -> Duration {
         Duration::from_millis(self.number(key, default, range, "milliseconds"))
     }
@@ -256,7 +249,7 @@ impl Table<'_> {
         }
     }
 
-    /// Takes note of what a number may be.
+    /// Records a number's range in the schema.
     pub(super) fn bound(&mut self, key: &str, least: u64, most: u64) {
         let path = self.path_of(key);
         if let Some(known) = self.reader.known.iter_mut().find(|known| known.key == path) {
@@ -264,12 +257,10 @@ impl Table<'_> {
         }
     }
 
-    /// Says that a setting of this table is wrong together with another one.
     pub(super) fn refuse(&mut self, key: &str, problem: impl Into<String>) {
         self.reader.refuse(&self.path_of(key), problem);
     }
 
-    /// See [`Reader::are_good`].
     pub(super) fn are_good(&self, keys: &[&str]) -> bool {
         let paths: Vec<String> = keys.iter().map(|key| self.path_of(key)).collect();
         self.reader.are_good(&paths.iter().map(String::as_str).collect::<Vec<_>>())
@@ -289,7 +280,7 @@ impl Drop for Table<'_> {
     fn drop(&mut self) {
         let place = if self.path.is_empty() { "at the top".to_owned() } else { format!("in {}", self.path) };
         for (key, value) in std::mem::take(&mut self.fields) {
-            // Without its value: an unknown key can hold anything, a secret too.
+            // The value is left out, because it could be a secret.
             let problem = format!("is an unknown key; known {place}: {}", self.asked.join(", "));
             let (key, origin) = (Some(self.path_of(&key)), self.reader.origin(&value));
             self.reader.problems.push(Problem { key, value: None, origin, problem });

@@ -1,4 +1,4 @@
-//! How settings must fit together, and what fits but is seldom meant.
+//! Rules that combine several settings, and warnings about likely mistakes.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
@@ -19,14 +19,13 @@ pub(super) fn identity(reader: &mut Reader, node_id: Option<u64>, data_dir: Opti
     }
 }
 
-/// Of a node that is not told to do without.
+/// Applies unless `insecure` is set.
 pub(super) fn encryption(reader: &mut Reader, listen: &Listen, tls: bool, peer_tls: bool) {
     if !peer_tls {
         reader.refuse(
             "peer_tls",
-            "is missing: nodes know each other by certificates; name this node's in [peer_tls], or set insecure = true \
-             if everybody on the network between them may read and publish (`meridian cert dev` makes certificates to \
-             try this out)",
+            "is missing: nodes authenticate each other by certificate; name this node's in [peer_tls], or set \
+             insecure = true if the network is trusted (`meridian cert dev` generates certificates)",
         );
     }
     let public = [("grpc", listen.grpc), ("http", listen.http), ("admin", listen.admin)];
@@ -34,23 +33,22 @@ pub(super) fn encryption(reader: &mut Reader, listen: &Listen, tls: bool, peer_t
         reader.refuse(
             &format!("listen.{name}"),
             "can be reached from other machines, and without TLS: name a certificate in [tls], listen on a loopback \
-             address, or set insecure = true if everybody on that network may read and publish",
+             address, or set insecure = true if the network is trusted",
         );
     }
 }
 
-/// Of a node that shows its console to whoever has no token.
 pub(super) fn open_console(reader: &mut Reader, listen: &Listen) {
     if !listen.admin.ip().is_loopback() {
         reader.refuse(
             "console.open",
-            "is only for a console that nobody else reaches: let listen.admin be a loopback address, or leave it out and \
+            "is only for a console on this machine: let listen.admin be a loopback address, or leave it out and \
              give people tokens (`meridian operator create NAME --role reader`)",
         );
     }
 }
 
-/// What the files hold. Reports what is wrong with them, and returns what to think about.
+/// Reports unusable certificate and key files, and returns warnings about the others.
 pub(super) fn certificates(reader: &mut Reader, config: &Config) -> Vec<String> {
     let (wrong, warnings) = crate::tls::examine(config);
     let signing = Signing::new(config.bundle_key_file.clone());
@@ -105,25 +103,19 @@ pub(super) fn founders(reader: &mut Reader, founders: &[(u64, Founder)]) {
         }
         for (name, address) in [("peer", &founder.peer), ("grpc", &founder.grpc)] {
             let key = format!("founders[{index}].{name}");
-            match addresses.get(address) {
-                Some(other) => {
-                    reader
-                        .refuse(&key, format!("is the address of {other} too: each listener needs its own"));
-                }
-                None => {
-                    addresses.insert(address, key);
-                }
+            if let Some(other) = addresses.insert(address, key.clone()) {
+                reader.refuse(&key, format!("is the address of {other} too: each listener needs its own"));
             }
         }
     }
 }
 
-/// What works, and probably is not what was meant.
 pub(super) fn warnings(config: &Config) -> Vec<String> {
     let mut warnings = Vec::new();
     if config.operator_token_hashes.is_empty() {
         warnings.push(
-            "auth.operator_token_sha256 is empty: nobody can publish through this node; `meridian token` makes a token"
+            "auth.operator_token_sha256 is empty: this node accepts only tokens stored in the cluster; `meridian token` \
+             makes a token"
                 .to_owned(),
         );
     }
@@ -148,7 +140,7 @@ pub(super) fn warnings(config: &Config) -> Vec<String> {
     warnings
 }
 
-/// The same about how the node gets into its cluster: once it is a member, nothing of it matters.
+/// Warnings that matter only until the node is a member.
 pub(super) fn warnings_of_entry(config: &Config) -> Vec<String> {
     let mut warnings = placement(&config.founders);
     if !config.founders.contains_key(&config.node_id) && config.join.token.is_none() {
@@ -160,7 +152,6 @@ pub(super) fn warnings_of_entry(config: &Config) -> Vec<String> {
     warnings
 }
 
-/// What it does without.
 fn insecure(config: &Config) -> String {
     let plain = match (&config.tls, &config.peer_tls) {
         (Some(_), Some(_)) => {
@@ -169,16 +160,15 @@ fn insecure(config: &Config) -> String {
                 .to_owned();
         }
         (None, Some(_)) => "tokens, keys and documents may cross the network unencrypted",
-        (Some(_), None) => "nodes believe whoever reaches their peer listener, and speak unencrypted",
+        (Some(_), None) => "peer connections are neither authenticated nor encrypted",
         (None, None) => {
-            "tokens, keys and documents may cross the network unencrypted, and nodes believe whoever reaches their \
-             peer listener"
+            "tokens, keys and documents may cross the network unencrypted, and peers are not authenticated"
         }
     };
     format!("insecure = true: {plain}")
 }
 
-/// What the place of the voters means for what the cluster survives.
+/// Warns about failures that this placement of voters does not survive.
 fn placement(founders: &BTreeMap<u64, Founder>) -> Vec<String> {
     let mut warnings = Vec::new();
     let voters = founders.len();
@@ -186,9 +176,10 @@ fn placement(founders: &BTreeMap<u64, Founder>) -> Vec<String> {
         return warnings;
     }
     if voters == 1 {
-        warnings
-            .push("there is one founder: nothing survives its loss; name three in three regions".to_owned());
-        return warnings;
+        return vec![
+            "there is one founder: the cluster does not survive its loss; name three in three regions"
+                .to_owned(),
+        ];
     }
     if voters.is_multiple_of(2) {
         warnings.push(format!(

@@ -1,5 +1,4 @@
-//! How a node stands to its readers: when it calls itself stale, how it lets go of them, what caches may keep for them, and
-//! where backups and events go.
+//! The tables `[freshness]`, `[drain]`, `[http]`, `[backup]` and `[events]`.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -8,12 +7,11 @@ use super::Secret;
 use super::reader::{self, Table};
 use super::setting::Word;
 
-/// When answers are marked as possibly old.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Freshness {
-    /// From here on answers say that they are degraded. They are given all the same.
+    /// The staleness from which responses are marked as degraded.
     pub degraded_after: Duration,
-    /// From here on `/freshz` and the health of the config services say no. Not below `degraded_after`.
+    /// The staleness from which `/freshz` and gRPC health fail. At least `degraded_after`.
     pub bound: Duration,
 }
 
@@ -23,10 +21,9 @@ impl Default for Freshness {
     }
 }
 
-/// How a node leaves service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Drain {
-    /// Streams are ended one by one over this time, so that their clients do not arrive elsewhere all at once.
+    /// Stream ends are spread over this time, so that clients do not all reconnect at once.
     pub window: Duration,
 }
 
@@ -36,14 +33,14 @@ impl Default for Drain {
     }
 }
 
-/// What caches may do with configs that went out over HTTP.
+/// The `Cache-Control` policy for configs over HTTP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Caching {
-    /// Whether caches that many clients have in common may keep them. Only clients' own may, otherwise.
+    /// Whether shared caches may store configs. Private caches always may.
     pub shared: bool,
-    /// For how long a shared cache answers without asking; and for as long again while it asks. At least a second.
+    /// How long a shared cache serves without revalidating, and again how long while it revalidates.
     pub max_age: Duration,
-    /// For how long after that a cache answers if no node does.
+    /// How long a cache serves an expired config while no node responds.
     pub stale_if_error: Duration,
 }
 
@@ -53,58 +50,49 @@ impl Default for Caching {
     }
 }
 
-/// Where backups go by themselves.
+/// Scheduled backups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Backup {
     /// A directory or an object store, such as `file:///var/backups` or `s3://bucket/prefix`.
     pub url: String,
-    /// From one to the next.
     pub interval: Duration,
-    /// How many are kept; older ones are removed.
     pub keep: usize,
 }
 
-/// Where events that SDKs send go on to.
+/// The HTTP endpoint to which SDK events are forwarded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EventSink {
-    /// Takes them by POST.
     pub url: String,
-    /// What it understands.
     pub format: SinkFormat,
-    /// Shown to it.
     pub token: Option<Secret>,
-    /// How much may wait on the disk while it takes none.
+    /// Disk space for events while the sink is unavailable.
     pub spool_bytes: u64,
 }
 
-/// What a sink understands.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SinkFormat {
-    /// A JSON object a line.
+    /// One JSON object per line.
     #[default]
     Lines,
     /// Logs over OTLP, as Protobuf.
     Otlp,
 }
 
-/// A proof of freshness comes about twice a second: below this, every hiccup would be called degraded.
+/// Freshness is confirmed about twice a second, so a lower value would flag every short delay.
 const FRESHNESS_MS: RangeInclusive<u64> = 1_000..=86_400_000;
 
-/// Longer than this, nobody waits for a node to leave.
 const WINDOW_MS: RangeInclusive<u64> = 0..=600_000;
 
-/// More often is replication, which there is; less often than monthly is forgotten.
 const INTERVAL_MS: RangeInclusive<u64> = 1_000..=2_678_400_000;
 
-/// Caches take 0 for "do not keep this". Above an hour nobody would call it serving configs.
+/// Starts at 1, because caches do not store a response with a maximum age of 0.
 const MAX_AGE_S: RangeInclusive<u64> = 1..=3_600;
 
-/// A month without any node is no outage any more.
 const STALE_IF_ERROR_S: RangeInclusive<u64> = 0..=2_678_400;
 
 const KEEP: RangeInclusive<u64> = 1..=10_000;
 
-/// At least a few seconds of a busy node; at most what nobody would look through any more.
+/// The minimum holds a few seconds of a busy node's events.
 const SPOOL_BYTES: RangeInclusive<u64> = 1 << 20..=1 << 40;
 
 impl Freshness {
@@ -132,7 +120,6 @@ impl Drain {
 }
 
 impl Caching {
-    /// What HTTP says to caches is in whole seconds.
     pub(super) fn read(root: &mut Table<'_>) -> Self {
         let mut table = root.table("http");
         let shared = table.or("shared_cache", false);
@@ -147,7 +134,6 @@ impl Caching {
 }
 
 impl Backup {
-    /// `None`: no backups are asked for.
     pub(super) fn read(root: &mut Table<'_>) -> Option<Self> {
         let mut table = root.table("backup");
         let url = table.find::<String>("url");
@@ -166,7 +152,7 @@ impl Backup {
 }
 
 impl EventSink {
-    /// `None`: events are counted and dropped.
+    /// Without a sink, events are counted and dropped.
     pub(super) fn read(root: &mut Table<'_>) -> Option<Self> {
         let mut table = root.table("events");
         let url = table.find::<String>("sink_url");
@@ -186,10 +172,10 @@ impl EventSink {
 
 impl Word for SinkFormat {
     const WORDS: &'static [(&'static str, Self)] = &[("lines", Self::Lines), ("otlp", Self::Otlp)];
-    const PROBLEM: &'static str = "is nothing that events are sent as: write lines or otlp";
+    const PROBLEM: &'static str = "is not an event format: write lines or otlp";
 }
 
-/// A scheme, and something behind it. No credentials: the URL is shown.
+/// Refuses URLs with credentials, because URLs appear in logs and output.
 pub(super) fn is_url(text: &str) -> bool {
     text.split_once("://").is_some_and(|(scheme, rest)| {
         let scheme_is_valid = scheme.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'+');

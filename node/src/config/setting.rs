@@ -1,22 +1,23 @@
-//! The types a setting can have: how each is parsed, and how it is shown.
+//! Parses and displays each type of setting.
 
+use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use figment::value::Value;
+use meridian_model::credential::parse_secret;
 use meridian_model::{KeyHash, Name};
 use meridian_replication::Profile;
 use tracing_subscriber::EnvFilter;
 
 use super::address::Address;
 use super::known::Takes;
-use super::{LogFormat, Role};
+use super::{LogFormat, Role, Secret};
 
-/// A value as a source gave it.
 #[derive(Clone, Copy)]
 pub(super) struct Raw<'a> {
     pub(super) value: &'a Value,
-    /// The source knows only text: an environment variable or a flag.
+    /// The source is untyped: an environment variable or a flag.
     pub(super) is_text: bool,
 }
 
@@ -26,16 +27,15 @@ impl<'a> Raw<'a> {
     }
 }
 
-/// A type of setting.
 pub(super) trait Parse: Sized {
-    /// False when a wrong value could be a secret in the wrong place.
+    /// False if an invalid value could be a misplaced secret.
     const MAY_BE_SHOWN: bool = true;
 
     fn takes() -> Takes {
         Takes::of("text")
     }
 
-    /// What is wrong, and the way out, follows the key in a sentence.
+    /// The error follows the key in a sentence, and includes the remedy.
     fn parse(raw: Raw<'_>) -> Result<Self, String>;
 
     fn show(&self) -> serde_json::Value;
@@ -44,7 +44,7 @@ pub(super) trait Parse: Sized {
 /// A setting that takes one of a few words.
 pub(super) trait Word: Copy + PartialEq + 'static {
     const WORDS: &'static [(&'static str, Self)];
-    /// Follows the key in a sentence when it is given any other word.
+    /// The error for any other word.
     const PROBLEM: &'static str;
 }
 
@@ -62,6 +62,58 @@ impl<T: Word> Parse for T {
     fn show(&self) -> serde_json::Value {
         T::WORDS.iter().find(|(_, value)| value == self).map(|(word, _)| *word).into()
     }
+}
+
+/// An item of a list setting: an array in a file, comma-separated in a variable or flag.
+pub(super) trait ListItem: Sized + fmt::Display {
+    const PLURAL: &str;
+    const MAY_BE_SHOWN: bool = true;
+
+    fn parse(text: &str) -> Result<Self, String>;
+
+    fn check_count(_count: usize) -> Result<(), String> {
+        Ok(())
+    }
+}
+
+impl<T: ListItem> Parse for Vec<T> {
+    const MAY_BE_SHOWN: bool = T::MAY_BE_SHOWN;
+
+    fn takes() -> Takes {
+        Takes::of("list")
+    }
+
+    fn parse(raw: Raw<'_>) -> Result<Self, String> {
+        let texts: Vec<&str> = match raw.value {
+            Value::Array(_, items) => items.iter().map(|item| item.as_str().unwrap_or_default()).collect(),
+            Value::String(_, text) if raw.is_text => {
+                text.split(',').map(str::trim).filter(|item| !item.is_empty()).collect()
+            }
+            _ => return Err(format!("is not a list of {}", T::PLURAL)),
+        };
+        T::check_count(texts.len())?;
+        texts.into_iter().map(T::parse).collect()
+    }
+
+    fn show(&self) -> serde_json::Value {
+        self.iter().map(T::to_string).collect()
+    }
+}
+
+impl Parse for Secret {
+    const MAY_BE_SHOWN: bool = false;
+
+    fn parse(raw: Raw<'_>) -> Result<Self, String> {
+        parse_token(raw.text()?)
+    }
+
+    fn show(&self) -> serde_json::Value {
+        "(hidden)".into()
+    }
+}
+
+pub(super) fn parse_token(text: &str) -> Result<Secret, String> {
+    parse_secret(text).map(|_| text.into()).map_err(|error| format!("is no token: {error}"))
 }
 
 impl Parse for Name {
@@ -162,33 +214,13 @@ impl Parse for Address {
     }
 }
 
-/// A list in a file; in the environment, separated by commas.
-impl Parse for Vec<Address> {
-    fn takes() -> Takes {
-        Takes::of("list")
-    }
+impl ListItem for Address {
+    const PLURAL: &str = "host:port";
 
-    fn parse(raw: Raw<'_>) -> Result<Self, String> {
-        let texts: Vec<&str> = match raw.value {
-            Value::Array(_, items) => items.iter().map(|item| item.as_str().unwrap_or_default()).collect(),
-            Value::String(_, text) if raw.is_text => {
-                text.split(',').map(str::trim).filter(|item| !item.is_empty()).collect()
-            }
-            _ => return Err("is not a list of host:port".to_owned()),
-        };
-        let parsed = texts.into_iter().map(|text| {
-            let address = text.parse::<Address>().ok().filter(|address| !address.is_unspecified());
-            address.ok_or_else(|| {
-                format!(
-                    "holds {text:?}: write host:port of the peer listener of members that others can dial"
-                )
-            })
-        });
-        parsed.collect()
-    }
-
-    fn show(&self) -> serde_json::Value {
-        self.iter().map(Address::to_string).collect()
+    fn parse(text: &str) -> Result<Self, String> {
+        text.parse().ok().filter(|address: &Self| !address.is_unspecified()).ok_or_else(|| {
+            format!("holds {text:?}: write host:port of the peer listener of members that others can dial")
+        })
     }
 }
 
@@ -230,12 +262,14 @@ impl Parse for Filter {
     }
 }
 
-/// SHA-256 of an operator token.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct TokenHash(pub(super) [u8; 32]);
 
-impl TokenHash {
-    fn from_hex(text: &str) -> Result<Self, String> {
+impl ListItem for TokenHash {
+    const PLURAL: &str = "SHA-256 hashes";
+    const MAY_BE_SHOWN: bool = false;
+
+    fn parse(text: &str) -> Result<Self, String> {
         let mut hash = [0; 32];
         hex::decode_to_slice(text.trim(), &mut hash).map_err(|_| {
             "holds something that is no SHA-256: write the 64 hex digits that `meridian token` prints, never the token \
@@ -243,44 +277,19 @@ impl TokenHash {
                 .to_owned()
         })?;
         if hash == KeyHash::of("").0 {
-            return Err("holds the hash of an empty token: anybody would be an operator".to_owned());
+            return Err("holds the hash of an empty token, which would authorize every client".to_owned());
         }
         Ok(Self(hash))
     }
 }
 
-/// A list in a file; in the environment, separated by commas.
-impl Parse for Vec<TokenHash> {
-    const MAY_BE_SHOWN: bool = false;
-
-    fn takes() -> Takes {
-        Takes::of("list")
-    }
-
-    fn parse(raw: Raw<'_>) -> Result<Self, String> {
-        let mut hashes = Self::new();
-        match raw.value {
-            Value::Array(_, items) => {
-                for item in items {
-                    hashes.push(TokenHash::from_hex(item.as_str().unwrap_or_default())?);
-                }
-            }
-            Value::String(_, text) if raw.is_text => {
-                for item in text.split(',').filter(|item| !item.trim().is_empty()) {
-                    hashes.push(TokenHash::from_hex(item)?);
-                }
-            }
-            _ => return Err("is not a list of SHA-256 hashes".to_owned()),
-        }
-        Ok(hashes)
-    }
-
-    fn show(&self) -> serde_json::Value {
-        self.iter().map(|hash| hex::encode(hash.0)).collect()
+impl fmt::Display for TokenHash {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&hex::encode(self.0))
     }
 }
 
-/// A value for an error, no longer than a line.
+/// Shortens a value to one line for an error message.
 pub(super) fn show(value: &Value) -> String {
     const SHOWN_CHARACTERS: usize = 80;
     let text = match value {

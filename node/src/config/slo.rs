@@ -1,4 +1,4 @@
-//! What readers and operators are promised, for 30 days at a time.
+//! The `[slo]` table: service level objectives over 30 days.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -10,29 +10,27 @@ use super::known::Takes;
 use super::reader::{self, Table};
 use super::setting::{Parse, Raw};
 
-/// One of the promises.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Slo {
-    /// Answers to readers do not fail.
+    /// Reads succeed.
     Reads,
-    /// Single reads are answered soon.
+    /// Fetches are answered in time.
     Latency,
-    /// Nodes miss nothing that is old.
+    /// Nodes are not stale.
     Freshness,
-    /// Readers see soon what was published.
+    /// Releases reach clients in time.
     Propagation,
-    /// A region answers the others.
+    /// A region responds to probes from other regions.
     Reachability,
-    /// Changes can be made.
+    /// Writes can be committed.
     Changes,
 }
 
 impl Slo {
-    /// All of them, as they are shown.
     pub const ALL: [Self; 6] =
         [Self::Reads, Self::Latency, Self::Freshness, Self::Propagation, Self::Reachability, Self::Changes];
 
-    /// As others know it. Never changes.
+    /// The stable name in metric labels and JSON.
     pub fn name(self) -> &'static str {
         match self {
             Self::Reads => "reads",
@@ -44,7 +42,7 @@ impl Slo {
         }
     }
 
-    /// Its key, and how many events in a million may be bad by default.
+    /// The key, and the default number of bad events per million.
     fn setting(self) -> (&'static str, u32) {
         match self {
             Self::Reads => ("reads_percent", 100),
@@ -57,14 +55,13 @@ impl Slo {
     }
 }
 
-/// How well each promise is to be kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Objectives {
     /// In the order of [`Slo::ALL`].
     allowed_per_million: [u32; Slo::ALL.len()],
-    /// A single read takes no longer, until its answer begins.
+    /// Until the response to a fetch begins.
     pub latency: Duration,
-    /// A release takes no longer to readers of any region.
+    /// From a publish to the clients of any region.
     pub propagation: Duration,
 }
 
@@ -75,7 +72,7 @@ impl Default for Objectives {
 }
 
 impl Objectives {
-    /// Of a million events, so many may be bad. Never 0.
+    /// The allowed bad events per million. Never 0.
     pub fn allowed_per_million(&self, slo: Slo) -> u32 {
         self.allowed_per_million[slo as usize]
     }
@@ -83,7 +80,7 @@ impl Objectives {
 
 const LATENCY_MS: RangeInclusive<u64> = 1..=60_000;
 
-/// Below, the way there takes longer in most clusters.
+/// In most clusters the network alone takes longer than the minimum.
 const PROPAGATION_MS: RangeInclusive<u64> = 10..=3_600_000;
 
 impl Objectives {
@@ -100,14 +97,14 @@ impl Objectives {
     }
 }
 
-/// Written as how much must be good; kept as what may be bad in a million, which is exact.
+/// Written as the percentage of good events. Stored as bad events per million, because that is exact.
 struct Percent(u32);
 
 impl Percent {
-    /// Of 100 percent.
+    /// Millionths per percent.
     const PARTS: f64 = 10_000.0;
 
-    /// 99.999 % is 26 seconds in 30 days, which nobody can act upon; below half, bad is the rule.
+    /// 99.999 % leaves 26 seconds in 30 days, which is already too short for an operator to react.
     const PERCENT: RangeInclusive<f64> = 50.0..=99.999;
 }
 

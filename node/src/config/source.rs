@@ -1,4 +1,4 @@
-//! Where settings come from, merged so that each value remembers its source.
+//! Merges the sources of a configuration. Each value keeps its origin.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -9,19 +9,22 @@ use figment::{Figment, Metadata, Profile, Provider, util};
 
 use super::problem::Invalid;
 
-/// What a configuration is read from.
 #[derive(Clone, Debug)]
 pub struct Sources {
     /// TOML or JSON.
     pub file: PathBuf,
-    /// Environment variables, of which only `MERIDIAN_*` are looked at, and where systemd puts credentials.
+    /// Only `MERIDIAN_*` and systemd's `CREDENTIALS_DIRECTORY` are used.
     pub environment: Vec<(String, String)>,
     /// Key and value of each `--set`.
     pub flags: Vec<(String, String)>,
 }
 
 impl Sources {
-    /// A file and flags, with the environment of this process. Variables that are not Unicode are none of ours.
+    pub fn of_file(file: impl Into<PathBuf>) -> Self {
+        Self { file: file.into(), environment: Vec::new(), flags: Vec::new() }
+    }
+
+    /// Adds the environment of this process, without variables that are not Unicode.
     pub fn of_process(file: PathBuf, flags: Vec<(String, String)>) -> Self {
         let unicode = |(key, value): (std::ffi::OsString, std::ffi::OsString)| {
             Some((key.into_string().ok()?, value.into_string().ok()?))
@@ -30,8 +33,18 @@ impl Sources {
     }
 }
 
-/// Variables start with it.
 pub(super) const PREFIX: &str = "MERIDIAN_";
+
+/// The old and the current name of each renamed setting. Both are accepted.
+const RENAMED: [(&str, &str); 3] = [
+    ("limits.remembered", "limits.tracked_keys"),
+    ("limits.floor_bytes_per_s", "limits.min_bytes_per_s"),
+    ("limits.delivery_waiting", "limits.delivery_queue"),
+];
+
+pub(super) fn old_name(key: &str) -> Option<&'static str> {
+    RENAMED.iter().find(|(_, current)| *current == key).map(|(old, _)| *old)
+}
 
 /// Variables of the operator commands and of the command line itself.
 const NOT_CONFIGURATION: [&str; 10] = [
@@ -47,14 +60,14 @@ const NOT_CONFIGURATION: [&str; 10] = [
     "TOKEN",
 ];
 
-/// Largest file: far above any real one, and a device or a log given by mistake does not fill the memory.
+/// Bounds the read in case the path names a device or a log.
 const FILE_BYTES: u64 = 1 << 20;
 
-/// More configuration, in the directory that systemd names in this variable: for secrets, which need not lie in a file
-/// that the node's user can read.
+/// The variable and file name of a systemd credential with more settings. It keeps secrets out of files that
+/// the node's user can read.
 const CREDENTIALS: (&str, &str) = ("CREDENTIALS_DIRECTORY", "meridian.toml");
 
-/// Reads the file, and lays over it what came as a credential, the environment, and the flags.
+/// Later sources override earlier ones: file, credential, environment, flags.
 pub(super) fn merge(sources: Sources) -> Result<Figment, Invalid> {
     let mut figment = Figment::from(read_file(&sources.file)?);
     let credentials = sources.environment.iter().find(|(variable, _)| variable == CREDENTIALS.0);
@@ -75,8 +88,8 @@ pub(super) fn merge(sources: Sources) -> Result<Figment, Invalid> {
     Ok(figment)
 }
 
-/// Kubernetes sets variables such as `MERIDIAN_SERVICE_HOST` and `MERIDIAN_PEER_PORT_7401_TCP` beside a service of
-/// our name. No key of ours has such a word.
+/// Ignores the variables that Kubernetes sets for a service named `meridian`, such as `MERIDIAN_SERVICE_HOST`
+/// and `MERIDIAN_PEER_PORT_7401_TCP`. No key may contain these words.
 fn is_configuration(name: &str) -> bool {
     !name.is_empty()
         && !NOT_CONFIGURATION.contains(&name)
@@ -95,7 +108,7 @@ fn read_file(path: &Path) -> Result<Layer, Invalid> {
     }
     let parsed = if is_json(path, &text) { parse_json(&text) } else { parse_toml(&text) };
     let settings = parsed.map_err(|problem| Invalid::source(&shown, problem))?;
-    Ok(Layer { metadata: Metadata::from(shown.to_string(), path), settings })
+    Layer::new(Metadata::from(shown.to_string(), path), settings)
 }
 
 fn is_json(path: &Path, text: &str) -> bool {
@@ -117,14 +130,29 @@ fn parse_toml(text: &str) -> Result<Dict, String> {
     })
 }
 
-/// What one source says.
+/// The settings of one source.
 struct Layer {
     metadata: Metadata,
     settings: Dict,
 }
 
 impl Layer {
-    /// One setting, given as text. It has no [`figment::Source`], which tells it from a typed value of a file.
+    /// Translates old names before the layers are merged, so that precedence holds across both names.
+    fn new(metadata: Metadata, mut settings: Dict) -> Result<Self, Invalid> {
+        for (old, current) in RENAMED {
+            let [(table, from), (_, to)] = [old, current].map(|key| key.split_once('.').unwrap_or_default());
+            if let Some(Value::Dict(_, fields)) = settings.get_mut(table)
+                && let Some(value) = fields.remove(from)
+                && fields.insert(to.to_owned(), value).is_some()
+            {
+                let problem = format!("sets both {current} and its old name {old}: keep one of them");
+                return Err(Invalid::source(metadata.name, problem));
+            }
+        }
+        Ok(Self { metadata, settings })
+    }
+
+    /// One untyped setting. The reader recognizes it by the missing [`figment::Source`].
     fn text(origin: String, key: &str, text: &str) -> Result<Self, Invalid> {
         if key.split('.').any(str::is_empty) {
             return Err(Invalid::source(&origin, "names no setting: write a key such as listen.grpc"));
@@ -136,7 +164,7 @@ impl Layer {
             Value::from(text)
         };
         let settings = util::nest(key, value).into_dict().unwrap_or_default();
-        Ok(Self { metadata: Metadata::named(origin), settings })
+        Self::new(Metadata::named(origin), settings)
     }
 }
 

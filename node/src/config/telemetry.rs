@@ -1,4 +1,4 @@
-//! Which requests a node follows and counts, and whom it tells: collectors, its own log, or both.
+//! The tables `[telemetry]` and `[metrics]`: request sampling and OTLP export.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -7,53 +7,46 @@ use super::reader::{self, Table};
 use super::serving::is_url;
 use super::setting::Word;
 
-/// What is told of requests. Without a collector and without lines, none is followed.
+/// Request tracing. It is off if there is no collector and `log_requests` is false.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Telemetry {
-    /// Takes spans.
     pub collector: Option<Collector>,
-    /// A line in the log for each request that is followed.
+    /// Whether each sampled request is logged.
     pub log_requests: bool,
-    /// Which those are.
     pub sampling: Sampling,
 }
 
-/// Somebody who takes spans or metrics over OTLP.
+/// An OTLP endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Collector {
-    /// Where it listens. For HTTP with the path to which they go.
+    /// Includes the path if the protocol is HTTP.
     pub url: String,
-    /// What it speaks.
     pub protocol: Protocol,
 }
 
-/// Metrics that go out by themselves, beside those that are asked for.
+/// Periodic export of metrics, in addition to `/metrics`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetricsPush {
-    /// Takes them.
     pub collector: Collector,
-    /// From one reading to the next.
     pub interval: Duration,
 }
 
-/// How OTLP is carried.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Protocol {
-    /// As gRPC, without TLS.
+    /// Without TLS.
     #[default]
     Grpc,
-    /// As Protobuf by POST.
+    /// Protobuf by POST.
     Http,
 }
 
-/// Which requests are followed. Those that fail or are slow always are.
+/// Selects the requests to trace. Failed and slow requests are always traced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sampling {
-    /// The first ones for each project and method in each quarter hour.
+    /// Requests sampled at the start of each quarter hour, per project and method.
     pub first: u8,
-    /// One in so many of the others; 0 for none.
+    /// The sampling rate for the remaining requests. 0 samples none.
     pub one_in: u32,
-    /// From here on a request is slow.
     pub slow_after: Duration,
 }
 
@@ -63,15 +56,13 @@ impl Default for Sampling {
     }
 }
 
-/// More are no sample. Counts are shared between nodes in a byte each.
+/// Nodes exchange each count as one byte.
 const FIRST: RangeInclusive<u64> = 0..=100;
 
 const ONE_IN: RangeInclusive<u64> = 0..=1_000_000_000;
 
-/// Below, every request is slow; above, its client has given up.
 const SLOW_MS: RangeInclusive<u64> = 1..=60_000;
 
-/// More often is a profiler; less often than daily is no metric.
 const INTERVAL_MS: RangeInclusive<u64> = 1_000..=86_400_000;
 
 impl Telemetry {
@@ -80,7 +71,7 @@ impl Telemetry {
         let url = table.find("otlp_url");
         let protocol = table.or("otlp_protocol", Protocol::default());
         let log_requests = table.or("log_requests", false);
-        // Ten are enough to see how a small project fares; of fifty thousand a second five are left.
+        // Ten requests make a small project visible. The rate leaves five of 50,000 requests a second.
         let first = table.number("first_requests", 10, FIRST, "requests");
         let one_in = table.number("one_in", 10_000, ONE_IN, "requests, 0 for none");
         let slow_after = table.ms("slow_after_ms", 500, SLOW_MS);
@@ -94,7 +85,7 @@ impl Telemetry {
 }
 
 impl MetricsPush {
-    /// Whether single requests are counted, and where metrics go by themselves, if they do.
+    /// Also returns whether per-request metrics are on.
     pub(super) fn read(root: &mut Table<'_>) -> (bool, Option<Self>) {
         let mut table = root.table("metrics");
         let counts_requests = table.or("requests", true);
@@ -106,7 +97,7 @@ impl MetricsPush {
     }
 }
 
-/// `path`: where collectors take it over HTTP unless they are told otherwise.
+/// `path` is the default for an HTTP URL without a path.
 fn collector(
     table: &mut Table<'_>,
     path: &str,
@@ -117,8 +108,8 @@ fn collector(
     let after_scheme = ["http://", "https://"].iter().find_map(|scheme| url.strip_prefix(scheme));
     let Some(after_scheme) = after_scheme.filter(|_| is_url(&url)) else {
         let way_out = format!(
-            "is no URL of a collector: write http://host:4317, or http://host:4318 with {key} = \"http\"; what it wants \
-             to be shown goes into the variable OTEL_EXPORTER_OTLP_HEADERS"
+            "is not a collector URL: write http://host:4317, or http://host:4318 with {key} = \"http\"; credentials \
+             belong in the variable OTEL_EXPORTER_OTLP_HEADERS"
         );
         table.refuse("otlp_url", way_out);
         return None;
@@ -141,5 +132,5 @@ fn collector(
 
 impl Word for Protocol {
     const WORDS: &'static [(&'static str, Self)] = &[("grpc", Self::Grpc), ("http", Self::Http)];
-    const PROBLEM: &'static str = "is no way to a collector: write grpc or http";
+    const PROBLEM: &'static str = "is not an OTLP protocol: write grpc or http";
 }

@@ -1,4 +1,4 @@
-//! Configurations that are refused, warned about and merged; each case is one line of difference to a good one.
+//! Each case changes one thing in a valid configuration.
 
 #![allow(clippy::unwrap_used)]
 
@@ -54,7 +54,7 @@ fn load_with(
     load(Sources { file: written, environment: owned(environment), flags: owned(flags) })
 }
 
-/// Of every node that is in these tests, all in one.
+/// Writes one certificate that is valid for nodes 1, 2 and 4.
 fn certificates(folder: &Path) {
     static SIGNED: LazyLock<(Authority, Signed)> = LazyLock::new(|| {
         let authority = Authority::new("acme");
@@ -66,7 +66,6 @@ fn certificates(folder: &Path) {
     signed.write(folder, &authority.pem);
 }
 
-/// The good file with flags that change it.
 fn with_flags(flags: &[(&str, &str)]) -> Result<Loaded, Invalid> {
     load_with(GOOD, ".toml", &[], flags)
 }
@@ -76,7 +75,7 @@ fn problems(loaded: Result<Loaded, Invalid>) -> Vec<String> {
 }
 
 #[test]
-fn a_good_file_is_taken_as_it_is() {
+fn config_valid_file_loads_with_defaults() {
     let Loaded { config, settings, warnings } = with_flags(&[]).unwrap();
     assert_eq!(warnings, Vec::<String>::new());
     assert_eq!((config.node_id, config.region.as_str()), (1, "us-east"));
@@ -90,7 +89,7 @@ fn a_good_file_is_taken_as_it_is() {
 }
 
 #[test]
-fn json_says_the_same_as_toml() {
+fn config_json_equals_toml() {
     let toml: serde_json::Value = toml::from_str(GOOD).unwrap();
     for suffix in [".json", ".conf", ""] {
         let json = load_with(&toml.to_string(), suffix, &[], &[]).unwrap();
@@ -99,7 +98,7 @@ fn json_says_the_same_as_toml() {
 }
 
 #[test]
-fn secrets_may_come_as_a_credential() {
+fn config_reads_systemd_credential() {
     let credentials = tempfile::tempdir().unwrap();
     let directory = [("CREDENTIALS_DIRECTORY", credentials.path().to_str().unwrap())];
     let load = || load_with(GOOD, ".toml", &directory, &[]);
@@ -116,7 +115,7 @@ fn secrets_may_come_as_a_credential() {
 }
 
 #[test]
-fn flags_beat_the_environment_and_that_beats_the_file() {
+fn config_flags_override_environment_and_file() {
     let environment = [
         ("MERIDIAN_NODE_ID", "2"),
         ("MERIDIAN_REGION", "eu-west"),
@@ -147,7 +146,21 @@ fn flags_beat_the_environment_and_that_beats_the_file() {
 }
 
 #[test]
-fn objectives_are_kept_as_what_may_be_bad() {
+fn config_old_key_names_work_with_same_precedence() {
+    let file = format!("{GOOD}[limits]\nremembered = 2000\ndelivery_queue = 7\nfloor_bytes_per_s = 5\n");
+    let environment = [("MERIDIAN_LIMITS__DELIVERY_WAITING", "8")];
+    let loaded = load_with(&file, ".toml", &environment, &[("limits.min_bytes_per_s", "6")]);
+    let json: serde_json::Value = serde_json::from_str(&explain(&loaded, true)).unwrap();
+    let keys = ["remembered", "tracked_keys", "delivery_queue", "min_bytes_per_s"];
+    assert_eq!(
+        keys.map(|key| json["settings"][format!("limits.{key}")]["value"].clone()),
+        [2000, 2000, 8, 6]
+    );
+    refused_file("[auth]", "[limits]\nremembered = 2000\ntracked_keys = 2000\n[auth]", "keep one of them");
+}
+
+#[test]
+fn config_objectives_become_bad_events_per_million() {
     let file = format!("{GOOD}[slo]\nlatency_percent = 99.999\nchanges_percent = 99\n");
     let loaded = load_with(&file, ".toml", &[("MERIDIAN_SLO__FRESHNESS_PERCENT", "99.95")], &[]).unwrap();
     let allowed = Slo::ALL.map(|slo| loaded.config.objectives.allowed_per_million(slo));
@@ -157,13 +170,13 @@ fn objectives_are_kept_as_what_may_be_bad() {
 }
 
 #[test]
-fn founders_can_come_from_the_environment() {
+fn config_reads_founders_from_environment() {
     let founders = r#"[{node_id=1,region="us-east",zone="us-east-a",peer="a:1",grpc="a:2"}]"#;
     let loaded = load_with(GOOD, ".toml", &[("MERIDIAN_FOUNDERS", founders)], &[]).unwrap();
     assert_eq!(loaded.config.founders.len(), 1);
 }
 
-/// One setting, and what its refusal says.
+/// Asserts that this flag causes exactly one problem, which contains `expected`.
 fn refused(key: &str, value: &str, expected: &str) {
     let problems = problems(with_flags(&[(key, value)]));
     assert_eq!(problems.len(), 1, "{problems:#?}");
@@ -173,7 +186,7 @@ fn refused(key: &str, value: &str, expected: &str) {
 }
 
 #[test]
-fn each_bad_value_is_named_with_the_way_out() {
+fn config_invalid_value_is_refused_with_remedy() {
     refused("cluster_id", "A b", "is not a name");
     refused("cluster_id", "", "is not a name");
     refused("node_id", "one", "whole number");
@@ -236,7 +249,7 @@ fn each_bad_value_is_named_with_the_way_out() {
 }
 
 #[test]
-fn nothing_is_sent_in_the_clear_unless_told() {
+fn config_without_tls_requires_insecure() {
     let plain = GOOD.replacen(
         "[peer_tls]\ncertificate_file = \"node.pem\"\nkey_file = \"node.key\"\nca_file = \"ca.pem\"\n",
         "",
@@ -271,28 +284,22 @@ fn nothing_is_sent_in_the_clear_unless_told() {
 }
 
 #[test]
-fn paths_of_certificates_count_from_the_file_that_names_them() {
+fn config_certificate_paths_are_relative_to_file() {
     let config = with_flags(&[]).unwrap().config;
     let path = config.peer_tls.unwrap().certificate_file;
     assert!(path.is_absolute() && path.ends_with("node.pem"), "{path:?}");
 }
 
 #[test]
-fn a_certificate_must_be_of_this_node() {
-    let other = GOOD.replacen("node_id = 1\nregion", "node_id = 3\nregion", 1);
-    let other = other.replacen(
-        "region = \"us-east\"\nzone = \"us-east-a\"",
-        "region = \"ap-south\"\nzone = \"ap-south-a\"",
-        1,
-    );
-    let problems = problems(load_with(&other, ".toml", &[], &[]));
+fn config_refuses_certificate_of_other_node() {
+    let problems = problems(with_flags(&[("node_id", "3"), ("region", "ap-south"), ("zone", "ap-south-a")]));
     assert_eq!(problems.len(), 1, "{problems:?}");
     assert!(problems[0].starts_with("peer_tls.certificate_file"), "{problems:?}");
     assert!(problems[0].contains("node-3.acme.meridian"), "{problems:?}");
 }
 
 #[test]
-fn what_could_be_a_token_is_not_shown() {
+fn config_errors_hide_possible_tokens() {
     let key = "auth.operator_token_sha256";
     for (value, expected) in [
         ("operator-verysecret", "never the token itself"),
@@ -306,7 +313,7 @@ fn what_could_be_a_token_is_not_shown() {
 }
 
 #[test]
-fn a_join_token_is_not_shown() {
+fn config_output_hides_join_token() {
     for (value, expected) in [("short", "is no token"), ("a token with spaces", "is no token")] {
         refused("join.token", value, expected);
         assert!(!problems(with_flags(&[("join.token", value)]))[0].contains(value));
@@ -325,7 +332,6 @@ fn a_join_token_is_not_shown() {
     assert!(both[0].starts_with("join.token_file ") && both[0].contains("keep one"), "{both:?}");
 }
 
-/// A node that is in no list of founders.
 const JOINER: &str = r#"
 cluster_id = "acme"
 node_id = 4
@@ -345,7 +351,7 @@ token = "join-abcdefghijklmnop"
 "#;
 
 #[test]
-fn a_node_may_join_what_exists() {
+fn config_with_seeds_needs_no_founders() {
     let with = |flags: &[(&str, &str)]| load_with(JOINER, ".toml", &[], flags);
     let Loaded { config, warnings, .. } = with(&[]).unwrap();
     assert_eq!((warnings, config.role), (Vec::<String>::new(), Role::Learner));
@@ -377,7 +383,7 @@ fn a_node_may_join_what_exists() {
     assert!(silent[0].starts_with("join.token is not set") && silent.len() == 1, "{silent:?}");
 }
 
-/// The good file with one text replaced, and what its refusal says.
+/// Asserts that this edit of the valid file causes exactly one problem, which contains `expected`.
 fn refused_file(from: &str, to: &str, expected: &str) {
     assert!(GOOD.contains(from), "{from:?} is not in the file");
     let problems = problems(load_with(&GOOD.replacen(from, to, 1), ".toml", &[], &[]));
@@ -386,7 +392,7 @@ fn refused_file(from: &str, to: &str, expected: &str) {
 }
 
 #[test]
-fn a_console_is_open_to_nobody_from_elsewhere() {
+fn config_open_console_requires_loopback() {
     let far = [("insecure", "true"), ("listen.admin", "0.0.0.0:7403"), ("console.open", "true")];
     assert!(with_flags(&far[..2]).is_ok());
     let problems = problems(with_flags(&far));
@@ -398,7 +404,7 @@ fn a_console_is_open_to_nobody_from_elsewhere() {
 }
 
 #[test]
-fn each_bad_file_is_named_with_the_way_out() {
+fn config_invalid_file_is_refused_with_remedy() {
     refused_file(
         "cluster_id = \"acme\"",
         "",
@@ -419,7 +425,7 @@ fn each_bad_file_is_named_with_the_way_out() {
 }
 
 #[test]
-fn all_problems_are_told_at_once() {
+fn config_reports_all_problems_together() {
     let found = problems(with_flags(&[
         ("cluster_id", "A"),
         ("raft.heartbeat_interval_ms", "1000"),
@@ -431,11 +437,10 @@ fn all_problems_are_told_at_once() {
 }
 
 #[test]
-fn a_file_that_cannot_be_used_is_named() {
+fn config_unreadable_file_is_named() {
     let directory = tempfile::tempdir().unwrap();
     let check = |path: &std::path::Path, expected: &str| {
-        let sources = Sources { file: path.to_owned(), environment: Vec::new(), flags: Vec::new() };
-        let problems = problems(load(sources));
+        let problems = problems(load(Sources::of_file(path)));
         assert_eq!(problems.len(), 1);
         assert!(problems[0].starts_with(&path.display().to_string()), "{problems:?}");
         assert!(problems[0].contains(expected), "{problems:?} does not say {expected:?}");
@@ -456,7 +461,7 @@ fn a_file_that_cannot_be_used_is_named() {
     }
 }
 
-/// Changes to the good file, and how its only warning begins.
+/// Asserts that these changes cause exactly one warning, which begins with `expected`.
 fn warned(changes: &[(&str, &str)], flags: &[(&str, &str)], expected: &str) {
     let file = changes.iter().fold(GOOD.to_owned(), |file, (from, to)| {
         assert!(file.contains(from), "{from:?} is not in the file");
@@ -468,7 +473,7 @@ fn warned(changes: &[(&str, &str)], flags: &[(&str, &str)], expected: &str) {
 }
 
 #[test]
-fn what_is_seldom_meant_is_warned_about() {
+fn config_likely_mistakes_cause_warnings() {
     let third = &GOOD[GOOD.rfind("[[founders]]").unwrap()..];
     let last_two = &GOOD[GOOD.find("[[founders]]\nnode_id = 2").unwrap()..];
     warned(&[(third, "")], &[], "2 founders are an even number");
@@ -489,7 +494,7 @@ fn what_is_seldom_meant_is_warned_about() {
 }
 
 #[test]
-fn the_explanation_has_every_setting_and_its_origin() {
+fn explain_lists_every_setting_with_origin() {
     let loaded = load_with(GOOD, ".toml", &[("MERIDIAN_LOG__LEVEL", "debug")], &[]);
     let text = explain(&loaded, false);
     let line = |key: &str| text.lines().find(|line| line.starts_with(key)).unwrap().to_owned();
@@ -499,7 +504,7 @@ fn the_explanation_has_every_setting_and_its_origin() {
     assert_eq!(json["valid"], true);
     assert_eq!(json["settings"]["node_id"]["value"], 1);
     assert_eq!(json["settings"]["listen.grpc"]["origin"], "default");
-    assert_eq!(json["settings"].as_object().unwrap().len(), loaded.unwrap().settings.len());
+    assert!(loaded.unwrap().settings.iter().all(|it| json["settings"][&it.key]["value"] == it.value));
 
     let refused = with_flags(&[("node_id", "x")]);
     let json: serde_json::Value = serde_json::from_str(&explain(&refused, true)).unwrap();
@@ -508,7 +513,7 @@ fn the_explanation_has_every_setting_and_its_origin() {
 }
 
 #[test]
-fn a_profile_names_the_clocks_and_single_ones_beat_it() {
+fn config_timing_keys_override_profile() {
     let timing = |flags: &[(&str, &str)]| with_flags(flags).unwrap().config.timing;
     for profile in Profile::ALL {
         assert_eq!(timing(&[("raft.profile", profile.name())]), profile.timing());
@@ -520,7 +525,7 @@ fn a_profile_names_the_clocks_and_single_ones_beat_it() {
 }
 
 #[test]
-fn limits_are_bounded_and_can_be_switched_off() {
+fn config_limits_have_ranges_and_zero_disables() {
     let limits = |flags: &[(&str, &str)]| with_flags(flags).map(|loaded| loaded.config.limits);
     assert_eq!(limits(&[]).unwrap(), Limits::default());
     let given = limits(&[
@@ -539,28 +544,25 @@ fn limits_are_bounded_and_can_be_switched_off() {
         ("total_per_s", "1000001", "is no limit: a rate of 1000001 per second makes no sense"),
         ("key_burst", "0", "is no limit: a burst of 0 makes no sense: give 1 to 1000000"),
         ("key_burst", "18446744073709551615", "makes no sense: give 1 to 1000000"),
-        ("remembered", "1", "must be 1024 to 4194304"),
+        ("tracked_keys", "1", "must be 1024 to 4194304"),
         ("delivery_bytes", "1000", "must be 4194304 to 1099511627776 bytes"),
-        ("delivery_waiting", "0", "must be 1 to 1000000 answers"),
+        ("delivery_queue", "0", "must be 1 to 1000000 responses"),
         ("streams", "0", "must be 1 to 1000000 streams"),
         ("streams_per_key", "9999999", "must be 1 to 1000000 streams"),
         ("stream_age_ms", "999", "must be 1000 to 604800000 milliseconds"),
         ("connections", "0", "must be 1 to 1000000 connections"),
-        ("floor_bytes_per_s", "0", "must be 1 to 1048576 bytes per second"),
+        ("min_bytes_per_s", "0", "must be 1 to 1048576 bytes per second"),
         ("floor_grace_ms", "1", "must be 1000 to 600000 milliseconds"),
         ("shed_fetches_after_ms", "5", "must be 10 to 400 milliseconds, or 0 for never"),
         ("shed_streams_after_ms", "500", "must be 10 to 400 milliseconds, or 0 for never"),
         ("shed_streams_after_ms", "50", "must be at least limits.shed_fetches_after_ms (100)"),
     ] {
-        let key = format!("limits.{key}");
-        let problems = problems(with_flags(&[(&key, value)]));
-        assert_eq!(problems.len(), 1, "{problems:?}");
-        assert!(problems[0].contains(&key) && problems[0].contains(problem), "{}", problems[0]);
+        refused(&format!("limits.{key}"), value, problem);
     }
 }
 
 #[test]
-fn spans_go_where_a_collector_can_take_them() {
+fn config_collector_url_must_match_protocol() {
     let telemetry = |flags: &[(&str, &str)]| with_flags(flags).map(|loaded| loaded.config.telemetry);
     assert_eq!(telemetry(&[]).unwrap(), Telemetry::default());
     let url = |flags: &[(&str, &str)]| telemetry(flags).unwrap().collector.unwrap().url;

@@ -1,4 +1,4 @@
-//! Which certificates this node shows, and by which it knows others. The files themselves are read in [`crate::tls`].
+//! The tables `[tls]` and `[peer_tls]`. [`crate::tls`] reads the files that they name.
 
 use std::path::{Path, PathBuf};
 
@@ -12,27 +12,23 @@ use super::setting::Word;
 /// TLS on the listeners for SDKs and operators.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tls {
-    /// PEM: the certificate of this node's public names, then its intermediates.
+    /// The certificate for the node's public names, followed by its intermediates.
     pub certificate_file: PathBuf,
-    /// PEM: its private key.
     pub key_file: PathBuf,
-    /// What is asked of clients on the gRPC and HTTP listeners. The admin listener asks nobody.
+    /// Applies to the gRPC and HTTP listeners. The admin listener never asks for a certificate.
     pub clients: Clients,
 }
 
-/// What clients must show besides their key or token.
+/// Client certificate verification, with the path of the CA file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Clients {
-    /// Nobody is asked for a certificate.
     Unasked,
-    /// Whoever shows a certificate must show one that leads to an authority in this file.
+    /// A client may omit its certificate, but an invalid one is refused.
     Optional(PathBuf),
-    /// Everybody must show one.
     Required(PathBuf),
 }
 
 impl Clients {
-    /// The file of the authorities, where there is one.
     pub fn authorities(&self) -> Option<&Path> {
         match self {
             Self::Unasked => None,
@@ -44,49 +40,51 @@ impl Clients {
 /// Mutual TLS between nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerTls {
-    /// PEM: the certificate with this node's name, see [`meridian_replication::peer_name`], then its intermediates.
+    /// The certificate for [`meridian_replication::peer_name`], followed by its intermediates.
     pub certificate_file: PathBuf,
-    /// PEM: its private key.
     pub key_file: PathBuf,
-    /// PEM: the authorities of the other nodes' certificates.
     pub ca_file: PathBuf,
 }
 
-/// As it is written; what it needs is in [`Clients`].
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Asked {
+/// The value of `tls.client_certificates`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, clap::ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub enum ClientCertificates {
+    /// Clients need only a key or token
     None,
+    /// A certificate is verified if the client presents one
     Optional,
+    /// Clients need a valid certificate and a key or token
     Required,
 }
 
-impl Word for Asked {
+impl Word for ClientCertificates {
     const WORDS: &'static [(&'static str, Self)] =
         &[("none", Self::None), ("optional", Self::Optional), ("required", Self::Required)];
-    const PROBLEM: &'static str = "is none of them: write none, optional or required";
+    const PROBLEM: &'static str = "is not a mode: write none, optional or required";
 }
 
 impl Tls {
-    /// Relative paths count from `directory`. `None`: there is no such table, or it was refused.
+    /// Returns `None` if the table is absent or invalid.
     pub(super) fn read(root: &mut Table<'_>, directory: &Path) -> Option<Self> {
         let mut table = root.table_if_set("tls")?;
         let certificate = table.required::<PathBuf>("certificate_file");
         let key = table.required::<PathBuf>("key_file");
         let authorities = table.find::<PathBuf>("client_ca_file").map(|path| directory.join(path));
-        let asked = table.or("client_certificates", Asked::None);
+        let asked = table.or("client_certificates", ClientCertificates::None);
         let clients = match (asked, authorities) {
             _ if !table.are_good(&["client_ca_file", "client_certificates"]) => return None,
-            (Asked::None, None) => Clients::Unasked,
-            (Asked::Optional, Some(path)) => Clients::Optional(path),
-            (Asked::Required, Some(path)) => Clients::Required(path),
-            (Asked::None, Some(_)) => {
+            (ClientCertificates::None, None) => Clients::Unasked,
+            (ClientCertificates::Optional, Some(path)) => Clients::Optional(path),
+            (ClientCertificates::Required, Some(path)) => Clients::Required(path),
+            (ClientCertificates::None, Some(_)) => {
                 table.refuse(
                     "client_ca_file",
                     "is set, but the node asks no client for a certificate: set tls.client_certificates to optional or required",
                 );
                 return None;
             }
-            (Asked::Optional | Asked::Required, None) => {
+            (ClientCertificates::Optional | ClientCertificates::Required, None) => {
                 table.refuse(
                     "client_certificates",
                     "asks for certificates that nothing could verify: name their authority in tls.client_ca_file",
@@ -99,7 +97,6 @@ impl Tls {
 }
 
 impl PeerTls {
-    /// As [`Tls::read`].
     pub(super) fn read(root: &mut Table<'_>, directory: &Path) -> Option<Self> {
         let mut table = root.table_if_set("peer_tls")?;
         let mut file = |key| table.required::<PathBuf>(key).map(|path| directory.join(path));
@@ -109,9 +106,9 @@ impl PeerTls {
     }
 }
 
-/// Certificates name nodes within their cluster.
+/// The cluster id is part of the DNS name in each peer certificate.
 pub(super) fn check_cluster_id(reader: &mut Reader, cluster_id: &Name) {
-    // The longest node id there is.
+    // Uses the longest possible node id.
     let name = meridian_replication::peer_name(cluster_id.as_str(), u64::MAX);
     if ServerName::try_from(name).is_err() {
         reader.refuse(

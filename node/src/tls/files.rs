@@ -1,6 +1,5 @@
-//! PEM files with certificates and keys: read, parsed, and told what is wrong with them.
+//! Reads and parses PEM files with certificates and keys.
 
-use std::fmt;
 use std::fs;
 use std::io::Read as _;
 use std::os::unix::fs::PermissionsExt as _;
@@ -10,18 +9,16 @@ use rustls::RootCertStore;
 use rustls::pki_types::pem::{Error as PemError, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-/// A bundle of authorities of a whole system has a quarter of it; a device given by mistake has no end.
+/// Four times the size of a system CA bundle. Bounds the read in case the path names a device.
 const FILE_BYTES: u64 = 1 << 20;
 
 /// A file that is named in the configuration and cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{key} = {}: {problem}", .path.display())]
 pub struct Wrong {
-    /// The setting that names it.
+    /// The setting that names the file.
     pub key: &'static str,
-    /// The file.
     pub path: PathBuf,
-    /// What is wrong, and the way out.
     pub problem: String,
 }
 
@@ -52,7 +49,7 @@ impl File {
         Ok(bytes)
     }
 
-    /// At least one.
+    /// Returns at least one certificate.
     pub(super) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, Wrong> {
         let parsed: Result<Vec<_>, PemError> = CertificateDer::pem_slice_iter(&self.read()?).collect();
         match parsed {
@@ -60,24 +57,23 @@ impl File {
                 Err(self.wrong("holds no certificate: it takes PEM, which begins with BEGIN CERTIFICATE"))
             }
             Ok(found) => Ok(found),
-            Err(error) => Err(self.wrong(format!("is damaged: {}", Shown(&error)))),
+            Err(error) => Err(self.wrong(damaged(&error))),
         }
     }
 
     pub(super) fn private_key(&self) -> Result<PrivateKeyDer<'static>, Wrong> {
         let bytes = self.read()?;
         PrivateKeyDer::from_pem_slice(&bytes).map_err(|error| match error {
-            PemError::NoItemsFound if contains(&bytes, b"ENCRYPTED PRIVATE KEY") => self.wrong(
-                "is encrypted, and there is nobody to ask: write the key without a passphrase, readable by this user only",
-            ),
+            PemError::NoItemsFound if contains(&bytes, b"ENCRYPTED PRIVATE KEY") => {
+                self.wrong("is encrypted: write the key without a passphrase, readable by this user only")
+            }
             PemError::NoItemsFound => {
                 self.wrong("holds no private key: it takes PEM, which begins with BEGIN PRIVATE KEY")
             }
-            error => self.wrong(format!("is damaged: {}", Shown(&error))),
+            error => self.wrong(damaged(&error)),
         })
     }
 
-    /// The authorities, also one by one.
     pub(super) fn authorities(&self) -> Result<(RootCertStore, Vec<CertificateDer<'static>>), Wrong> {
         let certificates = self.certificates()?;
         let mut authorities = RootCertStore::empty();
@@ -88,7 +84,7 @@ impl File {
         Ok((authorities, certificates))
     }
 
-    /// A warning if everybody on this machine can read it.
+    /// Returns a warning if the file is world-readable.
     pub(super) fn exposure(&self) -> Option<String> {
         const READABLE_BY_OTHERS: u32 = 0o004;
         let mode = fs::metadata(&self.path).ok()?.permissions().mode();
@@ -102,17 +98,13 @@ impl File {
     }
 }
 
-/// Without quoting the file: it may hold a key.
-struct Shown<'a>(&'a PemError);
-
-impl fmt::Display for Shown<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self.0 {
-            PemError::MissingSectionEnd { .. } => "a section has no END line",
-            PemError::IllegalSectionStart { .. } => "a BEGIN line is malformed",
-            PemError::Base64Decode(_) => "it is not base64 between BEGIN and END",
-            _ => "it is not PEM",
-        })
+/// Never quotes the file, because it may hold a key.
+fn damaged(error: &PemError) -> &'static str {
+    match error {
+        PemError::MissingSectionEnd { .. } => "is damaged: a section has no END line",
+        PemError::IllegalSectionStart { .. } => "is damaged: a BEGIN line is malformed",
+        PemError::Base64Decode(_) => "is damaged: it is not base64 between BEGIN and END",
+        _ => "is damaged: it is not PEM",
     }
 }
 

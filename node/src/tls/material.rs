@@ -1,4 +1,4 @@
-//! What the files of one table of the configuration hold together: read, fitted and verified, before anything uses it.
+//! Loads the files of `[tls]` or `[peer_tls]`, and verifies that they belong together.
 
 use std::sync::Arc;
 
@@ -15,24 +15,23 @@ use super::files::{File, Wrong};
 use super::validity::Validity;
 use crate::config::{Clients, PeerTls, Tls};
 
-/// What is known about the files beside what they hold.
+/// Validity periods and warnings that were found while loading.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Facts {
-    /// Each file of certificates, and when it is of use.
+    /// By the setting that names the file.
     pub(super) validities: Vec<(&'static str, Validity)>,
-    /// A certificate that others refuse today. Everything else is right with it.
+    /// Certificates that are expired or not yet valid, and otherwise correct.
     pub(super) untimely: Vec<Wrong>,
-    /// What works, and is seldom meant.
     pub(super) warnings: Vec<String>,
 }
 
 impl Facts {
-    /// A chain is as good as the one of its certificates that expires first.
+    /// A chain expires with its earliest certificate.
     fn note_chain(&mut self, file: &File, chain: &[CertificateDer<'_>], now: UnixTime) {
         self.note(file, chain.iter().filter_map(Validity::of).min_by_key(|validity| validity.until), now);
     }
 
-    /// Authorities are as good as the one that expires last: while they are exchanged, an old one may be beside it.
+    /// A CA file expires with its latest certificate, because it also holds the old CA during a rotation.
     fn note_authorities(&mut self, file: &File, authorities: &[CertificateDer<'_>], now: UnixTime) {
         self.note(
             file,
@@ -49,7 +48,7 @@ impl Facts {
     }
 }
 
-/// A certificate with what leads to its authority, and the key that belongs to it.
+/// A certificate chain and its private key.
 struct Identity {
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
@@ -78,7 +77,7 @@ impl Identity {
     }
 }
 
-/// What the listeners for SDKs and operators speak with.
+/// The content of the files of `[tls]`.
 pub(super) struct Server {
     identity: Identity,
     clients: Option<Arc<dyn ClientCertVerifier>>,
@@ -115,8 +114,8 @@ impl Server {
         Ok(Self { identity, clients, facts })
     }
 
-    /// For a listener that speaks these protocols, most wanted first. `asks`: clients are asked for a certificate, as the
-    /// configuration says.
+    /// `protocols` is the ALPN list in order of preference. `asks` turns on the configured client
+    /// verification.
     pub(super) fn config(&self, protocols: &[&[u8]], asks: bool) -> Result<ServerConfig, Error> {
         let builder =
             ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
@@ -131,17 +130,17 @@ impl Server {
         config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
         config.session_storage = Arc::new(NoServerSessionStorage {});
         if resumes {
-            // Kept by the clients: a herd that comes back costs no signatures, and no memory here.
+            // Clients store the tickets, so mass reconnects cost the node neither signatures nor memory.
             config.ticketer = aws_lc_rs::Ticketer::new()?;
         } else {
-            // A certificate is verified at each connection: a resumed one would pass after it has expired.
+            // No resumption, because a resumed session would accept an expired client certificate.
             config.send_tls13_tickets = 0;
         }
         Ok(config)
     }
 }
 
-/// What nodes speak to each other with.
+/// The content of the files of `[peer_tls]`.
 pub(super) struct Peers {
     pub(super) chain: Vec<CertificateDer<'static>>,
     pub(super) key: PrivateKeyDer<'static>,
@@ -158,7 +157,7 @@ impl Peers {
         ]
     }
 
-    /// `name`: of this node, see [`meridian_replication::peer_name`].
+    /// `name` is this node's [`meridian_replication::peer_name`].
     pub(super) fn read(config: &PeerTls, name: &str, now: UnixTime) -> Result<Self, Wrong> {
         let files = Self::files(config);
         let mut facts = Facts::default();
@@ -168,7 +167,7 @@ impl Peers {
         match verify(&chain, &authorities, name, now) {
             Ok(()) => {}
             Err(error) if is_untimely(&error) => {
-                // Of the certificate itself, or of one that leads to its authority.
+                // The error may concern an intermediate that has not been noted yet.
                 if facts.untimely.is_empty() {
                     facts.untimely.push(files[0].wrong(error.to_string()));
                 }
@@ -179,7 +178,7 @@ impl Peers {
     }
 }
 
-/// As the others will, at either end of a connection.
+/// Verifies the chain as peers will, both as a server and as a client certificate.
 fn verify(
     chain: &[CertificateDer<'_>],
     authorities: &RootCertStore,
@@ -189,7 +188,7 @@ fn verify(
     let unbuilt = |error: rustls::client::VerifierBuilderError| Error::General(error.to_string());
     let authorities = Arc::new(authorities.clone());
     let (own, between) = chain.split_first().ok_or(Error::NoCertificatesPresented)?;
-    // What is wrong besides the time must show, too.
+    // Uses a time within the validity period, so that expiry does not hide other errors.
     let at = Validity::of(own).map_or(now, |validity| validity.nearest(now));
     let name = ServerName::try_from(name).map_err(|error| Error::General(error.to_string()))?;
     let server = WebPkiServerVerifier::builder_with_provider(authorities.clone(), provider());
@@ -209,7 +208,7 @@ fn is_untimely(error: &Error) -> bool {
     )
 }
 
-/// Why the others would refuse this node.
+/// Explains why peers would refuse this node's certificate.
 fn refused(files: &[File], name: &str, error: &Error) -> Wrong {
     use CertificateError as Is;
     let (certificate, authority) = (&files[0], &files[2]);
@@ -230,7 +229,7 @@ fn refused(files: &[File], name: &str, error: &Error) -> Wrong {
     })
 }
 
-/// Named, never the default of the process, which any library could have set.
+/// Avoids the process-wide default provider, because any library can set it.
 pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(aws_lc_rs::default_provider())
 }

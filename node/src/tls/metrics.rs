@@ -1,4 +1,4 @@
-//! What `/metrics` says of certificates: when they expire, whether renewals went well, and who was refused.
+//! Metrics for certificate expiry, reloads and refused peers.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -23,18 +23,16 @@ struct Setting {
     setting: &'static str,
 }
 
-/// Cheap to clone: all clones count together.
 #[derive(Clone, Debug, Default)]
 pub struct Metrics {
     pub(super) reloads: Counter,
     pub(super) reload_failures: Counter,
     expiry: Family<Setting, Gauge>,
-    /// The same for operators, who ask for all of them.
+    /// A copy of `expiry` for the status API, because a metric family cannot be iterated.
     expiries: Arc<Mutex<BTreeMap<&'static str, u64>>>,
 }
 
 impl Metrics {
-    /// Registers everything. `peers`: whose refusals are shown.
     pub fn register(registry: &mut Registry, peers: Option<PeerTls>) -> Self {
         let metrics = Self::default();
         registry.register(
@@ -67,19 +65,18 @@ impl Metrics {
         }
     }
 
-    /// When the certificates in force expire, by the setting that names their file.
+    /// The expiry of each active certificate file.
     pub(crate) fn certificates(&self) -> Vec<Certificate> {
         let expiries = self.expiries.lock();
         expiries.iter().map(|(setting, until)| certificate(setting, *until)).collect()
     }
 }
 
-/// As operators are told of it.
 pub(super) fn certificate(setting: &str, until: u64) -> Certificate {
     Certificate { setting: setting.to_owned(), expires_at_ms: until.saturating_mul(1_000) }
 }
 
-/// Counted by replication, read when asked.
+/// Reads the replication crate's counter at scrape time.
 #[derive(Debug)]
 struct Refused(PeerTls);
 

@@ -1,4 +1,4 @@
-//! Looks at the files of certificates again and again, and puts what was replaced into force.
+//! Polls the certificate files and activates replaced certificates.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -15,13 +15,12 @@ use super::metrics::Metrics;
 use super::{Listeners, Tls, told, unusable};
 use crate::config;
 
-/// How soon a replaced certificate is in force. Reading a few small files costs nothing.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How often a running node repeats what is wrong with a certificate in force.
+/// How often the node repeats its warnings about an active certificate.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(3_600);
 
-/// Files that are replaced together, and what they are for.
+/// A set of files that is reloaded as a whole, with the configuration that it updates.
 #[derive(Clone, Debug)]
 pub(super) enum Part {
     Listeners(config::Tls, Listeners),
@@ -36,7 +35,7 @@ impl Part {
         }
     }
 
-    /// What is on disk now, whether or not it is in force.
+    /// Describes the files on disk, which need not be the active ones.
     fn facts(&self, now: UnixTime) -> Result<Facts, Wrong> {
         match self {
             Self::Listeners(config, _) => Server::read(config, now).map(|server| server.facts),
@@ -44,7 +43,7 @@ impl Part {
         }
     }
 
-    /// Puts what is on disk into force, or changes nothing.
+    /// Activates the files on disk. A failure changes nothing.
     fn reload(&self, now: UnixTime) -> Result<Facts, Wrong> {
         let timely = |facts: &mut Facts| facts.untimely.pop().map_or(Ok(()), Err);
         let refused = |error: &dyn std::fmt::Display| unusable(&self.files(), error);
@@ -65,12 +64,12 @@ impl Part {
     }
 }
 
-/// Of everything in some files.
+/// A hash of the content of several files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Fingerprint([u8; 32]);
 
 impl Fingerprint {
-    /// `None` while one of them cannot be read.
+    /// Returns `None` if a file cannot be read.
     pub(super) fn of(files: &[File]) -> Option<Self> {
         let mut all = Sha256::new();
         for file in files {
@@ -82,23 +81,22 @@ impl Fingerprint {
     }
 }
 
-/// One part and what was seen of it.
 #[derive(Clone, Debug)]
 pub(super) struct Watched {
     part: Part,
     in_force: Option<Fingerprint>,
-    /// What was found at the last look and could not be used, and whether that was said.
+    /// The unusable files of the last poll, and whether the failure was reported.
     failed: Option<(Option<Fingerprint>, bool)>,
     repeated: Instant,
 }
 
 impl Watched {
-    /// `in_force`: of the files as they were read.
     pub(super) fn new(part: Part, in_force: Option<Fingerprint>) -> Self {
         Self { part, in_force, failed: None, repeated: Instant::now() }
     }
 
-    /// Files are replaced one after the other: what does not fit is looked at twice before it is called a failure.
+    /// Reports a failure only on the second poll with the same content, because a renewal replaces the files
+    /// one at a time.
     fn look(&mut self, metrics: &Metrics, now: UnixTime) {
         let found = Fingerprint::of(&self.part.files());
         if found == self.in_force {
@@ -126,7 +124,6 @@ impl Watched {
         }
     }
 
-    /// Says again what is, or soon will be, wrong with what is in force.
     fn repeat(&mut self, now: UnixTime) {
         if self.repeated.elapsed() >= REPEAT_INTERVAL {
             self.repeated = Instant::now();
@@ -138,7 +135,7 @@ impl Watched {
 }
 
 impl Tls {
-    /// Keeps what is in force as it is on disk, until cancelled.
+    /// Reloads changed certificates until cancelled.
     pub async fn watch(self, metrics: Metrics, stopping: CancellationToken) -> Result<(), Infallible> {
         self.watch_every(LOOK_INTERVAL, metrics, stopping).await
     }

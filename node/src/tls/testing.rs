@@ -1,4 +1,4 @@
-//! Authorities that exist for the length of a test, and folders with certificates that they sign.
+//! Certificate authorities and certificates for tests.
 
 #![allow(clippy::unwrap_used)]
 
@@ -18,16 +18,14 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 
 pub(crate) use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 
-/// Signs certificates.
 pub(crate) struct Authority {
     issuer: Issuer<'static, KeyPair>,
     pub(crate) pem: String,
 }
 
-/// What is to be signed.
 pub(crate) struct Wanted<'a> {
     pub(crate) names: &'a [&'a str],
-    /// From the first of January to the first of January.
+    /// The validity period, from January 1 to January 1.
     pub(crate) years: Range<i32>,
     pub(crate) purposes: &'a [ExtendedKeyUsagePurpose],
 }
@@ -71,7 +69,6 @@ impl Authority {
         Signed { certificate, key: key.serialize_pem() }
     }
 
-    /// What a client that knows only this authority trusts.
     pub(crate) fn roots(&self) -> RootCertStore {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(self.pem.as_bytes()).unwrap()).unwrap();
@@ -88,7 +85,7 @@ impl Signed {
         PrivateKeyDer::from_pem_slice(self.key.as_bytes()).unwrap()
     }
 
-    /// As `node.pem`, `node.key` and `ca.pem`.
+    /// Writes `node.pem`, `node.key` and `ca.pem`.
     pub(crate) fn write(&self, folder: &Path, authority: &str) {
         write(&folder.join("node.pem"), &self.certificate);
         write(&folder.join("node.key"), &self.key);
@@ -96,14 +93,13 @@ impl Signed {
     }
 }
 
-/// Readable by this user only.
+/// Writes a file with mode 600.
 pub(crate) fn write(path: &Path, text: &str) -> PathBuf {
     fs::write(path, text).unwrap();
     fs::set_permissions(path, fs::Permissions::from_mode(0o600)).unwrap();
     path.to_owned()
 }
 
-/// The beginning of a year.
 pub(crate) fn year(year: i32) -> UnixTime {
     let seconds = date_time_ymd(year, 1, 1).unix_timestamp();
     UnixTime::since_unix_epoch(Duration::from_secs(seconds.try_into().unwrap()))

@@ -1,5 +1,3 @@
-//! Files that are refused with the way out, clients that get in or do not, and renewal under open streams.
-
 #![allow(clippy::unwrap_used)]
 
 use std::io;
@@ -51,7 +49,7 @@ fn peer_files(folder: &Path) -> config::PeerTls {
     }
 }
 
-/// What is said of good files after this change to them.
+/// Applies `change` to valid files and asserts the resulting error.
 fn check_files(change: impl FnOnce(&Path, &Authority), expected_key: &str, expected: &str) {
     let (folder, authority) = (TempDir::new().unwrap(), Authority::new("acme"));
     authority.sign(own()).write(folder.path(), &authority.pem);
@@ -64,7 +62,7 @@ fn check_files(change: impl FnOnce(&Path, &Authority), expected_key: &str, expec
 }
 
 #[test]
-fn files_that_cannot_be_used_are_named_with_the_way_out() {
+fn tls_unusable_file_is_refused_with_remedy() {
     const CERTIFICATE: &str = "peer_tls.certificate_file = ";
     const KEY: &str = "peer_tls.key_file = ";
     const CA: &str = "peer_tls.ca_file = ";
@@ -111,7 +109,7 @@ fn files_that_cannot_be_used_are_named_with_the_way_out() {
 }
 
 #[test]
-fn a_certificate_out_of_its_time_is_warned_about() {
+fn tls_certificate_outside_validity_warns() {
     let (folder, authority) = (TempDir::new().unwrap(), Authority::new("acme"));
     let said = |now: UnixTime| {
         let signed = authority.sign(Wanted { years: 2030..2031, ..own() });
@@ -134,7 +132,7 @@ fn a_certificate_out_of_its_time_is_warned_about() {
 }
 
 #[test]
-fn an_authority_of_the_past_may_be_beside_a_good_one() {
+fn tls_expired_ca_beside_valid_ca_is_accepted() {
     let (folder, authority) = (TempDir::new().unwrap(), Authority::new("acme"));
     let past = Authority::valid("acme of the past", 2000..2001).pem;
     let facts = |authorities: &str| {
@@ -148,7 +146,7 @@ fn an_authority_of_the_past_may_be_beside_a_good_one() {
 }
 
 #[test]
-fn a_key_that_everybody_can_read_is_warned_about() {
+fn tls_world_readable_key_warns() {
     use std::os::unix::fs::PermissionsExt as _;
     let (folder, authority) = (TempDir::new().unwrap(), Authority::new("acme"));
     authority.sign(own()).write(folder.path(), &authority.pem);
@@ -159,7 +157,7 @@ fn a_key_that_everybody_can_read_is_warned_about() {
     assert!(warnings()[0].contains("chmod 600"), "{:?}", warnings());
 }
 
-/// A node with certificates on disk, its listeners, and what they count.
+/// TLS listeners with certificates on disk.
 struct Node {
     folder: TempDir,
     authority: Authority,
@@ -203,7 +201,7 @@ impl Node {
         tokio::spawn(watch);
     }
 
-    /// What `GET /` and a health check answer to a client that shows this.
+    /// Whether an HTTP request and a gRPC call succeed with this client certificate.
     async fn answers(&self, shown: Option<&Signed>) -> (bool, bool) {
         let http = async {
             let mut stream = dial(self.http, client(&self.authority, shown, b"http/1.1")).await?;
@@ -262,7 +260,6 @@ async fn serve(
     address
 }
 
-/// A client that trusts this authority, and shows a certificate where it has one.
 fn client(trusted: &Authority, shown: Option<&Signed>, protocol: &[u8]) -> Arc<ClientConfig> {
     let builder =
         ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions().unwrap();
@@ -292,7 +289,7 @@ fn channel(to: SocketAddr, trusted: &Authority, shown: Option<&Signed>) -> Chann
 }
 
 #[tokio::test]
-async fn clients_show_what_they_are_asked_for() {
+async fn tls_client_certificate_is_verified_per_mode() {
     let known = Authority::new("clients");
     let bundle = |folder: &Path| write(&folder.join("clients.pem"), &known.pem);
     let good = known.sign(Wanted { purposes: &[ClientAuth], ..Wanted::default() });
@@ -301,7 +298,7 @@ async fn clients_show_what_they_are_asked_for() {
     let server = known.sign(Wanted { purposes: &[ServerAuth], ..Wanted::default() });
     let foreign = Authority::new("others").sign(Wanted::default());
     let all: [(&str, Option<&Signed>, [bool; 3]); 6] = [
-        // What is shown, and whether a listener lets it in that asks nobody, those who want to, and everybody.
+        // The certificate, and whether the modes none, optional and required accept it.
         ("nothing", None, [true, true, false]),
         ("a good one", Some(&good), [true, true, true]),
         ("an expired one", Some(&late), [true, false, false]),
@@ -322,7 +319,7 @@ async fn clients_show_what_they_are_asked_for() {
 }
 
 #[tokio::test]
-async fn a_renewal_ends_no_stream_and_is_what_new_clients_see() {
+async fn tls_reload_keeps_streams_and_applies_to_new_connections() {
     let node = Node::start(|_| Clients::Unasked).await;
     node.watch();
     let mut watcher = HealthClient::new(channel(node.grpc, &node.authority, None));
@@ -344,7 +341,7 @@ async fn a_renewal_ends_no_stream_and_is_what_new_clients_see() {
 }
 
 #[tokio::test]
-async fn a_bad_renewal_is_counted_once_and_changes_nothing() {
+async fn tls_failed_reload_counts_once_and_keeps_certificate() {
     let node = Node::start(|_| Clients::Unasked).await;
     node.watch();
     let expired = node.authority.sign(Wanted { years: 2000..2001, ..Wanted::default() });

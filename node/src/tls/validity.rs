@@ -1,4 +1,4 @@
-//! When a certificate is valid, and in words how far that is from now.
+//! The validity period of a certificate.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, Error, RootCertStore};
 
-/// A certificate that is not renewed by then is spoken of: two weeks, so that no holiday hides it.
+/// Warnings begin two weeks before expiry, so that they outlast a holiday.
 pub(crate) const SOON: Duration = Duration::from_secs(14 * 86_400);
 
-/// The time in which a certificate is valid, both ends included.
+/// Both ends are inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Validity {
     pub(super) from: UnixTime,
@@ -18,8 +18,7 @@ pub(super) struct Validity {
 }
 
 impl Validity {
-    /// Asks the verifier, which says when a certificate begins and ends where it is asked for a time outside: so no
-    /// second parser of certificates is needed. `None` for what is no certificate.
+    /// Takes the period from the verifier's errors for extreme times, which avoids a second X.509 parser.
     pub(super) fn of(certificate: &CertificateDer<'_>) -> Option<Self> {
         let parsed = ParsedCertificate::try_from(certificate).ok()?;
         let at = |seconds| {
@@ -33,7 +32,6 @@ impl Validity {
         };
         let from = match at(0) {
             Some(CertificateError::NotValidYetContext { not_before, .. }) => not_before,
-            // Valid since the beginning of time.
             _ => UnixTime::since_unix_epoch(Duration::ZERO),
         };
         match at(u64::MAX) {
@@ -42,7 +40,7 @@ impl Validity {
         }
     }
 
-    /// What is wrong with it now, if anything is.
+    /// Describes a certificate that is expired or not yet valid.
     pub(super) fn problem(self, now: UnixTime) -> Option<String> {
         if now < self.from {
             let wait = about(self.from.as_secs() - now.as_secs());
@@ -56,25 +54,23 @@ impl Validity {
         })
     }
 
-    /// The time within it that is nearest to now.
+    /// Clamps `now` to the period.
     pub(super) fn nearest(self, now: UnixTime) -> UnixTime {
         UnixTime::since_unix_epoch(Duration::from_secs(
             now.as_secs().max(self.from.as_secs()).min(self.until.as_secs()),
         ))
     }
 
-    /// It is valid, and not for long.
     pub(super) fn ends_soon(self, now: UnixTime) -> bool {
         self.problem(now).is_none() && self.left(now) < SOON
     }
 
-    /// What is left of it.
     pub(super) fn left(self, now: UnixTime) -> Duration {
         Duration::from_secs(self.until.as_secs().saturating_sub(now.as_secs()))
     }
 }
 
-/// A time span for people.
+/// Formats a duration in one rounded unit.
 pub(crate) fn about(seconds: u64) -> String {
     match seconds {
         0..120 => format!("{seconds} seconds"),

@@ -1,5 +1,4 @@
-//! What bad input gets: a clear error that names the thing and the way out; nothing applied in part; no panic; and a
-//! node that goes on serving others.
+//! Bad input gets an error with a remedy, is never applied in part, and does not disturb the node.
 
 use std::fs;
 use std::net::TcpListener;
@@ -15,10 +14,9 @@ use super::support::{
     Cluster, Handmade, SOON, admin, bearer, eventually, file, gates, http_get, meridian, send_garbage, shared,
 };
 
-/// Largest document.
 const DOCUMENT_BYTES: usize = 4_190_000;
 
-/// A status is text for people: it must not be as large as what it complains about.
+/// An error message must not echo a large input.
 const MESSAGE_BYTES: usize = 1_000;
 
 /// An environment with one release that must stay the newest.
@@ -31,24 +29,19 @@ impl<'a> Untouched<'a> {
     fn new(project: &str) -> Untouched<'a> {
         let cluster = shared();
         let environment = cluster.environment(project);
-        let good = file(gates(&[("checkout", true)]));
-        cluster
-            .meridian(&["publish", &environment, good.path().to_str().unwrap(), "--format", "statsig"])
-            .ok();
+        cluster.publish(&environment, "statsig", gates(&[("checkout", true)]), &[]).ok();
         Self { cluster, environment }
     }
 
-    /// Publishing this is refused with each of these told, and leaves no trace.
+    /// Asserts that the publish is refused with each of `parts` and creates no version.
     fn refuses(&self, format: &str, document: impl AsRef<[u8]>, parts: &[&str]) {
-        let file = file(document);
-        let path = file.path().to_str().unwrap();
-        self.cluster.meridian(&["publish", &self.environment, path, "--format", format]).fails(5, parts);
+        self.cluster.publish(&self.environment, format, document, &[]).fails(5, parts);
         assert_eq!(self.cluster.version(&self.environment), 1);
     }
 }
 
 #[test]
-fn invalid_json() {
+fn publish_invalid_json_is_refused() {
     let environment = Untouched::new("invalid-json");
     for format in ["json", "statsig", "flagd"] {
         environment.refuses(format, r#"{"a": 1,"#, &["json", "$"]);
@@ -58,7 +51,7 @@ fn invalid_json() {
 }
 
 #[test]
-fn a_malformed_spec() {
+fn publish_malformed_spec_is_refused() {
     let environment = Untouched::new("malformed-spec");
     let good = gates(&[("checkout", true)]);
     let broken = |from: &str, to: &str| {
@@ -78,12 +71,12 @@ fn a_malformed_spec() {
 }
 
 #[tokio::test]
-async fn a_document_over_the_limit() {
+async fn publish_oversized_document_is_refused() {
     let environment = Untouched::new("too-large");
     let padded = |bytes: usize| format!("\"{}\"", "x".repeat(bytes - 2));
     environment.refuses("json", padded(DOCUMENT_BYTES + 1), &["4190000 bytes"]);
 
-    // The command looks by itself; so does the node.
+    // The command checks the size before sending, so the node's check needs a plain client.
     let (project, name) = environment.environment.split_once('/').unwrap();
     let publish = |bytes: usize| PublishRequest {
         project: project.to_owned(),
@@ -107,12 +100,10 @@ async fn a_document_over_the_limit() {
 }
 
 #[tokio::test]
-async fn an_unknown_format() {
+async fn publish_unknown_format_is_refused() {
     let environment = Untouched::new("unknown-format");
     let cluster = environment.cluster;
-    let file = file("{}");
-    let line = ["publish", &environment.environment, file.path().to_str().unwrap(), "--format", "yaml"];
-    cluster.meridian(&line).fails(2, &["yaml", "json, statsig, flagd"]);
+    cluster.publish(&environment.environment, "yaml", "{}", &[]).fails(2, &["yaml", "json, statsig, flagd"]);
 
     let (project, name) = environment.environment.split_once('/').unwrap();
     let mut admin = admin(cluster.solo()).await;
@@ -132,7 +123,7 @@ async fn an_unknown_format() {
 }
 
 #[test]
-fn what_does_not_exist() {
+fn command_on_missing_resource_exits_with_3() {
     let environment = Untouched::new("unknown-things");
     let file = file("{}");
     let path = file.path().to_str().unwrap();
@@ -152,24 +143,21 @@ fn what_does_not_exist() {
 }
 
 #[test]
-fn a_wrong_expected_version() {
+fn publish_with_wrong_expected_version_conflicts() {
     let environment = Untouched::new("conflict");
-    let file = file("{}");
     for expected in ["0", "2", "18446744073709551615"] {
-        let path = file.path().to_str().unwrap();
-        let line =
-            ["publish", &environment.environment, path, "--format", "json", "--expect-version", expected];
-        environment.cluster.meridian(&line).fails(4, &["version 1", "--expect-version 1"]);
+        let ran = shared().publish(&environment.environment, "json", "{}", &["--expect-version", expected]);
+        ran.fails(4, &["version 1", "--expect-version 1"]);
     }
     assert_eq!(environment.cluster.version(&environment.environment), 1);
 }
 
 #[tokio::test]
-async fn names_that_are_none() {
+async fn create_with_invalid_name_is_refused() {
     let cluster = shared();
     let mut admin = admin(cluster.solo()).await;
     let check = |refused: Status| {
-        // Past a message's own limit the name is never looked at.
+        // An oversized message is refused before its name is parsed.
         assert!([Code::InvalidArgument, Code::OutOfRange].contains(&refused.code()), "{refused:?}");
         assert!(refused.message().len() < MESSAGE_BYTES, "{} bytes", refused.message().len());
         assert!(!refused.message().contains('\0'), "{refused:?}");
@@ -192,43 +180,29 @@ async fn names_that_are_none() {
 }
 
 #[test]
-fn an_unknown_configuration_field() {
+fn start_with_unknown_config_key_fails() {
     let node = &Handmade::new(1).nodes[0];
     let text = fs::read_to_string(&node.config).unwrap();
     fs::write(&node.config, format!("heartbeet_ms = 5\n{text}")).unwrap();
-    let (code, said) = node.start_in_vain();
-    assert_ne!(code, 0);
-    assert!(said.contains("heartbeet_ms") && said.contains(node.config.to_str().unwrap()), "{said}");
-    assert!(!node.data_dir.exists(), "it went on all the same");
-
-    let ran = meridian(&["check-config", node.config.to_str().unwrap()]);
-    assert_ne!(ran.code, 0);
-    assert!((ran.stdout + &ran.stderr).contains("heartbeet_ms"));
+    node.refuses_start(&["heartbeet_ms", node.config.to_str().unwrap()]);
+    assert!(!node.data_dir.exists());
+    meridian(&["check-config", node.config.to_str().unwrap()]).fails(2, &["heartbeet_ms"]);
 }
 
 #[test]
-fn a_port_in_use() {
+fn start_with_port_in_use_fails() {
     let node = &Handmade::new(1).nodes[0];
-    for (key, address) in [
-        ("grpc", node.listen.grpc),
-        ("peer", node.listen.peer),
-        ("http", node.listen.http),
-        ("admin", node.listen.admin),
-    ] {
+    for (key, address) in node.listen.by_key() {
         let _held = TcpListener::bind(address).unwrap();
-        let (code, said) = node.start_in_vain();
-        assert_ne!(code, 0);
-        assert!(said.contains(&address.to_string()) && said.contains(key), "{said}");
+        node.refuses_start(&[&address.to_string(), key]);
     }
 }
 
 #[test]
-fn a_data_directory_that_cannot_be_used() {
+fn start_with_unusable_data_directory_fails() {
     let node = &Handmade::new(1).nodes[0];
     fs::write(&node.data_dir, "not a directory").unwrap();
-    let (code, said) = node.start_in_vain();
-    assert_ne!(code, 0);
-    assert!(said.contains(node.data_dir.to_str().unwrap()) && said.contains("not a directory"), "{said}");
+    node.refuses_start(&[node.data_dir.to_str().unwrap(), "not a directory"]);
 
     if geteuid().is_root() {
         println!("SKIPPED: a directory without permissions: root reads it all the same");
@@ -237,9 +211,7 @@ fn a_data_directory_that_cannot_be_used() {
     fs::remove_file(&node.data_dir).unwrap();
     fs::create_dir(&node.data_dir).unwrap();
     fs::set_permissions(&node.data_dir, std::os::unix::fs::PermissionsExt::from_mode(0o000)).unwrap();
-    let (code, said) = node.start_in_vain();
-    assert_ne!(code, 0);
-    assert!(said.contains(node.data_dir.to_str().unwrap()) && said.contains("ermission"), "{said}");
+    node.refuses_start(&[node.data_dir.to_str().unwrap(), "ermission"]);
 }
 
 #[test]
@@ -321,7 +293,7 @@ fn damage(path: &Path) -> Vec<u8> {
 }
 
 #[test]
-fn a_peer_of_another_cluster() {
+fn peer_of_other_cluster_is_refused() {
     let home = Handmade::new(1).start();
     home.meridian(&["project", "create", "shop"]).ok();
     let mut stranger = Handmade::of_cluster("other", 1, &[home.nodes[0].listen]);
@@ -338,7 +310,7 @@ fn a_peer_of_another_cluster() {
 }
 
 #[test]
-fn garbage_on_every_port() {
+fn garbage_on_every_port_leaves_node_serving() {
     let cluster = shared();
     let grpc = cluster.solo();
     let (host, port) = grpc.rsplit_once(':').unwrap();

@@ -1,11 +1,11 @@
-//! `meridian bench`: what it prints is what happened, and the picture is there.
+//! The reports and plots of `meridian bench`.
 
 use serde_json::json;
 
 use crate::support::shared;
 
 #[test]
-fn everything_that_is_due_is_fetched_and_drawn() {
+fn bench_fetch_reports_and_plots() {
     let files = tempfile::tempdir().unwrap();
     let picture = files.path().join("fetch.svg");
     let load = ["--rate", "200", "--duration", "500ms", "--warm-up", "100ms", "--output", "json"];
@@ -26,7 +26,7 @@ fn everything_that_is_due_is_fetched_and_drawn() {
 }
 
 #[test]
-fn every_stream_has_what_is_published() {
+fn bench_watch_sees_publish_on_every_stream() {
     let line =
         ["bench", "watch", "--streams", "30", "--connections", "4", "--publishes", "3", "--every", "20ms"];
     let report = shared().meridian(&[&line[..], &["--output", "json"]].concat()).json();
@@ -35,7 +35,7 @@ fn every_stream_has_what_is_published() {
 }
 
 #[test]
-fn a_key_that_nobody_has_is_told_before_any_load() {
+fn bench_with_unknown_key_fails_before_load() {
     let ran = shared().meridian(&["bench", "fetch", "--key", "sdk-of-nobody"]);
     assert!(ran.code != 0 && ran.stderr.contains("cannot read with this key"), "{}", ran.stderr);
 }

@@ -1,12 +1,10 @@
-//! One node's clock jumps by an hour, back and forth. Nobody is called stale or fresh for it, nothing is lost, and
-//! releases stay in order.
+//! One node's wall clock jumps by an hour in each direction.
 
 use std::path::Path;
 use std::{env, fs};
 
 use super::support::{Handmade, Node, SOON, eventually};
 
-/// Where the library that shows a process another time is looked for.
 const LIBRARIES: [&str; 3] = [
     "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1",
     "/usr/lib/aarch64-linux-gnu/faketime/libfaketimeMT.so.1",
@@ -14,7 +12,7 @@ const LIBRARIES: [&str; 3] = [
 ];
 
 #[test]
-fn a_clock_that_jumps_by_an_hour_changes_no_verdict() {
+fn clock_jump_affects_neither_freshness_nor_order() {
     let given = env::var("FAKETIME_LIBRARY").ok();
     let known = LIBRARIES.into_iter().find(|path| Path::new(path).exists()).map(str::to_owned);
     let Some(library) = given.or(known) else {
@@ -29,7 +27,7 @@ fn a_clock_that_jumps_by_an_hour_changes_no_verdict() {
         ("LD_PRELOAD", library.as_str()),
         ("FAKETIME_TIMESTAMP_FILE", offset.to_str().unwrap()),
         ("FAKETIME_NO_CACHE", "1"),
-        // A stopwatch is no clock.
+        // Only the wall clock jumps.
         ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
     ];
 
@@ -40,21 +38,16 @@ fn a_clock_that_jumps_by_an_hour_changes_no_verdict() {
     cluster.nodes.iter().for_each(Node::wait_ready);
     cluster.with_a_release("0");
 
-    // The others go by the leader's clock to tell how long releases take, and look at it once a second.
+    // Followers measure propagation against the leader's clock, which they sample once a second.
     cluster.meridian(&["leader", "transfer", "--to", "1"]).ok();
-    let counted = |metric: &str| {
-        let (_, metrics) = cluster.nodes[1].http("/metrics").unwrap();
-        let count = metrics.lines().find_map(|line| line.strip_prefix(metric)).map(str::trim);
-        (count.unwrap().parse::<u64>().unwrap() > 0).then_some(())
-    };
-    eventually("the leader's clock is gone by", SOON, || counted("meridian_propagation_seconds_count "));
+    cluster.nodes[1].wait_counted("meridian_propagation_seconds_count");
     jump("+1h");
-    eventually("the jump is counted", SOON, || counted("meridian_clock_jumps_total "));
+    cluster.nodes[1].wait_counted("meridian_clock_jumps_total");
 
     let mut version = 1;
     for by in ["+1h", "-1h", "+0"] {
         jump(by);
-        // Whether it follows or leads.
+        // The node with the wrong clock first follows, then leads.
         for leader in ["2", "1"] {
             cluster.meridian(&["leader", "transfer", "--to", leader]).ok();
             version += 1;
@@ -72,14 +65,10 @@ fn a_clock_that_jumps_by_an_hour_changes_no_verdict() {
         }
     }
     let history = cluster.meridian(&["history", "shop/live", "--output", "json"]).json();
-    let times: Vec<u64> = history["releases"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(|release| release["time_ms"].as_u64().unwrap())
-        .collect();
+    let releases = history["releases"].as_array().unwrap().iter();
+    let times: Vec<u64> = releases.map(|release| release["time_ms"].as_u64().unwrap()).collect();
     assert!(times.windows(2).all(|pair| pair[0] > pair[1]), "newest first: {times:?}");
-    // The cluster's own clock does not go back: until the others have caught up with the jump, `status` may say so.
+    // `status --check` could still report the jump, because the cluster's clock never goes back.
     let status = cluster.status();
     assert!(status.iter().all(|node| node["healthy"] == true), "{status:?}");
 }

@@ -1,4 +1,4 @@
-//! What goes to a collector by itself beside spans: metrics, and events of SDKs as logs.
+//! OTLP export of metrics, and of SDK events as logs.
 
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::metrics::v1::metric::Data;
@@ -10,9 +10,7 @@ const EVERY_SECOND: (&str, &str) = ("MERIDIAN_METRICS__INTERVAL_MS", "1000");
 
 /// One node with these settings, and `shop/live` with a release.
 fn node(variables: &[(&str, &str)]) -> Handmade {
-    let mut cluster = Handmade::new(1);
-    cluster.nodes[0].start_with(variables);
-    cluster.nodes[0].wait_ready();
+    let cluster = Handmade::new(1).start_with(variables);
     cluster.with_a_release("1");
     cluster
 }
@@ -33,41 +31,36 @@ fn metrics_go_out(protocol: &str) {
     eventually("the publish is counted at the collector", SOON, || published(1));
     let Some(Data::Gauge(ready)) = collector.metric("meridian_ready").unwrap().data else { panic!() };
     assert_eq!(ready.data_points.len(), 1);
-    // What happened last is told by a node that stops.
+    // A stopping node exports once more.
     cluster.publish("2").ok();
     assert!(cluster.nodes[0].stop().success());
     published(2).expect("the last reading has all");
 }
 
 #[test]
-fn metrics_go_to_a_collector_over_grpc() {
+fn metrics_export_over_grpc() {
     metrics_go_out("grpc");
 }
 
 #[test]
-fn metrics_go_to_a_collector_over_http() {
+fn metrics_export_over_http() {
     metrics_go_out("http");
 }
 
 #[test]
-fn a_collector_of_metrics_that_misbehaves_is_counted() {
+fn metrics_export_failure_is_counted_and_harmless() {
     let failing = Collector::start(Manner::Fails);
     let cluster = node(&[(METRICS_URL, &format!("http://{}", failing.address)), EVERY_SECOND]);
-    eventually("what was lost is counted", SOON, || {
-        let (_, metrics) = cluster.nodes[0].http("/metrics")?;
-        let lost =
-            metrics.lines().find_map(|line| line.strip_prefix("meridian_telemetry_metrics_lost_total "));
-        (lost? != "0").then_some(())
-    });
+    cluster.nodes[0].wait_counted("meridian_telemetry_metrics_lost_total");
     assert!(cluster.nodes[0].is_ready());
-    // One that hangs holds up no stop.
+    // A hanging collector does not block shutdown.
     let hanging = Collector::start(Manner::Hangs);
     let mut cluster = node(&[(METRICS_URL, &format!("http://{}", hanging.address)), EVERY_SECOND]);
     assert!(cluster.nodes[0].stop().success());
 }
 
 #[test]
-fn events_of_sdks_are_logs_for_a_collector() {
+fn events_export_as_otlp_logs() {
     let collector = Collector::start(Manner::Takes);
     let url = format!("http://{}/v1/logs", collector.address);
     let cluster = node(&[("MERIDIAN_EVENTS__SINK_URL", &url), ("MERIDIAN_EVENTS__SINK_FORMAT", "otlp")]);

@@ -1,4 +1,4 @@
-//! `meridian dev` itself.
+//! `meridian dev`.
 
 use std::fs;
 use std::net::TcpListener;
@@ -6,10 +6,10 @@ use std::path::Path;
 
 use rustix::process::Signal;
 
-use super::support::{Cluster, Process, SOON, eventually, is_alive, meridian, meridian_with, signal};
+use super::support::{Cluster, Process, SOON, eventually, is_alive, meridian, signal};
 
 #[test]
-fn it_leaves_nothing_behind() {
+fn dev_stop_leaves_no_process_or_file() {
     let mut cluster = Cluster::start(&[]);
     assert!(Path::new(&cluster.data_dir).is_dir());
     assert!(cluster.pids.values().all(|pid| is_alive(*pid)));
@@ -23,7 +23,7 @@ fn it_leaves_nothing_behind() {
 }
 
 #[test]
-fn its_nodes_do_not_outlive_it() {
+fn dev_killed_stops_its_nodes() {
     let mut cluster = Cluster::start(&["--regions", "solo"]);
     cluster.dev.kill();
     eventually("the node has stopped by itself", SOON, || {
@@ -33,7 +33,7 @@ fn its_nodes_do_not_outlive_it() {
 }
 
 #[test]
-fn a_kept_directory_is_gone_on_with() {
+fn dev_with_data_dir_resumes_cluster() {
     let directory = tempfile::tempdir().unwrap();
     let kept = directory.path().join("kept");
     let options = ["--regions", "a,b,c", "--data-dir", kept.to_str().unwrap()];
@@ -51,11 +51,13 @@ fn a_kept_directory_is_gone_on_with() {
 }
 
 #[test]
-fn a_killed_node_stays_dead_unless_asked() {
-    let mut cluster = Cluster::start(&["--restart"]);
+fn dev_restarts_killed_node_only_with_flag() {
+    let cluster = Cluster::start(&["--restart"]);
     let before = cluster.pids["eu-west"];
     signal(before, Signal::KILL);
-    assert_ne!(cluster.revived("eu-west"), before);
+    eventually("the node is restarted", SOON, || {
+        Some(cluster.node("eu-west")).filter(|node| node["pid"] != before && node["healthy"] == true)
+    });
 
     let mut dev = Process::start(["dev", "--base-port", "0", "--regions", "solo", "--until-stdin-closes"]);
     let mut board = Vec::new();
@@ -81,7 +83,7 @@ fn a_killed_node_stays_dead_unless_asked() {
 }
 
 #[test]
-fn a_fourth_region_learns_and_one_more_node_joins_by_hand() {
+fn dev_fourth_region_and_spare_node_join_as_learners() {
     let cluster = Cluster::start(&["--regions", "a,b,c,d"]);
     let roles = || -> Vec<String> {
         let members = cluster.meridian(&["member", "list", "--output", "json"]).json();
@@ -97,7 +99,7 @@ fn a_fourth_region_learns_and_one_more_node_joins_by_hand() {
 }
 
 #[test]
-fn what_it_cannot_do_it_says() {
+fn dev_invalid_flags_are_refused_with_remedy() {
     meridian(&["dev", "--regions", "a,b,c,d,e,f,g,h,i,j"]).fails(2, &["10 regions"]);
     meridian(&["dev", "--regions", "a,b,a"]).fails(2, &["region a is named twice"]);
     meridian(&["dev", "--regions", "Bad Name"]).fails(2, &["badly named"]);
@@ -117,7 +119,7 @@ fn what_it_cannot_do_it_says() {
 }
 
 #[test]
-fn a_node_that_does_not_start_is_named_with_its_reason() {
+fn dev_reports_log_of_node_that_fails_to_start() {
     let directory = tempfile::tempdir().unwrap();
     let data_dir = directory.path().join("data/solo");
     fs::create_dir_all(&data_dir).unwrap();
@@ -128,28 +130,15 @@ fn a_node_that_does_not_start_is_named_with_its_reason() {
 }
 
 #[test]
-fn an_encrypted_one_says_what_clients_need_and_lets_a_node_more_in() {
-    let arguments =
-        ["dev", "--base-port", "0", "--regions", "solo", "--tls", "mutual", "--until-stdin-closes"];
-    let mut dev = Process::start(arguments.into_iter().chain(["--output", "json"]));
-    let ready: serde_json::Value = serde_json::from_str(&dev.line().unwrap()).unwrap();
-    let told = |key: &str| ready[key].as_str().unwrap();
-    let operator = [
-        ("MERIDIAN_ENDPOINTS", ready["grpc"]["solo"].as_str().unwrap()),
-        ("MERIDIAN_TOKEN", told("operator_token")),
-    ];
-    let certified = [
-        ("MERIDIAN_CA", told("ca_file")),
-        ("MERIDIAN_CLIENT_CERTIFICATE", told("client_certificate_file")),
-        ("MERIDIAN_CLIENT_KEY", told("client_key_file")),
-    ];
-    let all = [&operator[..], &certified].concat();
-    meridian_with(&all, &["get", "demo/production"]).ok();
-    assert_ne!(meridian_with(&operator, &["status", "--deadline", "2s"]).code, 0, "it took plaintext");
+fn dev_with_mutual_tls_admits_clients_and_spare_node() {
+    let cluster = Cluster::start(&["--regions", "solo", "--tls", "mutual"]);
+    cluster.meridian(&["get", "demo/production"]).ok();
+    let line = ["status", "--endpoints", cluster.solo(), "--token", &cluster.operator_token, "--deadline=2s"];
+    assert_ne!(meridian(&line).code, 0, "the node accepted plaintext");
 
-    let _one_more = Process::start(["serve", "--config", told("one_more_config"), "--until-stdin-closes"]);
-    eventually("a node more is healthy", SOON, || {
-        let status = meridian_with(&all, &["status", "--output", "json"]).json();
+    let _spare = Process::start(["serve", "--config", &cluster.one_more_config, "--until-stdin-closes"]);
+    eventually("the spare node is healthy", SOON, || {
+        let status = cluster.meridian(&["status", "--output", "json"]).json();
         let nodes = status["nodes"].as_array().unwrap();
         (nodes.len() == 2 && nodes.iter().all(|node| node["healthy"] == true)).then_some(())
     });

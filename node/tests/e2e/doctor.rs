@@ -1,14 +1,14 @@
-//! `meridian doctor` finds nothing to do about a cluster that is well, and every ill of one that has several.
+//! `meridian doctor` on a healthy cluster, an unhealthy one and a stopped node.
 
 use serde_json::Value;
 
 use super::init::{CA, Made};
 use super::support::{Handmade, Ran, SOON, eventually, meridian};
 
-/// Subject, severity, and a part of what was seen.
+/// Subject, severity, and part of the observation.
 type Expected<'a> = (&'a str, &'a str, &'a str);
 
-/// What was found, by a command that ended with this code.
+/// Returns the diagnoses if the command exited with `code`, and none otherwise.
 fn found(ran: &Ran, code: i32) -> Vec<Value> {
     let said: Value = serde_json::from_str(&ran.stdout).unwrap_or_else(|_| panic!("{ran:#?}"));
     let found = said["diagnoses"].as_array().unwrap().clone();
@@ -18,7 +18,6 @@ fn found(ran: &Ran, code: i32) -> Vec<Value> {
     if ran.code == code { found } else { Vec::new() }
 }
 
-/// What of it is not there.
 fn missing<'a>(found: &[Value], expected: &[Expected<'a>]) -> Vec<Expected<'a>> {
     let is_there = |(subject, severity, seen): &Expected<'_>| {
         found.iter().any(|it| {
@@ -32,7 +31,7 @@ fn missing<'a>(found: &[Value], expected: &[Expected<'a>]) -> Vec<Expected<'a>> 
     expected.iter().filter(|it| !is_there(it)).copied().collect()
 }
 
-/// Asks until all of it is there: nodes look at their machines from time to time, and answer late on a busy one.
+/// Polls until all expected diagnoses appear, because nodes sample their hosts periodically.
 fn wait_for(code: i32, expected: &[Expected<'_>], ask: impl Fn() -> Ran) -> Vec<Value> {
     eventually("everything is found", SOON, || {
         let found = found(&ask(), code);
@@ -45,7 +44,7 @@ fn wait_for(code: i32, expected: &[Expected<'_>], ask: impl Fn() -> Ran) -> Vec<
 }
 
 #[test]
-fn a_cluster_that_is_well_needs_nobody() {
+fn doctor_healthy_cluster_exits_with_0() {
     let mut cluster = Handmade::new(3).start();
     let expected = [
         ("state", "ok", "no two nodes differ"),
@@ -71,7 +70,7 @@ fn a_cluster_that_is_well_needs_nobody() {
         nodes.iter().all(|node| knows(&node["vitals"])).then_some(())
     });
 
-    // Its addresses are taken while it runs, and free afterwards.
+    // A node's addresses are in use while it runs, and free afterwards.
     let config = cluster.nodes[2].config.to_str().unwrap().to_owned();
     let examine = |code, expected| {
         let found = found(&meridian(&["doctor", "--config", &config, "--output", "json"]), code);
@@ -83,8 +82,8 @@ fn a_cluster_that_is_well_needs_nobody() {
 }
 
 #[test]
-fn each_ill_of_a_cluster_is_found() {
-    // Certificates for two days, two of three votes in one region; and then a node that is gone.
+fn doctor_unhealthy_cluster_reports_each_problem() {
+    // Three problems: certificates that expire in two days, a majority in one region, and a dead node.
     let mut made = Made::start_in(["r0", "r0", "r1"], &["--days", "2"]);
     made.wait_ready();
     made.processes[2].kill();
@@ -102,7 +101,7 @@ fn each_ill_of_a_cluster_is_found() {
     let text = made.meridian(&[CA], &["doctor"]);
     assert!(text.code == 10 && text.stdout.starts_with("NEEDS A HUMAN  "), "{text:#?}");
 
-    // The same of the node that is gone, by its configuration.
+    // The dead node is diagnosed from its configuration.
     let examine = |options: &[&str], expected: &[Expected<'_>]| {
         let line = [&["doctor", "--output", "json", "--config", made.config(2)], options].concat();
         let found = found(&meridian(&line), 10);

@@ -1,8 +1,8 @@
-//! Faults on purpose: `meridian drill` on a cluster that runs.
+//! `meridian drill` on a running cluster.
 
 use serde_json::Value;
 
-use super::support::{Handmade, OPERATOR_TOKEN, Process, SOON, eventually, http_get};
+use super::support::{Handmade, SOON, eventually, http_get};
 
 /// Three nodes in three regions, with a release, and an environment for drills.
 fn cluster() -> Handmade {
@@ -13,8 +13,8 @@ fn cluster() -> Handmade {
     cluster
 }
 
-/// Runs a drill to its end, which it must have reached as planned. How long nobody could publish is not judged: debug
-/// builds share few cores here.
+/// Runs a drill and asserts that it ends as planned. Ignores the write gap, because debug builds share few
+/// cores.
 fn drill(cluster: &Handmade, line: &[&str]) -> Value {
     let common = ["--yes", "--publish", "shop/drill", "--output", "json"];
     let ran = cluster.meridian(&[&["drill"], line, &common].concat());
@@ -34,18 +34,14 @@ fn drill(cluster: &Handmade, line: &[&str]) -> Value {
 }
 
 #[test]
-fn drills_are_noticed_by_nobody_and_leave_no_trace_but_the_record() {
+fn drills_fail_no_read_and_are_journaled() {
     let cluster = cluster();
     let report = drill(&cluster, &["leader-transfer"]);
     assert_ne!(report["leader_before"], report["leader_after"], "{report:#}");
 
     let leader = (cluster.leader() + 1).to_string();
     let report = drill(&cluster, &["peer-cut", &leader, "--for", "3s"]);
-    assert_ne!(
-        report["leader_after"].to_string(),
-        leader,
-        "who was cut off did not go on leading: {report:#}"
-    );
+    assert_ne!(report["leader_after"].to_string(), leader, "{report:#}");
 
     drill(&cluster, &["region-drain", "r1", "--for", "1s"]);
     assert!(cluster.status().iter().all(|node| node["service"] == "serving" && node["drill"].is_null()));
@@ -61,15 +57,9 @@ fn drills_are_noticed_by_nobody_and_leave_no_trace_but_the_record() {
 }
 
 #[test]
-fn what_a_drill_did_ends_without_it() {
+fn drill_fault_expires_when_command_is_killed() {
     let cluster = cluster();
-    let endpoints: Vec<_> = cluster.nodes.iter().map(|node| node.listen.grpc.to_string()).collect();
-    let start = |line: &[&str]| {
-        let variables =
-            [("MERIDIAN_ENDPOINTS", endpoints.join(",")), ("MERIDIAN_TOKEN", OPERATOR_TOKEN.to_owned())];
-        let variables = variables.each_ref().map(|(name, value)| (*name, value.as_str()));
-        Process::start_with(&variables, [&["drill"], line, &["--yes", "--for", "5m"]].concat())
-    };
+    let start = |line: &[&str]| cluster.spawn(&[&["drill"], line, &["--yes", "--for", "5m"]].concat());
     let follower = (cluster.leader() + 1) % 3;
     let id = (follower + 1).to_string();
 
@@ -97,12 +87,9 @@ fn what_a_drill_did_ends_without_it() {
 }
 
 #[test]
-fn a_drill_at_a_bad_moment_is_refused() {
-    // Nodes that have room for one reader a second.
-    let mut cluster = Handmade::new(3);
+fn drill_in_unsafe_state_is_refused() {
     let full = [("MERIDIAN_LIMITS__TOTAL_PER_S", "1"), ("MERIDIAN_LIMITS__TOTAL_BURST", "1")];
-    cluster.nodes.iter_mut().for_each(|node| node.start_with(&full));
-    cluster.nodes.iter().for_each(|node| node.wait_ready());
+    let mut cluster = Handmade::new(3).start_with(&full);
     cluster.meridian(&["status", "--wait", "healthy"]).ok();
     cluster.meridian(&["drill", "leader-transfer"]).fails(1, &["nothing is published"]);
     cluster.with_a_release("1");

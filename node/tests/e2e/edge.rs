@@ -1,5 +1,4 @@
-//! `meridian edge`, beside a cluster of three regions: serves what they serve, alone too, and never says that it knows more than it
-//! does.
+//! `meridian edge`: serves with and without an upstream, and never overstates its freshness.
 
 use std::fs;
 
@@ -14,7 +13,7 @@ fn read(edge: &Node, key: &str, demands: &[&str]) -> Ran {
     meridian_with(&[("MERIDIAN_ENDPOINTS", &endpoint), ("MERIDIAN_TOKEN", key)], &line)
 }
 
-/// Waits until this edge serves this version, and knows that it is the newest or not.
+/// Waits until the edge serves this version with this degraded state.
 fn serves(edge: &Node, key: &str, version: u64, is_degraded: bool) -> Value {
     eventually(&format!("version {version}, degraded: {is_degraded}"), SOON, || {
         let ran = read(edge, key, &[]);
@@ -24,7 +23,7 @@ fn serves(edge: &Node, key: &str, version: u64, is_degraded: bool) -> Value {
     })
 }
 
-/// Watches `shop/live` from this version on, at the first of these edges that will do.
+/// Watches `shop/live` at the first available edge.
 fn watch_from(edges: &[&Node], key: &str, since: u64) -> Process {
     let endpoints: Vec<_> = edges.iter().map(|edge| edge.listen.grpc.to_string()).collect();
     Process::start_with(
@@ -33,17 +32,12 @@ fn watch_from(edges: &[&Node], key: &str, since: u64) -> Process {
     )
 }
 
-fn pushed(watch: &mut Process) -> Value {
-    serde_json::from_str(&watch.line().expect("the watch goes on")).unwrap()
-}
-
-/// A token with this role.
 fn token(cluster: &Handmade, role: &str) -> String {
     cluster.meridian(&["operator", "create", role, "--role", role]).ok().trim().to_owned()
 }
 
 #[test]
-fn an_edge_serves_on_alone_and_catches_up() {
+fn edge_serves_without_upstream_and_catches_up() {
     let mut cluster = Handmade::new(3).start();
     cluster.with_a_release("1");
     let key = cluster.meridian(&["key", "create", "shop/live"]).ok().trim().to_owned();
@@ -53,7 +47,7 @@ fn an_edge_serves_on_alone_and_catches_up() {
     let mut near = cluster.edge(0, &regions.join(","), &token);
     let mut far = cluster.edge(1, &near.listen.grpc.to_string(), &token);
 
-    // The far one waits for the near one, and says so.
+    // The far edge reports that it waits for the near one.
     far.start();
     let waits = eventually("it says what it waits for", SOON, || {
         far.http("/readyz").filter(|(status, why)| *status == 503 && why.contains("no copy of the state"))
@@ -69,11 +63,11 @@ fn an_edge_serves_on_alone_and_catches_up() {
     }
     read(&far, &key, &["--linearizable"]).ok();
     let mut watch = watch_from(&[&far, &near], &key, 0);
-    assert_eq!(pushed(&mut watch)["version"], 1);
+    assert_eq!(watch.json_line()["version"], 1);
     cluster.publish("2").ok();
-    assert_eq!(pushed(&mut watch)["version"], 2);
+    assert_eq!(watch.json_line()["version"], 2);
 
-    // Everybody upstream dies. What there is goes on being served, with the truth about its age.
+    // All upstreams die. The edge keeps serving and reports its staleness.
     cluster.nodes.iter_mut().for_each(Node::kill);
     near.kill();
     let old = serves(&far, &key, 2, true);
@@ -83,15 +77,14 @@ fn an_edge_serves_on_alone_and_catches_up() {
     eventually("health says so too", SOON, || far.http("/freshz").filter(|(status, _)| *status == 503));
     assert!(far.is_ready(), "whoever has no other choice is served");
 
-    // So does the edge itself. All that it knows now is on its disk, and not how old that is.
+    // After a restart the edge serves from its disk, with unknown staleness.
     far.kill();
-    far.start();
-    far.wait_ready();
+    far.start_ready();
     let alone = serves(&far, &key, 2, true);
     assert_eq!((&alone["document"], &alone["staleness_ms"]), (&2.into(), &Value::Null), "{alone}");
     read(&far, &key, &["--max-staleness", "1h"]).fails(9, &["version 2"]);
 
-    // The regions are back and go on. The far edge has not heard, and does not claim to have.
+    // The cluster moves on. The far edge still has no upstream and stays degraded.
     cluster.nodes.iter_mut().for_each(Node::start);
     cluster.nodes.iter().for_each(Node::wait_ready);
     cluster.publish("3").ok();
@@ -100,29 +93,26 @@ fn an_edge_serves_on_alone_and_catches_up() {
     serves(&near, &key, 3, false);
     serves(&far, &key, 3, false);
     eventually("it is fresh again", SOON, || far.http("/freshz").filter(|(status, _)| *status == 200));
-    assert_eq!(pushed(&mut watch)["version"], 3);
+    assert_eq!(watch.json_line()["version"], 3);
 
-    // One is stopped in the planned way: who reads there goes to the other one, and misses nothing.
+    // A graceful stop moves the watcher to the other edge without a gap.
     watch.kill();
     let mut watch = watch_from(&[&far, &near], &key, 3);
-    eventually("it reads from the far edge", SOON, || {
-        let (_, metrics) = far.http("/metrics")?;
-        metrics.lines().any(|line| line == "meridian_grpc_streams 1").then_some(())
-    });
+    far.wait_counted("meridian_grpc_streams");
     assert_eq!(far.stop().code(), Some(0));
     cluster.publish("4").ok();
-    assert_eq!(pushed(&mut watch)["version"], 4);
+    assert_eq!(watch.json_line()["version"], 4);
     assert_eq!(near.stop().code(), Some(0));
 }
 
 #[test]
-fn an_edge_that_cannot_follow_says_why() {
+fn edge_with_unusable_upstream_reports_reason() {
     let cluster = Handmade::new(1).start();
     cluster.with_a_release("1");
     let [edge, reader] = ["edge", "reader"].map(|role| token(&cluster, role));
     let Node { listen, .. } = &cluster.nodes[0];
     let upstream = listen.grpc.to_string();
-    // Nobody listens there.
+    // The address of a node that is never started.
     let nobody = cluster.joiner(1, "r1", "learner", "none").listen.grpc.to_string();
     for (upstream, token, cluster_id, says) in [
         (&upstream, "op-that-was-never-made", "acme", "this operator token is not known"),
@@ -138,7 +128,7 @@ fn an_edge_that_cannot_follow_says_why() {
         eventually(says, SOON, || {
             follower.http("/readyz").filter(|(status, why)| *status == 503 && why.contains(says))
         });
-        // In the log it stands between quotes.
+        // The log escapes quotes.
         let log = follower.kill_and_read().replace("\\\"", "\"");
         assert!(log.contains(says) && !log.contains(token), "{log}");
     }
@@ -153,7 +143,6 @@ fn an_edge_that_cannot_follow_says_why() {
         assert!(said.contains(says) && !said.contains(&edge), "{said}");
     }
     let mut follower = cluster.edge(0, &upstream, &edge);
-    follower.start();
-    follower.wait_ready();
+    follower.start_ready();
     assert_eq!(follower.stop().code(), Some(0));
 }

@@ -1,4 +1,4 @@
-//! A directory of configs, planned, applied, changed by hand, and planned again.
+//! `meridian plan`, `apply` and `drift` on a directory of configs.
 
 use std::fs;
 use std::path::Path;
@@ -7,15 +7,15 @@ use serde_json::{Value, json};
 
 use crate::support::{Cluster, file, gates, meridian_with, shared};
 
-/// The one that users are shown.
+/// The example that the documentation uses.
 const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/ctl/examples/gitops");
 
 #[test]
-fn a_cluster_becomes_what_the_directory_says() {
+fn apply_makes_cluster_match_directory() {
     let cluster = Cluster::start(&["--regions", "solo"]);
     let run = |line: &[&str]| cluster.meridian(line);
 
-    // Whoever reviews needs no right to change anything, and nothing is.
+    // A plan needs only read access and changes nothing.
     let reader = run(&["operator", "create", "review", "--role", "reader"]).ok();
     let endpoint = cluster.solo();
     let as_reader = |line: &[&str]| {
@@ -35,7 +35,7 @@ fn a_cluster_becomes_what_the_directory_says() {
     assert_eq!(plan["changes"][0]["readers"], json!({ "regions": ["solo"], "sdk_keys": 0 }));
     assert!(!run(&["project", "list"]).ok().contains("shop"), "a plan made something");
 
-    // As it was planned, once and once more.
+    // Applying a saved plan is idempotent.
     let plan = file(&planned.stdout);
     let apply = ["apply", "--plan", plan.path().to_str().unwrap()];
     as_reader(&apply).fails(6, &["admin"]);
@@ -49,7 +49,7 @@ fn a_cluster_becomes_what_the_directory_says() {
     assert_eq!(run(&["drift", EXAMPLE]).ok(), "0 changed, 4 as they should be\n");
     assert!(run(&["history", "shop/staging"]).ok().contains("the example"));
 
-    // A copy goes on; meanwhile somebody publishes by hand.
+    // A manual publish invalidates a saved plan.
     let copy = tempfile::tempdir().unwrap();
     let directory = copy.path().to_str().unwrap();
     fs::create_dir(copy.path().join("shop")).unwrap();
@@ -57,17 +57,7 @@ fn a_cluster_becomes_what_the_directory_says() {
     write(r#"{"checkout": {"enabled": false}}"#);
     let planned = run(&["plan", directory, "--output", "json"]);
     assert_eq!(planned.code, 2);
-    let by_hand = file("{}");
-    run(&[
-        "publish",
-        "shop/production",
-        by_hand.path().to_str().unwrap(),
-        "--format",
-        "json",
-        "--message",
-        "oops",
-    ])
-    .ok();
+    cluster.publish("shop/production", "json", "{}", &["--message", "oops"]).ok();
     let stale = file(&planned.stdout);
     run(&["apply", "--plan", stale.path().to_str().unwrap()])
         .fails(4, &["shop/production is at version 2, no longer at 1", "nothing was changed"]);
@@ -80,12 +70,12 @@ fn a_cluster_becomes_what_the_directory_says() {
     );
     assert!(drift.stdout.contains("oops"), "{}", drift.stdout);
 
-    // A directory that is applied by itself is planned on what is there now.
+    // Applying a directory plans against the current state.
     let shown = run(&["plan", directory]);
     assert!(shown.stdout.contains("+    \"enabled\": false"), "{}", shown.stdout);
     assert!(run(&["apply", directory]).ok().contains("published shop/production version 3"));
 
-    // What nobody could read goes nowhere, and its file is named.
+    // An invalid document is refused with its file name.
     write(r#"{"checkout": "#);
     let path = Path::new("shop").join("production.json");
     run(&["plan", directory]).fails(5, &[path.to_str().unwrap(), "the document is refused"]);
@@ -93,9 +83,9 @@ fn a_cluster_becomes_what_the_directory_says() {
     assert_eq!(cluster.version("shop/production"), 3);
 }
 
-/// A Statsig project in a file that is named as if it were any JSON.
+/// The file holds a Statsig project, but its name says plain JSON.
 #[test]
-fn a_format_changes_only_where_that_is_accepted() {
+fn format_change_requires_accept_flag() {
     let cluster = shared();
     let environment = cluster.environment("formats");
     let project = gates(&[("checkout", true)]);
@@ -124,7 +114,7 @@ fn a_format_changes_only_where_that_is_accepted() {
 }
 
 #[test]
-fn a_plan_is_for_its_own_cluster() {
+fn apply_refuses_plan_of_other_cluster() {
     let cluster = shared();
     let plan = file(r#"{"cluster_id":"other","message":"","changes":[],"limits":[],"unchanged":0}"#);
     let apply = |path: &str| cluster.meridian(&["apply", "--plan", path]);

@@ -1,4 +1,4 @@
-//! Clients that mean harm: each is turned away in bounded time and counted, and somebody else is served all the while.
+//! Abusive clients are disconnected in bounded time and counted, while a bystander is served.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -27,11 +27,10 @@ use target::{Target, connect_from};
 /// Small enough for any window.
 const DOCUMENT: &str = "\"a config\"";
 
-/// What memory may move by while nothing is wrong.
+/// Normal variation of resident memory.
 const NOISE_BYTES: u64 = 48 << 20;
 
-/// Runs an attack that must end because the node ends it, and then looks whether it was counted at least so often and
-/// the bystander was served.
+/// Asserts that the node ends the attack, counts it `at_least` times, and keeps serving the bystander.
 async fn check(target: &Target, listener: &str, reason: &str, at_least: u64, attack: impl Future) {
     let before = target.refused(listener, reason);
     let bystander = target.bystander().await;
@@ -40,7 +39,7 @@ async fn check(target: &Target, listener: &str, reason: &str, at_least: u64, att
     bystander.was_served().await;
 }
 
-/// Sends this until the node has had enough, and reads what it says.
+/// Sends until the node closes the connection, and returns the bytes received.
 async fn send(address: SocketAddr, parts: impl Iterator<Item = Vec<u8>>) -> Vec<u8> {
     let (mut read, mut write) = TcpStream::connect(address).await.unwrap().into_split();
     let mut said = Vec::new();
@@ -50,7 +49,7 @@ async fn send(address: SocketAddr, parts: impl Iterator<Item = Vec<u8>>) -> Vec<
                 break;
             }
         }
-        // Not closed from here.
+        // Leaves closing to the node.
         std::future::pending::<()>().await;
     };
     let listen = read.read_to_end(&mut said);
@@ -61,7 +60,7 @@ async fn send(address: SocketAddr, parts: impl Iterator<Item = Vec<u8>>) -> Vec<
     said
 }
 
-/// Sends this one byte at a time, and then again, until the node has had enough.
+/// Sends `first` and then repeats `then`, one byte at a time, until the node closes the connection.
 async fn trickle(address: SocketAddr, first: &[u8], then: &[u8]) {
     const PAUSE: Duration = Duration::from_millis(50);
     let mut socket = TcpStream::connect(address).await.unwrap();
@@ -75,12 +74,12 @@ async fn trickle(address: SocketAddr, first: &[u8], then: &[u8]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn slow_headers() {
+async fn slow_headers_time_out() {
     const EACH: usize = 50;
     let target = Target::start(&[], DOCUMENT);
     let slow = (0..EACH).map(|_| trickle(target.http(), b"GET / HTTP/1.1\r\n", b"x: y\r\n"));
     check(&target, "http", "RequestLate", EACH as u64, join_all(slow)).await;
-    // Not even as far as to say what they speak; and those who say it and ask for nothing.
+    // Clients that never finish the HTTP/2 preface, then clients that finish it and send no request.
     let ping = frame(PING, 0, 0, &[0; 8]);
     let slow = (0..EACH).map(|_| trickle(target.grpc(), PREFACE, &ping));
     check(&target, "grpc", "RequestLate", EACH as u64, join_all(slow)).await;
@@ -89,7 +88,7 @@ async fn slow_headers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_body_that_never_comes() {
+async fn missing_body_times_out() {
     const EACH: u32 = 50;
     let target = Target::start(&[], DOCUMENT);
     let calls = (0..EACH).flat_map(|n| call(2 * n + 1, &target.key, 0));
@@ -97,7 +96,7 @@ async fn a_body_that_never_comes() {
     check(&target, "grpc", "BodyLate", u64::from(EACH), half).await;
 }
 
-/// Sends this, and stays for so long.
+/// Sends the bytes and keeps the connection open for `time`.
 async fn send_for(time: Duration, address: SocketAddr, bytes: Vec<u8>) -> Vec<u8> {
     let mut socket = TcpStream::connect(address).await.unwrap();
     socket.write_all(&bytes).await.unwrap();
@@ -107,7 +106,7 @@ async fn send_for(time: Duration, address: SocketAddr, bytes: Vec<u8>) -> Vec<u8
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn huge_headers() {
+async fn huge_headers_are_refused() {
     let target = Target::start(&[], DOCUMENT);
     let line = [&b"GET / HTTP/1.1\r\nx: "[..], &[b'a'; 1 << 20], b"\r\n\r\n"].concat();
     check(&target, "http", "Protocol", 1, send(target.http(), std::iter::once(line))).await;
@@ -124,7 +123,7 @@ async fn huge_headers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_header_without_end() {
+async fn continuation_flood_is_disconnected() {
     let target = Target::start(&[], DOCUMENT);
     for part in [Vec::new(), field("x", b"y")] {
         let before = target.resident_bytes();
@@ -137,7 +136,7 @@ async fn a_header_without_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_million_tiny_frames() {
+async fn tiny_frame_flood_is_disconnected() {
     const FRAMES: usize = 1_000_000;
     const AT_ONCE: usize = 1_000;
     let target = Target::start(&[], DOCUMENT);
@@ -156,7 +155,7 @@ async fn a_million_tiny_frames() {
     ];
     for (kind, tiny) in kinds {
         println!("{kind}");
-        // An open call, so that nobody can say that there was none.
+        // Opens a call first, so that the header timeout does not end the connection.
         let first = [hello(65_535), call(1, &target.key, 0)].concat();
         let flood = std::iter::repeat_n(tiny.repeat(AT_ONCE), FRAMES / AT_ONCE);
         let flood = send(target.grpc(), std::iter::once(first).chain(flood));
@@ -167,7 +166,7 @@ async fn a_million_tiny_frames() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rapid_reset() {
+async fn rapid_reset_is_disconnected() {
     let target = Target::start(&[], DOCUMENT);
     let before = target.resident_bytes();
     let (key, cancel) = (target.key.clone(), 8_u32.to_be_bytes());
@@ -181,11 +180,11 @@ async fn rapid_reset() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn readers_that_stop_reading() {
+async fn stalled_readers_are_disconnected() {
     const EACH: usize = 6;
-    /// Together more than the kernel takes off our hands.
+    /// Enough to fill the kernel's socket buffers.
     const ANSWERS: u32 = 4;
-    // Room for the answers to somebody else beside theirs: what is looked at is the floor.
+    // A large byte budget, because this test is about the minimum throughput.
     let settings = [("MERIDIAN_LIMITS__DELIVERY_BYTES", "1000000000")];
     let target = Target::start(&settings, &format!("\"{}\"", "x".repeat(4_000_000)));
     let before = target.resident_bytes();
@@ -197,8 +196,7 @@ async fn readers_that_stop_reading() {
     let stopped = (0..EACH).map(|_| stop_reading(target.http(), &get, b"G"));
     check(&target, "http", "TooSlow", EACH as u64, join_all(stopped)).await;
 
-    // They open windows for all of it, and then take nothing out of their sockets; or they take everything that comes,
-    // and never open the window again.
+    // The first clients open their windows and never read. The others read and never reopen their windows.
     let streams = (0..ANSWERS).map(|n| 2 * n + 1);
     let ask: Vec<u8> = streams.flat_map(|n| [call(n, &target.key, 0), message(n)].concat()).collect();
     let open = [hello((1 << 31) - 1), ask.clone()].concat();
@@ -208,14 +206,14 @@ async fn readers_that_stop_reading() {
     let shut = [hello(1_000), ask].concat();
     let stopped = (0..EACH).map(|_| send(target.grpc(), std::iter::once(shut.clone())));
     check(&target, "grpc", "TooSlow", EACH as u64, join_all(stopped)).await;
-    // Twice what one round of them asked for, and not thrice.
+    // Allows the documents of two rounds, but not of three.
     let after = target.resident_bytes();
     assert!(after < before + (200 << 20), "from {before} to {after} bytes");
 }
 
-/// As a proxy does for many clients, one of which has gone to sleep.
+/// A proxy multiplexes many clients on one connection, and one of them stalls.
 #[tokio::test(flavor = "multi_thread")]
-async fn one_that_stops_reading_beside_others() {
+async fn stalled_stream_is_reset_without_closing_connection() {
     let target = Target::start(&[], &format!("\"{}\"", "x".repeat(1_000_000)));
     let proxy = Endpoint::from_shared(format!("http://{}", target.grpc())).unwrap();
     let proxy = proxy.initial_stream_window_size(65_535).initial_connection_window_size(1 << 24);
@@ -232,13 +230,13 @@ async fn one_that_stops_reading_beside_others() {
         }
     };
     check(&target, "grpc", "TooSlow", 1, cut).await;
-    // The stream was reset. A connection that had gone would be another code.
+    // `Cancelled` means a stream reset. A closed connection gives another code.
     assert_eq!(asleep.message().await.unwrap_err().code(), Code::Cancelled);
     assert!(awake.message().now_or_never().is_none(), "it lives, and there is nothing new");
 }
 
-/// Sends this, and takes nothing of what comes until the node gives up. An end behind what is not read is only noticed
-/// by whoever goes on writing.
+/// Sends the bytes and never reads. Keeps writing `poke`, because only a write detects a close behind unread
+/// data.
 async fn stop_reading(address: SocketAddr, bytes: &[u8], poke: &[u8]) {
     const SMALL: u32 = 4_096;
     let socket = TcpSocket::new_v4().unwrap();
@@ -251,7 +249,7 @@ async fn stop_reading(address: SocketAddr, bytes: &[u8], poke: &[u8]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pings_whose_answers_are_not_read() {
+async fn ping_flood_without_reading_is_disconnected() {
     let target = Target::start(&[], DOCUMENT);
     let before = target.resident_bytes();
     let flood = async {
@@ -264,11 +262,10 @@ async fn pings_whose_answers_are_not_read() {
     assert!(target.resident_bytes() < before + NOISE_BYTES);
 }
 
-/// As when a proxy has one connection for many tenants, and one of them is far past its limit: that is no reason to end
-/// what the others use as well.
+/// A proxy shares one connection between tenants, so one tenant over its quota must not close it.
 #[tokio::test(flavor = "multi_thread")]
-async fn refused_calls_whose_bodies_are_on_their_way() {
-    /// The burst, and one a second as time goes by.
+async fn late_bodies_of_rate_limited_calls_keep_connection() {
+    /// The burst, plus one request per second of the test.
     const ADMITTED: u32 = 80;
     let settings = [("MERIDIAN_LIMITS__PEER_PER_S", "1"), ("MERIDIAN_LIMITS__PEER_BURST", "50")];
     let target = Target::start(&settings, DOCUMENT);
@@ -281,9 +278,9 @@ async fn refused_calls_whose_bodies_are_on_their_way() {
     .await;
 }
 
-/// As when one of them still has a key that was revoked.
+/// A tenant with a revoked key must not close a shared connection either.
 #[tokio::test(flavor = "multi_thread")]
-async fn events_with_an_unknown_key_whose_bodies_are_on_their_way() {
+async fn late_bodies_of_unauthenticated_events_keep_connection() {
     let target = Target::start(&[], DOCUMENT);
     let denied = || target.metric(r#"meridian_auth_denied_total{reason="Unknown"}"#);
     send_bodies_late(
@@ -294,8 +291,7 @@ async fn events_with_an_unknown_key_whose_bodies_are_on_their_way() {
     .await;
 }
 
-/// Sends hundreds of requests on one connection, each body only when `are_answered` says of that many requests that they
-/// are. The connection must live on.
+/// Sends each request body only after the node has responded, and asserts that the connection survives.
 async fn send_bodies_late(
     address: SocketAddr,
     head: impl Fn(u32) -> Vec<u8>,
@@ -331,17 +327,17 @@ async fn send_bodies_late(
     }
 }
 
-/// As when a proxy goes down with everybody behind it. Each gives back all that it took.
+/// Simulates a proxy that fails with all its clients.
 #[tokio::test(flavor = "multi_thread")]
-async fn ten_thousand_polls_that_vanish() {
+async fn abandoned_long_polls_release_all_resources() {
     const POLLS: u64 = 10_000;
-    /// A connection with its buffers, a request, and a place among the streams, in a build for debugging.
+    /// Memory for one connection, request and stream in a debug build.
     const POLL_BYTES: u64 = 64 << 10;
-    /// What the next ones may not be able to use again of what each took: the allocator keeps gaps.
+    /// Allocator fragmentation per poll.
     const GAP_BYTES: u64 = 12 << 10;
-    /// Tasks and descriptors come and go with the bystander, and with whoever asks for the metrics.
+    /// Tasks and descriptors of the bystander and of metric scrapes.
     const OTHERS: u64 = 20;
-    // So many may come, however busy the machine is.
+    // Admits all polls, even on a busy machine.
     let settings = [
         ("MERIDIAN_LIMITS__PEER_PER_S", "0"),
         ("MERIDIAN_LIMITS__PROJECT_PER_S", "0"),
@@ -367,7 +363,7 @@ async fn ten_thousand_polls_that_vanish() {
     for _ in 0..2 {
         let mut clients = Vec::new();
         for n in 0..POLLS {
-            // From two addresses: one alone may not have so many connections.
+            // Two addresses, because of the connection limit per address.
             let mut client = connect_from(10 + (n % 2) as u8, target.http()).await;
             client.write_all(poll.as_bytes()).await.unwrap();
             clients.push(client);
@@ -391,16 +387,16 @@ async fn ten_thousand_polls_that_vanish() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn thousands_of_connections_from_one_address() {
+async fn connections_over_per_address_limit_are_refused() {
     const ALLOWED: usize = 200;
     const ATTEMPTS: usize = 3_000;
-    // Those who are let in stay: none makes room for another.
+    // The long header timeout keeps admitted connections from freeing their slots.
     let settings = [
         ("MERIDIAN_LIMITS__CONNECTIONS_PER_PEER", &*ALLOWED.to_string()),
         ("MERIDIAN_NETWORK__HEADER_TIMEOUT_MS", "600000"),
     ];
     let target = Target::start(&settings, DOCUMENT);
-    // The operator's commands came from this address too, and may not be quite gone.
+    // A lower bound, because connections of the setup commands may still be open.
     let refused = (ATTEMPTS - ALLOWED) as u64;
     let mut held = Vec::new();
     let flood = async {
@@ -416,7 +412,7 @@ async fn thousands_of_connections_from_one_address() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn more_than_there_are_places() {
+async fn full_listener_serves_after_idle_connections_time_out() {
     const PLACES: usize = 20;
     let places = PLACES.to_string();
     let target = Target::start(&[("MERIDIAN_LIMITS__CONNECTIONS", &places)], DOCUMENT);
@@ -424,7 +420,7 @@ async fn more_than_there_are_places() {
     for _ in 0..3 * PLACES {
         held.push(TcpStream::connect(target.grpc()).await.unwrap());
     }
-    // Whoever comes last is served all the same, once those before have been found out.
+    // The bystander gets a slot when the idle connections time out.
     let bystander = tokio::time::timeout(SOON, target.bystander()).await.expect("a place becomes free");
     bystander.was_served().await;
     assert!(target.metric("meridian_listener_full_total{listener=\"grpc\"}") > 0);
@@ -432,7 +428,7 @@ async fn more_than_there_are_places() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_denied() {
+async fn denied_addresses_get_no_response() {
     let settings =
         [("MERIDIAN_NETWORK__GRPC__DENY", "127.0.0.9"), ("MERIDIAN_NETWORK__HTTP__ALLOW", "127.0.0.2/31")];
     let target = Target::start(&settings, DOCUMENT);
@@ -452,10 +448,10 @@ async fn the_denied() {
     assert!(said.starts_with(b"HTTP/1.1 404"), "{}", String::from_utf8_lossy(&said));
 }
 
-/// What a flood is served with is not what Raft runs on.
+/// Client load must not starve Raft.
 #[test]
 #[cfg(target_os = "linux")]
-fn raft_has_threads_of_its_own() {
+fn raft_runs_on_dedicated_threads() {
     let threads = Target::start_bare(&[]).threads();
     for name in ["raft", "raft-worker", "serve"] {
         assert!(threads.iter().any(|thread| thread == name), "{name} in {threads:?}");

@@ -1,11 +1,11 @@
-//! `meridian init` writes a cluster that starts, and that only those enter who have its certificates.
+//! `meridian init` writes a cluster that starts and enforces its TLS settings.
 
 use meridian::commands::dev::Ports;
 use serde_json::Value;
 
-use crate::support::{Process, Ran, SOON, eventually, http_get, meridian, meridian_with};
+use crate::support::{Process, Ran, SOON, TLS_FILES, eventually, http_get, meridian, meridian_with};
 
-/// What `init` made, running.
+/// A running cluster that `init` configured.
 pub(crate) struct Made {
     said: Value,
     ports: Ports,
@@ -14,12 +14,10 @@ pub(crate) struct Made {
 }
 
 impl Made {
-    /// Three regions of this machine.
     fn start(options: &[&str]) -> Self {
         Self::start_in(["r0", "r1", "r2"], options)
     }
 
-    /// A node in each of these regions.
     pub(crate) fn start_in(regions: [&str; 3], options: &[&str]) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let ports = Ports::free(3).unwrap();
@@ -48,7 +46,6 @@ impl Made {
         }
     }
 
-    /// The configuration of the node at this place.
     pub(crate) fn config(&self, index: usize) -> &str {
         self.said["nodes"][index]["config"].as_str().unwrap()
     }
@@ -57,7 +54,7 @@ impl Made {
         self.said[key].as_str().unwrap()
     }
 
-    /// Runs a command as the operator, who has these files besides the token.
+    /// Runs a command with the operator token and these of [`TLS_FILES`].
     pub(crate) fn meridian(&self, files: &[(&str, &str)], line: &[&str]) -> Ran {
         let endpoints: Vec<_> =
             self.said["endpoints"].as_array().unwrap().iter().map(|it| it.as_str().unwrap()).collect();
@@ -69,17 +66,14 @@ impl Made {
     }
 }
 
-pub(crate) const CA: (&str, &str) = ("MERIDIAN_CA", "ca_file");
-const CERTIFICATE: (&str, &str) = ("MERIDIAN_CLIENT_CERTIFICATE", "client_certificate_file");
-const KEY: (&str, &str) = ("MERIDIAN_CLIENT_KEY", "client_key_file");
+pub(crate) const CA: (&str, &str) = TLS_FILES[0];
 
 #[test]
-fn what_is_written_becomes_a_cluster_of_those_who_have_its_certificates() {
+fn init_cluster_requires_client_certificates() {
     let made = Made::start(&["--client-certificates", "required"]);
     made.wait_ready();
-    let all = [CA, CERTIFICATE, KEY];
-    made.meridian(&all, &["project", "create", "shop"]).ok();
-    let status = made.meridian(&all, &["status", "--output", "json"]).json();
+    made.meridian(&TLS_FILES, &["project", "create", "shop"]).ok();
+    let status = made.meridian(&TLS_FILES, &["status", "--output", "json"]).json();
     let nodes = status["nodes"].as_array().unwrap();
     assert_eq!(nodes.len(), 3);
     assert!(nodes.iter().all(|node| node["healthy"] == true), "{status}");
@@ -91,14 +85,14 @@ fn what_is_written_becomes_a_cluster_of_those_who_have_its_certificates() {
 }
 
 #[test]
-fn without_certificates_it_is_a_cluster_as_well() {
+fn init_cluster_without_tls_starts() {
     let made = Made::start(&["--no-tls"]);
     made.wait_ready();
     made.meridian(&[], &["project", "create", "shop"]).ok();
 }
 
 #[test]
-fn a_directory_in_use_is_left_alone() {
+fn init_refuses_used_directory_and_invalid_node() {
     let directory = tempfile::tempdir().unwrap();
     let mine = directory.path().join("mine");
     std::fs::write(&mine, "mine").unwrap();

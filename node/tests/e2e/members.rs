@@ -1,4 +1,4 @@
-//! Nodes that join, are promoted, are removed, and are refused.
+//! Joining, promoting, removing and refusing members.
 
 use std::fs;
 
@@ -18,27 +18,26 @@ fn wait_for_role(cluster: &Handmade, node: &Node, wanted: &str) {
 }
 
 #[test]
-fn a_node_with_the_token_joins_learns_is_promoted_and_leaves_for_good() {
+fn member_joins_is_promoted_and_is_removed() {
     let mut cluster = Handmade::new(3).start();
     cluster.with_a_release("1");
     let (mut fourth, mut fifth) =
         (cluster.joiner(0, "r4", "learner", JOIN_TOKEN), cluster.joiner(1, "r5", "learner", JOIN_TOKEN));
     for node in [&mut fourth, &mut fifth] {
-        node.start();
-        node.wait_ready();
+        node.start_ready();
         assert_eq!(node.meridian(&["get", "shop/live"]).ok(), "1");
         wait_for_role(&cluster, node, "learner");
     }
     cluster.meridian(&["status", "--wait", "healthy", "--timeout", "30s"]).ok();
 
-    // One alone would make the count even.
+    // Promoting one node would give an even number of voters.
     cluster.meridian(&["member", "promote", "4"]).fails(1, &["4 voters"]);
     let dry = cluster.meridian(&["member", "promote", "4", "5", "--dry-run"]).ok();
     assert!(dry.starts_with("valid: nodes 4, 5 can be promoted; nothing was changed"), "{dry}");
     assert_eq!(role(&cluster, 4).as_deref(), Some("learner"));
     cluster.meridian(&["member", "promote", "4", "5"]).ok();
     assert_eq!(role(&cluster, 4).as_deref(), Some("voter"));
-    // Asking for what is so changes nothing.
+    // Promotion is idempotent.
     cluster.meridian(&["member", "promote", "4", "5"]).ok();
 
     cluster.meridian(&["member", "remove", "4"]).fails(1, &["4 voters"]);
@@ -49,13 +48,10 @@ fn a_node_with_the_token_joins_learns_is_promoted_and_leaves_for_good() {
     assert!(said.contains("node 4 was removed from the cluster") && said.contains("new node id"), "{said}");
     assert_eq!(role(&cluster, 4), None);
 
-    // It is told again when it comes back, and disturbs nobody.
-    let (code, said) = fourth.start_in_vain();
-    assert_eq!(code, 2, "{said}");
-    assert!(said.contains("node 4 was removed from the cluster"), "{said}");
+    // A removed node cannot return, not even with an empty data directory.
+    assert_eq!(fourth.refuses_start(&["node 4 was removed from the cluster"]), 2);
     fs::remove_dir_all(&fourth.data_dir).unwrap();
-    let (code, said) = fourth.start_in_vain();
-    assert_eq!(code, 2, "an id is not used again: {said}");
+    assert_eq!(fourth.refuses_start(&[]), 2);
     cluster.publish("2").ok();
     cluster.meridian(&["status", "--wait", "healthy", "--timeout", "30s"]).ok();
 
@@ -64,7 +60,7 @@ fn a_node_with_the_token_joins_learns_is_promoted_and_leaves_for_good() {
 
     assert!(fifth.leave().success());
     assert_eq!(role(&cluster, 5), None);
-    // A voter keeps its vote, and comes back.
+    // A voter that is asked to leave only stops, and keeps its vote.
     assert!(cluster.nodes[0].leave().success());
     cluster.nodes[0].start();
     cluster.meridian(&["status", "--wait", "healthy", "--timeout", "30s"]).ok();
@@ -75,12 +71,11 @@ fn a_node_with_the_token_joins_learns_is_promoted_and_leaves_for_good() {
 }
 
 #[test]
-fn a_node_that_wants_a_vote_waits_until_the_rules_allow_it() {
+fn joining_voter_waits_for_odd_voter_count() {
     let cluster = Handmade::new(3).start();
     cluster.with_a_release("1");
     let mut fourth = cluster.joiner(0, "r4", "voter", JOIN_TOKEN);
-    fourth.start();
-    fourth.wait_ready();
+    fourth.start_ready();
     let waits = || {
         let members = cluster.meridian(&["member", "list"]).ok();
         members.contains("learner, wants a vote").then_some(())
@@ -91,12 +86,11 @@ fn a_node_that_wants_a_vote_waits_until_the_rules_allow_it() {
     wait_for_role(&cluster, &fourth, "voter");
     wait_for_role(&cluster, &fifth, "voter");
 
-    // A lost voter gives its place to a learner in one step.
+    // A learner replaces a lost voter in one step.
     let mut cluster = Handmade::new(3).start();
     cluster.with_a_release("1");
     let mut fourth = cluster.joiner(0, "r4", "learner", JOIN_TOKEN);
-    fourth.start();
-    fourth.wait_ready();
+    fourth.start_ready();
     wait_for_role(&cluster, &fourth, "learner");
     let lost = (0..3).find(|index| *index != cluster.leader()).unwrap();
     cluster.nodes[lost].kill();
@@ -110,7 +104,7 @@ fn a_node_that_wants_a_vote_waits_until_the_rules_allow_it() {
 }
 
 #[test]
-fn a_node_with_a_wrong_token_ends_and_says_why() {
+fn join_with_wrong_token_exits_with_2() {
     let cluster = Handmade::new(1).start();
     let (code, said) = cluster.joiner(0, "r2", "learner", "join-with-a-wrong-one").start_in_vain();
     assert_eq!(code, 2, "{said}");
@@ -120,7 +114,7 @@ fn a_node_with_a_wrong_token_ends_and_says_why() {
 }
 
 #[test]
-fn a_node_without_a_token_is_let_in_by_an_operator() {
+fn join_without_token_waits_for_member_add() {
     let cluster = Handmade::new(1).start();
     cluster.with_a_release("1");
     let mut second = cluster.joiner(0, "r2", "learner", JOIN_TOKEN);
@@ -136,12 +130,12 @@ fn a_node_without_a_token_is_let_in_by_an_operator() {
     second.wait_ready();
     wait_for_role(&cluster, &second, "learner");
     assert_eq!(second.meridian(&["get", "shop/live"]).ok(), "1");
-    // Nobody listens there.
+    // An address without a listener.
     cluster.meridian(&["member", "add", "127.0.0.1:1", "--deadline", "5s"]).fails(1, &["127.0.0.1:1"]);
 }
 
 #[test]
-fn changes_that_nobody_can_want_are_refused_even_when_forced() {
+fn member_change_impossible_is_refused_even_if_forced() {
     let cluster = Handmade::new(1).start();
     let check = |line: &[&str], part: &str| {
         cluster.meridian(line).fails(1, &[part]);
@@ -155,7 +149,7 @@ fn changes_that_nobody_can_want_are_refused_even_when_forced() {
 }
 
 #[test]
-fn what_became_of_a_request_can_be_asked() {
+fn outcome_reports_and_settles_requests() {
     let cluster = Handmade::new(1).start();
     cluster.with_a_release("1");
     let done = "00000000-0000-4000-8000-000000000001";

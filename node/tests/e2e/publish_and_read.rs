@@ -1,11 +1,11 @@
-//! What an operator does with a cluster of three regions, in text and in JSON.
+//! An operator's everyday commands on three regions, with text and JSON output.
 
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::support::{Cluster, Process, SOON, eventually, file, meridian};
+use super::support::{Cluster, Process, SOON, eventually, meridian};
 
 #[test]
-fn from_a_new_project_to_a_rollback() {
+fn publish_read_watch_and_rollback_work_across_regions() {
     let cluster = Cluster::start(&[]);
     let regions: Vec<_> = cluster.grpc.keys().cloned().collect();
     assert_eq!(regions, ["ap-south", "eu-west", "us-east"]);
@@ -13,27 +13,23 @@ fn from_a_new_project_to_a_rollback() {
 
     assert_eq!(run(&["project", "create", "shop"]).ok(), "created project shop\n");
     assert_eq!(run(&["env", "create", "shop/live"]).ok(), "created environment shop/live\n");
-    // Any node may answer, also one that has not applied the change yet.
+    // The responding node may not have applied the change yet.
     eventually("the environment is listed", SOON, || {
         let projects = run(&["project", "list", "--output", "json"]).json();
         let shop = projects["projects"].as_array()?.iter().find(|project| project["name"] == "shop")?;
         (shop["environments"][0]["version"] == 0).then_some(())
     });
 
-    // The same document comes back byte for byte, however it is laid out.
+    // A document is served byte for byte, including its white space.
     let first = "{ \"limit\" : 1.50,\n  \"unit\": \"MB\" }\n";
-    let (one, two) = (file(first), file(r#"{"limit": 2, "unit": "MB"}"#));
-    let publish = |document: &tempfile::NamedTempFile, options: &[&str]| {
-        let path = document.path().to_str().unwrap();
-        run(&[&["publish", "shop/live", path, "--format", "json"], options].concat())
-    };
-    let dry = publish(&one, &["--validate-only", "--output", "json"]).json();
+    let publish = |document: &str, options: &[&str]| cluster.publish("shop/live", "json", document, options);
+    let dry = publish(first, &["--validate-only", "--output", "json"]).json();
     assert_eq!((&dry["version"], &dry["validate_only"]), (&json!(1), &json!(true)));
     assert_eq!(cluster.version("shop/live"), 0);
-    assert!(publish(&one, &["--message", "first"]).ok().contains("version 1"));
+    assert!(publish(first, &["--message", "first"]).ok().contains("version 1"));
     assert_eq!(run(&["get", "shop/live"]).ok(), first);
 
-    // Every region serves it, to operators and to SDKs; and to nobody else.
+    // Every region serves the release, but only with a credential for its environment.
     let key = cluster.key("shop/live");
     for endpoint in cluster.grpc.values() {
         eventually("the region serves the release to the new key", SOON, || {
@@ -48,25 +44,15 @@ fn from_a_new_project_to_a_rollback() {
     assert!(!keys.to_string().contains(&key), "the secret is kept");
     assert!(key.starts_with(keys["keys"][0]["prefix"].as_str().unwrap()));
 
-    // A watcher in another region hears of the next one, and skips nothing that it asked for.
-    let any = cluster.grpc["ap-south"].clone();
-    let mut watch = Process::start([
-        "watch",
-        "shop/live",
-        "--count",
-        "2",
-        "--output",
-        "json",
-        "--endpoints",
-        &any,
-        "--token",
-        &key,
-    ]);
-    let heard: Value = serde_json::from_str(&watch.line().unwrap()).unwrap();
+    // A watcher receives the current release and then the next one.
+    let sdk = [("MERIDIAN_ENDPOINTS", &*cluster.grpc["ap-south"]), ("MERIDIAN_TOKEN", &key)];
+    let mut watch = Process::start_with(&sdk, ["watch", "shop/live", "--count", "2", "--output", "json"]);
+    let heard = watch.json_line();
     assert_eq!((&heard["version"], &heard["region"]), (&json!(1), &json!("ap-south")));
-    let published = publish(&two, &["--expect-version", "1", "--output", "json"]).json();
+    let second = r#"{"limit": 2, "unit": "MB"}"#;
+    let published = publish(second, &["--expect-version", "1", "--output", "json"]).json();
     assert_eq!((&published["version"], &published["format"]), (&json!(2), &json!("json")));
-    let heard: Value = serde_json::from_str(&watch.line().unwrap()).unwrap();
+    let heard = watch.json_line();
     assert_eq!((&heard["version"], &heard["document"]["limit"]), (&json!(2), &json!(2)));
     assert_eq!(watch.wait(SOON).code(), Some(0));
 
@@ -81,7 +67,7 @@ fn from_a_new_project_to_a_rollback() {
     let back = run(&["rollback", "shop/live", "--to", "1", "--output", "json"]).json();
     assert_eq!((&back["version"], &back["rollback_of"]), (&json!(3), &json!(1)));
     assert_eq!(run(&["get", "shop/live"]).ok(), first);
-    assert_eq!(run(&["get", "shop/live", "--version", "2"]).ok(), r#"{"limit": 2, "unit": "MB"}"#);
+    assert_eq!(run(&["get", "shop/live", "--version", "2"]).ok(), second);
     let history = run(&["history", "shop/live", "--output", "json"]).json();
     let releases = history["releases"].as_array().unwrap();
     let versions: Vec<_> = releases.iter().map(|release| release["version"].as_u64().unwrap()).collect();

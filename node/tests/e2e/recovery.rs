@@ -1,12 +1,11 @@
-//! After a loss that no protocol mends: a majority of the voters gone, or everything but a backup.
+//! Disaster recovery: from a survivor after quorum loss, and from a backup.
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use super::support::{Handmade, JOIN_TOKEN, SOON, eventually, meridian};
+use super::support::{Handmade, JOIN_TOKEN, meridian};
 
-/// What a stopped node says of itself, as the file that is passed to the others.
+/// Writes a stopped node's inspection to a file for `--survivor`.
 fn inspect(data_dir: &Path, into: &Path) -> PathBuf {
     let dir = data_dir.to_str().unwrap();
     let said = meridian(&["recover", "inspect", "--data-dir", dir, "--output", "json"]).ok();
@@ -16,16 +15,14 @@ fn inspect(data_dir: &Path, into: &Path) -> PathBuf {
 }
 
 #[test]
-fn the_survivor_that_holds_most_goes_on_and_others_join_it() {
+fn recover_continues_from_longest_log() {
     let mut cluster = Handmade::new(5).start();
     cluster.with_a_release("1");
     cluster.wait_equal();
     // Node 2 misses the second release.
     cluster.nodes[1].kill();
     cluster.publish("2").ok();
-    eventually("node 1 serves it", SOON, || {
-        (cluster.nodes[0].meridian(&["get", "shop/live"]).ok() == "2").then_some(())
-    });
+    cluster.nodes[0].wait_serves("2");
     let running = cluster.nodes[0].data_dir.to_str().unwrap().to_owned();
     meridian(&["recover", "inspect", "--data-dir", &running]).fails(1, &["in use by another process"]);
     for index in [0, 2, 3, 4] {
@@ -49,25 +46,21 @@ fn the_survivor_that_holds_most_goes_on_and_others_join_it() {
     recover(&dirs[0], second, &["--confirm", &phrase]).ok();
     recover(&dirs[0], second, &["--confirm", &phrase]).fails(1, &[]);
 
-    cluster.nodes[0].start();
-    cluster.nodes[0].wait_ready();
+    cluster.nodes[0].start_ready();
     assert_eq!(cluster.nodes[0].meridian(&["get", "shop/live"]).ok(), "2");
     cluster.publish("3").ok();
 
-    // The other survivor is told that it is out, and comes back as a new node.
+    // The other survivor learns that it was removed, and joins as a new node.
     cluster.nodes[1].start();
     let (code, said) = cluster.nodes[1].end();
     assert!(code != 0 && said.contains("removed"), "{code}: {said}");
     let mut new = cluster.joiner(0, "r2", "voter", JOIN_TOKEN);
-    new.start();
-    new.wait_ready();
-    eventually("the new node serves what was published", SOON, || {
-        (new.meridian(&["get", "shop/live"]).ok() == "3").then_some(())
-    });
+    new.start_ready();
+    new.wait_serves("3");
 }
 
 #[test]
-fn with_a_majority_left_nothing_is_recovered() {
+fn recover_with_surviving_majority_is_refused() {
     let mut cluster = Handmade::new(3).start();
     cluster.with_a_release("1");
     cluster.wait_equal();
@@ -78,16 +71,13 @@ fn with_a_majority_left_nothing_is_recovered() {
     meridian(&["recover", "--data-dir", dir, "--survivor", second.to_str().unwrap()])
         .fails(1, &["no recovery is needed", "start them"]);
 
-    // With all peers down it serves from its disk.
-    let began = std::time::Instant::now();
-    cluster.nodes[2].start();
-    cluster.nodes[2].wait_ready();
-    println!("ready alone after {:.0?}", began.elapsed());
+    // A killed node serves from its disk while all peers are down.
+    cluster.nodes[2].start_ready();
     assert_eq!(cluster.nodes[2].meridian(&["get", "shop/live"]).ok(), "1");
 }
 
 #[test]
-fn a_backup_is_verified_refused_when_bad_and_restored() {
+fn backup_restores_unless_damaged_or_foreign() {
     let source = Handmade::new(1).start();
     source.with_a_release("1");
     source.publish("2").ok();
@@ -117,15 +107,11 @@ fn a_backup_is_verified_refused_when_bad_and_restored() {
 
     meridian(&["restore", &whole, "--config", &config]).ok();
     meridian(&["restore", &whole, "--config", &config]).fails(1, &["holds a node's data"]);
-    empty.nodes[0].start();
-    empty.nodes[0].wait_ready();
+    empty.nodes[0].start_ready();
     assert_eq!(empty.meridian(&["get", "shop/live"]).ok(), "2");
     assert_eq!(empty.meridian(&["get", "shop/live", "--version", "1"]).ok(), "1");
     empty.publish("3").ok();
     let mut joined = empty.joiner(0, "r2", "learner", JOIN_TOKEN);
-    joined.start();
-    joined.wait_ready();
-    eventually("the joined node serves it", Duration::from_secs(60), || {
-        (joined.meridian(&["get", "shop/live"]).ok() == "3").then_some(())
-    });
+    joined.start_ready();
+    joined.wait_serves("3");
 }

@@ -1,25 +1,24 @@
-//! Five regions. One is drained, two are lost, then a third, and all come back. Whoever reads notices nothing, and
-//! `meridian status` tells the truth throughout.
+//! Drained and lost regions: reads keep working, and `meridian status` reports the true state.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use serde_json::Value;
 
-use super::support::{Cluster, Handmade, Process, SOON, eventually, file};
+use super::support::{Cluster, Handmade, Process, SOON, eventually};
 
-/// Debug builds of five nodes and whatever else runs share few cores: no figure is measured here.
+/// Five debug builds share few cores with other tests.
 const GENEROUS: &str = "60s";
 
 #[test]
-fn a_drained_region_is_left_by_its_readers() {
+fn drain_moves_clients_to_other_regions() {
     let cluster = Cluster::start(&["--regions", "a,b,c,d,e"]);
     let by_preference: Vec<_> = cluster.grpc.values().map(String::as_str).collect();
     let mut watch = Process::start_with(
         &[("MERIDIAN_ENDPOINTS", &by_preference.join(",")), ("MERIDIAN_TOKEN", &cluster.operator_token)],
         ["watch", "demo/production", "--output", "json"],
     );
-    assert_eq!(pushed(&mut watch)["region"], "a");
+    assert_eq!(watch.json_line()["region"], "a");
 
     let over = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -37,21 +36,22 @@ fn a_drained_region_is_left_by_its_readers() {
         assert!(reader.join().unwrap() > 0);
     });
 
-    let node = node_of(&cluster, "a");
+    let node = cluster.node("a");
     assert_eq!((&node["service"], &node["is_leader"]), (&"drained".into(), &false.into()), "{node}");
     assert_eq!((&node["streams"], &node["role"]), (&0.into(), &"voter".into()), "{node}");
-    // Out of service on purpose is no problem.
+    // A drained node does not count as a problem.
     cluster.meridian(&["status", "--check"]).ok();
     let read = cluster.meridian(&["get", "demo/production", "--output", "json"]).json();
     assert_ne!(read["region"], "a");
 
-    publish(&cluster, 2);
-    let second = pushed(&mut watch);
+    let document = cluster.meridian(&["get", "demo/production"]).ok();
+    cluster.publish("demo/production", "statsig", document, &["--deadline", "20s"]).ok();
+    let second = watch.json_line();
     assert_eq!(second["version"], 2);
     assert_ne!(second["region"], "a", "a stream was left open on a drained node");
 
     cluster.meridian(&["undrain", "1", "--timeout", GENEROUS]).ok();
-    assert_eq!(node_of(&cluster, "a")["service"], "serving");
+    assert_eq!(cluster.node("a")["service"], "serving");
     let alone =
         cluster.meridian_at(&cluster.grpc["a"], &["get", "demo/production", "--output", "json"]).json();
     assert_eq!((&alone["version"], &alone["region"]), (&2.into(), &"a".into()));
@@ -60,7 +60,7 @@ fn a_drained_region_is_left_by_its_readers() {
 }
 
 #[test]
-fn what_cannot_be_drained_is_refused_with_the_reason() {
+fn drain_of_unknown_or_last_node_is_refused() {
     let cluster = Cluster::start(&["--regions", "a"]);
     cluster.meridian(&["drain", "--region", "nowhere"]).fails(1, &["nowhere", "a"]);
     cluster.meridian(&["drain", "7"]).fails(1, &["node 7"]);
@@ -70,12 +70,12 @@ fn what_cannot_be_drained_is_refused_with_the_reason() {
 }
 
 #[test]
-fn two_of_five_lost_then_three_then_none() {
+fn reads_survive_quorum_loss_and_cluster_heals() {
     let mut cluster = Handmade::new(5).start();
     cluster.with_a_release("1");
     cluster.wait_equal();
 
-    // Two, the leader among them: reads and publishes go on.
+    // Two nodes fail, including the leader. Reads and publishes continue.
     let first = cluster.leader();
     let second = (first + 1) % 5;
     cluster.nodes[first].kill();
@@ -94,7 +94,7 @@ fn two_of_five_lost_then_three_then_none() {
     assert!(!check.stdout.contains("quorum lost"), "{}", check.stdout);
     cluster.meridian(&["leader", "show"]).ok();
 
-    // A third, the new leader: nobody can publish, everybody can read.
+    // The new leader fails too. Publishes stop and reads continue.
     let third = cluster.leader();
     cluster.nodes[third].kill();
     let check = eventually("the quorum is said to be lost", SOON, || {
@@ -125,7 +125,7 @@ fn two_of_five_lost_then_three_then_none() {
         assert!(node.is_ready(), "a region without a quorum serves");
     }
 
-    // The last but one: one node knows the truth, and then none does.
+    // The last node still serves and reports status, until it fails too.
     cluster.nodes[left[0]].kill();
     assert_eq!(cluster.meridian(&["get", "shop/live"]).ok(), "2");
     cluster.meridian(&["status"]).ok();
@@ -139,7 +139,7 @@ fn two_of_five_lost_then_three_then_none() {
         node.start();
     }
     cluster.meridian(&["status", "--wait", "healthy", "--timeout", GENEROUS]).ok();
-    // What stayed unknown may have come true meanwhile.
+    // The publish with the unknown outcome may have been committed.
     let healed = cluster.meridian(&["get", "shop/live", "--linearizable"]).ok();
     assert!(["2", "3"].contains(&healed.as_str()), "{healed}");
     cluster.publish("4").ok();
@@ -150,7 +150,7 @@ fn two_of_five_lost_then_three_then_none() {
 }
 
 #[test]
-fn leadership_goes_where_it_is_asked_to() {
+fn leadership_follows_transfer_and_placement() {
     let cluster = Handmade::new(3).start();
     cluster.with_a_release("1");
     let to = (cluster.leader() + 1) % 3;
@@ -166,29 +166,10 @@ fn leadership_goes_where_it_is_asked_to() {
     eventually("the leader is where it belongs", Duration::from_secs(60), || {
         (cluster.leader() == 2).then_some(())
     });
-    // What is not named stays.
+    // Options that are left out keep their values.
     let set = cluster.meridian(&["placement", "set", "--no-repair", "--output", "json"]).json();
     assert_eq!((&set["regions"][0], &set["repair_after_ms"]), (&"r3".into(), &Value::Null));
     cluster.meridian(&["placement", "set", "r1", "--expect-version", "1"]).fails(4, &["placement show"]);
     let shown = cluster.meridian(&["placement", "show"]).ok();
     assert_eq!(shown, "placement 2: the leader belongs in r3, else r1; lost voters are not replaced\n");
-}
-
-fn pushed(watch: &mut Process) -> Value {
-    serde_json::from_str(&watch.line().expect("the watch goes on")).unwrap()
-}
-
-fn node_of(cluster: &Cluster, region: &str) -> Value {
-    let status = cluster.meridian(&["status", "--output", "json"]).json();
-    let nodes = status["nodes"].as_array().unwrap().clone();
-    nodes.into_iter().find(|node| node["region"] == region).expect("the region has a node")
-}
-
-/// Publishes what is there once more.
-fn publish(cluster: &Cluster, version: u64) {
-    let document = file(cluster.meridian(&["get", "demo/production"]).ok());
-    let path = document.path().to_str().unwrap();
-    let line =
-        ["publish", "demo/production", path, "--format", "statsig", "--output", "json", "--deadline", "20s"];
-    assert_eq!(cluster.meridian(&line).json()["version"], version);
 }

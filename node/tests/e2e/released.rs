@@ -1,5 +1,4 @@
-//! What was released stays: each line of `released/interface.txt` is in what this build says of itself, and in what a cluster of
-//! it shows to programs.
+//! Compatibility: this build still offers every line of `released/interface.txt`.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -7,8 +6,8 @@ use std::fs;
 use serde_json::Value;
 
 use super::support::{
-    Handmade, JOIN_TOKEN, OPERATOR_TOKEN, Process, Ran, SOON, eventually, http_exchange, http_get,
-    http_get_with, http_post_with, is_alive, meridian, meridian_with,
+    Cluster, Handmade, JOIN_TOKEN, Ran, SOON, eventually, http_exchange, http_get, http_get_with,
+    http_post_with, is_alive, meridian,
 };
 
 const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/interface.txt");
@@ -17,7 +16,7 @@ const JUSTFILE: &str = include_str!("../../../justfile");
 
 const CONFIGS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/ctl/examples/gitops");
 
-/// What a cluster is asked, each as JSON. `{id}` is that of the thing that was made last.
+/// The commands whose JSON fields are recorded. `{id}` is the id of the last key or operator created.
 const COMMANDS: [&str; 53] = [
     "token",
     "init {dir}/made --cluster-id acme --node 1=r1/a@127.0.0.1",
@@ -74,18 +73,18 @@ const COMMANDS: [&str; 53] = [
     "bench publish --clients 1 --seconds 1",
 ];
 
-/// A busy machine takes its time to elect a leader.
+/// The deadline allows for a slow election on a busy machine.
 const PATIENTLY: [&str; 4] = ["--output", "json", "--deadline", "1m"];
 
-/// Their values come from outside, or are numbers.
+/// Labels whose values are user data or numbers.
 const OPEN_LABELS: [&str; 9] =
     ["cluster_id", "le", "node", "node_id", "project", "region", "status", "version", "zone"];
 
-/// What any server may say of its answer.
+/// Headers that any HTTP server sends.
 const COMMON_HEADERS: [&str; 4] = ["connection", "content-length", "date", "transfer-encoding"];
 
 #[test]
-fn what_was_released_is_still_there() {
+fn released_interface_is_still_offered() {
     let released = fs::read_to_string(RELEASED).unwrap();
     let today = Seen::now();
     let gone: Vec<&str> = released.lines().filter(|line| !today.has(line)).collect();
@@ -104,7 +103,7 @@ fn write_the_interface_of_this_version() {
     fs::write(RELEASED, lines.join("\n") + "\n").unwrap();
 }
 
-/// Whether a command or a table that was released now takes something more that must be given.
+/// Whether the line adds a required argument or key to a released command or table.
 fn is_demanded(line: &str, released: &str) -> bool {
     let (thing, marks) = parts(line);
     let owner = [" <", " -", "."].iter().find_map(|part| thing.rsplit_once(part));
@@ -114,12 +113,12 @@ fn is_demanded(line: &str, released: &str) -> bool {
         && !released.lines().any(|line| parts(line).0 == thing)
 }
 
-/// What a line is about, and its marks: one of those may go, and none may come.
+/// Splits a line into its item and its marks. A later build may drop a mark but must not add one.
 fn parts(line: &str) -> (&str, &str) {
     line.split_once(" (").unwrap_or((line, ""))
 }
 
-/// Whether a line is about something within this place in JSON.
+/// Whether the line describes a field below this JSON path.
 fn is_in(line: &str, place: &str) -> bool {
     line.strip_prefix(place).is_some_and(|rest| rest.starts_with(['.', '[', ' ']))
 }
@@ -127,7 +126,7 @@ fn is_in(line: &str, place: &str) -> bool {
 #[derive(Default)]
 struct Seen {
     lines: BTreeSet<String>,
-    /// Places in JSON without a value of their own: of those that are empty it is not known what else would be there.
+    /// JSON paths of nulls, arrays and objects. The fields below an empty one cannot be checked.
     places: BTreeSet<String>,
 }
 
@@ -156,7 +155,7 @@ impl Seen {
             || self.places.iter().filter(|place| is_in(released, place)).any(|place| is_empty(&place))
     }
 
-    /// Takes in the fields of what a command printed, and answers with the last of its results.
+    /// Records the JSON fields that a command printed, and returns its last line.
     fn command(&mut self, line: &[&str], ran: &Ran) -> Value {
         let mut name = "command".to_owned();
         for word in line {
@@ -190,7 +189,7 @@ impl Seen {
                     self.fields(&format!("{place}[]"), ".", item);
                 }
                 for (name, member) in value.as_object().into_iter().flatten() {
-                    // Settings and ids of nodes are data, and no names of fields.
+                    // Setting keys and node ids are data, not field names.
                     let is_data = name.contains('.') || name.parse::<u64>().is_ok();
                     let name = if is_data { "*" } else { name };
                     self.fields(&format!("{place}{separator}{name}"), ".", member);
@@ -201,7 +200,7 @@ impl Seen {
         self.lines.insert(format!("{place} {kind}"));
     }
 
-    /// What scrapers get: types, labels, and values of labels.
+    /// Records the types, labels and label values of a metrics page.
     fn metrics(&mut self, page: &str) {
         let mut metric = "";
         for line in page.lines() {
@@ -212,7 +211,7 @@ impl Seen {
             let Some((_, labels)) = line.split_once('{').filter(|_| !line.starts_with('#')) else { continue };
             for (name, value) in labels.split(',').filter_map(|label| label.split_once("=\"")) {
                 self.lines.insert(format!("metric {metric} by {name}"));
-                // Of what is counted by method, it depends on the requests which values there are.
+                // The label values of per-method metrics depend on the requests made.
                 if !OPEN_LABELS.contains(&name) && !labels.contains("method=") {
                     let value = value.split('"').next().unwrap();
                     self.lines.insert(format!("metric {metric} by {name} {value}"));
@@ -221,7 +220,7 @@ impl Seen {
         }
     }
 
-    /// The headers of the answer with this status. A node may not know a new key yet.
+    /// Records the headers of the response with this status. Retries, because a new key may not have arrived.
     fn headers(&mut self, address: &str, path: &str, header: &str, status: u16) {
         let answer = eventually(&format!("{path} is answered with {status}"), SOON, || {
             let answer = http_exchange(address, &format!("GET {path}"), &[header], "")?;
@@ -241,12 +240,9 @@ impl Seen {
         let made = ["bundle", "key", &signing, "--new", "--output", "json"];
         let signer = self.command(&made, &meridian(&made));
 
-        let mut cluster = Handmade::new(3);
-        let variables = [("MERIDIAN_BUNDLE__KEY_FILE", &*signing)];
-        cluster.nodes.iter_mut().for_each(|node| node.start_with(&variables));
+        let cluster = Handmade::new(3).start_with(&[("MERIDIAN_BUNDLE__KEY_FILE", &signing)]);
         let mut learner = cluster.joiner(0, "r4", "learner", JOIN_TOKEN);
-        learner.start();
-        cluster.nodes.iter().chain([&learner]).for_each(|node| node.wait_ready());
+        learner.start_ready();
         cluster.meridian(&["status", "--wait", "healthy"]).ok();
 
         let config = cluster.nodes[0].config.to_str().unwrap();
@@ -262,12 +258,12 @@ impl Seen {
         };
         COMMANDS.iter().for_each(|line| ask(self, line));
 
-        // What readers get over HTTP, and what SDKs send.
+        // HTTP responses and SDK events.
         let http = cluster.nodes[0].listen.http.to_string();
         let key =
             cluster.meridian(&["key", "create", "shop/live", "--deadline", "1m"]).ok().trim().to_owned();
         let (bearer, api_key) = (format!("authorization: Bearer {key}"), format!("statsig-api-key: {key}"));
-        // Nothing is published there: Statsig's SDKs are refused where it is in another format.
+        // Uses an empty environment, because Statsig requests are refused for a document of another format.
         let empty = cluster.meridian(&["key", "create", "shop/drill", "--deadline", "1m"]).ok();
         let empty = format!("statsig-api-key: {}", empty.trim());
         let environment = "/v1/projects/shop/environments/live";
@@ -286,24 +282,20 @@ impl Seen {
         ask(self, "events tail shop");
         ask(self, &format!("bench flood --key {key} --rate 50 --duration 200ms"));
 
-        // What scrapers get, of an edge too.
+        // Metrics of nodes and of an edge.
         let endpoint = cluster.nodes[0].listen.grpc.to_string();
         let token =
             cluster.meridian(&["operator", "create", "edges", "--role", "edge", "--deadline", "1m"]).ok();
         let mut edge = cluster.edge(1, &endpoint, token.trim());
-        edge.start();
-        edge.wait_ready();
+        edge.start_ready();
         for node in cluster.nodes.iter().chain([&learner, &edge]) {
             self.metrics(&node.http("/metrics").unwrap().1);
         }
 
-        // A fault, and how the nodes are meanwhile.
-        let endpoints: Vec<_> = cluster.nodes.iter().map(|node| node.listen.grpc.to_string()).collect();
-        let operator = [("MERIDIAN_ENDPOINTS", &*endpoints.join(",")), ("MERIDIAN_TOKEN", OPERATOR_TOKEN)];
+        // A drill, and the status during it.
         let follower = ((cluster.leader() + 1) % 3 + 1).to_string();
         let drill = ["drill", "peer-cut", &follower, "--for", "3s", "--publish", "shop/drill"];
-        let drill = [&drill[..], &["--yes", "--force", "--output", "json"]].concat();
-        let mut drilling = Process::start_with(&operator, drill.iter().copied());
+        let mut drilling = cluster.spawn(&[&drill[..], &["--yes", "--force", "--output", "json"]].concat());
         eventually("the drill is over", 2 * SOON, || {
             self.results("json status", &cluster.meridian(&["status", "--output", "json"]).stdout);
             (!is_alive(drilling.pid())).then_some(())
@@ -312,11 +304,11 @@ impl Seen {
         if report.contains(r#""ending":"as_planned""#) {
             self.results("json drill peer-cut", &report);
         } else {
-            // On a machine that is too busy for it, another ending is told in another form.
+            // A busy machine can abort the drill, and that report has other fields.
             self.places.insert("json drill peer-cut:".to_owned());
         }
 
-        // What goes wrong.
+        // Errors.
         fs::write(files.path().join("document"), "{}").unwrap();
         let wrong = format!("publish shop/live {directory}/document --format statsig");
         let refused = cluster.meridian(&wrong.split(' ').chain(PATIENTLY).collect::<Vec<_>>());
@@ -327,24 +319,15 @@ impl Seen {
         ask(self, &format!("audit verify --data-dir {}", learner.data_dir.display()));
     }
 
-    /// What there is only where nodes have certificates.
+    /// Records the fields and metrics that exist only with TLS.
     fn look_at_certificates(&mut self) {
-        let options = ["--regions", "solo", "--tls", "server", "--until-stdin-closes", "--output", "json"];
-        let mut dev = Process::start(["dev", "--base-port", "0"].into_iter().chain(options));
-        let told = self.results("json dev", &dev.line().unwrap());
-        let text = |value: &Value| value.as_str().unwrap().to_owned();
-        let variables = [
-            ("MERIDIAN_ENDPOINTS", text(&told["grpc"]["solo"])),
-            ("MERIDIAN_TOKEN", text(&told["operator_token"])),
-            ("MERIDIAN_CA", text(&told["ca_file"])),
-        ];
-        let variables = variables.each_ref().map(|(name, value)| (*name, value.as_str()));
-        let status = eventually("the node tells of its certificates", SOON, || {
-            let status = meridian_with(&variables, &["status", "--output", "json"]);
+        let cluster = Cluster::start(&["--regions", "solo", "--tls", "server"]);
+        self.results("json dev", &cluster.banner.to_string());
+        let status = eventually("the node reports its certificates", SOON, || {
+            let status = cluster.meridian(&["status", "--output", "json"]);
             status.stdout.contains("expires_at_ms").then_some(status.stdout)
         });
         self.results("json status", &status);
-        self.metrics(&http_get(&text(&told["admin"]["solo"]), "/metrics").unwrap().1);
-        dev.stop(SOON);
+        self.metrics(&http_get(&cluster.admin["solo"], "/metrics").unwrap().1);
     }
 }

@@ -1,4 +1,4 @@
-//! No secret is ever repeated: not in the logs, however much is logged, not in the metrics, not in what is answered.
+//! No secret appears in a log at any level, in a metric, or in a response.
 
 use std::io::Read as _;
 use std::net::TcpListener;
@@ -20,7 +20,6 @@ use crate::support::{
     Handmade, JOIN_TOKEN, OPERATOR_TOKEN, admin, bearer, http_get_with, http_post_with, statsig,
 };
 
-/// Everything there is to say.
 const TRACE: (&str, &str) = ("MERIDIAN_LOG__LEVEL", "trace");
 
 const SECRETS: [&str; 16] = [
@@ -57,13 +56,11 @@ const JOIN_TOKEN_UNKNOWN: &str = "join-token-that-is-unknown";
 const SINK_TOKEN: &str = "token-that-the-sink-is-shown";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_secret_is_ever_repeated() {
-    let mut cluster = Handmade::new(1);
+async fn secrets_never_appear_in_output() {
     let sink = TcpListener::bind("127.0.0.1:0").unwrap();
     let sink_url = format!("http://{}/", sink.local_addr().unwrap());
     let events = [("MERIDIAN_EVENTS__SINK_URL", &*sink_url), ("MERIDIAN_EVENTS__SINK_TOKEN", SINK_TOKEN)];
-    cluster.nodes[0].start_with(&[&[TRACE], &events[..]].concat());
-    cluster.nodes[0].wait_ready();
+    let mut cluster = Handmade::new(1).start_with(&[&[TRACE], &events[..]].concat());
     let mut said = every_secret_everywhere(&cluster).await;
     let mut shown = [0; 1_024];
     let length = sink.accept().unwrap().0.read(&mut shown).unwrap();
@@ -87,7 +84,7 @@ async fn no_secret_is_ever_repeated() {
 
     for (whose, text) in said {
         for secret in SECRETS {
-            // As text, and as the two ways in which bytes are printed.
+            // As text, as hex, and as a `Debug` byte list.
             let numbers = format!("{:?}", secret.as_bytes());
             let forms = [secret.to_owned(), hex::encode(secret), numbers.trim_matches(['[', ']']).to_owned()];
             for form in forms {
@@ -99,7 +96,7 @@ async fn no_secret_is_ever_repeated() {
     }
 }
 
-/// Shows each credential in each place where one can be shown, and gathers what is answered.
+/// Sends each credential to each endpoint that takes one, and collects the responses.
 async fn every_secret_everywhere(cluster: &Handmade) -> Vec<(&'static str, String)> {
     let listen = cluster.nodes[0].listen;
     let (grpc, http) = (listen.grpc.to_string(), listen.http.to_string());
@@ -215,7 +212,7 @@ async fn every_secret_everywhere(cluster: &Handmade) -> Vec<(&'static str, Strin
     said
 }
 
-/// The whole answer, headers and body, to a client that speaks HTTP/2 at once.
+/// Returns the headers and body of a GET over HTTP/2 with prior knowledge.
 async fn http2_get(address: &str, path: &str) -> String {
     let base = format!("http://{address}");
     let request = HttpRequest::get(format!("{base}{path}")).body(tonic::body::Body::empty()).unwrap();

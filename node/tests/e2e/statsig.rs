@@ -1,10 +1,10 @@
-//! What an unmodified Statsig SDK gets, message by message.
+//! The messages that an unmodified Statsig SDK receives.
 
 use meridian_proto::statsig::{ConfigSpecRequest, ConfigSpecResponse};
 use serde_json::Value;
 use tonic::{Code, Status, Streaming};
 
-use super::support::{Cluster, SOON, file, gates, shared, statsig, without_time};
+use super::support::{Cluster, SOON, gates, shared, statsig, without_time};
 
 fn ask(sdk_key: &str, since_time: u64) -> ConfigSpecRequest {
     ConfigSpecRequest {
@@ -19,20 +19,17 @@ async fn open(address: &str, request: ConfigSpecRequest) -> Result<Streaming<Con
     Ok(statsig(address).await.stream_config_spec(request).await?.into_inner())
 }
 
-/// The next message, which must come soon.
 async fn next(stream: &mut Streaming<ConfigSpecResponse>) -> Result<ConfigSpecResponse, Status> {
     let message = tokio::time::timeout(SOON, stream.message()).await.expect("the stream says something");
     Ok(message?.expect("a stream never ends with OK"))
 }
 
 fn publish(cluster: &Cluster, environment: &str, document: &str) -> Value {
-    let file = file(document);
-    let path = file.path().to_str().unwrap();
-    cluster.meridian(&["publish", environment, path, "--format", "statsig", "--output", "json"]).json()
+    cluster.publish(environment, "statsig", document, &["--output", "json"]).json()
 }
 
 #[tokio::test]
-async fn a_publish_is_pushed() {
+async fn statsig_stream_receives_publish_and_rollback() {
     let cluster = shared();
     let environment = cluster.environment("pushed");
     let key = cluster.key(&environment);
@@ -51,7 +48,7 @@ async fn a_publish_is_pushed() {
     };
     assert_ne!(checksum(&before), checksum(&after));
 
-    // Going back is going forward: SDKs drop what is not newer.
+    // A rollback gets a newer time, because SDKs ignore older specs.
     cluster.meridian(&["rollback", &environment]).ok();
     let restored = next(&mut stream).await.unwrap();
     assert_eq!(without_time(&restored.spec), without_time(&before.spec));
@@ -59,7 +56,7 @@ async fn a_publish_is_pushed() {
 }
 
 #[tokio::test]
-async fn a_secret_from_statsig_works_as_it_is() {
+async fn statsig_imported_secret_works_until_revoked() {
     let cluster = shared();
     let environment = cluster.environment("imported");
     publish(cluster, &environment, &gates(&[("imported", true)]));

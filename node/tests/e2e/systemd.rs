@@ -1,4 +1,4 @@
-//! What systemd hears of a node, at a socket of the test's own.
+//! A node's systemd notifications, received on a mock socket.
 
 use std::os::unix::net::UnixDatagram;
 
@@ -6,44 +6,24 @@ use rustix::process::Signal;
 
 use crate::support::{Handmade, SOON, signal};
 
-/// Stands where systemd would.
-struct Systemd {
-    socket: UnixDatagram,
-    directory: tempfile::TempDir,
-}
-
-impl Systemd {
-    fn new() -> Self {
-        let directory = tempfile::tempdir().unwrap();
-        let socket = UnixDatagram::bind(directory.path().join("notify")).unwrap();
-        socket.set_read_timeout(Some(SOON)).unwrap();
-        Self { socket, directory }
-    }
-
-    fn address(&self) -> String {
-        self.directory.path().join("notify").to_str().unwrap().to_owned()
-    }
-
-    /// The next message, line by line.
-    fn hears(&self) -> Vec<String> {
-        let mut message = [0; 4096];
-        let length = self.socket.recv(&mut message).expect("the node says something");
-        String::from_utf8_lossy(&message[..length]).lines().map(str::to_owned).collect()
-    }
-}
-
 #[test]
-fn a_node_that_waits_for_others_has_started_and_lives() {
-    let systemd = Systemd::new();
+fn systemd_is_notified_before_cluster_forms() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("notify");
+    let socket = UnixDatagram::bind(&path).unwrap();
+    socket.set_read_timeout(Some(SOON)).unwrap();
+    let receive = || -> Vec<String> {
+        let mut message = [0; 4096];
+        let length = socket.recv(&mut message).expect("the node sends a notification");
+        String::from_utf8_lossy(&message[..length]).lines().map(str::to_owned).collect()
+    };
     let mut cluster = Handmade::new(3);
-    // Two thirds of a second: more often than the status needs.
-    let variables = [("NOTIFY_SOCKET", systemd.address()), ("WATCHDOG_USEC", "666000".to_owned())];
-    let variables = variables.each_ref().map(|(name, value)| (*name, value.as_str()));
-    cluster.nodes[0].start_with(&variables);
-    assert_eq!(systemd.hears(), ["READY=1"]);
+    // The watchdog interval is shorter than the status interval, so it sets the pace.
+    cluster.nodes[0].start_with(&[("NOTIFY_SOCKET", path.to_str().unwrap()), ("WATCHDOG_USEC", "666000")]);
+    assert_eq!(receive(), ["READY=1"]);
     assert!(!cluster.nodes[0].is_ready(), "two of the founders are missing");
     for _ in 0..3 {
-        let said = systemd.hears();
+        let said = receive();
         let [life, status] = said.as_slice() else { panic!("{said:?}") };
         assert_eq!(life, "WATCHDOG=1");
         assert!(status.starts_with("STATUS=no membership yet"), "{status}");
@@ -51,9 +31,9 @@ fn a_node_that_waits_for_others_has_started_and_lives() {
     for node in &mut cluster.nodes[1..] {
         node.start();
     }
-    while systemd.hears() != ["WATCHDOG=1", "STATUS=ready"] {}
+    while receive() != ["WATCHDOG=1", "STATUS=ready"] {}
 
     signal(cluster.nodes[0].pid(), Signal::TERM);
-    while systemd.hears() != ["STOPPING=1"] {}
+    while receive() != ["STOPPING=1"] {}
     assert!(cluster.nodes[0].wait_end(SOON).success());
 }

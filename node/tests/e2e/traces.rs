@@ -1,5 +1,4 @@
-//! One publish is one trace over all nodes, down to the push at a watcher; and a collector that misbehaves costs nobody
-//! anything.
+//! A publish is one trace across all nodes, and a faulty collector does not affect clients.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,21 +14,16 @@ use super::support::{
 
 const URL: &str = "MERIDIAN_TELEMETRY__OTLP_URL";
 
-/// Nodes that send their spans there, with these settings besides, and `shop/live` with a first release.
+/// Starts nodes that export spans to `collector`, and publishes a first release to `shop/live`.
 fn cluster(nodes: usize, collector: &str, variables: &[(&str, &str)]) -> Handmade {
-    let variables = [&[(URL, collector)], variables].concat();
-    let mut cluster = Handmade::new(nodes);
-    cluster.nodes.iter_mut().for_each(|node| node.start_with(&variables));
-    cluster.nodes.iter().for_each(|node| node.wait_ready());
+    let cluster = Handmade::new(nodes).start_with(&[&[(URL, collector)], variables].concat());
     cluster.with_a_release("1");
     cluster
 }
 
-/// Publishes as an operator does whose shell has these variables. The answer is the id of the trace.
+/// Publishes with these environment variables and returns the trace id.
 fn publish(cluster: &Handmade, variables: &[(&str, &str)]) -> String {
-    let (document, endpoints) = (file("2"), cluster.nodes[0].listen.grpc.to_string());
-    let endpoints =
-        cluster.nodes[1..].iter().fold(endpoints, |all, node| format!("{all},{}", node.listen.grpc));
+    let (document, endpoints) = (file("2"), cluster.endpoints());
     let own = [("MERIDIAN_ENDPOINTS", &*endpoints), ("MERIDIAN_TOKEN", OPERATOR_TOKEN)];
     let path = document.path().to_str().unwrap();
     let line = ["publish", "shop/live", path, "--format", "json", "--output", "json"];
@@ -43,7 +37,7 @@ fn named<'a>(trace: &'a [Taken], name: &str) -> BTreeMap<&'a str, &'a Taken> {
 }
 
 #[test]
-fn a_publish_is_one_trace_from_the_operator_to_the_watchers() {
+fn publish_is_one_trace_from_operator_to_watchers() {
     const PUBLISH: &str = "meridian.admin.v1.AdminService/Publish";
     let collector = Collector::start(Manner::Takes);
     let variables = [("MERIDIAN_LOG__FORMAT", "json"), ("MERIDIAN_TELEMETRY__LOG_REQUESTS", "true")];
@@ -74,7 +68,7 @@ fn a_publish_is_one_trace_from_the_operator_to_the_watchers() {
     let by_id: BTreeMap<&str, &Taken> = trace.iter().map(|span| (span.id.as_str(), span)).collect();
     assert_eq!(by_id.len(), trace.len(), "an id is there twice");
     let parent = |span: &Taken| by_id.get(span.parent.as_str()).map(|parent| parent.name.as_str());
-    // All of it hangs together: only the operator's command, which asked every node that it met, sends no spans.
+    // The only missing parent is the operator's command, which exports no spans.
     let strangers: BTreeSet<&str> =
         trace.iter().filter(|span| parent(span).is_none()).map(|span| span.parent.as_str()).collect();
     assert_eq!(strangers.len(), 1, "{trace:#?}");
@@ -98,7 +92,7 @@ fn a_publish_is_one_trace_from_the_operator_to_the_watchers() {
     let request = by_id[work.parent.as_str()];
     assert!(request.began_ns <= work.began_ns && work.began_ns <= leader.began_ns, "{trace:#?}");
 
-    // The log of the leader has the request, under the same ids.
+    // The leader logs the request with the same ids.
     let index = leader.node.parse::<usize>().unwrap() - 1;
     let log = cluster.nodes[index].kill_and_read();
     let mut lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
@@ -109,7 +103,7 @@ fn a_publish_is_one_trace_from_the_operator_to_the_watchers() {
 }
 
 #[test]
-fn a_trace_that_was_begun_elsewhere_goes_on_over_http() {
+fn trace_of_caller_continues_and_exports_over_http() {
     const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
     const CALLER: &str = "00f067aa0ba902b7";
     let collector = Collector::start(Manner::Takes);
@@ -118,7 +112,7 @@ fn a_trace_that_was_begun_elsewhere_goes_on_over_http() {
     let cluster = cluster(1, &format!("http://{}", collector.address), &settings);
     let traceparent = format!("00-{TRACE}-{CALLER}-01");
     assert_eq!(publish(&cluster, &[("TRACEPARENT", &traceparent)]), TRACE);
-    // A reader over HTTP as well.
+    // An HTTP read joins the same trace.
     let (path, authorization) =
         ("/v1/projects/shop/environments/live/config", format!("Authorization: Bearer {OPERATOR_TOKEN}"));
     let headers = [authorization.as_str(), &format!("traceparent: {traceparent}")];
@@ -132,21 +126,17 @@ fn a_trace_that_was_begun_elsewhere_goes_on_over_http() {
     assert!(trace.iter().any(|span| span.name == "GET config"), "{trace:#?}");
 }
 
-/// Asks for more than a node may remember for its collector, and looks whether anybody notices. Everything is followed.
+/// Overflows the span queue, and asserts that all requests succeed and that memory stays bounded.
 fn misbehaves(collector: &str, reason: &str) {
-    /// Three spans each; 8,192 may wait.
+    /// Each request has three spans, and the queue holds 8,192.
     const REQUESTS: usize = 4_000;
-    /// What memory may move by while nothing is wrong.
+    /// Normal variation of resident memory.
     const NOISE_BYTES: f64 = 64e6;
-    // However slow this machine is just now.
+    // Samples every request, and sheds none on a busy machine.
     let variables = [("MERIDIAN_TELEMETRY__ONE_IN", "1"), ("MERIDIAN_LIMITS__SHED_FETCHES_AFTER_MS", "0")];
     let cluster = cluster(1, collector, &variables);
     let node = &cluster.nodes[0];
-    let number = |name: &str| {
-        let (_, metrics) = node.http("/metrics").unwrap();
-        let line = metrics.lines().find(|line| line.starts_with(name))?;
-        line.rsplit(' ').next()?.parse::<f64>().ok()
-    };
+    let number = |name: &str| node.metric(name);
     let memory = number("process_resident_memory_bytes").unwrap();
     let address = format!("http://{}", node.listen.grpc);
     let runtime = tokio::runtime::Runtime::new().unwrap();
@@ -162,10 +152,7 @@ fn misbehaves(collector: &str, reason: &str) {
             futures::future::join_all((0..100).map(ask)).await;
         }
     });
-    eventually("what was dropped is counted", SOON, || {
-        let dropped = number(&format!("meridian_telemetry_spans_dropped_total{{reason=\"{reason}\"}}"));
-        dropped.filter(|dropped| *dropped > 0.0)
-    });
+    node.wait_counted(&format!("meridian_telemetry_spans_dropped_total{{reason=\"{reason}\"}}"));
     assert!(number("meridian_telemetry_spans_queued").unwrap() <= 8_192.0);
     assert_eq!(number("meridian_telemetry_spans_exported_total"), Some(0.0));
     assert!(number("process_resident_memory_bytes").unwrap() - memory < NOISE_BYTES);
@@ -173,28 +160,27 @@ fn misbehaves(collector: &str, reason: &str) {
 }
 
 #[test]
-fn a_collector_that_hangs_costs_nothing_but_spans() {
+fn hanging_collector_only_drops_spans() {
     let collector = Collector::start(Manner::Hangs);
     misbehaves(&format!("http://{}", collector.address), "Queue");
 }
 
 #[test]
-fn a_collector_that_fails_costs_nothing_but_spans() {
+fn failing_collector_only_drops_spans() {
     let collector = Collector::start(Manner::Fails);
     misbehaves(&format!("http://{}", collector.address), "Collector");
 }
 
 #[test]
-fn a_collector_that_is_not_there_costs_nothing_but_spans() {
-    // Held, so that nobody else gets the port, and nobody listens.
+fn absent_collector_only_drops_spans() {
+    // Binds the port without listening, so that no other test takes it.
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     misbehaves(&format!("http://{}", socket.local_addr().unwrap()), "Collector");
 }
 
-/// The node stops in time, whatever its collector does.
 #[test]
-fn a_collector_that_hangs_holds_up_no_stop() {
+fn hanging_collector_does_not_block_shutdown() {
     let collector = Collector::start(Manner::Hangs);
     let mut cluster = cluster(1, &format!("http://{}", collector.address), &[]);
     assert!(cluster.nodes[0].stop().success());

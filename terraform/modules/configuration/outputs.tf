@@ -4,7 +4,7 @@ output "voters" {
 
   precondition {
     condition     = length(local.unknown) == 0
-    error_message = "The daemon has no setting ${join(", ", local.unknown)}. In the same tables it has ${join(", ", [for known in keys(local.known) : known if contains([for key in local.unknown : split(".", key)[0]], split(".", known)[0])])}; all of them are in docs/operations/running-a-node.md."
+    error_message = "The daemon has no setting ${join(", ", local.unknown)}. In the same tables it has ${join(", ", [for known in keys(local.known) : known if contains([for key in local.unknown : split(".", key)[0]], split(".", known)[0])])}; all of them are in docs/reference/configuration.md."
   }
   precondition {
     condition     = !contains(keys(local.given), "join.token") && !contains(keys(local.given), "events.sink_token")

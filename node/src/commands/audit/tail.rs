@@ -1,4 +1,4 @@
-//! The newest records, and those that come.
+//! `meridian audit tail`: prints the newest audit records, and optionally follows new ones.
 
 use std::io::{self, Write as _};
 use std::time::Duration;
@@ -11,13 +11,11 @@ use serde_json::json;
 
 use super::{End, Tail, show};
 
-/// How often it is asked for more.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Asked for at once while following; the most that a node gives.
+/// The largest page that a node returns.
 const PAGE: u32 = 1_000;
 
-/// Prints records until there are no more, or for ever.
 pub(super) async fn run(global: &Global, command: Tail) -> Result<(), End> {
     let client = global.client()?;
     let project = command.project.unwrap_or_default();
@@ -34,7 +32,7 @@ pub(super) async fn run(global: &Global, command: Tail) -> Result<(), End> {
         let next = ListAuditRequest { limit: PAGE, after_sequence: Some(after), project: project.clone() };
         match page(&client, next, after, global.output).await {
             Ok(seen) => after = seen,
-            // Nodes go and come back: whoever follows has time.
+            // Keeps following while nodes restart.
             Err(End::Cluster(error)) if passes(&error) => {
                 let _ = writeln!(io::stderr(), "no records for now: {error}");
             }
@@ -43,12 +41,11 @@ pub(super) async fn run(global: &Global, command: Tail) -> Result<(), End> {
     }
 }
 
-/// Whether asking again may help.
 fn passes(error: &Error) -> bool {
     matches!(error, Error::Unavailable { .. } | Error::Busy { .. } | Error::Stale { .. })
 }
 
-/// Prints one page; answers after which record the next one begins.
+/// Prints one page, and returns the sequence number after which the next page begins.
 async fn page(
     client: &Client,
     asked: ListAuditRequest,
@@ -64,13 +61,13 @@ async fn page(
         }
     }
     let shown = answer.records.last().map_or(after, |record| record.sequence);
-    // A page that is not full was looked for up to the newest record, of which others may concern other projects. A node
-    // that is behind must not take us back.
+    // A short page means that the node scanned up to its newest record, including other projects. A lagging
+    // node must not move the position back.
     let seen = if answer.records.len() < limit { answer.last_sequence } else { shown };
     Ok(seen.max(after))
 }
 
-/// One line, in columns that hold what is common; what is longer moves the rest of its line.
+/// Uses fixed widths, because lines are printed as they arrive.
 fn columns([number, time, who, what, subject, version]: [&str; 6], outcome: &str) -> String {
     format!("{number:<6}  {time:<23}  {who:<34}  {what:<18}  {subject:<20}  {version:<7}  {outcome}")
 }
@@ -97,7 +94,7 @@ fn line(record: &AuditRecord) -> String {
     clean(&columns([&number, &time, &who, &record.action, &record.subject, &version], &outcome))
 }
 
-/// Texts of others do not speak to the terminal, and do not reorder or break what stands beside them.
+/// Escapes control, zero-width and bidirectional characters, so that a record cannot manipulate the terminal.
 fn clean(text: &str) -> String {
     let speaks = |c: char| {
         c.is_control()
@@ -151,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_is_one_line() {
+    fn audit_record_prints_as_one_escaped_line() {
         let line_of = |record: &AuditRecord| line(record).split_whitespace().collect::<Vec<_>>().join(" ");
         assert_eq!(
             line_of(&record()),
@@ -172,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn what_passes_is_waited_for() {
+    fn audit_tail_retries_only_transient_errors() {
         let message = String::new;
         assert!(passes(&Error::Unavailable { message: message() }));
         assert!(!passes(&Error::PermissionDenied { message: message() }));

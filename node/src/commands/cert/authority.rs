@@ -1,7 +1,7 @@
-//! A certificate authority of one cluster, and what it signs.
+//! The certificate authority (CA) of one cluster, with P-256 keys.
 //!
-//! Elliptic-curve keys (P-256). A certificate says what it is good for: one of a node's public listeners cannot be shown
-//! to peers, and a client's cannot answer for a node. Files are the business of [`super::folder`].
+//! Each certificate has one purpose: peers refuse a public certificate, and a client certificate cannot act
+//! as a server.
 
 use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
@@ -16,43 +16,39 @@ use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
 
-/// How long an authority is good for. Its successor has to be known everywhere before it ends, so that should be rare.
+/// Long, because a new CA must reach every node and client before the old one expires.
 const AUTHORITY_DAYS: u32 = 3_650;
 
-/// Certificates are valid a little before they are made: not all clocks agree.
+/// Certificates are backdated by this much, because clocks differ.
 const CLOCK_SKEW: Duration = Duration::from_secs(3_600);
 
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// Follows the name of the file.
+/// Follows the file name in an error.
 const MALFORMED: &str = "is no certificate or key in PEM";
 
-/// Signs for one cluster.
 pub(crate) struct Authority {
     cluster_id: Name,
     certificate_pem: String,
     issuer: Issuer<'static, KeyPair>,
 }
 
-/// What a certificate is good for.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Purpose<'a> {
-    /// To answer SDKs and operators, under these names.
+    /// Serving SDKs and operators under these names.
     Public(&'a [ServerName<'static>]),
-    /// To speak for this node with other nodes, in both directions.
+    /// Both ends of this node's peer connections.
     Peer(u64),
-    /// To ask nodes that want to see a certificate.
+    /// Connecting to nodes that ask for a client certificate.
     Client,
 }
 
-/// A certificate and its private key, both as PEM.
 pub(crate) struct Signed {
     pub(crate) certificate_pem: String,
     pub(crate) key_pem: String,
 }
 
 impl Authority {
-    /// A new one, with a new key.
     pub(crate) fn new(cluster_id: &Name) -> anyhow::Result<Self> {
         peer_name(cluster_id, 1)?;
         let key = KeyPair::generate()?;
@@ -61,12 +57,12 @@ impl Authority {
         Ok(Self { cluster_id: cluster_id.clone(), certificate_pem, issuer: Issuer::new(params, key) })
     }
 
-    /// One that was kept. That it belongs to this cluster and this key is checked.
+    /// Opens a stored CA, and checks that it belongs to this cluster and this key.
     pub(crate) fn open(cluster_id: &Name, certificate_pem: String, key_pem: &str) -> anyhow::Result<Self> {
         let key = KeyPair::from_pem(key_pem).context(MALFORMED)?;
         let kept = CertificateDer::from_pem_slice(certificate_pem.as_bytes()).context(MALFORMED)?;
         let params = authority_params(cluster_id);
-        // Made anew, it differs in its dates alone; a trust anchor is the rest, the name and the key.
+        // A trust anchor holds only the name and the key, so the new dates do not affect the comparison.
         let again = params.self_signed(&key)?;
         ensure!(
             anchor(kept)?.roots == anchor(again.der().clone())?.roots,
@@ -83,7 +79,7 @@ impl Authority {
         self.issuer.key().serialize_pem()
     }
 
-    /// A certificate with a new key, valid for so many days from now.
+    /// Issues a certificate with a new key.
     pub(crate) fn sign(&self, purpose: Purpose<'_>, days: u32) -> anyhow::Result<Signed> {
         use ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
         let (common_name, names, usages) = match purpose {
@@ -106,7 +102,6 @@ impl Authority {
     }
 }
 
-/// The name in the certificate with which a node speaks to its peers.
 fn peer_name(cluster_id: &Name, node_id: u64) -> anyhow::Result<ServerName<'static>> {
     let name = meridian_replication::peer_name(cluster_id.as_str(), node_id);
     ServerName::try_from(name).map_err(|_| {
@@ -117,7 +112,7 @@ fn peer_name(cluster_id: &Name, node_id: u64) -> anyhow::Result<ServerName<'stat
     })
 }
 
-/// The same for one cluster at all times, but for the dates.
+/// Only the dates differ between calls, which [`Authority::open`] relies on.
 fn authority_params(cluster_id: &Name) -> CertificateParams {
     let mut params = params(cluster_id, "Meridian authority", AUTHORITY_DAYS);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));

@@ -1,16 +1,15 @@
-//! Where the certificates of a cluster lie.
+//! The directory with a cluster's certificates.
 //!
 //! ```text
-//! ca.pem, ca-key.pem             the authority; its key signs, and belongs on no node
-//! client.pem, client-key.pem     what SDKs and operators show where that is asked for
+//! ca.pem, ca-key.pem             the CA; its key belongs on no node
+//! client.pem, client-key.pem     for SDKs and operators
 //! node-1/public.pem, public-key.pem
 //! node-1/peer.pem, peer-key.pem
-//! node-1/ca.pem                  whom the node trusts
+//! node-1/ca.pem
 //! ```
 //!
-//! A node's directory holds all it needs, and is copied to its machine as it is. Private keys are readable by their owner
-//! alone. Each file is replaced whole or not at all, a key before its certificate: a node that looks in between finds that
-//! the two do not fit, keeps what it has, and looks again.
+//! Each file is replaced atomically, a key before its certificate. A node that reads in between finds a
+//! mismatch, keeps its current certificate and tries again.
 
 use std::io::{self, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
@@ -23,19 +22,17 @@ use tempfile::NamedTempFile;
 
 use super::authority::{Authority, Purpose};
 use super::node::Node;
+use crate::config::ClientCertificates;
 
-/// A directory with the certificates of one cluster.
 #[derive(Clone, Debug)]
 pub(crate) struct Folder(PathBuf);
 
-/// A certificate and its private key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Pair {
     pub(crate) certificate: PathBuf,
     pub(crate) key: PathBuf,
 }
 
-/// What a node is given.
 #[derive(Clone, Debug)]
 pub(crate) struct NodeFiles {
     pub(crate) public: Pair,
@@ -43,21 +40,38 @@ pub(crate) struct NodeFiles {
     pub(crate) authority: PathBuf,
 }
 
-/// What is to be signed.
+impl NodeFiles {
+    pub(crate) fn within(directory: &Path) -> Self {
+        let authority = pair(directory, "ca").certificate;
+        Self { public: pair(directory, "public"), peer: pair(directory, "peer"), authority }
+    }
+
+    /// Returns the `[tls]` and `[peer_tls]` tables of the node's configuration.
+    pub(crate) fn to_toml(&self, clients: ClientCertificates) -> String {
+        let line = |key, path: &Path| format!("{key} = {}\n", toml::Value::from(&*path.to_string_lossy()));
+        let pair = |pair: &Pair| line("certificate_file", &pair.certificate) + &line("key_file", &pair.key);
+        let mut text = format!("[tls]\n{}", pair(&self.public));
+        if clients != ClientCertificates::None {
+            text += &line("client_ca_file", &self.authority);
+        }
+        text += &format!("client_certificates = {}\n", serde_json::json!(clients));
+        text + "\n[peer_tls]\n" + &pair(&self.peer) + &line("ca_file", &self.authority)
+    }
+}
+
+/// The certificates to issue.
 #[derive(Clone, Debug)]
 pub(crate) struct Order {
     pub(crate) cluster_id: Name,
     pub(crate) nodes: Vec<Node>,
-    /// From now on.
     pub(crate) days: u32,
 }
 
-/// Who signs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Signer {
-    /// A new authority; nothing may be there yet.
+    /// A new CA. Fails if any of the files exists.
     New,
-    /// The authority that is there; certificates that are there are replaced.
+    /// The stored CA. Existing certificates are replaced.
     Kept,
 }
 
@@ -66,7 +80,6 @@ impl Folder {
         Self(directory.into())
     }
 
-    /// Whom everybody trusts.
     pub(crate) fn authority(&self) -> Pair {
         pair(&self.0, "ca")
     }
@@ -80,15 +93,9 @@ impl Folder {
     }
 
     pub(crate) fn node(&self, node_id: u64) -> NodeFiles {
-        let directory = self.node_directory(node_id);
-        NodeFiles {
-            public: pair(&directory, "public"),
-            peer: pair(&directory, "peer"),
-            authority: pair(&directory, "ca").certificate,
-        }
+        NodeFiles::within(&self.node_directory(node_id))
     }
 
-    /// Signs and writes everything that was ordered.
     pub(crate) fn make(&self, order: &Order, signer: Signer) -> Result<()> {
         let authority = match signer {
             Signer::New => self.found(order)?,
@@ -96,20 +103,20 @@ impl Folder {
         };
         let sign = |pair: &Pair, purpose| {
             let signed = authority.sign(purpose, order.days)?;
-            write(&pair.key, &signed.key_pem, PRIVATE)?;
-            write(&pair.certificate, &signed.certificate_pem, PUBLIC)
+            write_atomically(&pair.key, &signed.key_pem, PRIVATE_MODE)?;
+            write_atomically(&pair.certificate, &signed.certificate_pem, PUBLIC_MODE)
         };
         for node in &order.nodes {
             let files = self.node(node.id);
             make_directory(&self.node_directory(node.id))?;
-            write(&files.authority, authority.certificate_pem(), PUBLIC)?;
+            write_atomically(&files.authority, authority.certificate_pem(), PUBLIC_MODE)?;
             sign(&files.public, Purpose::Public(&node.names))?;
             sign(&files.peer, Purpose::Peer(node.id))?;
         }
         sign(&self.client(), Purpose::Client)
     }
 
-    /// Removes everything that was made for this order, the authority too.
+    /// Removes all files of this order, including the CA.
     pub(crate) fn clear(&self, order: &Order) -> Result<()> {
         self.files(order).try_for_each(|path| fs::remove_file(&path).with_context(|| cannot_use(&path)))
     }
@@ -124,7 +131,7 @@ impl Folder {
         common.into_iter().chain(order.nodes.iter().flat_map(of_node))
     }
 
-    /// A new authority, if nothing is in the way of it nor of what it is to sign.
+    /// Creates a CA, unless one of the order's files exists.
     fn found(&self, order: &Order) -> Result<Authority> {
         if let Some(exists) = self.files(order).find(|path| path.exists()) {
             bail!(
@@ -136,8 +143,8 @@ impl Folder {
         let Pair { certificate, key } = self.authority();
         let authority = Authority::new(&order.cluster_id)?;
         make_directory(&self.0)?;
-        write(&key, &authority.key_pem(), PRIVATE)?;
-        write(&certificate, authority.certificate_pem(), PUBLIC)?;
+        write_atomically(&key, &authority.key_pem(), PRIVATE_MODE)?;
+        write_atomically(&certificate, authority.certificate_pem(), PUBLIC_MODE)?;
         Ok(authority)
     }
 
@@ -149,9 +156,9 @@ impl Folder {
     }
 }
 
-const PUBLIC: u32 = 0o644;
+const PUBLIC_MODE: u32 = 0o644;
 
-const PRIVATE: u32 = 0o600;
+pub(crate) const PRIVATE_MODE: u32 = 0o600;
 
 fn pair(directory: &Path, name: &str) -> Pair {
     Pair {
@@ -160,7 +167,7 @@ fn pair(directory: &Path, name: &str) -> Pair {
     }
 }
 
-fn make_directory(path: &Path) -> Result<()> {
+pub(crate) fn make_directory(path: &Path) -> Result<()> {
     fs::create_dir_all(path).with_context(|| cannot_use(path))
 }
 
@@ -173,7 +180,7 @@ fn read(path: &Path) -> Result<String> {
     }
 }
 
-fn write(path: &Path, text: &str, mode: u32) -> Result<()> {
+pub(crate) fn write_atomically(path: &Path, text: &str, mode: u32) -> Result<()> {
     let whole = || -> io::Result<()> {
         let mut file = NamedTempFile::new_in(path.parent().unwrap_or(Path::new(".")))?;
         file.as_file().set_permissions(fs::Permissions::from_mode(mode))?;
@@ -185,7 +192,6 @@ fn write(path: &Path, text: &str, mode: u32) -> Result<()> {
     whole().with_context(|| cannot_use(path))
 }
 
-/// What was tried, where the disk said no.
 pub(crate) fn cannot_use(path: &Path) -> String {
     format!("cannot use {}", path.display())
 }

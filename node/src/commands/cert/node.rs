@@ -1,4 +1,4 @@
-//! A node as a certificate knows it: its id, and the names under which clients reach it.
+//! A node's id and the names in its public certificate.
 
 use std::fmt;
 use std::str::FromStr;
@@ -33,7 +33,6 @@ impl FromStr for Node {
     }
 }
 
-/// As it is parsed.
 impl fmt::Display for Node {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let names: Vec<_> = self.names.iter().map(ServerName::to_str).collect();

@@ -1,5 +1,3 @@
-//! What is signed is taken for what it is good for, and for nothing else.
-
 #![allow(clippy::unwrap_used)]
 
 use std::fs;
@@ -19,7 +17,7 @@ use tempfile::TempDir;
 
 use super::*;
 
-/// Runs `meridian cert dev` for cluster `shop`, with these words behind it.
+/// Runs `meridian cert dev`. `words` begins with the cluster id.
 fn make(directory: &Path, words: &str) -> anyhow::Result<String> {
     let line = format!("cert dev --dir {} --cluster-id {words}", directory.display());
     let command = Command::augment_subcommands(clap::Command::new("cert"));
@@ -44,7 +42,7 @@ fn roots(folder: &Folder) -> Arc<RootCertStore> {
     Arc::new(roots)
 }
 
-/// Whether somebody who trusts the authority takes this for a server of that name.
+/// Whether a client that trusts the CA accepts the certificate for this server name.
 fn serves(folder: &Folder, path: &Path, name: &str) -> bool {
     let provider = default_provider().into();
     let verifier = WebPkiServerVerifier::builder_with_provider(roots(folder), provider).build().unwrap();
@@ -52,7 +50,7 @@ fn serves(folder: &Folder, path: &Path, name: &str) -> bool {
     verifier.verify_server_cert(&certificate(path), &[], &name, &[], UnixTime::now()).is_ok()
 }
 
-/// Whether somebody who trusts the authority takes this for a client.
+/// Whether a server that trusts the CA accepts the certificate from a client.
 fn asks(folder: &Folder, path: &Path) -> bool {
     let provider = default_provider().into();
     let verifier = WebPkiClientVerifier::builder_with_provider(roots(folder), provider).build().unwrap();
@@ -60,7 +58,7 @@ fn asks(folder: &Folder, path: &Path) -> bool {
 }
 
 #[test]
-fn a_certificate_is_good_for_one_thing() {
+fn certificate_is_valid_only_for_its_purpose() {
     let (_directory, folder) = made();
     let [public, peer, client] =
         [folder.node(1).public, folder.node(1).peer, folder.client()].map(|pair| pair.certificate);
@@ -78,7 +76,7 @@ fn a_certificate_is_good_for_one_thing() {
 }
 
 #[test]
-fn a_renewal_keeps_the_authority_and_replaces_the_rest() {
+fn cert_renewal_keeps_ca_and_replaces_named_nodes() {
     let (directory, folder) = made();
     let files = |folder: &Folder| {
         [folder.authority(), folder.client(), folder.node(1).peer, folder.node(2).peer]
@@ -96,7 +94,7 @@ fn a_renewal_keeps_the_authority_and_replaces_the_rest() {
 }
 
 #[test]
-fn nothing_is_overwritten_unasked() {
+fn cert_without_renew_overwrites_nothing() {
     let (directory, folder) = made();
     let refused = |words: &str, part: &str| {
         let error = make(directory.path(), words).unwrap_err().to_string();
@@ -114,7 +112,7 @@ fn nothing_is_overwritten_unasked() {
 }
 
 #[test]
-fn a_cluster_whose_id_is_no_host_name_gets_no_certificates() {
+fn cert_refuses_cluster_id_that_is_not_dns_name() {
     let directory = tempfile::tempdir().unwrap();
     for id in ["a-", "a..b", &"a".repeat(64)] {
         let error = make(directory.path(), &format!("{id} --node 1=localhost")).unwrap_err().to_string();
@@ -124,7 +122,7 @@ fn a_cluster_whose_id_is_no_host_name_gets_no_certificates() {
 }
 
 #[test]
-fn keys_are_for_their_owner_alone_and_fit_their_certificates() {
+fn cert_keys_are_private_and_match_certificates() {
     let (_directory, folder) = made();
     for pair in [folder.authority(), folder.client(), folder.node(1).public, folder.node(2).peer] {
         assert_eq!(fs::metadata(&pair.key).unwrap().permissions().mode() & 0o777, 0o600);
@@ -135,7 +133,7 @@ fn keys_are_for_their_owner_alone_and_fit_their_certificates() {
 }
 
 #[test]
-fn a_node_is_its_id_and_names() {
+fn cert_node_parses_id_and_names() {
     let check = |text: &str, expected: Result<(u64, &[&str]), &str>| match (text.parse::<Node>(), expected) {
         (Ok(node), Ok((id, names))) => {
             assert_eq!(node.to_string(), format!("{id}={}", names.join(",")));

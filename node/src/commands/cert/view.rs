@@ -1,4 +1,4 @@
-//! What is said of certificates that were made: which file goes where.
+//! The output of `meridian cert dev`: which file belongs in which setting.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -6,8 +6,8 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::folder::{Folder, NodeFiles, Order, Pair};
+use crate::config::ClientCertificates;
 
-/// For programs: one line.
 pub(super) fn json(folder: &Folder, order: &Order) -> String {
     let of_node = |node: &super::Node| {
         let NodeFiles { public, peer, authority } = folder.node(node.id);
@@ -38,34 +38,13 @@ fn with(mut object: Value, key: &str, path: &Path) -> Value {
     object
 }
 
-/// For people: what to paste.
 pub(super) fn text(folder: &Folder, order: &Order) -> String {
     let mut text = String::new();
     let authority = folder.authority();
     let client = folder.client();
     for node in &order.nodes {
-        let NodeFiles { public, peer, authority } = folder.node(node.id);
-        let _ = writeln!(
-            text,
-            "--node {node}: in its configuration
-
-  [tls]
-  certificate_file = {}
-  key_file = {}
-  client_ca_file = {}
-  client_certificates = \"optional\"   # none, optional or required
-  [peer_tls]
-  certificate_file = {}
-  key_file = {}
-  ca_file = {}
-",
-            quoted(&public.certificate),
-            quoted(&public.key),
-            quoted(&authority),
-            quoted(&peer.certificate),
-            quoted(&peer.key),
-            quoted(&authority),
-        );
+        let tables = folder.node(node.id).to_toml(ClientCertificates::Optional);
+        let _ = writeln!(text, "--node {node}: in its configuration\n\n{tables}");
     }
     let _ = write!(
         text,
@@ -81,11 +60,6 @@ Valid for {} days; the same command with --renew makes new ones.
         authority.key.display(),
     );
     text
-}
-
-/// As TOML has it.
-fn quoted(path: &Path) -> toml::Value {
-    toml::Value::String(shown(path))
 }
 
 fn shown(path: &Path) -> String {

@@ -1,231 +1,133 @@
-//! What a development cluster says of itself when it is ready: where it is, and what to try.
+//! The addresses, credentials and example commands that `meridian dev` prints when the cluster is ready.
 
-use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use meridian_model::ids::Name;
-use serde::Serialize;
+use serde_json::{Value, json};
 
-use super::home::{Home, Site};
-use super::ports::Listen;
+use super::Encryption;
+use super::home::{DataDir, SPARE_NAME};
+use super::node::Process;
 use super::seed::{ENVIRONMENT, PROJECT};
-use super::tls::Encryption;
-use crate::commands::cert::folder::Folder;
+use crate::commands::init::Site;
 
-/// The client's example: an application that reads a config all the while, and says what it got.
-const EXAMPLE: &str = "cargo run -p meridian-client --example keep_reading --";
-
-/// Where everything is. Its JSON form is a contract with scripts: keys are added, never changed.
-#[derive(Debug, Serialize)]
-pub(super) struct Announcement {
-    /// `host:port` by region, as are the next two.
-    grpc: BTreeMap<String, SocketAddr>,
-    http: BTreeMap<String, SocketAddr>,
-    admin: BTreeMap<String, SocketAddr>,
-    /// A page about the cluster, by region.
-    console: BTreeMap<String, String>,
-    /// Where nodes reach each other.
-    peer: BTreeMap<String, SocketAddr>,
-    /// Process ids by region.
-    pids: BTreeMap<String, u32>,
-    project: &'static str,
-    environment: &'static str,
-    sdk_key: String,
-    operator_token: String,
-    data_dir: String,
-    /// With it a node is let in.
-    join_token: String,
-    /// The configuration of a node more: `meridian serve --config` starts it.
-    one_more_config: String,
-    one_more_id: u64,
-    /// `none`, `server` or `mutual`.
-    tls: Encryption,
-    /// There if it encrypts.
-    #[serde(flatten)]
-    certificates: Option<CertificateFiles>,
-    /// Of the last region: its node is seldom the first one to lead, and so to be killed.
-    #[serde(skip)]
-    console_to_watch: String,
-    /// With their regions, in the order given.
-    #[serde(skip)]
-    endpoints: Vec<(String, SocketAddr)>,
-}
-
-/// What clients need.
-#[derive(Debug, Serialize)]
-struct CertificateFiles {
-    ca_file: String,
-    client_certificate_file: String,
-    client_key_file: String,
-}
-
-impl CertificateFiles {
-    fn new(folder: &Folder) -> Self {
-        let shown = |path: PathBuf| path.display().to_string();
-        let client = folder.client();
-        Self {
-            ca_file: shown(folder.authority().certificate),
-            client_certificate_file: shown(client.certificate),
-            client_key_file: shown(client.key),
+/// Scripts rely on these keys: add new ones, never change one.
+pub(super) fn json(dir: &DataDir, processes: &[Process]) -> Value {
+    let mut json = json!({
+        "project": PROJECT,
+        "environment": ENVIRONMENT,
+        "sdk_key": dir.record.sdk_key,
+        "operator_token": dir.record.operator_token,
+        "join_token": dir.join_token(),
+        "data_dir": dir.path.to_string_lossy(),
+        "one_more_config": dir.config_file(SPARE_NAME).to_string_lossy(),
+        "one_more_id": dir.spare.id,
+        "tls": dir.record.tls,
+    });
+    for (site, process) in dir.sites.iter().zip(processes) {
+        let region = site.region.as_str();
+        for (listener, address) in site.listen().by_key() {
+            json[listener][region] = json!(address);
         }
+        json["console"][region] = console_url(site).into();
+        json["pids"][region] = process.ok().into();
     }
+    for (name, path) in client_files(dir) {
+        json[format!("{name}_file")] = path.to_string_lossy().into();
+    }
+    json
 }
 
-impl Announcement {
-    pub(super) fn new(home: &Home, pids: &BTreeMap<Name, u32>) -> Self {
-        let sites = home.sites();
-        let by_region = |address: fn(&Listen) -> SocketAddr| {
-            sites.iter().map(|site: &Site| (site.region.to_string(), address(&site.listen))).collect()
-        };
-        Self {
-            grpc: by_region(|listen| listen.grpc),
-            http: by_region(|listen| listen.http),
-            admin: by_region(|listen| listen.admin),
-            console: sites.iter().map(|site| (site.region.to_string(), console(site))).collect(),
-            peer: by_region(|listen| listen.peer),
-            pids: pids.iter().map(|(region, pid)| (region.to_string(), *pid)).collect(),
-            project: PROJECT,
-            environment: ENVIRONMENT,
-            sdk_key: home.sdk_key().to_owned(),
-            operator_token: home.operator_token().to_owned(),
-            data_dir: home.directory().display().to_string(),
-            join_token: home.join_token(),
-            one_more_config: home.spare_config_file().display().to_string(),
-            one_more_id: home.spare_site().node_id,
-            tls: home.encryption(),
-            certificates: home.certificates().map(|made| CertificateFiles::new(made.folder())),
-            console_to_watch: sites.last().map(console).unwrap_or_default(),
-            endpoints: sites.iter().map(|site| (site.region.to_string(), site.listen.grpc)).collect(),
-        }
+pub(super) fn text(dir: &DataDir) -> String {
+    let program = std::env::args().next().unwrap_or_else(|| "meridian".to_owned());
+    let (region, first) = (&dir.sites[0].region, dir.sites[0].grpc());
+    let (scheme, needed_files, statsig) = match dir.record.tls {
+        Encryption::None => ("", 0, format!("http://{first}")),
+        Encryption::Server => ("https://", 1, format!("https://{first}, mode tls with that CA")),
+        Encryption::Mutual => ("https://", 3, format!("https://{first}, mode mtls with those files")),
+    };
+    let endpoint = |site: &Site| format!("{scheme}{}", site.grpc());
+    let regional = |site: &Site| format!("{}={}", site.region, endpoint(site));
+    let (mut exports, mut flags) = (String::new(), String::new());
+    for (name, path) in &client_files(dir)[..needed_files] {
+        exports += &format!("  export MERIDIAN_{}={}\n", name.to_ascii_uppercase(), path.display());
+        flags += &format!(" --{} {}", name.replace('_', "-"), path.display());
     }
-
-    /// For programs: one line.
-    pub(super) fn json(&self) -> serde_json::Result<String> {
-        serde_json::to_string(self)
-    }
-
-    /// For people: what to type next.
-    pub(super) fn text(&self) -> String {
-        let program = std::env::args().next().unwrap_or_else(|| "meridian".to_owned());
-        let scheme = if self.certificates.is_some() { "https://" } else { "" };
-        let endpoints: Vec<_> =
-            self.endpoints.iter().map(|(_, address)| format!("{scheme}{address}")).collect();
-        let by_region: Vec<_> =
-            self.endpoints.iter().map(|(region, address)| format!("{region}={scheme}{address}")).collect();
-        let environment = format!("{}/{}", self.project, self.environment);
-        let (region, first) = self.endpoints.first().cloned().expect("a cluster has a region");
-        let files = self.shown_files();
-        let exports: String = files
-            .iter()
-            .map(|(name, file)| format!("  export MERIDIAN_{}={file}\n", variable(name)))
-            .collect();
-        let flags: String = files.iter().map(|(name, file)| format!(" --{name} {file}")).collect();
-        let statsig = match self.tls {
-            Encryption::None => format!("specs over gRPC from http://{first}"),
-            Encryption::Server => format!("specs over gRPC from https://{first}, mode tls with that CA"),
-            Encryption::Mutual => format!("specs over gRPC from https://{first}, mode mtls with those files"),
-        };
-        format!(
-            "In a browser: {console}
+    format!(
+        "In a browser: {console}
 In another terminal:
   export MERIDIAN_ENDPOINTS={endpoints}
   export MERIDIAN_TOKEN={token}
 {exports}  {program} status
-  {program} get {environment} > config.json
-  {program} publish {environment} config.json --format statsig --message 'my first change'
-  {program} watch {environment}
-An application that reads all the while:
-  {EXAMPLE} --endpoints {by_region} --region {region} --token {sdk_key}{flags}
-Then lose things, and see who notices:
-  {program} drain --region {region}    # readers and the leader go elsewhere; `undrain` puts it back
+  {program} get {PROJECT}/{ENVIRONMENT} > config.json
+  {program} publish {PROJECT}/{ENVIRONMENT} config.json --format statsig --message 'my first change'
+  {program} watch {PROJECT}/{ENVIRONMENT}
+Run an application that keeps reading:
+  cargo run -p meridian-client --example keep_reading -- \
+--endpoints {by_region} --region {region} --token {sdk_key}{flags}
+Then cause failures:
+  {program} drain --region {region}    # moves clients and the leader away; `undrain` reverts it
   kill -9 PID    # of the leader, or of any node on the board
-  {program} status    # what is wrong stands on top
-And have one node more:
-  {program} serve --config {one_more}
+  {program} status    # lists problems first
+Add a node:
+  {program} serve --config {spare}
   {program} member list
 
-A Statsig SDK: key {sdk_key}, {statsig}
+A Statsig SDK: key {sdk_key}, specs over gRPC from {statsig}
 Logs and data: {data_dir}
 Ctrl-C stops everything.
 ",
-            console = self.console_to_watch,
-            endpoints = endpoints.join(","),
-            by_region = by_region.join(","),
-            token = self.operator_token,
-            sdk_key = self.sdk_key,
-            one_more = self.one_more_config,
-            data_dir = self.data_dir,
-        )
-    }
-
-    /// The files that a client has to be given, each with the flag that takes it.
-    fn shown_files(&self) -> Vec<(&'static str, &str)> {
-        let Some(files) = &self.certificates else { return Vec::new() };
-        let mut shown = vec![("ca", files.ca_file.as_str())];
-        if self.tls == Encryption::Mutual {
-            shown.push(("client-certificate", &files.client_certificate_file));
-            shown.push(("client-key", &files.client_key_file));
-        }
-        shown
-    }
+        // The last region's node is seldom the first leader, which the user is invited to kill.
+        console = dir.sites.last().map(console_url).unwrap_or_default(),
+        endpoints = Vec::from_iter(dir.sites.iter().map(endpoint)).join(","),
+        by_region = Vec::from_iter(dir.sites.iter().map(regional)).join(","),
+        token = dir.record.operator_token,
+        sdk_key = dir.record.sdk_key,
+        spare = dir.config_file(SPARE_NAME).display(),
+        data_dir = dir.path.display(),
+    )
 }
 
-/// A browser gets there from the first page of the admin listener.
-fn console(site: &Site) -> String {
-    format!("http://{}/", site.listen.admin)
+/// The TLS files of a client, by the name of the option that takes each.
+fn client_files(dir: &DataDir) -> Vec<(&'static str, PathBuf)> {
+    let Some(folder) = dir.certificates() else { return Vec::new() };
+    let (ca, client) = (folder.authority(), folder.client());
+    vec![("ca", ca.certificate), ("client_certificate", client.certificate), ("client_key", client.key)]
 }
 
-/// The environment's word for a flag.
-fn variable(flag: &str) -> String {
-    flag.to_ascii_uppercase().replace('-', "_")
+fn console_url(site: &Site) -> String {
+    format!("http://{}/", site.listen().admin)
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use super::super::home::Wanted;
+    use super::super::home::tests::temporary;
     use super::*;
 
-    fn announcement(encryption: Encryption) -> (Home, Announcement) {
-        let wanted = Wanted {
-            regions: Some("z,a,m".parse().unwrap()),
-            base_port: Some(7400),
-            encryption: Some(encryption),
-        };
-        let home = Home::open(None, wanted).unwrap();
-        let pids = [("z", 1), ("a", 2), ("m", 3)].map(|(region, pid)| (region.parse().unwrap(), pid));
-        let announcement = Announcement::new(&home, &pids.into());
-        (home, announcement)
-    }
-
     #[test]
-    fn programs_get_one_line() {
-        let (home, announcement) = announcement(Encryption::None);
-        let line = announcement.json().unwrap();
-        assert_eq!(line.lines().count(), 1);
-        let json: serde_json::Value = serde_json::from_str(&line).unwrap();
+    fn banner_json_lists_addresses_by_region() {
+        let dir = temporary("z,a,m", Encryption::None);
+        let json = json(&dir, &[Ok(1), Ok(2), Ok(3)]);
         assert_eq!(json["grpc"]["a"], "127.0.0.1:7410");
         assert_eq!(json["http"]["a"], "127.0.0.1:7412");
         assert_eq!(json["admin"]["z"], "127.0.0.1:7403");
         assert_eq!(json["console"]["z"], "http://127.0.0.1:7403/");
         assert_eq!(json["peer"]["m"], "127.0.0.1:7421");
-        assert_eq!((&json["one_more_id"], &json["join_token"]), (&4.into(), &home.join_token().into()));
+        assert_eq!((&json["one_more_id"], &json["join_token"]), (&4.into(), &dir.join_token().into()));
         assert_eq!(json["pids"]["m"], 3);
-        assert_eq!((&json["project"], &json["environment"]), (&"demo".into(), &"production".into()));
-        assert_eq!(json["sdk_key"], home.sdk_key());
-        assert_eq!(json["operator_token"], home.operator_token());
+        assert_eq!(json["sdk_key"], dir.record.sdk_key);
+        assert_eq!(json["operator_token"], dir.record.operator_token);
     }
 
     #[test]
-    fn people_get_lines_to_paste() {
-        let (home, announcement) = announcement(Encryption::None);
-        let text = announcement.text();
+    fn banner_text_has_commands_to_paste() {
+        let dir = temporary("z,a,m", Encryption::None);
+        let text = text(&dir);
         for part in [
             "In a browser: http://127.0.0.1:7423/",
             "MERIDIAN_ENDPOINTS=127.0.0.1:7400,127.0.0.1:7410,127.0.0.1:7420",
-            home.operator_token(),
-            home.sdk_key(),
+            &dir.record.operator_token,
+            &dir.record.sdk_key,
             "get demo/production",
             "publish demo/production config.json --format statsig",
             "drain --region z ",
@@ -237,24 +139,22 @@ mod tests {
     }
 
     #[test]
-    fn who_encrypts_says_what_clients_need() {
-        let check = |encryption, parts: &[&str], absent: &[&str]| {
-            let (home, announcement) = announcement(encryption);
-            let json: serde_json::Value = serde_json::from_str(&announcement.json().unwrap()).unwrap();
-            assert_eq!(json["tls"], encryption.to_string());
-            let files =
-                ["ca_file", "client_certificate_file", "client_key_file"].map(|key| json[key].as_str());
-            assert_eq!(files.iter().flatten().count(), if encryption == Encryption::None { 0 } else { 3 });
-            for file in files.iter().flatten() {
-                assert!(file.starts_with(home.directory().to_str().unwrap()) && PathBuf::from(file).exists());
+    fn banner_with_tls_names_client_files() {
+        let check = |tls: &str, parts: &[&str], absent: &[&str]| {
+            let dir = temporary("z,a,m", clap::ValueEnum::from_str(tls, false).unwrap());
+            let (json, text) = (json(&dir, &[]), text(&dir));
+            assert_eq!(json["tls"], tls);
+            for key in ["ca_file", "client_certificate_file", "client_key_file"] {
+                let file = json[key].as_str().map(PathBuf::from);
+                assert_eq!(file.is_some(), tls != "none");
+                assert!(file.is_none_or(|file| file.starts_with(&dir.path) && file.exists()));
             }
-            let text = announcement.text();
             assert!(parts.iter().all(|part| text.contains(part)), "{text}");
             assert!(absent.iter().all(|part| !text.contains(part)), "{text}");
         };
         let (ca, client) = ("MERIDIAN_CA=", "MERIDIAN_CLIENT_KEY=");
-        check(Encryption::None, &["http://127.0.0.1:7400"], &[ca, client, "https://"]);
-        check(Encryption::Server, &["ENDPOINTS=https://127.0.0.1:7400,https:", "z=https://", ca], &[client]);
-        check(Encryption::Mutual, &[ca, client, "--client-certificate /", "mode mtls"], &[]);
+        check("none", &["http://127.0.0.1:7400"], &[ca, client, "https://"]);
+        check("server", &["ENDPOINTS=https://127.0.0.1:7400,https:", "z=https://", ca], &[client]);
+        check("mutual", &[ca, client, "--client-certificate /", "mode mtls"], &[]);
     }
 }

@@ -1,358 +1,276 @@
-//! The directory of a development cluster, and what is kept there from one start to the next.
-//!
-//! `cluster.json` (readable by its owner alone) is written once and never changed: its ports and regions are part
-//! of the membership that the nodes have agreed on.
+//! The directory of a development cluster: credentials, certificates and the configuration of each node.
 
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+use std::time::Duration;
+use std::{fs, io};
 
-use anyhow::{Context as _, bail};
-use meridian_model::ids::Name;
+use anyhow::{Context as _, ensure};
+use meridian_client::tls::Identity;
+use meridian_client::{Client, Options, Tls};
+use meridian_ctl::secret::Kind;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest as _, Sha256};
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::ports::{Listen, Ports};
-use super::regions::Regions;
-use super::tls::{Certificates, Encryption};
+use super::{Args, Encryption, Ports, Regions};
+use crate::commands::cert::folder::{Folder, Order, PRIVATE_MODE, Signer, make_directory, write_atomically};
+use crate::commands::init::{DEFAULT_BASE_PORT, NodeConfig, Site};
+use crate::commands::token;
+use crate::config::ClientCertificates;
 
-const RECORD: &str = "cluster.json";
+const RECORD_FILE: &str = "cluster.json";
 
-/// Ports without a wish: those of a node that is given none, and 10 further for each region.
-const DEFAULT_BASE_PORT: u16 = 7400;
+/// Names the files of the spare node, as a region names those of its node.
+pub(super) const SPARE_NAME: &str = "one-more";
 
-/// What a cluster is asked to be.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Wanted {
-    /// `None`: as kept, else the default ones.
-    pub(super) regions: Option<Regions>,
-    /// `None`: as kept, else the default one. 0: as kept, else free ones.
-    pub(super) base_port: Option<u16>,
-    /// `None`: as kept, else none.
-    pub(super) encryption: Option<Encryption>,
-}
+/// All development clusters share the id. Their ports keep them apart.
+const CLUSTER_ID: &str = "meridian-dev";
 
-/// A directory with everything a cluster keeps.
+/// Enough for one run, because each start renews the certificates.
+const CERTIFICATE_DAYS: u32 = 30;
+
 #[derive(Debug)]
-pub(super) struct Home {
-    directory: PathBuf,
-    regions: Regions,
-    /// Of the regions, and of one node more.
-    ports: Ports,
-    operator_token: String,
-    sdk_key: String,
-    /// There if it encrypts.
-    certificates: Option<Certificates>,
-    /// Removes the directory when it is dropped.
+pub(super) struct DataDir {
+    pub(super) path: PathBuf,
+    pub(super) record: Record,
+    /// One node per region, voters first.
+    pub(super) sites: Vec<Site>,
+    /// An extra node that the user can start by hand.
+    pub(super) spare: Site,
+    voters: usize,
     _temporary: Option<TempDir>,
 }
 
-/// One node's place in the cluster.
-#[derive(Clone, Debug)]
-pub(super) struct Site {
-    pub(super) node_id: u64,
-    pub(super) region: Name,
-    pub(super) zone: &'static str,
-    pub(super) listen: Listen,
-}
-
-/// Where the node of each region stands: one machine is one failure domain.
-const ZONE: &str = "a";
-
-/// Where a node more would stand, as if it were another machine.
-const SPARE_ZONE: &str = "b";
-
-/// The text of `cluster.json`.
-#[derive(Debug, Serialize, Deserialize)]
+/// The content of `cluster.json`. It never changes, because ports and regions are part of the membership.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Record {
+pub(super) struct Record {
     regions: String,
-    base_port: u16,
-    operator_token: String,
-    sdk_key: String,
-    /// Those that are older than it do not have it.
+    pub(super) base_port: u16,
+    pub(super) operator_token: String,
+    pub(super) sdk_key: String,
     #[serde(default)]
-    tls: Encryption,
+    pub(super) tls: Encryption,
 }
 
-impl Home {
-    /// The cluster kept in `directory`, or a new one. Without a directory: a new one in a temporary one.
-    pub(super) fn open(directory: Option<PathBuf>, wanted: Wanted) -> anyhow::Result<Self> {
-        let (directory, temporary) = match directory {
-            Some(directory) => (std::path::absolute(directory)?, None),
+impl DataDir {
+    /// Opens the stored cluster or creates one, and renews its certificates.
+    pub(super) fn open(args: &Args) -> anyhow::Result<Self> {
+        let (path, temporary) = match &args.data_dir {
+            Some(path) => (std::path::absolute(path)?, None),
             None => {
-                let temporary = tempfile::Builder::new().prefix("meridian-dev-").tempdir();
-                let temporary = temporary.context("cannot make a temporary directory")?;
+                let temporary =
+                    TempDir::with_prefix("meridian-dev-").context("cannot make a temporary directory")?;
                 (temporary.path().to_owned(), Some(temporary))
             }
         };
-        let advice = || format!("cannot use {}: choose another --data-dir", directory.display());
-        fs::create_dir_all(&directory).with_context(advice)?;
-        let path = directory.join(RECORD);
-        let record = match fs::read_to_string(&path) {
-            Ok(text) => {
-                let advice = || format!("{} is damaged: choose another --data-dir", path.display());
-                let record: Record = serde_json::from_str(&text).with_context(advice)?;
-                record
-                    .check(&wanted)
-                    .with_context(|| format!("{} holds another cluster", directory.display()))?;
-                record
-            }
+        let advice = || format!("cannot use {}: choose another --data-dir", path.display());
+        fs::create_dir_all(&path).with_context(advice)?;
+        let file = path.join(RECORD_FILE);
+        let record: Record = match fs::read_to_string(&file) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                let record = Record::new(wanted)?;
-                record.write(&path).with_context(advice)?;
+                let record = Record::new(args)?;
+                write_atomically(&file, &serde_json::to_string_pretty(&record)?, PRIVATE_MODE)
+                    .with_context(advice)?;
                 record
             }
-            Err(error) => return Err(error).with_context(advice),
+            text => serde_json::from_str(&text.with_context(advice)?)
+                .with_context(|| format!("{} is damaged: choose another --data-dir", file.display()))?,
         };
+        record.check(args).with_context(|| format!("{} holds another cluster", path.display()))?;
+
         let regions: Regions = record.regions.parse()?;
-        let ports = Ports::new(record.base_port, regions.names().len() + 1)?;
-        let Record { operator_token, sdk_key, tls, .. } = record;
-        let certificates = None;
-        let mut home =
-            Self { directory, regions, ports, operator_token, sdk_key, certificates, _temporary: temporary };
-        let mut sites = home.sites();
-        sites.push(home.spare_site());
-        home.certificates = Certificates::make(&home.directory.join("certificates"), &sites, tls)?;
-        Ok(home)
+        let (names, voters) = (regions.names(), regions.voters());
+        let ports = Ports::new(record.base_port, names.len() + 1)?;
+        let site = |index: usize, region, zone| {
+            format!("{}={region}/{zone}@{}", index + 1, ports.of_region(index).grpc).parse::<Site>()
+        };
+        let sites = (0..).zip(names).map(|(index, name)| site(index, name, "a")).collect::<Result<_, _>>()?;
+        let spare = site(names.len(), &names[names.len() - 1], "b")?;
+        let dir = Self { path, record, sites, spare, voters, _temporary: temporary };
+        dir.renew_certificates()
+            .context("cannot renew the certificates: remove them, or choose another --data-dir")?;
+        Ok(dir)
     }
 
-    pub(super) fn directory(&self) -> &Path {
-        &self.directory
+    /// Keeps an existing CA, so that clients go on trusting the cluster.
+    fn renew_certificates(&self) -> anyhow::Result<()> {
+        let Some(folder) = self.certificates() else { return Ok(()) };
+        let nodes = self.sites.iter().chain([&self.spare]).map(|site| site.certificate_names(&[])).collect();
+        let signer = if folder.authority().key.exists() { Signer::Kept } else { Signer::New };
+        folder.make(&Order { cluster_id: CLUSTER_ID.parse()?, nodes, days: CERTIFICATE_DAYS }, signer)
     }
 
-    /// What one node writes.
-    pub(super) fn data_dir(&self, region: &Name) -> PathBuf {
-        self.directory.join("data").join(region.as_str())
+    pub(super) fn certificates(&self) -> Option<Folder> {
+        (self.record.tls != Encryption::None).then(|| Folder::at(self.path.join("certificates")))
     }
 
-    /// What one node is told.
-    pub(super) fn config_file(&self, region: &Name) -> PathBuf {
-        self.directory.join(format!("{region}.toml"))
+    pub(super) fn config_file(&self, name: &str) -> PathBuf {
+        self.path.join(format!("{name}.toml"))
     }
 
-    /// What one node says.
-    pub(super) fn log_file(&self, region: &Name) -> PathBuf {
-        self.directory.join(format!("{region}.log"))
+    /// Writes a node's configuration and returns its path. The file is private, because it may hold a token.
+    pub(super) fn write_config(&self, site: &Site, name: &str) -> anyhow::Result<PathBuf> {
+        let clients = match self.record.tls {
+            Encryption::Mutual => ClientCertificates::Required,
+            Encryption::None | Encryption::Server => ClientCertificates::None,
+        };
+        let config = NodeConfig {
+            cluster_id: CLUSTER_ID,
+            site,
+            founders: &self.sites[..self.voters],
+            data_dir: self.path.join("data").join(name),
+            operator_token: &self.record.operator_token,
+            join_token: Some(self.join_token()),
+            tls: self.certificates().map(|folder| (folder.node(site.id), clients)),
+            extra_tables: "\n[console]\nopen = true\n\n[drain]\nwindow_ms = 3000\n".to_owned(),
+        };
+        make_directory(&config.data_dir)?;
+        let path = self.config_file(name);
+        write_atomically(&path, &config.to_toml()?, PRIVATE_MODE)?;
+        Ok(path)
     }
 
-    /// What a node more would be told, for whoever wants to start one.
-    pub(super) fn spare_config_file(&self) -> PathBuf {
-        self.directory.join("one-more.toml")
-    }
-
-    /// What that node would write.
-    pub(super) fn spare_data_dir(&self) -> PathBuf {
-        self.directory.join("data").join("one-more")
-    }
-
-    /// Whether the ports of all regions can be listened on, now.
-    pub(super) fn check_ports(&self) -> anyhow::Result<()> {
-        Ports::new(self.ports.base(), self.regions.names().len())?.check_free()
-    }
-
-    /// All regions, in the order given.
-    pub(super) fn sites(&self) -> Vec<Site> {
-        let site = |(index, region): (usize, &Name)| self.site(index, region, ZONE);
-        self.regions.names().iter().enumerate().map(site).collect()
-    }
-
-    /// The first of the sites, whose nodes vote from the start.
-    pub(super) fn founders(&self) -> Vec<Site> {
-        let mut sites = self.sites();
-        sites.truncate(self.regions.voters());
-        sites
-    }
-
-    /// Where a node more would stand: in the last region.
-    pub(super) fn spare_site(&self) -> Site {
-        let regions = self.regions.names();
-        let last = regions.last().expect("a list between commas has an item");
-        self.site(regions.len(), last, SPARE_ZONE)
-    }
-
-    fn site(&self, index: usize, region: &Name, zone: &'static str) -> Site {
-        Site { node_id: index as u64 + 1, region: region.clone(), zone, listen: self.ports.of_region(index) }
-    }
-
-    /// With this a node is let in. Made from the operator's token, which it does not give away, so that a directory
-    /// holds no more secrets than it did.
+    /// Derived from the operator token by a hash, so that the record needs no further secret.
     pub(super) fn join_token(&self) -> String {
-        let hash = Sha256::digest(format!("join {}", self.operator_token));
-        format!("join-{}", hex::encode(&hash[..16]))
+        format!("join-{}", &token::hash(&format!("join {}", self.record.operator_token))[..32])
     }
 
-    pub(super) fn operator_token(&self) -> &str {
-        &self.operator_token
-    }
-
-    pub(super) fn sdk_key(&self) -> &str {
-        &self.sdk_key
-    }
-
-    pub(super) fn encryption(&self) -> Encryption {
-        self.certificates.as_ref().map_or(Encryption::None, Certificates::encryption)
-    }
-
-    pub(super) fn certificates(&self) -> Option<&Certificates> {
-        self.certificates.as_ref()
+    /// Returns an operator's client for these nodes.
+    pub(super) fn client(&self, sites: &[Site], deadline: Duration) -> anyhow::Result<Client> {
+        let endpoints = sites.iter().map(|site| site.grpc().parse().expect("an address is host:port"));
+        let token = Some(self.record.operator_token.as_str().into());
+        let mut options = Options { token, deadline, ..Options::new(endpoints) };
+        if let Some(folder) = self.certificates() {
+            let ca_pem = Some(fs::read(folder.authority().certificate)?);
+            let certificate_pem = fs::read(folder.client().certificate)?;
+            let identity = Some(Identity { certificate_pem, key_pem: fs::read(folder.client().key)? });
+            options.tls = Some(Tls { ca_pem, identity, server_name: None });
+        }
+        Ok(Client::new(options)?)
     }
 }
 
 impl Record {
-    /// A new cluster with new credentials.
-    fn new(wanted: Wanted) -> anyhow::Result<Self> {
-        let regions = wanted.regions.unwrap_or_default();
-        let count = regions.names().len() + 1;
-        let ports = match wanted.base_port.unwrap_or(DEFAULT_BASE_PORT) {
-            0 => Ports::free(count)?,
-            base => Ports::new(base, count)?,
+    fn new(args: &Args) -> anyhow::Result<Self> {
+        let regions = args.regions.clone().unwrap_or_default();
+        let nodes = regions.names().len() + 1;
+        let ports = match args.base_port.unwrap_or(DEFAULT_BASE_PORT) {
+            0 => Ports::free(nodes)?,
+            base => Ports::new(base, nodes)?,
         };
         Ok(Self {
             regions: regions.to_string(),
             base_port: ports.base(),
-            operator_token: random_secret("operator-")?,
-            // Statsig's SDKs expect their server secrets to begin like this.
-            sdk_key: random_secret("secret-")?,
-            tls: wanted.encryption.unwrap_or_default(),
+            operator_token: token::generate(Kind::ConfiguredToken)?,
+            sdk_key: token::generate(Kind::SdkKey)?,
+            tls: args.tls.unwrap_or_default(),
         })
     }
 
-    /// Whether this is what is wanted.
-    fn check(&self, wanted: &Wanted) -> anyhow::Result<()> {
-        if let Some(regions) = wanted.regions.as_ref().map(ToString::to_string).filter(|r| *r != self.regions)
-        {
-            bail!(
-                "its regions are {}, not {regions}: leave --regions out, or choose another --data-dir",
-                self.regions
-            );
-        }
-        if let Some(base_port) = wanted.base_port.filter(|port| ![0, self.base_port].contains(port)) {
-            bail!(
-                "its nodes know each other by the ports from {} on, not {base_port}: leave --base-port out, or choose \
-                 another --data-dir",
-                self.base_port
-            );
-        }
-        if let Some(encryption) = wanted.encryption.filter(|encryption| *encryption != self.tls) {
-            bail!(
-                "its clients know that its tls is {}, not {encryption}: leave --tls out, or choose another --data-dir",
-                self.tls
+    /// Fails if a flag contradicts the stored cluster.
+    fn check(&self, args: &Args) -> anyhow::Result<()> {
+        for (flag, stored, given) in [
+            ("--regions", json!(self.regions), json!(args.regions.as_ref().map(Regions::to_string))),
+            ("--base-port", json!(self.base_port), json!(args.base_port.filter(|port| *port != 0))),
+            ("--tls", json!(self.tls), json!(args.tls)),
+        ] {
+            ensure!(
+                given == Value::Null || given == stored,
+                "it was created with {flag} {stored}, not {given}: leave {flag} out, or choose another --data-dir"
             );
         }
         Ok(())
     }
-
-    /// Whole or not at all.
-    fn write(&self, path: &Path) -> io::Result<()> {
-        let unfinished = path.with_extension("json.tmp");
-        let mut file =
-            OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&unfinished)?;
-        file.write_all(&serde_json::to_vec_pretty(self)?)?;
-        file.sync_all()?;
-        fs::rename(&unfinished, path)
-    }
-}
-
-/// 128 random bits cannot be guessed.
-fn random_secret(prefix: &str) -> anyhow::Result<String> {
-    let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes).context("the system gives no random numbers")?;
-    Ok(format!("{prefix}{}", hex::encode(bytes)))
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     #![allow(clippy::unwrap_used)]
     use std::os::unix::fs::PermissionsExt as _;
+    use std::path::Path;
 
     use super::*;
+    use crate::config::{self, Clients, Config, Role, Sources};
 
-    fn wanted(regions: &str, base_port: u16) -> Wanted {
-        Wanted { regions: Some(regions.parse().unwrap()), base_port: Some(base_port), encryption: None }
+    fn args(regions: &str, base_port: u16, tls: Encryption) -> Args {
+        let regions = Some(regions.parse().unwrap());
+        Args { regions, base_port: Some(base_port), tls: Some(tls), ..Args::default() }
     }
 
-    fn encrypted(encryption: Encryption) -> Wanted {
-        Wanted { encryption: Some(encryption), ..wanted("a,b,c", 0) }
+    pub(in super::super) fn temporary(regions: &str, tls: Encryption) -> DataDir {
+        DataDir::open(&args(regions, 7400, tls)).unwrap()
     }
 
-    #[test]
-    fn a_kept_cluster_is_found_again() {
-        let directory = tempfile::tempdir().unwrap();
-        let open = |wanted| Home::open(Some(directory.path().join("kept")), wanted);
-        let first = open(wanted("a,b,c", 0)).unwrap();
-        for wish in [Wanted::default(), wanted("a,b,c", 0), wanted("a,b,c", first.ports.base())] {
-            let again = open(wish).unwrap();
-            assert_eq!(again.operator_token(), first.operator_token());
-            assert_eq!(again.sdk_key(), first.sdk_key());
-            assert_eq!(again.join_token(), first.join_token());
-            assert_eq!(again.ports, first.ports);
-        }
-        let mode = fs::metadata(first.directory().join(RECORD)).unwrap().permissions().mode();
-        assert_eq!(mode & 0o777, 0o600);
+    fn open(path: &Path, args: Args) -> Result<DataDir, String> {
+        DataDir::open(&Args { data_dir: Some(path.to_owned()), ..args }).map_err(|error| format!("{error:#}"))
+    }
+
+    fn config(dir: &DataDir, site: &Site) -> Config {
+        let file = dir.write_config(site, "node").unwrap();
+        assert!(!fs::read_to_string(&file).unwrap().contains(&dir.record.operator_token));
+        config::load(Sources::of_file(file)).unwrap().config
     }
 
     #[test]
-    fn a_kept_cluster_is_not_turned_into_another() {
-        let directory = tempfile::tempdir().unwrap();
-        let open = |wanted| Home::open(Some(directory.path().to_owned()), wanted);
-        open(wanted("a,b,c", 21_000)).unwrap();
-        for (wish, reason) in [
-            (wanted("a,b,d", 0), "--regions"),
-            (wanted("a,b,c", 22_000), "--base-port"),
-            (encrypted(Encryption::Mutual), "--tls"),
-        ] {
-            let error = format!("{:#}", open(wish).unwrap_err());
-            assert!(error.contains(reason), "{error}");
-        }
-    }
-
-    #[test]
-    fn clients_of_a_kept_cluster_go_on_trusting_it() {
-        let directory = tempfile::tempdir().unwrap();
-        let open = |wanted| Home::open(Some(directory.path().to_owned()), wanted).unwrap();
-        let authority = |home: &Home| {
-            let folder = home.certificates().unwrap().folder();
-            assert!(folder.node(4).peer.key.exists(), "there is none for a node more");
-            fs::read(folder.authority().certificate).unwrap()
+    fn dev_directory_reopened_keeps_credentials_ports_and_ca() {
+        let tls = Encryption::Server;
+        let state = |dir: &DataDir| {
+            let ca = fs::read(dir.certificates().unwrap().authority().certificate).unwrap();
+            (dir.join_token(), dir.sites.clone(), ca)
         };
-        let first = authority(&open(encrypted(Encryption::Server)));
-        assert_eq!(authority(&open(Wanted::default())), first);
-        assert!(Home::open(None, wanted("a", 0)).unwrap().certificates().is_none());
+        let first = temporary("a,b,c", tls);
+        let before = state(&first);
+        for args in [Args::default(), args("a,b,c", 0, tls), args("a,b,c", 7400, tls)] {
+            let again = open(&first.path, args).unwrap();
+            assert_eq!((&again.record, &state(&again)), (&first.record, &before));
+        }
+        assert_eq!(fs::metadata(first.path.join(RECORD_FILE)).unwrap().permissions().mode() & 0o777, 0o600);
     }
 
     #[test]
-    fn an_odd_number_votes_and_there_is_room_for_one_more() {
-        let home = Home::open(None, wanted("a,b,c,d", 21_000)).unwrap();
-        let ids = |sites: Vec<Site>| sites.iter().map(|site| site.node_id).collect::<Vec<_>>();
-        assert_eq!((ids(home.sites()), ids(home.founders())), (vec![1, 2, 3, 4], vec![1, 2, 3]));
-        let spare = home.spare_site();
-        assert_eq!((spare.node_id, spare.region.as_str(), spare.zone), (5, "d", SPARE_ZONE));
-        assert_eq!(spare.listen.grpc.port(), 21_040);
-        assert!(!home.join_token().contains(home.operator_token()));
+    fn dev_directory_with_other_flags_or_damage_is_refused() {
+        let dir = temporary("a,b,c", Encryption::None);
+        let check = |args, reason: &str| {
+            let error = open(&dir.path, args).unwrap_err();
+            assert!(error.contains(reason), "{error}");
+        };
+        check(args("a,b,d", 0, Encryption::None), "--regions");
+        check(args("a,b,c", 22_000, Encryption::None), "--base-port");
+        check(args("a,b,c", 0, Encryption::Mutual), "--tls");
+        fs::write(dir.path.join(RECORD_FILE), "{\"regions\":").unwrap();
+        check(Args::default(), "cluster.json is damaged");
     }
 
     #[test]
-    fn a_temporary_one_is_removed() {
-        let home = Home::open(None, wanted("solo", 0)).unwrap();
-        let directory = home.directory().to_owned();
-        assert!(directory.join(RECORD).exists());
-        drop(home);
-        assert!(!directory.exists());
+    fn dev_config_makes_first_regions_founders_and_others_learners() {
+        let dir = temporary("a,b,c,d", Encryption::None);
+        let founder = config(&dir, &dir.sites[1]);
+        assert_eq!((founder.node_id, founder.region.as_str(), founder.role), (2, "b", Role::Voter));
+        assert_eq!((founder.data_dir, founder.listen.admin.port()), (dir.path.join("data/node"), 7413));
+        let peers = Vec::from_iter(founder.founders.iter().map(|(id, it)| format!("{id}={}", it.peer)));
+        assert_eq!(peers, ["1=127.0.0.1:7401", "2=127.0.0.1:7411", "3=127.0.0.1:7421"]);
+        assert!(founder.join.token.is_none());
+        assert_eq!(hex::encode(founder.join.token_sha256.concat()), token::hash(&dir.join_token()));
+
+        assert_eq!(dir.spare, "5=d/b@127.0.0.1:7440".parse().unwrap());
+        for site in [&dir.sites[3], &dir.spare] {
+            let Config { node_id, role, founders, join, .. } = config(&dir, site);
+            assert_eq!((node_id, role, founders.len(), join.seeds.len()), (site.id, Role::Learner, 0, 3));
+            assert_eq!(join.token.unwrap().expose(), dir.join_token());
+            assert_eq!(join.token_sha256, founder.join.token_sha256);
+        }
     }
 
     #[test]
-    fn what_cannot_be_used_is_named() {
-        let directory = tempfile::tempdir().unwrap();
-        let file = directory.path().join("file");
-        fs::write(&file, "").unwrap();
-        let error = format!("{:#}", Home::open(Some(file.clone()), Wanted::default()).unwrap_err());
-        assert!(error.contains(&file.display().to_string()) && error.contains("--data-dir"), "{error}");
-
-        fs::write(directory.path().join(RECORD), "{\"regions\":").unwrap();
-        let error = Home::open(Some(directory.path().to_owned()), Wanted::default()).unwrap_err();
-        assert!(format!("{error:#}").contains("cluster.json is damaged"), "{error:#}");
+    fn dev_config_follows_tls_mode() {
+        let settings = |tls| {
+            let dir = temporary("a", tls);
+            let config = config(&dir, &dir.spare);
+            (config.insecure, config.tls.map(|tls| tls.clients), config.peer_tls.is_some())
+        };
+        assert_eq!(settings(Encryption::None), (true, None, false));
+        assert_eq!(settings(Encryption::Server), (false, Some(Clients::Unasked), true));
+        assert!(matches!(settings(Encryption::Mutual), (false, Some(Clients::Required(_)), true)));
     }
 }

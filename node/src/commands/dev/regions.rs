@@ -6,28 +6,23 @@ use std::str::FromStr;
 use anyhow::{anyhow, ensure};
 use meridian_model::ids::Name;
 
-/// One node per region. The first ones vote, an odd number of them, five at most: an even number tolerates no more losses
-/// than the odd one below it, and more than five make each publish wait for more without need. The rest are learners.
-///
-/// Written as names between commas.
+/// Comma-separated region names, with one node each.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Regions(Vec<Name>);
 
-/// Nine nodes on one machine show all that more would.
-const MOST: usize = 9;
+const MAX_REGIONS: usize = 9;
 
-/// Two may be lost.
-const VOTERS: usize = 5;
+/// Five voters tolerate two failures. More would only slow down each publish.
+const MAX_VOTERS: usize = 5;
 
 impl Regions {
-    /// The names, in the order given.
     pub fn names(&self) -> &[Name] {
         &self.0
     }
 
-    /// How many of them vote, from the first on.
+    /// How many of the first regions vote. The number is odd, because an even one tolerates no more failures.
     pub fn voters(&self) -> usize {
-        let most = self.0.len().min(VOTERS);
+        let most = self.0.len().min(MAX_VOTERS);
         most - usize::from(most.is_multiple_of(2))
     }
 }
@@ -45,8 +40,8 @@ impl FromStr for Regions {
         let names = text.split(',').map(|name| name.trim().parse()).collect::<Result<Vec<Name>, _>>();
         let names = names.map_err(|error| anyhow!("a region is badly named: {error}"))?;
         ensure!(
-            names.len() <= MOST,
-            "{} regions were given: at most {MOST} nodes run on one machine",
+            names.len() <= MAX_REGIONS,
+            "{} regions were given: at most {MAX_REGIONS} nodes run on one machine",
             names.len()
         );
         for (index, name) in names.iter().enumerate() {
@@ -69,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn different_names_are_taken_and_the_first_ones_vote() {
+    fn regions_have_odd_number_of_voters() {
         for (good, voters) in [
             ("solo", 1),
             ("a,b", 1),
@@ -87,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_is_refused_with_its_reason() {
+    fn regions_invalid_are_refused_with_reason() {
         let check = |text: &str, reason: &str| {
             let error = text.parse::<Regions>().unwrap_err().to_string();
             assert!(error.contains(reason), "{text:?}: {error}");

@@ -1,4 +1,4 @@
-//! What a development cluster has from the start: a project, an environment, an SDK key, and a published sample.
+//! Seeds a development cluster with a project, an environment, an SDK key and a published sample.
 
 use std::time::Duration;
 
@@ -10,32 +10,29 @@ use meridian_client::{Client, Error};
 use tokio::time::sleep;
 
 use super::START_TIMEOUT;
-use super::home::Home;
-use super::observe::{client_of, clients};
+use super::home::DataDir;
 
-/// The sample's project.
 pub(super) const PROJECT: &str = "demo";
 
-/// The sample's environment.
 pub(super) const ENVIRONMENT: &str = "production";
 
-/// Gates `checkout` (on for everybody), `new_search` (half) and `staff_tools`, a config, an experiment.
+/// The gates `checkout` (all users), `new_search` (half) and `staff_tools`, a config and an experiment.
 const SAMPLE: &[u8] = include_bytes!("sample.statsig.json");
 
-/// Between two looks at nodes that are starting.
-const PAUSE: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Waits until every node is ready, the sample is published, and every region serves it.
-///
-/// What is there already stays as it is. Has no deadline of its own for nodes that never become ready.
-pub(super) async fn until_ready(home: &Home) -> Result<(), Error> {
-    let client = client_of(home, home.sites().iter(), START_TIMEOUT)?;
-    publish_sample(&client, home.sdk_key()).await?;
-    for (_, region) in clients(home, Duration::from_secs(1))? {
-        until_served(&region).await;
+/// Publishes the sample, then waits without a deadline until every node is healthy and serves it.
+pub(super) async fn until_ready(dir: &DataDir) -> anyhow::Result<()> {
+    let client = dir.client(&dir.sites, START_TIMEOUT)?;
+    publish_sample(&client, &dir.record.sdk_key).await?;
+    for site in dir.sites.chunks(1) {
+        let region = dir.client(site, Duration::from_secs(1))?;
+        while region.get_config(request(0)).await.is_err() {
+            sleep(POLL_INTERVAL).await;
+        }
     }
-    while !all_healthy(&client, home.sites().len()).await {
-        sleep(PAUSE).await;
+    while !all_healthy(&client, dir.sites.len()).await {
+        sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
@@ -70,7 +67,7 @@ async fn publish_sample(client: &Client, sdk_key: &str) -> Result<(), Error> {
     or_there_already(client.publish(request).await)
 }
 
-/// A cluster that was kept has all of it: then each step is refused, and that is fine.
+/// A resumed cluster already has the sample, and refuses each step.
 fn or_there_already<T>(answer: Result<T, Error>) -> Result<(), Error> {
     match answer {
         Err(Error::Refused { reason, .. }) if matches!(reason.as_str(), "exists" | "version-conflict") => {
@@ -80,15 +77,9 @@ fn or_there_already<T>(answer: Result<T, Error>) -> Result<(), Error> {
     }
 }
 
-async fn until_served(region: &Client) {
-    let request = GetConfigRequest {
-        project: PROJECT.to_owned(),
-        environment: ENVIRONMENT.to_owned(),
-        ..Default::default()
-    };
-    while region.get_config(request.clone()).await.is_err() {
-        sleep(PAUSE).await;
-    }
+pub(super) fn request(since_version: u64) -> GetConfigRequest {
+    let (project, environment) = (PROJECT.to_owned(), ENVIRONMENT.to_owned());
+    GetConfigRequest { project, environment, since_version, ..Default::default() }
 }
 
 async fn all_healthy(client: &Client, count: usize) -> bool {

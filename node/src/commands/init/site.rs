@@ -1,34 +1,36 @@
-//! Where a founder stands and how it is reached, as it is written on the command line.
+//! A node's id, location and address, as given on the command line.
 
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
 use anyhow::{Context as _, anyhow, bail};
 use meridian_model::Name;
 use rustls::pki_types::ServerName;
 
-use crate::commands::config_template;
+use crate::commands::cert;
+use crate::config::Listen;
 
-/// The four listeners of a node have the ports from its base port on.
-const PORTS: u16 = 4;
+const PORTS_PER_NODE: u16 = 4;
 
-const DEFAULT_BASE_PORT: u16 = 7400;
+pub(crate) const DEFAULT_BASE_PORT: u16 = 7400;
+
+/// In every public certificate, so that an operator on the node's machine can connect.
+const LOOPBACK_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 const SHAPE: &str =
     "write ID=REGION/ZONE@HOST, for example 1=us-east/a@10.0.0.1 or 1=us-east/a@10.0.0.1:7500";
 
-/// Written `1=us-east/a@10.0.0.1`, with `:PORT` behind it where 7400 and the three ports after it are taken.
+/// Written as `1=us-east/a@10.0.0.1`, optionally followed by `:PORT`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Site {
-    pub(super) id: u64,
-    pub(super) region: Name,
+    pub(crate) id: u64,
+    pub(crate) region: Name,
     pub(super) zone: Name,
     pub(super) host: Host,
     pub(super) base_port: u16,
 }
 
-/// How the other nodes and clients reach a machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Host {
     Address(IpAddr),
@@ -46,7 +48,7 @@ impl FromStr for Site {
         let base_port = match port {
             None => DEFAULT_BASE_PORT,
             Some(port) => match port.parse() {
-                Ok(first) if first > 0 && first <= u16::MAX - (PORTS - 1) => first,
+                Ok(first) if first > 0 && first <= u16::MAX - (PORTS_PER_NODE - 1) => first,
                 _ => bail!(
                     "{port:?} is no base port: write a number from 1 to 65532, as the three ports after it are used too"
                 ),
@@ -95,7 +97,7 @@ impl FromStr for Host {
     }
 }
 
-/// As it stands before a port.
+/// Puts IPv6 addresses in brackets, so that a port can follow.
 impl fmt::Display for Host {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -114,7 +116,6 @@ impl Host {
         }
     }
 
-    /// As a certificate has it.
     pub(super) fn server_name(&self) -> ServerName<'static> {
         match self {
             Self::Address(address) => ServerName::IpAddress((*address).into()),
@@ -122,7 +123,7 @@ impl Host {
         }
     }
 
-    /// On loopback just there, elsewhere on all addresses of the machine.
+    /// The address to bind: the host itself on loopback, otherwise all addresses.
     fn listen(&self) -> IpAddr {
         match self {
             Self::Address(address) if address.is_loopback() => *address,
@@ -134,7 +135,7 @@ impl Host {
 }
 
 impl Site {
-    pub(super) fn grpc(&self) -> String {
+    pub(crate) fn grpc(&self) -> String {
         format!("{}:{}", self.host, self.base_port)
     }
 
@@ -142,14 +143,24 @@ impl Site {
         format!("{}:{}", self.host, self.base_port + 1)
     }
 
-    pub(super) fn listen(&self) -> config_template::Listen {
-        let at = |offset| SocketAddr::new(self.host.listen(), self.base_port + offset);
-        config_template::Listen { grpc: at(0), peer: at(1), http: at(2), admin: at(3) }
+    pub(crate) fn listen(&self) -> Listen {
+        Listen::consecutive(self.host.listen(), self.base_port)
     }
 
-    /// Whether both want one port of one machine.
+    pub(crate) fn certificate_names(&self, extra: &[ServerName<'static>]) -> cert::Node {
+        let loopback = LOOPBACK_NAMES.map(|name| ServerName::try_from(name).expect("the names are valid"));
+        let mut names = vec![self.host.server_name()];
+        for name in loopback.iter().chain(extra) {
+            if !names.contains(name) {
+                names.push(name.clone());
+            }
+        }
+        cert::Node { id: self.id, names }
+    }
+
+    /// Whether both nodes need the same port on the same machine.
     pub(super) fn collides_with(&self, other: &Self) -> bool {
         let same_machine = self.host == other.host || (self.host.is_loopback() && other.host.is_loopback());
-        same_machine && self.base_port.abs_diff(other.base_port) < PORTS
+        same_machine && self.base_port.abs_diff(other.base_port) < PORTS_PER_NODE
     }
 }

@@ -1,5 +1,3 @@
-//! What a command line makes of a cluster, and what it refuses.
-
 #![allow(clippy::unwrap_used)]
 
 use clap::FromArgMatches as _;
@@ -11,7 +9,7 @@ use crate::config::Config;
 const THREE: &str =
     "--node 1=us-east/a@10.0.0.1 --node 2=eu-west/a@two.example --node 3=ap-south/a@[2001:db8::3]:7500";
 
-/// Runs `meridian init` for cluster `shop` with these words.
+/// Runs `meridian init` for cluster `shop` with these arguments.
 fn init(directory: &Path, words: &str) -> anyhow::Result<Value> {
     let line = format!("init {} --cluster-id shop {words}", directory.display());
     let command = Init::augment_args(clap::Command::new("init"));
@@ -20,10 +18,8 @@ fn init(directory: &Path, words: &str) -> anyhow::Result<Value> {
     Ok(serde_json::from_str(&said).unwrap())
 }
 
-/// What the node reads.
 fn config(said: &Value, index: usize) -> Config {
-    let file = said["nodes"][index]["config"].as_str().unwrap().into();
-    config::load(Sources { file, environment: Vec::new(), flags: Vec::new() }).unwrap().config
+    config::load(Sources::of_file(said["nodes"][index]["config"].as_str().unwrap())).unwrap().config
 }
 
 fn text_of(said: &Value, index: usize) -> String {
@@ -31,7 +27,7 @@ fn text_of(said: &Value, index: usize) -> String {
 }
 
 #[test]
-fn three_regions_are_a_cluster_without_warnings() {
+fn init_with_three_regions_has_no_warnings() {
     let parent = tempfile::tempdir().unwrap();
     let said = init(&parent.path().join("new/cluster"), THREE).unwrap();
     assert_eq!(said["warnings"], Value::Array(Vec::new()));
@@ -62,19 +58,18 @@ fn three_regions_are_a_cluster_without_warnings() {
 }
 
 #[test]
-fn directories_can_be_copied() {
+fn init_node_directory_loads_after_move() {
     let parent = tempfile::tempdir().unwrap();
     let said =
         init(&parent.path().join("cluster"), &format!("{THREE} --client-certificates required")).unwrap();
     let elsewhere = parent.path().join("etc");
     fs::rename(parent.path().join("cluster/node-2"), &elsewhere).unwrap();
-    let file = elsewhere.join(NODE_FILE);
-    config::load(Sources { file, environment: Vec::new(), flags: Vec::new() }).unwrap();
+    config::load(Sources::of_file(elsewhere.join(NODE_FILE))).unwrap();
     assert!(!text_of(&said, 0).contains(parent.path().to_str().unwrap()));
 }
 
 #[test]
-fn options_end_up_in_every_configuration() {
+fn init_options_reach_every_config() {
     let parent = tempfile::tempdir().unwrap();
     let words = format!("{THREE} --data-dir /srv/m --profile wan --join-token --no-tls");
     let said = init(&parent.path().join("cluster"), &words).unwrap();
@@ -91,7 +86,7 @@ fn options_end_up_in_every_configuration() {
 }
 
 #[test]
-fn own_certificates_find_their_place_free() {
+fn init_with_own_certificates_writes_only_configs() {
     let parent = tempfile::tempdir().unwrap();
     let directory = parent.path().join("cluster");
     let said = init(&directory, &format!("{THREE} --own-certificates")).unwrap();
@@ -106,7 +101,7 @@ fn own_certificates_find_their_place_free() {
 }
 
 #[test]
-fn what_check_config_warns_of_is_told() {
+fn init_reports_each_config_warning_once() {
     let warned = |words: &str, part: &str| {
         let parent = tempfile::tempdir().unwrap();
         let said = init(&parent.path().join("cluster"), words).unwrap();
@@ -127,7 +122,7 @@ fn what_check_config_warns_of_is_told() {
 }
 
 #[test]
-fn what_cannot_work_is_refused_and_leaves_nothing() {
+fn init_with_conflicting_nodes_leaves_no_files() {
     let parent = tempfile::tempdir().unwrap();
     let refused = |words: &str, part: &str| {
         let error = init(&parent.path().join("cluster"), words).unwrap_err().to_string();
@@ -141,9 +136,9 @@ fn what_cannot_work_is_refused_and_leaves_nothing() {
 }
 
 #[test]
-fn keys_that_find_no_place_are_removed() {
+fn init_removes_keys_when_rename_fails() {
     let (parent, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    // Empty, and not to be replaced, as a mounted directory is not either.
+    // A symlink stands in for a mount point: it is empty, and a rename cannot replace it.
     let link = parent.path().join("cluster");
     std::os::unix::fs::symlink(elsewhere.path(), &link).unwrap();
     assert!(init(&link, THREE).unwrap_err().to_string().starts_with("cannot use"));
@@ -152,7 +147,7 @@ fn keys_that_find_no_place_are_removed() {
 }
 
 #[test]
-fn nothing_is_overwritten() {
+fn init_never_overwrites_files() {
     let parent = tempfile::tempdir().unwrap();
     let directory = parent.path().join("cluster");
     fs::create_dir(&directory).unwrap();
@@ -166,7 +161,7 @@ fn nothing_is_overwritten() {
 }
 
 #[test]
-fn a_site_is_read_from_one_word() {
+fn site_parses_valid_and_refuses_invalid_text() {
     let check = |text: &str, expected: Result<(&str, &str), &str>| match (text.parse::<Site>(), expected) {
         (Ok(site), Ok((grpc, listen))) => {
             assert_eq!((site.grpc().as_str(), site.listen().grpc.to_string().as_str()), (grpc, listen));

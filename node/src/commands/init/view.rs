@@ -1,4 +1,4 @@
-//! What is said of a new cluster: its secrets, once, and what to do next.
+//! The output of `meridian init`: the tokens and the next steps.
 
 use std::fmt::Write as _;
 
@@ -7,7 +7,6 @@ use serde_json::json;
 use super::{Cluster, NODE_FILE, Site};
 use crate::commands::cert::folder::Folder;
 
-/// For programs: one line.
 pub(super) fn json(cluster: &Cluster) -> String {
     let folder = Folder::at(&cluster.directory);
     let node = |site: &Site| {
@@ -35,7 +34,6 @@ pub(super) fn json(cluster: &Cluster) -> String {
     .to_string()
 }
 
-/// For people: what to type next.
 pub(super) fn text(cluster: &Cluster) -> String {
     let folder = Folder::at(&cluster.directory);
     let mut text = String::new();
@@ -46,14 +44,16 @@ pub(super) fn text(cluster: &Cluster) -> String {
     if let Some(token) = &cluster.join_token {
         let _ = writeln!(text, "join token       {token}");
     }
-    let _ = writeln!(text, "Keep what stands above: only hashes were written, and it is not shown again.\n");
+    text.push_str(
+        "Store the tokens now: they are not shown again, and the files hold only their hashes.\n\n",
+    );
     if cluster.args.own_certificates {
         let _ = writeln!(
             text,
             "Put into each node's directory:
   public.pem, public-key.pem   certificate and key for its clients
   peer.pem, peer-key.pem       certificate and key for its peers, with the name node-ID.{}.meridian
-  ca.pem                       whom it trusts
+  ca.pem                       the certificate authority that it trusts
 ",
             cluster.args.cluster_id
         );
@@ -87,7 +87,7 @@ pub(super) fn text(cluster: &Cluster) -> String {
     );
     if cluster.made_certificates() {
         let _ = writeln!(text, "  export MERIDIAN_CA={}", folder.authority().certificate.display());
-        if cluster.asks_clients() {
+        if cluster.args.client_certificates == crate::config::ClientCertificates::Required {
             let client = folder.client();
             let _ = writeln!(text, "  export MERIDIAN_CLIENT_CERTIFICATE={}", client.certificate.display());
             let _ = writeln!(text, "  export MERIDIAN_CLIENT_KEY={}", client.key.display());
@@ -101,7 +101,7 @@ pub(super) fn text(cluster: &Cluster) -> String {
             "
 
 {} signs for any node: keep it off the nodes.
-Certificates are valid for {} days. New ones, for the same places (a node more has its own --node, too):
+Certificates are valid for {} days. To renew them (add a --node for each new node):
   meridian cert dev --dir {} --cluster-id {} --days {} --renew",
             folder.authority().key.display(),
             order.days,
@@ -119,10 +119,6 @@ Certificates are valid for {} days. New ones, for the same places (a node more h
 impl Cluster {
     fn made_certificates(&self) -> bool {
         !self.args.no_tls && !self.args.own_certificates
-    }
-
-    fn asks_clients(&self) -> bool {
-        self.args.client_certificates == crate::commands::config_template::ClientCertificates::Required
     }
 
     fn endpoints(&self) -> Vec<String> {

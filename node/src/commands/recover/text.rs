@@ -1,4 +1,4 @@
-//! What `meridian recover` says to people.
+//! The text output of `meridian recover`.
 
 use std::fmt::Write as _;
 
@@ -57,14 +57,14 @@ pub(super) fn recovered(verdict: &Verdict) -> String {
     )
 }
 
-/// What a recovery keeps without knowing whether anybody was told of it.
+/// Lists the log entries that recovery keeps although they may never have been acknowledged.
 fn unconfirmed(found: &Inspection) -> String {
     if found.unconfirmed_total == 0 {
         return String::new();
     }
     let mut text = format!(
-        "In the log and not known to be committed: {} changes. They are kept; whoever made them may have been told \
-         nothing.\n",
+        "In the log and not known to be committed: {} changes. They are kept, although they may never have been \
+         acknowledged.\n",
         found.unconfirmed_total
     );
     for change in &found.unconfirmed {
@@ -87,7 +87,7 @@ fn clock(found: &Inspection) -> String {
 
 fn nodes(ids: &[u64]) -> String {
     match ids {
-        [] => "nobody".to_owned(),
+        [] => "none".to_owned(),
         ids => ids.iter().map(|id| format!("node {id}")).collect::<Vec<_>>().join(", "),
     }
 }

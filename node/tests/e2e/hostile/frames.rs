@@ -1,6 +1,5 @@
-//! HTTP/2, as a client writes it who does not mean well.
+//! Raw HTTP/2 frames.
 
-/// What an HTTP/2 connection begins with.
 pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 pub(super) const DATA: u8 = 0;
@@ -15,7 +14,6 @@ pub(super) const CONTINUATION: u8 = 9;
 pub(super) const END_STREAM: u8 = 1;
 pub(super) const END_HEADERS: u8 = 4;
 
-/// One frame.
 pub(super) fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     let length = u32::try_from(payload.len()).unwrap().to_be_bytes();
     let mut frame = vec![length[1], length[2], length[3], kind, flags];
@@ -24,7 +22,7 @@ pub(super) fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8>
     frame
 }
 
-/// The beginning of a connection with this window for each stream, and one for all that is as large as it gets.
+/// The connection preface, with this stream window and the largest connection window.
 pub(super) fn hello(window: u32) -> Vec<u8> {
     const INITIAL_WINDOW_SIZE: u16 = 4;
     const LARGEST_STEP: u32 = (1 << 31) - 1 - 65_535;
@@ -33,12 +31,12 @@ pub(super) fn hello(window: u32) -> Vec<u8> {
         .concat()
 }
 
-/// The header of a call of `GetConfig` with this credential.
+/// The HEADERS frame of a `GetConfig` call.
 pub(super) fn call(stream: u32, key: &str, flags: u8) -> Vec<u8> {
     post(stream, "/meridian.config.v1.ConfigService/GetConfig", key, flags)
 }
 
-/// That of any request with a body, as gRPC has it: elsewhere it does no harm.
+/// The HEADERS frame of a POST. The HTTP listener ignores its gRPC headers.
 pub(super) fn post(stream: u32, path: &str, key: &str, flags: u8) -> Vec<u8> {
     let mut block = Vec::new();
     for (name, value) in [
@@ -55,12 +53,12 @@ pub(super) fn post(stream: u32, path: &str, key: &str, flags: u8) -> Vec<u8> {
     frame(HEADERS, flags | END_HEADERS, stream, &block)
 }
 
-/// The body of that call: an empty message, which is what its key is for.
+/// An empty gRPC message, which requests the config of the key's environment.
 pub(super) fn message(stream: u32) -> Vec<u8> {
     frame(DATA, END_STREAM, stream, &[0; 5])
 }
 
-/// A header field, in the form that nobody remembers.
+/// An HPACK literal field without indexing.
 pub(super) fn field(name: &str, value: &[u8]) -> Vec<u8> {
     let mut field = vec![0];
     for text in [name.as_bytes(), value] {
@@ -70,7 +68,7 @@ pub(super) fn field(name: &str, value: &[u8]) -> Vec<u8> {
     field
 }
 
-/// In seven bits, and as many bytes more as it takes.
+/// An HPACK integer with a 7-bit prefix.
 fn length(mut length: usize) -> Vec<u8> {
     const FULL: usize = 127;
     if length < FULL {

@@ -1,4 +1,4 @@
-//! A node to be attacked, and somebody who only wants their config meanwhile.
+//! The node under test, and a well-behaved client.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
@@ -13,16 +13,14 @@ use tonic::transport::Endpoint;
 
 use crate::support::{Handmade, SOON, bearer, eventually};
 
-/// Those who mean no harm come from an address of their own, as they do elsewhere.
+/// A separate address, so that the per-address limits of the attack do not apply.
 const BYSTANDER: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2));
 
-/// How long a call of theirs may take on a machine that is busy with an attack, and with other tests.
+/// Allows for a machine that is busy with the attack and with other tests.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// From one call of theirs to the next.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Short enough to be waited for.
 const SHORT: [(&str, &str); 4] = [
     ("MERIDIAN_NETWORK__HEADER_TIMEOUT_MS", "1000"),
     ("MERIDIAN_NETWORK__HANDSHAKE_TIMEOUT_MS", "1000"),
@@ -36,38 +34,28 @@ pub(super) struct Target {
 }
 
 impl Target {
-    /// A node alone, with short deadlines and these settings, that serves this document.
+    /// Starts a single node with short timeouts that serves this document.
     pub(super) fn start(settings: &[(&str, &str)], document: &str) -> Self {
-        let mut cluster = Handmade::new(1);
-        cluster.nodes[0].start_with(&[&SHORT, settings].concat());
-        cluster.nodes[0].wait_ready();
+        let Self { cluster, .. } = Self::start_bare(settings);
         cluster.with_a_release(document);
         let key = cluster.meridian(&["key", "create", "shop/live"]).ok().trim().to_owned();
         Self { cluster, key }
     }
 
-    /// One that speaks TLS to its clients, and serves nothing.
     pub(super) fn start_bare(settings: &[(&str, &str)]) -> Self {
-        let mut cluster = Handmade::new(1);
-        cluster.nodes[0].start_with(&[&SHORT, settings].concat());
-        cluster.nodes[0].wait_ready();
-        Self { cluster, key: String::new() }
+        Self { cluster: Handmade::new(1).start_with(&[&SHORT, settings].concat()), key: String::new() }
     }
 
     pub(super) fn grpc(&self) -> SocketAddr {
-        self.cluster.nodes[0].listen.grpc.to_string().parse().unwrap()
+        self.cluster.nodes[0].listen.grpc
     }
 
     pub(super) fn http(&self) -> SocketAddr {
-        self.cluster.nodes[0].listen.http.to_string().parse().unwrap()
+        self.cluster.nodes[0].listen.http
     }
 
-    /// A number that the node shows.
     pub(super) fn metric(&self, name: &str) -> u64 {
-        let shown = self.cluster.nodes[0].http("/metrics");
-        let (_, text) = shown.expect("the admin listener answers whatever happens elsewhere");
-        let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-        value.map_or(0.0, |value| value.parse::<f64>().unwrap()) as u64
+        self.cluster.nodes[0].metric(name).unwrap_or_default() as u64
     }
 
     pub(super) fn refused(&self, listener: &str, reason: &str) -> u64 {
@@ -75,7 +63,6 @@ impl Target {
         self.metric(&format!("meridian_listener_refused_total{labels}"))
     }
 
-    /// Waits until at least so many were turned away for this reason.
     pub(super) fn wait_refused(&self, listener: &str, reason: &str, at_least: u64) {
         eventually(&format!("{at_least} turned away from {listener} for {reason}"), SOON, || {
             (self.refused(listener, reason) >= at_least).then_some(())
@@ -86,21 +73,19 @@ impl Target {
         self.metric("process_resident_memory_bytes")
     }
 
-    /// The name of each of its threads.
     #[cfg(target_os = "linux")]
     pub(super) fn threads(&self) -> Vec<String> {
         let tasks = std::fs::read_dir(format!("/proc/{}/task", self.cluster.nodes[0].pid())).unwrap();
-        // One that has ended meanwhile has no file any more.
+        // A thread may exit while the list is read.
         let names = tasks.filter_map(|task| std::fs::read_to_string(task.unwrap().path().join("comm")).ok());
         names.map(|name| name.trim_end().to_owned()).collect()
     }
 
-    /// Ends it, and tells what it said.
     pub(super) fn end(mut self) -> String {
         self.cluster.nodes[0].kill_and_read()
     }
 
-    /// Reads its config over and over, and watches it, until asked whether all went well.
+    /// Starts a client that watches its config and fetches it in a loop.
     pub(super) async fn bystander(&self) -> Bystander {
         let endpoint = Endpoint::from_shared(format!("http://{}", self.grpc())).unwrap();
         let channel = endpoint.local_address(Some(BYSTANDER)).connect_lazy();
@@ -131,7 +116,6 @@ impl Target {
     }
 }
 
-/// A client that is served all the while.
 pub(super) struct Bystander {
     enough: CancellationToken,
     reading: JoinHandle<(u64, Duration)>,
@@ -139,7 +123,7 @@ pub(super) struct Bystander {
 }
 
 impl Bystander {
-    /// All its calls were answered, and its stream is still open.
+    /// Asserts that all calls succeeded and that the stream is still open.
     pub(super) async fn was_served(self) {
         assert!(!self.watching.is_finished(), "the stream ended: {:?}", self.watching.await);
         self.watching.abort();
@@ -149,13 +133,13 @@ impl Bystander {
     }
 }
 
-/// Lets this program have as many connections as the system allows.
+/// Raises this process's file descriptor limit to the maximum.
 pub(super) fn open_many_files() {
     let limit = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).unwrap();
 }
 
-/// A connection from this last byte of a loopback address.
+/// Connects from `127.0.0.<last>`.
 pub(super) async fn connect_from(last: u8, address: SocketAddr) -> TcpStream {
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind(SocketAddr::from(([127, 0, 0, last], 0))).unwrap();

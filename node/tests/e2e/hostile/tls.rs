@@ -1,4 +1,4 @@
-//! What comes instead of a TLS handshake.
+//! Invalid and unfinished TLS handshakes.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use tokio_rustls::TlsConnector;
 use super::target::Target;
 use super::{SOON, send};
 
-/// A node that speaks TLS, and who trusts it.
+/// A TLS node, and a connector that trusts it.
 struct Encrypted {
     target: Target,
     connector: TlsConnector,
@@ -43,7 +43,6 @@ impl Encrypted {
         Self { target: Target::start_bare(&settings), connector, _files: files }
     }
 
-    /// Whether somebody who shakes hands is answered.
     async fn is_serving(&self) -> bool {
         let asked = async {
             let socket = TcpStream::connect(self.target.http()).await.unwrap();
@@ -57,7 +56,7 @@ impl Encrypted {
         tokio::time::timeout(SOON, asked).await.expect("an answer in time")
     }
 
-    /// Attacks the listener many times at once, and looks whether somebody else is served beside.
+    /// Runs many attacks at once, and asserts that a valid client is served meanwhile.
     async fn check(&self, reason: &str, attack: impl AsyncFn(SocketAddr)) {
         const EACH: usize = 300;
         let before = self.target.refused("http", reason);
@@ -75,7 +74,7 @@ impl Encrypted {
     }
 }
 
-/// The first flight of a real client, to be spoiled.
+/// Captures a real ClientHello.
 async fn client_hello(connector: &TlsConnector) -> Vec<u8> {
     let (near, mut far) = tokio::io::duplex(16 << 10);
     let name = ServerName::try_from("127.0.0.1").unwrap();
@@ -90,7 +89,7 @@ async fn client_hello(connector: &TlsConnector) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn garbage_instead_of_a_handshake() {
+async fn garbage_handshakes_are_refused() {
     let node = Encrypted::start();
     assert!(node.is_serving().await);
     let hello = client_hello(&node.connector).await;
@@ -98,7 +97,7 @@ async fn garbage_instead_of_a_handshake() {
         b"GET / HTTP/1.1\r\nhost: node\r\n\r\n".to_vec(),
         vec![0xff; 4_096],
         [&hello[..], &[0x16, 3, 3, 0, 32], &[0xaa; 32]].concat(),
-        // A record as long as they get, of a handshake message that claims to be longer.
+        // A record of maximum size, with a handshake message that claims to be longer.
         [&[0x16, 3, 1, 0x40, 0, 1, 0xff, 0xff, 0xff][..], &[0; 16_380]].concat(),
     ] {
         let attack = async |address| drop(send(address, std::iter::once(garbage.clone())).await);
@@ -107,7 +106,7 @@ async fn garbage_instead_of_a_handshake() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn handshakes_that_are_never_finished() {
+async fn unfinished_handshakes_time_out() {
     let node = Encrypted::start();
     let hello = client_hello(&node.connector).await;
     for beginning in [Vec::new(), hello[..40].to_vec(), hello] {

@@ -6,14 +6,21 @@ use std::sync::OnceLock;
 
 use serde_json::Value;
 
+use super::SOON;
 use super::command::{Ran, meridian_with};
 use super::process::Process;
-use super::{SOON, eventually};
+
+/// The TLS variables of a client, with the key of each file in the output of `dev` and `init`.
+pub(crate) const TLS_FILES: [(&str, &str); 3] = [
+    ("MERIDIAN_CA", "ca_file"),
+    ("MERIDIAN_CLIENT_CERTIFICATE", "client_certificate_file"),
+    ("MERIDIAN_CLIENT_KEY", "client_key_file"),
+];
 
 /// Runs until it is dropped.
 pub(crate) struct Cluster {
     pub(crate) dev: Process,
-    /// `host:port` by region, as are the next two.
+    /// This map and the next two hold `host:port` by region.
     pub(crate) grpc: BTreeMap<String, String>,
     pub(crate) http: BTreeMap<String, String>,
     pub(crate) admin: BTreeMap<String, String>,
@@ -21,18 +28,20 @@ pub(crate) struct Cluster {
     pub(crate) pids: BTreeMap<String, u32>,
     pub(crate) sdk_key: String,
     pub(crate) operator_token: String,
+    /// The whole JSON line that `meridian dev` printed.
+    pub(crate) banner: Value,
     pub(crate) data_dir: String,
 }
 
-/// One region, for tests that need no more, and that make projects of their own in it.
+/// A single-node cluster for tests that work in projects of their own.
 pub(crate) fn shared() -> &'static Cluster {
-    // Never dropped: it stops when its stdin closes, at the end of this program.
+    // Never dropped. It stops when its stdin closes at the end of this program.
     static SHARED: OnceLock<Cluster> = OnceLock::new();
     SHARED.get_or_init(|| Cluster::start(&["--regions", "solo"]))
 }
 
 impl Cluster {
-    /// Starts it with free ports and these options, and waits until it is ready.
+    /// Starts a cluster on free ports and waits until it is ready.
     pub(crate) fn start(options: &[&str]) -> Self {
         let common = ["dev", "--base-port", "0", "--output", "json", "--until-stdin-closes"];
         let mut dev = Process::start(common.into_iter().chain(options.iter().copied()));
@@ -50,6 +59,7 @@ impl Cluster {
             sdk_key: text("sdk_key"),
             operator_token: text("operator_token"),
             data_dir: text("data_dir"),
+            banner: ready,
             dev,
         }
     }
@@ -60,9 +70,11 @@ impl Cluster {
         self.meridian_at(&endpoints.join(","), line)
     }
 
-    /// Runs a command as the operator, at these endpoints.
     pub(crate) fn meridian_at(&self, endpoints: &str, line: &[&str]) -> Ran {
-        meridian_with(&[("MERIDIAN_ENDPOINTS", endpoints), ("MERIDIAN_TOKEN", &self.operator_token)], line)
+        let mut variables = vec![("MERIDIAN_ENDPOINTS", endpoints), ("MERIDIAN_TOKEN", &self.operator_token)];
+        variables
+            .extend(TLS_FILES.iter().filter_map(|(name, key)| Some((*name, self.banner[key].as_str()?))));
+        meridian_with(&variables, line)
     }
 
     /// The gRPC address of a cluster with one region.
@@ -71,7 +83,7 @@ impl Cluster {
         self.grpc.values().next().unwrap()
     }
 
-    /// Makes `PROJECT/live` for one test.
+    /// Creates `PROJECT/live`.
     pub(crate) fn environment(&self, project: &str) -> String {
         let environment = format!("{project}/live");
         self.meridian(&["project", "create", project]).ok();
@@ -79,43 +91,42 @@ impl Cluster {
         environment
     }
 
-    /// Makes a key of this environment.
     pub(crate) fn key(&self, environment: &str) -> String {
         self.meridian(&["key", "create", environment]).ok().trim().to_owned()
     }
 
-    /// Its newest version; 0 before the first.
+    /// The newest version, or 0 before the first publish.
     pub(crate) fn version(&self, environment: &str) -> u64 {
         let history = self.meridian(&["history", environment, "--output", "json"]).json();
-        history["releases"]
-            .as_array()
-            .unwrap()
-            .first()
-            .map_or(0, |newest| newest["version"].as_u64().unwrap())
+        let newest = history["releases"].as_array().unwrap().first();
+        newest.map_or(0, |newest| newest["version"].as_u64().unwrap())
     }
 
-    /// Stops it as Ctrl-C does.
+    pub(crate) fn publish(
+        &self,
+        environment: &str,
+        format: &str,
+        document: impl AsRef<[u8]>,
+        options: &[&str],
+    ) -> Ran {
+        let file = super::file(document);
+        let line = ["publish", environment, file.path().to_str().unwrap(), "--format", format];
+        self.meridian(&[&line, options].concat())
+    }
+
+    /// The status of this region's node.
+    pub(crate) fn node(&self, region: &str) -> Value {
+        let status = self.meridian(&["status", "--output", "json"]).json();
+        status["nodes"].as_array().unwrap().iter().find(|node| node["region"] == region).unwrap().clone()
+    }
+
     pub(crate) fn stop(&mut self) -> ExitStatus {
         self.dev.stop(SOON)
-    }
-
-    /// Waits until the process of this region has another id, and takes note of it.
-    pub(crate) fn revived(&mut self, region: &str) -> u32 {
-        let before = self.pids[region];
-        let pid = eventually("the region's node is started again", SOON, || {
-            let status = self.meridian(&["status", "--output", "json"]).json();
-            let nodes = status["nodes"].as_array().unwrap().clone();
-            let node = nodes.into_iter().find(|node| node["region"] == region)?;
-            let pid = u32::try_from(node["pid"].as_u64()?).unwrap();
-            (pid != before && node["healthy"] == true).then_some(pid)
-        });
-        self.pids.insert(region.to_owned(), pid);
-        pid
     }
 }
 
 impl Drop for Cluster {
-    /// In the planned way, or its temporary directory stays behind.
+    /// Stops gracefully, because a kill would leave the temporary directory behind.
     fn drop(&mut self) {
         self.dev.stop_quietly(SOON);
     }

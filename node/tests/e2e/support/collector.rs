@@ -1,4 +1,4 @@
-//! Takes spans, metrics and logs over OTLP, as gRPC and as HTTP on one port, and remembers them; or behaves badly.
+//! A mock OTLP collector for spans, metrics and logs, with gRPC and HTTP on one port.
 
 use std::io::Read as _;
 use std::net::SocketAddr;
@@ -33,17 +33,14 @@ use tokio::runtime::Runtime;
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 
-/// What it does with what it gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Manner {
     Takes,
-    /// Answers with an error.
     Fails,
-    /// Never answers.
     Hangs,
 }
 
-/// A span, and what its node says of itself.
+/// A received span with the identity of its node.
 #[derive(Clone, Debug)]
 pub(crate) struct Taken {
     pub(crate) node: String,
@@ -51,7 +48,7 @@ pub(crate) struct Taken {
     pub(crate) name: String,
     pub(crate) trace: String,
     pub(crate) id: String,
-    /// Empty at the beginning of a trace.
+    /// Empty for a root span.
     pub(crate) parent: String,
     pub(crate) attributes: Vec<(String, String)>,
     pub(crate) began_ns: u64,
@@ -69,7 +66,7 @@ pub(crate) struct Collector {
 struct Service {
     manner: Manner,
     taken: Arc<Mutex<Vec<Taken>>>,
-    /// The last reading.
+    /// Only the latest export.
     metrics: Arc<Mutex<Vec<Metric>>>,
     logs: Arc<Mutex<Vec<LogRecord>>>,
 }
@@ -92,18 +89,15 @@ impl Collector {
         Self { address, service, _runtime: runtime }
     }
 
-    /// What it has taken of this trace so far.
     pub(crate) fn trace(&self, id: &str) -> Vec<Taken> {
         let taken = self.service.taken.lock().unwrap();
         taken.iter().filter(|span| span.trace == id).cloned().collect()
     }
 
-    /// As it was in the last reading.
     pub(crate) fn metric(&self, name: &str) -> Option<Metric> {
         self.service.metrics.lock().unwrap().iter().find(|metric| metric.name == name).cloned()
     }
 
-    /// All log records that it has taken.
     pub(crate) fn logs(&self) -> Vec<LogRecord> {
         self.service.logs.lock().unwrap().clone()
     }
@@ -161,7 +155,7 @@ impl Service {
     }
 }
 
-/// What a node says of itself, with everything that it sends.
+/// Checks and returns the resource attributes that a node sends with every export.
 fn identity(resource: Option<Resource>) -> Vec<(String, String)> {
     let node = texts(&resource.unwrap_or_default().attributes);
     let said = |key: &str| node.iter().find(|(name, _)| name == key).map(|(_, text)| text.as_str());

@@ -1,4 +1,4 @@
-//! The operator's commands, and what they answer.
+//! Runs `meridian` commands and checks their output.
 
 use std::process::Output;
 
@@ -6,7 +6,6 @@ use serde_json::Value;
 
 use super::process::command;
 
-/// A command that has ended.
 #[derive(Debug)]
 pub(crate) struct Ran {
     #[expect(dead_code, reason = "shown by Debug when a test fails")]
@@ -16,12 +15,10 @@ pub(crate) struct Ran {
     pub(crate) stderr: String,
 }
 
-/// Runs `meridian` with these words.
 pub(crate) fn meridian(line: &[&str]) -> Ran {
     meridian_with(&[], line)
 }
 
-/// Runs `meridian` with these variables and words.
 pub(crate) fn meridian_with(variables: &[(&str, &str)], line: &[&str]) -> Ran {
     let Output { status, stdout, stderr } =
         command().args(line).envs(variables.iter().copied()).output().unwrap();
@@ -34,14 +31,14 @@ pub(crate) fn meridian_with(variables: &[(&str, &str)], line: &[&str]) -> Ran {
 }
 
 impl Ran {
-    /// Its stdout; it must have succeeded.
+    /// Asserts success and returns stdout.
     #[track_caller]
     pub(crate) fn ok(self) -> String {
         assert_eq!(self.code, 0, "{self:#?}");
         self.stdout
     }
 
-    /// Its one line of JSON; it must have succeeded.
+    /// Asserts success and parses the single line of stdout.
     #[track_caller]
     pub(crate) fn json(self) -> Value {
         let stdout = self.ok();
@@ -49,7 +46,7 @@ impl Ran {
         serde_json::from_str(&stdout).unwrap()
     }
 
-    /// It must have failed like this, told why on stderr, and printed no result.
+    /// Asserts this exit code, an empty stdout, and each of `parts` on stderr.
     #[track_caller]
     pub(crate) fn fails(self, code: i32, parts: &[&str]) -> String {
         assert_eq!(self.code, code, "{self:#?}");

@@ -5,14 +5,13 @@ use std::io::Write as _;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
-/// A document as a file, for as long as it is held.
 pub(crate) fn file(document: impl AsRef<[u8]>) -> NamedTempFile {
     let mut file = NamedTempFile::new().unwrap();
     file.write_all(document.as_ref()).unwrap();
     file
 }
 
-/// A Statsig project of gates that are on or off for everybody.
+/// A Statsig project whose gates are on or off for all users.
 pub(crate) fn gates(gates: &[(&str, bool)]) -> String {
     let gate = |(name, on): &(&str, bool)| {
         let rule = json!({
@@ -33,7 +32,7 @@ pub(crate) fn gates(gates: &[(&str, bool)]) -> String {
     project.to_string()
 }
 
-/// A rendered Statsig document without what the cluster adds to it.
+/// Removes the fields that the cluster adds to a Statsig document.
 pub(crate) fn without_time(spec: &str) -> Value {
     let mut document: Value = serde_json::from_str(spec).unwrap();
     for added in ["time", "has_updates", "checksum"] {

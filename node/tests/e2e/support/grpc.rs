@@ -1,4 +1,4 @@
-//! Bare gRPC clients: what `meridian-client` would smooth over is what is looked at here.
+//! Plain gRPC clients, without the retries and checks of `meridian-client`.
 
 use meridian_proto::admin::admin_service_client::AdminServiceClient;
 use meridian_proto::statsig::statsig_forward_proxy_client::StatsigForwardProxyClient;
@@ -17,7 +17,6 @@ pub(crate) async fn admin(address: &str) -> AdminServiceClient<Channel> {
     AdminServiceClient::new(channel(address).await)
 }
 
-/// A request with this credential.
 pub(crate) fn bearer<T>(token: &str, message: T) -> Request<T> {
     let mut request = Request::new(message);
     request.metadata_mut().insert("authorization", format!("Bearer {token}").parse().unwrap());

@@ -1,4 +1,4 @@
-//! Nodes with configuration files of the test's own, each started and stopped by itself.
+//! A cluster whose nodes the test configures, starts and stops one by one.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use meridian::commands::dev::{Listen, Ports};
+use meridian::commands::dev::Ports;
+use meridian::config::Listen;
 use rustix::process::Signal;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
@@ -17,19 +18,16 @@ use super::process::{Process, signal};
 use super::wire::http_get;
 use super::{SOON, eventually};
 
-/// May do everything.
 pub(crate) const OPERATOR_TOKEN: &str = "operator-of-the-tests";
 
-/// Lets a node in.
 pub(crate) const JOIN_TOKEN: &str = "join-the-cluster-of-the-tests";
 
-/// Nodes and edges that may come later.
+/// Port blocks reserved for nodes and edges that a test adds.
 const SPARE: usize = 2;
 
-/// Short, so that a test need not wait for long.
+/// Short, to keep tests fast.
 const FRESHNESS: &str = "degraded_after_ms = 2000\nbound_ms = 4000\n";
 
-/// The founders of one cluster. None is started by itself.
 pub(crate) struct Handmade {
     pub(crate) nodes: Vec<Node>,
     cluster_id: String,
@@ -48,12 +46,12 @@ pub(crate) struct Node {
 }
 
 impl Handmade {
-    /// `count` nodes of cluster `acme`, none of them running.
+    /// Configures `count` founders of cluster `acme` without starting them.
     pub(crate) fn new(count: usize) -> Self {
         Self::of_cluster("acme", count, &[])
     }
 
-    /// Nodes of this cluster, which take those at `strangers` for the first of their founders.
+    /// Configures nodes that list `strangers` as their first founders.
     pub(crate) fn of_cluster(cluster_id: &str, count: usize, strangers: &[Listen]) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let ports = Ports::free(count + SPARE).unwrap();
@@ -77,21 +75,19 @@ impl Handmade {
         handmade
     }
 
-    /// A node that is no founder and asks all of them to let it in, in this region, with this token. Its place among the
-    /// spare ones is `spare`.
+    /// Configures a node that joins through the founders, on the spare port block `spare`.
     pub(crate) fn joiner(&self, spare: usize, region: &str, role: &str, token: &str) -> Node {
         assert!(spare < SPARE);
         let seeds: Vec<_> = self.nodes.iter().map(|node| format!("\"{}\"", node.listen.peer)).collect();
         let join = format!("seeds = [{}]\ntoken = \"{token}\"\n", seeds.join(", "));
         let id = self.nodes.len() + 1 + spare;
-        let mut node = self.node(id, region, self.ports.of_region(id - 1), &join, "");
+        let node = self.node(id, region, self.ports.of_region(id - 1), &join, "");
         let text = fs::read_to_string(&node.config).unwrap();
         fs::write(&node.config, format!("role = \"{role}\"\n{text}")).unwrap();
-        node.id = id;
         node
     }
 
-    /// An edge of region `r1` that follows these endpoints with this token. Its place among the spare nodes is `spare`.
+    /// Configures an edge in region `r1`, on the spare port block `spare`.
     pub(crate) fn edge(&self, spare: usize, upstream: &str, token: &str) -> Node {
         assert!(spare < SPARE);
         let listen = self.ports.of_region(self.nodes.len() + spare);
@@ -138,25 +134,38 @@ impl Handmade {
         Node { id, listen, config, data_dir, arguments, process: None }
     }
 
-    /// Starts all, and waits until each is ready.
-    pub(crate) fn start(mut self) -> Self {
-        self.nodes.iter_mut().for_each(Node::start);
+    pub(crate) fn start(self) -> Self {
+        self.start_with(&[])
+    }
+
+    /// Starts all nodes with these environment variables, and waits until each is ready.
+    pub(crate) fn start_with(mut self, variables: &[(&str, &str)]) -> Self {
+        self.nodes.iter_mut().for_each(|node| node.start_with(variables));
         self.nodes.iter().for_each(Node::wait_ready);
         self
     }
 
-    /// Runs a command as the operator; any node may answer.
-    pub(crate) fn meridian(&self, line: &[&str]) -> Ran {
-        let endpoints: Vec<_> = self.nodes.iter().map(|node| node.listen.grpc.to_string()).collect();
-        run(&endpoints.join(","), line)
+    pub(crate) fn endpoints(&self) -> String {
+        Vec::from_iter(self.nodes.iter().map(|node| node.listen.grpc.to_string())).join(",")
     }
 
-    /// What the node that answers knows of all.
+    /// Runs a command as the operator; any node may answer.
+    pub(crate) fn meridian(&self, line: &[&str]) -> Ran {
+        run(&self.endpoints(), line)
+    }
+
+    /// Starts an operator's command in the background.
+    pub(crate) fn spawn(&self, line: &[&str]) -> Process {
+        let variables = [("MERIDIAN_ENDPOINTS", &*self.endpoints()), ("MERIDIAN_TOKEN", OPERATOR_TOKEN)];
+        Process::start_with(&variables, line.iter().copied())
+    }
+
+    /// The status of each node.
     pub(crate) fn status(&self) -> Vec<Value> {
         self.meridian(&["status", "--output", "json"]).json()["nodes"].as_array().unwrap().clone()
     }
 
-    /// Makes `shop/live` and publishes this to it.
+    /// Creates `shop/live` and publishes this document.
     pub(crate) fn with_a_release(&self, document: &str) {
         self.meridian(&["project", "create", "shop"]).ok();
         self.meridian(&["env", "create", "shop/live"]).ok();
@@ -168,19 +177,19 @@ impl Handmade {
         self.publish_within(document, "20s")
     }
 
-    /// As [`Handmade::publish`], with a deadline.
     pub(crate) fn publish_within(&self, document: &str, deadline: &str) -> Ran {
         let file = super::file(document);
         let path = file.path().to_str().unwrap();
         self.meridian(&["publish", "shop/live", path, "--format", "json", "--deadline", deadline])
     }
 
-    /// The place in `nodes` of the one that leads, once there is one.
+    /// Waits for a leader and returns its index in `nodes`.
     pub(crate) fn leader(&self) -> usize {
         eventually("somebody leads", SOON, || self.status().iter().position(|node| node["is_leader"] == true))
     }
 
-    /// Waits until all nodes have said the same of their state at the same index, and gives the index.
+    /// Waits until all nodes report a state digest at the same index, asserts equality, and returns the
+    /// index.
     pub(crate) fn wait_equal(&self) -> u64 {
         eventually("all nodes show one digest at one index", SOON, || {
             let nodes = self.status();
@@ -203,13 +212,15 @@ impl Handmade {
 }
 
 impl Node {
-    /// Starts it; it must not be running.
     pub(crate) fn start(&mut self) {
-        assert!(self.process.is_none(), "it runs already");
-        self.process = Some(self.spawn());
+        self.start_with(&[]);
     }
 
-    /// Starts it with these variables; it must not be running.
+    pub(crate) fn start_ready(&mut self) {
+        self.start();
+        self.wait_ready();
+    }
+
     pub(crate) fn start_with(&mut self, variables: &[(&str, &str)]) {
         assert!(self.process.is_none(), "it runs already");
         self.process = Some(Process::start_with(variables, self.arguments()));
@@ -224,18 +235,39 @@ impl Node {
         self.arguments.iter().map(String::as_str)
     }
 
-    /// Starts it, and tells how it ended and what it said; it must not come up.
+    /// Starts a node that must exit by itself, and returns its exit code and output.
     pub(crate) fn start_in_vain(&self) -> (i32, String) {
-        let mut process = self.spawn();
-        let code = process.wait(SOON).code().expect("no signal ended it");
-        (code, process.stderr(SOON) + &process.rest())
+        self.spawn().finish()
+    }
+
+    /// Asserts that the node fails to start and prints each of `parts`. Returns its exit code.
+    #[track_caller]
+    pub(crate) fn refuses_start(&self, parts: &[&str]) -> i32 {
+        let (code, output) = self.start_in_vain();
+        assert!(code != 0 && parts.iter().all(|part| output.contains(part)), "{code}, {parts:?}: {output}");
+        code
+    }
+
+    /// Waits until the node serves this document for `shop/live`.
+    pub(crate) fn wait_serves(&self, document: &str) {
+        let serves = || (self.meridian(&["get", "shop/live"]).ok() == document).then_some(());
+        eventually("the node serves the document", SOON, serves);
+    }
+
+    /// The value of a sample. `name` includes the labels.
+    pub(crate) fn metric(&self, name: &str) -> Option<f64> {
+        let (_, text) = self.http("/metrics").expect("the admin listener responds");
+        text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
+    }
+
+    pub(crate) fn wait_counted(&self, metric: &str) {
+        eventually(metric, SOON, || self.metric(metric).filter(|count| *count > 0.0));
     }
 
     pub(crate) fn pid(&self) -> u32 {
         self.process.as_ref().expect("it runs").pid()
     }
 
-    /// Waits until SDKs may be sent here.
     pub(crate) fn wait_ready(&self) {
         eventually("the node is ready", SOON, || self.is_ready().then_some(()));
     }
@@ -254,41 +286,33 @@ impl Node {
         run(&self.listen.grpc.to_string(), line)
     }
 
-    /// Stops it in the planned way.
     pub(crate) fn stop(&mut self) -> ExitStatus {
         self.process.take().expect("it runs").stop(SOON)
     }
 
-    /// Stops it for good.
+    /// Asks the node to leave the cluster and exit.
     pub(crate) fn leave(&mut self) -> ExitStatus {
         signal(self.pid(), Signal::USR1);
         self.wait_end(SOON)
     }
 
-    /// Waits for its end, and tells how it ended and what it said.
+    /// Waits for the exit, and returns the exit code and output.
     pub(crate) fn end(&mut self) -> (i32, String) {
-        let mut process = self.process.take().expect("it runs");
-        let code = process.wait(SOON).code().expect("no signal ended it");
-        (code, process.stderr(SOON) + &process.rest())
+        self.process.take().expect("it runs").finish()
     }
 
-    /// Waits for its end, which somebody else has asked for.
     pub(crate) fn wait_end(&mut self, within: Duration) -> ExitStatus {
         self.process.take().expect("it runs").wait(within)
     }
 
-    /// Ends it, and tells what it said.
     pub(crate) fn kill_and_read(&mut self) -> String {
         let mut process = self.process.take().expect("it runs");
         process.kill();
         process.stderr(SOON) + &process.rest()
     }
 
-    /// `kill -9`.
     pub(crate) fn kill(&mut self) {
-        let mut process = self.process.take().expect("it runs");
-        signal(process.pid(), Signal::KILL);
-        process.wait(SOON);
+        self.process.take().expect("it runs").kill();
     }
 }
 

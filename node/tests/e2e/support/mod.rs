@@ -1,7 +1,6 @@
-//! What the tests stand on: processes that are always ended, commands with their answers, waiting with a deadline.
+//! Test support: processes, commands, and waiting with a deadline.
 //!
-//! Nothing outlives the test program, not even one that is killed: each process started here stops when its stdin
-//! closes, and those that a test holds are killed when it lets go of them.
+//! No daemon outlives the test program, because each one stops when its stdin closes.
 
 mod cluster;
 mod collector;
@@ -14,7 +13,7 @@ mod wire;
 
 use std::time::{Duration, Instant};
 
-pub(crate) use cluster::{Cluster, shared};
+pub(crate) use cluster::{Cluster, TLS_FILES, shared};
 pub(crate) use collector::{Collector, Manner, Taken, texts};
 pub(crate) use command::{Ran, meridian, meridian_with};
 pub(crate) use documents::{file, gates, without_time};
@@ -23,10 +22,10 @@ pub(crate) use handmade::{Handmade, JOIN_TOKEN, Node, OPERATOR_TOKEN};
 pub(crate) use process::{Process, is_alive, signal};
 pub(crate) use wire::{http_exchange, http_get, http_get_with, http_post_with, send_garbage};
 
-/// For whatever takes a moment on a busy machine. Reached only by a failure.
+/// A deadline that only a failing test reaches, even on a busy machine.
 pub(crate) const SOON: Duration = Duration::from_secs(30);
 
-/// Looks until there is something to see; panics after `within`.
+/// Polls until the closure returns a value. Panics after `within`.
 pub(crate) fn eventually<T>(what: &str, within: Duration, mut look: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + within;
     loop {
@@ -38,7 +37,6 @@ pub(crate) fn eventually<T>(what: &str, within: Duration, mut look: impl FnMut()
     }
 }
 
-/// Between two looks at another process.
 #[expect(clippy::disallowed_methods, reason = "other processes give no notice")]
 fn pause() {
     std::thread::sleep(Duration::from_millis(20));

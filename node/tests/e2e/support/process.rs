@@ -7,24 +7,21 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 
-use super::{eventually, pause};
+use super::{SOON, eventually, pause};
 
-/// Killed when it is dropped, and stopping by itself when this program ends.
+/// Killed on drop.
 pub(crate) struct Process {
     child: Child,
-    /// The process stops when this closes.
     stdin: Option<ChildStdin>,
     stdout: Option<BufReader<ChildStdout>>,
     stderr: Option<JoinHandle<String>>,
 }
 
 impl Process {
-    /// Starts the program with these arguments, and with nothing of this program's own `MERIDIAN_…`.
     pub(crate) fn start<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Self {
         Self::start_with(&[], arguments)
     }
 
-    /// As [`Process::start`], with these variables.
     pub(crate) fn start_with<'a>(
         variables: &[(&str, &str)],
         arguments: impl IntoIterator<Item = &'a str>,
@@ -57,6 +54,16 @@ impl Process {
         (read > 0).then(|| line.trim_end().to_owned())
     }
 
+    pub(crate) fn json_line(&mut self) -> serde_json::Value {
+        serde_json::from_str(&self.line().expect("the process prints another line")).unwrap()
+    }
+
+    /// Waits for the exit, and returns the exit code and all remaining output.
+    pub(crate) fn finish(mut self) -> (i32, String) {
+        let code = self.wait(SOON).code().expect("no signal ended it");
+        (code, self.stderr(SOON) + &self.rest())
+    }
+
     /// Everything that is left to read on stdout.
     pub(crate) fn rest(&mut self) -> String {
         let mut rest = String::new();
@@ -64,12 +71,11 @@ impl Process {
         rest
     }
 
-    /// Waits for its end.
     pub(crate) fn wait(&mut self, within: Duration) -> ExitStatus {
         eventually("the process ends", within, || self.child.try_wait().unwrap())
     }
 
-    /// What it wrote to stderr. Waits for its end.
+    /// Waits for the exit and returns stderr.
     pub(crate) fn stderr(&mut self, within: Duration) -> String {
         self.wait(within);
         self.stderr.take().expect("asked for once").join().unwrap()
@@ -79,13 +85,12 @@ impl Process {
         self.stdin = None;
     }
 
-    /// Asks it to stop, and waits.
     pub(crate) fn stop(&mut self, within: Duration) -> ExitStatus {
         signal(self.pid(), Signal::TERM);
         self.wait(within)
     }
 
-    /// As [`Process::stop`], but does not mind how it goes: for the end of a test that may be failing already.
+    /// Stops the process without panicking, because the test may already be unwinding.
     pub(crate) fn stop_quietly(&mut self, within: Duration) {
         self.close_stdin();
         let began = Instant::now();
@@ -94,7 +99,6 @@ impl Process {
         }
     }
 
-    /// Ends it at once.
     pub(crate) fn kill(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
@@ -102,7 +106,7 @@ impl Process {
 }
 
 impl Drop for Process {
-    /// Ends it. Where a test has failed, it shows what the process said.
+    /// Prints the process's stderr if the test has failed.
     fn drop(&mut self) {
         self.kill();
         if let Some(stderr) = self.stderr.take_if(|_| std::thread::panicking()) {
@@ -111,7 +115,7 @@ impl Drop for Process {
     }
 }
 
-/// The program under test.
+/// The program under test, without inherited `MERIDIAN_*` variables.
 pub(crate) fn command() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_meridian"));
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"MERIDIAN_"))
@@ -121,12 +125,11 @@ pub(crate) fn command() -> Command {
     command
 }
 
-/// Sends a signal to a process that this program started, or that one of those did.
 pub(crate) fn signal(pid: u32, signal: Signal) {
     kill_process(Pid::from_raw(pid.try_into().unwrap()).unwrap(), signal).unwrap();
 }
 
-/// Whether this process runs. One that has ended does not, even if nobody has waited for it yet.
+/// A zombie counts as dead.
 pub(crate) fn is_alive(pid: u32) -> bool {
     let exists = test_kill_process(Pid::from_raw(pid.try_into().unwrap()).unwrap()).is_ok();
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();

@@ -1,23 +1,21 @@
-//! Plain TCP: a request without an HTTP client, and what is no request at all.
+//! HTTP requests and garbage over plain TCP.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
-/// Longer than any answer takes; a listener that says nothing must not hang a test.
+/// Keeps a silent listener from hanging a test.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// The status and the body of `GET path`; `None` while nobody listens.
+/// Returns status and body, or `None` if the connection fails.
 pub(crate) fn http_get(address: &str, path: &str) -> Option<(u16, String)> {
     http_get_with(address, path, &[])
 }
 
-/// As [`http_get`], with these header lines.
 pub(crate) fn http_get_with(address: &str, path: &str, headers: &[&str]) -> Option<(u16, String)> {
     http(address, &format!("GET {path}"), headers, "")
 }
 
-/// Sends a body, with these header lines.
 pub(crate) fn http_post_with(
     address: &str,
     path: &str,
@@ -35,7 +33,7 @@ fn http(address: &str, what: &str, headers: &[&str], body: &str) -> Option<(u16,
     Some((status, body.to_owned()))
 }
 
-/// A whole answer, from its status line on. `what`: method and path.
+/// Returns the raw response. `what` is the method and the path.
 pub(crate) fn http_exchange(address: &str, what: &str, headers: &[&str], body: &str) -> Option<String> {
     let mut stream = connect(address)?;
     let headers: String = headers.iter().map(|line| format!("{line}\r\n")).collect();
@@ -46,7 +44,7 @@ pub(crate) fn http_exchange(address: &str, what: &str, headers: &[&str], body: &
     Some(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// Sends bytes that mean nothing, and reads until the listener has had enough, or [`PATIENCE`].
+/// Sends the bytes, and reads until the listener closes or the timeout passes.
 pub(crate) fn send_garbage(address: &str, garbage: &[u8]) {
     let mut stream = connect(address).expect("somebody listens");
     // The listener may close at any byte.

@@ -94,6 +94,10 @@ release-formats:
     cargo test -p meridian-replication --test released -- --ignored
     cargo test -p meridian --test e2e released:: -- --ignored
 
+# Write docs/reference from the program.
+reference:
+    UPDATE_REFERENCE=1 cargo test -p meridian --test e2e reference::
+
 # nginx in front of a node, through an outage. Needs Debian's nginx, else SKIPPED.
 cdn BINARY="target/release/meridian":
     node/tests/cdn/run.sh {{BINARY}}

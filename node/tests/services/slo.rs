@@ -66,18 +66,6 @@ async fn any_node_tells_how_each_region_keeps_its_promises() {
     cluster.stop().await;
 }
 
-/// What has a name there is described for operators, and the other way round as far as one node can show it.
-#[tokio::test(flavor = "multi_thread")]
-async fn each_metric_is_in_the_manual() {
-    let cluster = Cluster::start(&["a"], &[]).await;
-    let manual = include_str!("../../../docs/operations/metrics.md");
-    let metrics = cluster.nodes[0].probe("/metrics").await.body;
-    let described = metrics.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));
-    let missing: Vec<_> = described.filter(|(name, _)| !manual.contains(&format!("`{name}`"))).collect();
-    assert!(missing.is_empty(), "not in docs/operations/metrics.md: {missing:?}");
-    cluster.stop().await;
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_guesses_the_key_of_the_canary() {
     let cluster = Cluster::start(&["a"], &[]).await;

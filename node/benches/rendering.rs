@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use meridian::reads::render::cache::{DEFAULT_CAPACITY_BYTES, Renderings};
-use meridian::reads::render::coding::Coding;
-use meridian::reads::render::statsig;
+use meridian::render::cache::{DEFAULT_CAPACITY_BYTES, Renderings};
+use meridian::render::coding::Coding;
+use meridian::render::statsig;
 use meridian_model::{Document, Format, Release};
 use meridian_replication::reads::catalog::Served;
 use tokio::runtime::Runtime;

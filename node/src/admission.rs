@@ -7,7 +7,7 @@
 //! | it gets a whole document | bytes under way: [`Admission::deliver`] | each protocol, and each stream for itself |
 //!
 //! Nothing here waits but [`Admission::deliver`], and nothing grows: what is remembered of strangers was set aside at
-//! the start. Quotas that operators gave to a project or a key are followed by [`overrides::follow`]. Left to others:
+//! the start. Quotas that operators gave to a project or a key are followed by [`quotas::follow`]. Left to others:
 //! how many connections and streams there may be, and slow readers.
 
 use std::sync::Arc;
@@ -25,16 +25,16 @@ use meridian_replication::failpoint::planted;
 
 use crate::config::Limits;
 
-mod carried;
+mod metered_body;
 mod metrics;
-pub mod overrides;
 mod pressure;
-mod refused;
+pub mod quotas;
+mod top_rejected;
 
-pub use carried::Carried;
+pub use metered_body::Carried;
 use pressure::Pressure;
 pub use pressure::watch as watch_pressure;
-use refused::{RefusedMost, Who};
+use top_rejected::{RefusedMost, Who};
 
 /// Answers up to this size hold nothing: counting them would cost more than they do.
 const SMALL_BYTES: u64 = 4 << 10;

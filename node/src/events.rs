@@ -31,6 +31,7 @@ mod counts;
 pub mod forward;
 mod metrics;
 mod otlp;
+pub(crate) mod peer_activity;
 mod spool;
 mod uniques;
 

@@ -45,31 +45,30 @@ mod calls;
 mod canary;
 mod config;
 mod deadline;
-mod elsewhere;
+mod edge;
+mod edge_admin_stub;
 mod flagd;
 mod lookup;
 mod methods;
-mod metrics;
+pub(crate) mod metrics;
 mod parcel;
 pub mod reason;
-mod relay;
 mod replies;
 mod sdk;
 mod statsig;
 mod status;
-mod strangers;
-mod streams;
 #[cfg(test)]
 pub(crate) mod testing;
+mod unauthenticated_streams;
 mod watch;
 mod web;
 pub(crate) mod wire;
 
+pub(crate) use crate::reads::streams::Open;
+pub use crate::reads::streams::Streams;
 pub use admin::console;
 pub use calls::Calls;
 pub use metrics::Metrics;
-pub(crate) use streams::Open;
-pub use streams::Streams;
 
 /// What the listener serves from.
 #[derive(Clone)]
@@ -168,7 +167,7 @@ impl Services {
 /// Everything that is offered on this port, and what is around every call.
 pub fn service(services: Services) -> anyhow::Result<Calls> {
     let Services { state, access, health, metrics, stopping } = services;
-    let relays = relay::Relays { access: access.clone(), state: state.clone() };
+    let relays = edge::Relays { access: access.clone(), state: state.clone() };
     let relays = RelayServiceServer::new(relays)
         .max_decoding_message_size(RELAY_REQUEST_BYTES)
         .max_encoding_message_size(ANSWER_BYTES);
@@ -199,12 +198,12 @@ pub fn service(services: Services) -> anyhow::Result<Calls> {
                 .max_encoding_message_size(ANSWER_BYTES);
             routes.add_service(InterceptedService::new(admin, door))
         }
-        State::Edge(_, followed) => routes.add_service(elsewhere::Elsewhere(followed)),
+        State::Edge(_, followed) => routes.add_service(edge_admin_stub::Elsewhere(followed)),
     };
 
     Ok(Calls(Arc::new(calls::Inner {
         others: routes.prepare(),
-        strangers: strangers::Strangers::new(access.admission.clone(), metrics.clone()),
+        strangers: unauthenticated_streams::Strangers::new(access.admission.clone(), metrics.clone()),
         access,
         methods,
         metrics,

@@ -11,6 +11,7 @@ pub mod bundle;
 pub mod config;
 pub mod console;
 pub mod events;
+pub(crate) mod metrics;
 pub mod negotiation;
 mod refusal;
 pub mod statsig;

@@ -38,5 +38,6 @@ pub mod lifecycle;
 pub mod listener;
 pub mod observability;
 pub mod reads;
+pub mod render;
 pub mod server;
 pub mod tls;

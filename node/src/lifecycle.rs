@@ -2,4 +2,3 @@
 
 pub mod health;
 pub mod serving_state;
-pub mod supervisor;

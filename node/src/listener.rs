@@ -38,10 +38,10 @@ use crate::lifecycle::serving_state::Service;
 
 mod answer;
 mod connection;
+mod connection_limits;
 mod gathered;
 mod handshake;
 mod metrics;
-mod places;
 mod rest;
 mod state;
 mod streams;
@@ -49,9 +49,9 @@ mod turns;
 mod upload;
 mod wire;
 
+pub use connection_limits::Places;
 pub use handshake::TlsSource;
 pub use metrics::{Counts, Metrics, Reason};
-pub use places::Places;
 
 use metrics::Summary;
 
@@ -205,7 +205,7 @@ async fn accept<S: Answers>(
                 share.place().await
             }
         };
-        let held: (places::Place, TaskTrackerToken) = (place, connections.token());
+        let held: (connection_limits::Place, TaskTrackerToken) = (place, connections.token());
         let hall = hall.clone();
         tokio::spawn(async move {
             hall.serve(socket, address, &held.0).await;

@@ -3,6 +3,5 @@
 pub(crate) mod diagnosis;
 pub(crate) mod host_status;
 pub mod metrics;
-pub(crate) mod peer_activity;
 pub mod slo;
 pub mod telemetry;

@@ -3,5 +3,5 @@
 pub mod access;
 pub mod consistency;
 pub mod freshness;
-pub mod render;
+pub(crate) mod streams;
 pub(crate) mod watch;

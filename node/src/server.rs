@@ -26,22 +26,23 @@ use crate::backup;
 use crate::config::Config;
 #[cfg(not(feature = "simulation"))]
 use crate::config::Listen;
+use crate::events::peer_activity;
 use crate::grpc;
 use crate::http;
-use crate::lifecycle::supervisor::{Policy, Supervisor};
 use crate::observability::host_status;
-use crate::observability::peer_activity;
 use crate::observability::slo;
 use crate::observability::telemetry;
+use crate::server::supervisor::{Policy, Supervisor};
 
 mod drain;
 pub mod edge;
 pub mod edge_upstream;
-mod front;
+mod frontend;
 mod signals;
+pub mod supervisor;
 pub mod systemd;
 
-pub use front::Front;
+pub use frontend::Front;
 pub use signals::{Stop, asked_to_stop};
 
 /// The task that ends when replication cannot go on.

@@ -20,6 +20,7 @@ mod files;
 mod material;
 mod metrics;
 mod reload;
+pub(crate) mod signing;
 #[cfg(test)]
 pub(crate) mod testing;
 #[cfg(test)]

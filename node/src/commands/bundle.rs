@@ -17,9 +17,7 @@ use serde_json::json;
 use crate::reads::freshness::millis;
 use crate::tls::validity::about;
 
-mod signing;
-
-pub use signing::Signing;
+pub use crate::tls::signing::Signing;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -66,7 +64,7 @@ pub fn run(command: Command, as_json: bool) -> anyhow::Result<String> {
             if new {
                 make(&file)?;
             }
-            let key = signing::read("FILE", &file)?.public_key().to_string();
+            let key = crate::tls::signing::read("FILE", &file)?.public_key().to_string();
             Ok(if as_json { json!({ "public_key": key }).to_string() } else { key })
         }
         Command::Verify { file, keys, max_age } => {

@@ -25,7 +25,7 @@ use super::access::{Access, Call, Caller, Reader};
 use super::answer::{Answer, Counted, Tally};
 use super::methods::{Method, Methods};
 use super::metrics::{Metrics, code_name};
-use super::strangers::Strangers;
+use super::unauthenticated_streams::Strangers;
 use super::{deadline, flagd, sdk, web};
 use crate::admission::Class;
 use crate::auth::{self, Holder, Known};

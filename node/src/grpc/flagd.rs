@@ -26,9 +26,9 @@ use crate::admission::Held;
 use crate::auth;
 use crate::reads::consistency::Demand;
 use crate::reads::freshness::Stamp;
-use crate::reads::render::cache::Renderings;
-use crate::reads::render::flagd;
 use crate::reads::watch::{Position, Step};
+use crate::render::cache::Renderings;
+use crate::render::flagd;
 
 /// Providers take a second and more to come back after they lost a stream. A node that misses nothing older has all that
 /// they were sent elsewhere.

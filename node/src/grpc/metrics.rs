@@ -26,11 +26,11 @@ pub struct Metrics {
     /// Bytes of answers.
     sent: Counter,
     /// From a publish until it was sent on a stream that was open then.
-    pub(super) pushed: Histogram,
+    pub(crate) pushed: Histogram,
     /// Config streams that are open now.
-    pub(super) streams: Gauge,
+    pub(crate) streams: Gauge,
     /// Config streams that were refused because too many were open.
-    pub(super) streams_refused: Family<Bound, Counter>,
+    pub(crate) streams_refused: Family<Bound, Counter>,
     /// How readers fared.
     readers: Tally,
     /// Whether anything is counted that happens with each request.
@@ -51,13 +51,13 @@ struct Answer {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-pub(super) struct Bound {
-    pub(super) bound: StreamBound,
+pub(crate) struct Bound {
+    pub(crate) bound: StreamBound,
 }
 
 /// Which bound on open streams was reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelValue)]
-pub(super) enum StreamBound {
+pub(crate) enum StreamBound {
     Node,
     Credential,
     /// Of those that need no credential.
@@ -85,7 +85,7 @@ impl Metrics {
     }
 
     /// The answer to a call begins.
-    pub(super) fn answered(&self, class: Class, method: &Method, asker: &Asker, code: Code, took: Duration) {
+    pub(crate) fn answered(&self, class: Class, method: &Method, asker: &Asker, code: Code, took: Duration) {
         if !self.counts_requests {
             return;
         }
@@ -106,14 +106,14 @@ impl Metrics {
     }
 
     /// A part of an answer is on its way.
-    pub(super) fn sent(&self, bytes: usize) {
+    pub(crate) fn sent(&self, bytes: usize) {
         if self.counts_requests {
             self.sent.inc_by(bytes as u64);
         }
     }
 
     /// A call is over.
-    pub(super) fn ended(&self, method: &Method, code: Code) {
+    pub(crate) fn ended(&self, method: &Method, code: Code) {
         if !self.counts_requests {
             return;
         }
@@ -177,7 +177,7 @@ impl Metrics {
 }
 
 /// As gRPC spells it.
-pub(super) fn code_name(code: Code) -> &'static str {
+pub(crate) fn code_name(code: Code) -> &'static str {
     match code {
         Code::Ok => "OK",
         Code::Cancelled => "CANCELLED",

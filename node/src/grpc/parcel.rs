@@ -12,7 +12,7 @@ use tonic::Status;
 use super::access::Access;
 use super::replies::Tail;
 use super::status;
-use crate::reads::render::cache::Renderings;
+use crate::render::cache::Renderings;
 
 /// Numbers of `document` and `patch` in `GetConfigResponse` and `WatchConfigResponse`.
 const DOCUMENT_FIELD: u32 = 4;

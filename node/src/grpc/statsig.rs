@@ -24,9 +24,9 @@ use super::status;
 use super::watch::{self, Feed};
 use crate::reads::consistency::Demand;
 use crate::reads::freshness::Stamp;
-use crate::reads::render::cache::Renderings;
-use crate::reads::render::coding::Coding;
-use crate::reads::render::statsig::{EMPTY, EMPTY_TIME_MS, NO_UPDATES};
+use crate::render::cache::Renderings;
+use crate::render::coding::Coding;
+use crate::render::statsig::{EMPTY, EMPTY_TIME_MS, NO_UPDATES};
 
 /// Silence after which a stream says that there is nothing new: proxies on the way close what looks dead.
 const SILENCE: Duration = Duration::from_secs(30);

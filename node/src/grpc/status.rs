@@ -20,7 +20,7 @@ use crate::auth::{Denied, Lack};
 use crate::lifecycle::serving_state::Away;
 use crate::reads::access::Ended;
 use crate::reads::consistency::{Malformed, Unproved};
-use crate::reads::render::cache;
+use crate::render::cache;
 
 /// Metadata in which a node that does not lead names the one that does.
 const LEADER: &str = "meridian-leader";

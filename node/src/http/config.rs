@@ -37,15 +37,14 @@ use crate::observability::slo::Asker;
 use crate::observability::telemetry::Answering;
 use crate::reads::access::{Access, Reader};
 use crate::reads::consistency::Demand;
-use crate::reads::render::coding::Coding;
+use crate::render::coding::Coding;
 
 mod caching;
 mod follow;
-mod metrics;
 pub mod poll;
 
+pub use crate::http::metrics::Metrics;
 pub use caching::Caching;
-pub use metrics::Metrics;
 use poll::Poll;
 
 /// What the listener serves from.

@@ -8,7 +8,7 @@ use axum::http::header::{ACCEPT_ENCODING, IF_NONE_MATCH};
 use axum::http::{HeaderMap, HeaderValue};
 use meridian_model::Digest;
 
-use crate::reads::render::coding::Coding;
+use crate::render::coding::Coding;
 
 /// Documents up to this size go unpacked to whoever takes that: they fit into one packet either way.
 const SMALL_BYTES: u64 = 1 << 10;

@@ -14,7 +14,7 @@ use crate::auth::{Denied, Reason};
 use crate::lifecycle::health::Unfit;
 use crate::reads::access::Ended;
 use crate::reads::consistency::Unproved;
-use crate::reads::render::cache;
+use crate::render::cache;
 
 /// An answer that is a refusal. It is made where the reason is found.
 #[derive(Debug)]

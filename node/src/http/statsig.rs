@@ -36,8 +36,8 @@ use crate::observability::slo::Asker;
 use crate::observability::telemetry::Answering;
 use crate::reads::access::Access;
 use crate::reads::freshness::Stamp;
-use crate::reads::render::coding::Coding;
-use crate::reads::render::statsig::{EMPTY, EMPTY_TIME_MS, NO_UPDATES};
+use crate::render::coding::Coding;
+use crate::render::statsig::{EMPTY, EMPTY_TIME_MS, NO_UPDATES};
 
 /// What is read of a body: SDKs send `sinceTime` in it, and a few lines about themselves.
 const BODY_BYTES: usize = 16 << 10;

@@ -22,10 +22,10 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::answer::answer;
+use super::connection_limits::Place;
 use super::gathered::Gathered;
 use super::handshake;
 use super::metrics::Reason;
-use super::places::Place;
 use super::state::State;
 use super::streams::{InPlace, Waiting};
 use super::turns::Turns;

@@ -9,8 +9,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
+use super::connection_limits::Place;
 use super::metrics::Reason;
-use super::places::Place;
 
 /// What the next handshake is made with. Asked each time, so that a renewed certificate needs no restart.
 pub type TlsSource = Arc<dyn Fn() -> Arc<ServerConfig> + Send + Sync>;

@@ -22,7 +22,7 @@ use tokio::runtime::{self, RuntimeMetrics};
 use crate::config::Config;
 use crate::lifecycle::health::Health;
 use crate::lifecycle::serving_state::Phase;
-use crate::reads::render::cache::Renderings;
+use crate::render::cache::Renderings;
 
 mod format;
 mod otlp;
@@ -415,7 +415,7 @@ mod tests {
     use crate::observability::slo::Levels;
     use crate::observability::telemetry;
     use crate::reads::consistency;
-    use crate::reads::render::cache::DEFAULT_CAPACITY_BYTES;
+    use crate::render::cache::DEFAULT_CAPACITY_BYTES;
     use crate::{events, grpc, http, listener, tls};
 
     /// How the names of what is counted elsewhere begin.

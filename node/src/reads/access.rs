@@ -18,7 +18,7 @@ use crate::lifecycle::serving_state::Away;
 use crate::observability::telemetry::Requests;
 use crate::reads::consistency::{Demand, Prover, Unproved};
 use crate::reads::freshness::{Stamp, Stamper};
-use crate::reads::render::cache::Renderings;
+use crate::render::cache::Renderings;
 
 /// Decides who reads what on this node, and whether it can be shown as they demand. All listeners share one.
 pub struct Access {

@@ -11,13 +11,13 @@ use meridian_client::Client;
 use meridian_replication::platform;
 use tokio_util::sync::CancellationToken;
 
-use super::front::Front;
+use super::frontend::Front;
 #[cfg(not(feature = "simulation"))]
 use super::{Process, asked_to_stop};
 use super::{STREAMS_END, Stop, TASKS_END, let_go, raise_descriptor_limit, unless_stopping};
 use crate::config::Edge;
-use crate::lifecycle::supervisor::{Policy, Supervisor};
 use crate::server::edge_upstream::{self, Place};
+use crate::server::supervisor::{Policy, Supervisor};
 use crate::server::systemd;
 use crate::{grpc, http};
 

@@ -8,9 +8,9 @@ use futures::future::Either;
 use meridian::config::{Limits, Listen};
 use meridian::grpc::State;
 use meridian::http::console;
-use meridian::lifecycle::supervisor::Supervisor;
 use meridian::observability::metrics::{self, Metrics};
 use meridian::reads::access::Access;
+use meridian::server::supervisor::Supervisor;
 use meridian::server::{Front, Listeners};
 use meridian_proto::admin::admin_service_client::AdminServiceClient;
 use meridian_proto::admin::{

@@ -11,7 +11,7 @@ use tonic::Status;
 
 use super::caller::Caller;
 use crate::grpc::{lookup, status, wire};
-use crate::reads::render::cache;
+use crate::render::cache;
 
 /// Releases of one page, where the caller does not say.
 const DEFAULT_PAGE: usize = 50;

@@ -27,8 +27,8 @@ use crate::grpc::Open;
 use crate::reads::access::{Ended, Reader};
 use crate::reads::consistency::Demand;
 use crate::reads::freshness::Stamp;
-use crate::reads::render::cache::Renderings;
 use crate::reads::watch::{self, Feed, Position, Sent, Step, Watch};
+use crate::render::cache::Renderings;
 
 /// Proxies take a connection that is silent for a minute for dead.
 const KEEP_ALIVE: Duration = Duration::from_secs(25);

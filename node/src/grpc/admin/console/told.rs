@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::{Caller, Cluster, Message};
 use crate::events::now_ms;
-use crate::observability::peer_activity::ENVIRONMENTS;
+use crate::events::peer_activity::ENVIRONMENTS;
 
 /// Projects that are listed; others can be asked for by name.
 const PROJECTS: usize = 500;

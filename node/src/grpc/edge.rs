@@ -18,13 +18,13 @@ use tokio::time::{Instant, sleep_until};
 use tonic::{Extensions, Request, Response, Status};
 
 use super::access::{Access, Call};
-use super::streams::Open;
 use super::{State, lookup, status};
 use crate::auth::{self, Operator, Reason};
 use crate::lifecycle::serving_state::Departure;
 use crate::observability::telemetry;
 use crate::reads::access::Ended;
 use crate::reads::freshness::millis;
+use crate::reads::streams::Open;
 
 /// For the leader to confirm that it leads. Edges ask with the patience of their readers, which is no longer.
 const CONFIRMATION: Duration = Duration::from_millis(1_500);

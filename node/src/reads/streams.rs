@@ -7,9 +7,9 @@ use std::time::Duration;
 use meridian_ratelimit::{Limit, LimitError};
 use parking_lot::Mutex;
 
-use super::metrics::{Bound, Metrics, StreamBound};
 use crate::admission::Admission;
 use crate::auth::Holder;
+use crate::grpc::metrics::{Bound, Metrics, StreamBound};
 
 /// Counts the open streams. Checking and counting are one step, so no burst of opens gets past a bound.
 #[derive(Debug)]

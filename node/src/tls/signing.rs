@@ -41,7 +41,7 @@ impl Signing {
 }
 
 /// A key that `setting` names.
-pub(super) fn read(setting: &'static str, path: &Path) -> Result<Signer, Wrong> {
+pub(crate) fn read(setting: &'static str, path: &Path) -> Result<Signer, Wrong> {
     let wrong = |problem| Wrong { key: setting, path: path.to_owned(), problem };
     let mut pem = Vec::new();
     let read = File::open(path).and_then(|file| file.take(FILE_BYTES).read_to_end(&mut pem));

@@ -4,7 +4,7 @@ use meridian_model::{Format, formats};
 
 use super::*;
 
-const SAMPLE: &str = include_str!("../../../commands/dev/sample.statsig.json");
+const SAMPLE: &str = include_str!("../../commands/dev/sample.statsig.json");
 
 /// Rendering `published` at `time_ms` gives `expected`, in which `CHECKSUM` stands for the checksum.
 fn check(published: &str, time_ms: u64, expected: &str) {

@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use tonic_health::server::HealthReporter;
 
 use super::adopted;
-use crate::admission::{self, Admission, overrides};
+use crate::admission::{self, Admission, quotas};
 use crate::auth::{Auth, Denials};
 use crate::commands::bundle::Signing;
 use crate::config::{Config, Door};
@@ -18,14 +18,14 @@ use crate::grpc::{self, State};
 use crate::http;
 use crate::lifecycle::health::Health;
 use crate::lifecycle::serving_state::Service;
-use crate::lifecycle::supervisor::{Policy, Supervisor};
 use crate::listener::{self, Places, Protocol};
 use crate::observability::metrics::{Metrics, Pusher, Pushes};
 use crate::observability::telemetry::{self, Export, Requests};
 use crate::reads::access::Access;
 use crate::reads::consistency::{self, Prover};
 use crate::reads::freshness::Stamper;
-use crate::reads::render::cache::{DEFAULT_CAPACITY_BYTES, Renderings};
+use crate::render::cache::{DEFAULT_CAPACITY_BYTES, Renderings};
+use crate::server::supervisor::{Policy, Supervisor};
 use crate::tls::{self, ServerTls, Tls};
 
 /// All of it that is there before there is a state.
@@ -203,7 +203,7 @@ impl Front {
         let serving = listener::serve(adopted(http_listener)?, router, options, stopping.clone());
         tasks.spawn("http listener", Policy::Essential, serving);
 
-        let quotas = overrides::follow(admission.clone(), access.replica.catalog().clone(), stopping.clone());
+        let quotas = quotas::follow(admission.clone(), access.replica.catalog().clone(), stopping.clone());
         tasks.spawn("quotas", Policy::Essential, quotas);
         let pressure = admission::watch_pressure(admission.clone(), stopping.clone());
         tasks.spawn("pressure", Policy::Essential, pressure);

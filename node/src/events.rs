@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 
-use crate::reads::freshness::millis;
+use crate::millis;
 use activity::Activity;
 use batch::Batch;
 

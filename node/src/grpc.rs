@@ -50,7 +50,7 @@ mod edge_admin_stub;
 mod flagd;
 mod lookup;
 mod methods;
-pub(crate) mod metrics;
+mod metrics;
 mod parcel;
 pub mod reason;
 mod replies;
@@ -64,8 +64,6 @@ mod watch;
 mod web;
 pub(crate) mod wire;
 
-pub(crate) use crate::reads::streams::Open;
-pub use crate::reads::streams::Streams;
 pub use admin::console;
 pub use calls::Calls;
 pub use metrics::Metrics;
@@ -74,7 +72,7 @@ pub use metrics::Metrics;
 #[derive(Clone)]
 pub struct Services {
     /// Who keeps the state.
-    pub state: State,
+    pub state: Backend,
     /// What readers are served from.
     pub access: Arc<Access>,
     /// Told by the daemon whether this node serves.
@@ -87,14 +85,14 @@ pub struct Services {
 
 /// Who keeps the state that is served.
 #[derive(Clone)]
-pub enum State {
+pub enum Backend {
     /// A member of the cluster, which takes changes or names who does.
     Member(Handle),
     /// An edge, which knows no more of the cluster than whom it follows.
     Edge(Relay, Witness),
 }
 
-impl State {
+impl Backend {
     /// What readers are served from.
     pub fn replica(&self) -> Arc<dyn Replica> {
         match self {
@@ -192,18 +190,18 @@ pub fn service(services: Services) -> anyhow::Result<Calls> {
         .add_service(reflection.build_v1()?.max_decoding_message_size(SDK_REQUEST_BYTES));
 
     let routes = match state {
-        State::Member(handle) => {
+        Backend::Member(handle) => {
             let admin = AdminServiceServer::new(admin::Admin::new(handle, access.clone()))
                 .max_decoding_message_size(ADMIN_REQUEST_BYTES)
                 .max_encoding_message_size(ANSWER_BYTES);
             routes.add_service(InterceptedService::new(admin, door))
         }
-        State::Edge(_, followed) => routes.add_service(edge_admin_stub::Elsewhere(followed)),
+        Backend::Edge(_, followed) => routes.add_service(edge_admin_stub::Elsewhere(followed)),
     };
 
     Ok(Calls(Arc::new(calls::Inner {
         others: routes.prepare(),
-        strangers: unauthenticated_streams::Strangers::new(access.admission.clone(), metrics.clone()),
+        strangers: unauthenticated_streams::Strangers::new(access.streams.clone()),
         access,
         methods,
         metrics,

@@ -41,3 +41,7 @@ pub mod reads;
 pub mod render;
 pub mod server;
 pub mod tls;
+
+fn millis(duration: std::time::Duration) -> u64 {
+    duration.as_millis().try_into().unwrap_or(u64::MAX)
+}

@@ -5,8 +5,8 @@
 //! | step | bound | who does not pass |
 //! |---|---|---|
 //! | door | allowed and denied networks | closed |
-//! | [`Places`] of its address | `limits.connections_per_peer` | closed |
-//! | [`Places`] of all | `limits.connections`, and file descriptors | waits in the kernel's queue |
+//! | [`ConnectionLimits`] of its address | `limits.connections_per_peer` | closed |
+//! | [`ConnectionLimits`] of all | `limits.connections`, and file descriptors | waits in the kernel's queue |
 //! | TLS handshake, where there is TLS | a deadline; so many at once | closed |
 //! | first request | a deadline; size of headers | closed |
 //! | further requests | streams at a time; resets and tiny frames; size of headers | closed |
@@ -34,7 +34,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use tower::{BoxError, ServiceExt as _};
 
 use crate::config::Door;
-use crate::lifecycle::serving_state::Service;
+use crate::lifecycle::serving_state::ServingState;
 
 mod answer;
 mod connection;
@@ -49,7 +49,7 @@ mod turns;
 mod upload;
 mod wire;
 
-pub use connection_limits::Places;
+pub use connection_limits::ConnectionLimits;
 pub use handshake::TlsSource;
 pub use metrics::{Counts, Metrics, Reason};
 
@@ -63,7 +63,7 @@ pub struct Options {
     /// Who may connect.
     pub door: Door,
     /// How many may be connected. Listeners that share it are bounded together.
-    pub places: Places,
+    pub places: ConnectionLimits,
     /// Where the certificate comes from; without it nothing is encrypted.
     pub tls: Option<TlsSource>,
     /// From a place to the end of the TLS handshake, waiting for its turn included.
@@ -73,7 +73,7 @@ pub struct Options {
     /// The least that readers must take, and senders must send.
     pub floor: MinThroughput,
     /// While it is not ready, an answer is the last one on its connection: clients choose a node for each connection.
-    pub service: Service,
+    pub service: ServingState,
     /// The same is true of a connection of this age, so that load spreads again after nodes were restarted.
     pub age: Duration,
     /// What is counted.

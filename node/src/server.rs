@@ -32,6 +32,7 @@ use crate::http;
 use crate::observability::host_status;
 use crate::observability::slo;
 use crate::observability::telemetry;
+use crate::reads::streams::Streams;
 use crate::server::supervisor::{Policy, Supervisor};
 
 mod drain;
@@ -42,7 +43,7 @@ mod signals;
 pub mod supervisor;
 pub mod systemd;
 
-pub use frontend::Front;
+pub use frontend::Frontend;
 pub use signals::{Stop, asked_to_stop};
 
 /// The task that ends when replication cannot go on.
@@ -162,7 +163,7 @@ pub async fn run(
     listeners: Listeners,
     stop: impl Future<Output = Stop>,
 ) -> anyhow::Result<()> {
-    let (front, mut metrics) = Front::new(&config, raise_descriptor_limit())?;
+    let (front, mut metrics) = Frontend::new(&config, raise_descriptor_limit())?;
     let levels = slo::Levels::new(config.region.to_string(), config.objectives);
     levels.register(metrics.registry());
     let backup_metrics = backup::schedule::Metrics::register(metrics.registry());
@@ -176,26 +177,25 @@ pub async fn run(
         front.answer_probes(&config, listeners.admin, metrics.clone(), console.clone(), admin_stopping)?;
 
     let handle = start_replication(&config, front.tls.peers(), listeners.peer).await?;
-    let state = grpc::State::Member(handle.clone());
+    let state = grpc::Backend::Member(handle.clone());
     let access = front.access(&config, &state);
     peer_activity::answer_others(&handle, access.events.clone(), front.admission.clone());
-    let (health, grpc_metrics) = (front.health.clone(), front.grpc_metrics.clone());
+    let (health, streams, admission) = (front.health.clone(), front.streams.clone(), front.admission.clone());
     let service = health.service().clone();
     let drainer = drain::Drainer {
         handle: handle.clone(),
         service: service.clone(),
         window: config.drain.window,
-        metrics: grpc_metrics.clone(),
+        streams: streams.clone(),
     };
     drainer.begin();
-    health.running(&state, access.stamper.clone());
+    health.running(state.replica(), state.member().cloned(), config.freshness);
     let prober = slo::Prober::new(handle.clone(), levels.clone(), &config);
     let keeper = slo::Keeper {
         levels,
         sources: slo::Sources {
-            grpc: grpc_metrics.clone(),
-            http: front.http_metrics.clone(),
-            admission: front.admission.clone(),
+            tallies: [front.grpc_metrics.readers().clone(), front.http_metrics.readers().clone()],
+            overload_refusals: Box::new(move || admission.refused_by_node() + streams.refused_by_node()),
         },
         handle: handle.clone(),
         service: service.clone(),
@@ -213,7 +213,7 @@ pub async fn run(
         async move { Err(handle.failed().await) }
     };
     tasks.spawn(REPLICATION, Policy::Essential, unless_stopping::<Fatal>(stopping.clone(), failed));
-    front.let_in(&config, state, &access, (listeners.grpc, listeners.http), &console, &tasks)?;
+    front.start_listeners(&config, state, &access, (listeners.grpc, listeners.http), &console, &tasks)?;
     tasks.spawn("slo", Policy::Dispensable, keeper.run(stopping.clone()));
     tasks.spawn("prober", Policy::Dispensable, prober.run(canaries, stopping.clone()));
     tasks.spawn("vitals", Policy::Dispensable, host_status::keep(vitals, handle.clone(), stopping.clone()));
@@ -246,7 +246,7 @@ pub async fn run(
     systemd::stopping();
     service.stop(STREAMS_END);
     if may_write {
-        tokio::join!(handle.hand_over(), let_go(&grpc_metrics));
+        tokio::join!(handle.hand_over(), let_go(&front.streams));
     }
     tasks.stop(TASKS_END).await;
     if leaves {
@@ -274,11 +274,11 @@ fn is_unwelcome(fatal: &Fatal) -> bool {
 }
 
 /// Waits until no stream is open, for as long as they may take to end, and for a while in any case.
-async fn let_go(metrics: &grpc::Metrics) {
+async fn let_go(streams: &Streams) {
     /// Coarse enough to cost nothing.
     const LOOK_INTERVAL: Duration = Duration::from_millis(50);
     let began = Instant::now();
-    while began.elapsed() < LEAD || (metrics.open_streams() > 0 && began.elapsed() < STREAMS_END) {
+    while began.elapsed() < LEAD || (streams.open_streams() > 0 && began.elapsed() < STREAMS_END) {
         tokio::time::sleep(LOOK_INTERVAL).await;
     }
 }

@@ -10,17 +10,16 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use meridian_proto::admin::Certificate;
-use meridian_replication::{PeerTls, peer_name};
+use meridian_replication::PeerTls;
 use rustls::ServerConfig;
 use rustls::pki_types::UnixTime;
-
-use crate::config::{self, Config};
 
 mod files;
 mod material;
 mod metrics;
 mod reload;
-pub(crate) mod signing;
+pub mod settings;
+pub mod signing;
 #[cfg(test)]
 pub(crate) mod testing;
 #[cfg(test)]
@@ -31,6 +30,7 @@ pub use files::Wrong;
 use material::{Facts, Peers, Server};
 pub use metrics::Metrics;
 use reload::{Fingerprint, Part, Watched};
+use settings::Settings;
 
 /// The TLS configuration of one listener. All clones see a reload.
 #[derive(Clone)]
@@ -95,25 +95,21 @@ fn configs(server: &Server) -> Result<[ServerConfig; 3], rustls::Error> {
 }
 
 /// Reads the files that the configuration names.
-pub fn open(config: &Config) -> Result<Tls, Wrong> {
+pub fn open(config: &Settings) -> Result<Tls, Wrong> {
     let now = UnixTime::now();
-    let admin_is_far = !config.listen.admin.ip().is_loopback();
+    let admin_is_far = !config.admin_is_loopback;
     let mut tls = Tls { listeners: None, peers: None, admin_is_far, watched: Vec::new() };
     if let Some(files) = &config.tls {
         tls.open_listeners(files, now)?;
     }
     if let Some(files) = &config.peer_tls {
-        tls.open_peers(files, own_name(config), now)?;
+        tls.open_peers(files, config.own_name.clone(), now)?;
     }
     Ok(tls)
 }
 
-fn own_name(config: &Config) -> String {
-    peer_name(config.cluster_id.as_str(), config.node_id)
-}
-
 impl Tls {
-    fn open_listeners(&mut self, files: &config::Tls, now: UnixTime) -> Result<(), Wrong> {
+    fn open_listeners(&mut self, files: &settings::Tls, now: UnixTime) -> Result<(), Wrong> {
         // Fingerprint first, so that a file replaced during the read counts as changed.
         let seen = Fingerprint::of(&Server::files(files));
         let server = Server::read(files, now)?;
@@ -123,7 +119,7 @@ impl Tls {
         Ok(())
     }
 
-    fn open_peers(&mut self, files: &config::PeerTls, name: String, now: UnixTime) -> Result<(), Wrong> {
+    fn open_peers(&mut self, files: &settings::PeerTls, name: String, now: UnixTime) -> Result<(), Wrong> {
         let seen = Fingerprint::of(&Peers::files(files));
         let Peers { chain, key, authorities, facts: _ } = Peers::read(files, &name, now)?;
         let peers = PeerTls::new(chain, key, authorities);
@@ -153,9 +149,9 @@ impl Tls {
 }
 
 /// Checks the certificate files of a configuration, and returns errors and warnings.
-pub(crate) fn examine(config: &Config) -> (Vec<Wrong>, Vec<String>) {
+pub(crate) fn examine(config: &Settings) -> (Vec<Wrong>, Vec<String>) {
     let now = UnixTime::now();
-    let name = own_name(config);
+    let name = config.own_name.clone();
     let server = config.tls.as_ref().map(|files| Server::read(files, now).map(|server| server.facts));
     let peers = config.peer_tls.as_ref().map(|files| Peers::read(files, &name, now).map(|peers| peers.facts));
     let (mut wrong, mut warnings) = (Vec::new(), Vec::new());
@@ -169,10 +165,10 @@ pub(crate) fn examine(config: &Config) -> (Vec<Wrong>, Vec<String>) {
 }
 
 /// Returns the expiry of each readable certificate file.
-pub(crate) fn certificates(config: &Config) -> Vec<Certificate> {
+pub(crate) fn certificates(config: &Settings) -> Vec<Certificate> {
     let now = UnixTime::now();
     let server = config.tls.as_ref().and_then(|files| Server::read(files, now).ok());
-    let peers = config.peer_tls.as_ref().and_then(|files| Peers::read(files, &own_name(config), now).ok());
+    let peers = config.peer_tls.as_ref().and_then(|files| Peers::read(files, &config.own_name, now).ok());
     let facts = server.map(|server| server.facts).into_iter().chain(peers.map(|peers| peers.facts));
     let validities = facts.flat_map(|facts| facts.validities);
     validities.map(|(setting, validity)| metrics::certificate(setting, validity.until.as_secs())).collect()

@@ -12,7 +12,7 @@ use axum::http::{Request, Version};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use http_body_util::BodyExt as _;
-use meridian::grpc::{self, Metrics, Services, State};
+use meridian::grpc::{self, Backend, Metrics, Services};
 use meridian::listener::{Answers, Origin};
 use meridian_proto::config::config_service_server::{ConfigService, ConfigServiceServer};
 use meridian_proto::config::*;
@@ -97,7 +97,7 @@ async fn a_fetch_from_memory_waits_for_nothing_and_allocates_little() {
     let document = format!("\"{}\"", "x".repeat(100_000));
     node.publish(Format::Json, &document).await;
     let ours = grpc::service(Services {
-        state: State::Member(node.handle.clone()),
+        state: Backend::Member(node.handle.clone()),
         access: node.access.clone(),
         health: HealthReporter::new(),
         metrics: Metrics::register(&mut Registry::default()),

@@ -14,10 +14,8 @@ use meridian_client::bundle::{Bundle, PublicKey};
 use rcgen::{KeyPair, PKCS_ED25519};
 use serde_json::json;
 
-use crate::reads::freshness::millis;
+use crate::millis;
 use crate::tls::validity::about;
-
-pub use crate::tls::signing::Signing;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {

@@ -6,45 +6,11 @@ use rustls::pki_types::ServerName;
 
 use meridian_model::Name;
 
+use super::Config;
 use super::reader::{Reader, Table};
 use super::setting::Word;
-
-/// TLS on the listeners for SDKs and operators.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Tls {
-    /// The certificate for the node's public names, followed by its intermediates.
-    pub certificate_file: PathBuf,
-    pub key_file: PathBuf,
-    /// Applies to the gRPC and HTTP listeners. The admin listener never asks for a certificate.
-    pub clients: Clients,
-}
-
-/// Client certificate verification, with the path of the CA file.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Clients {
-    Unasked,
-    /// A client may omit its certificate, but an invalid one is refused.
-    Optional(PathBuf),
-    Required(PathBuf),
-}
-
-impl Clients {
-    pub fn authorities(&self) -> Option<&Path> {
-        match self {
-            Self::Unasked => None,
-            Self::Optional(path) | Self::Required(path) => Some(path),
-        }
-    }
-}
-
-/// Mutual TLS between nodes.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PeerTls {
-    /// The certificate for [`meridian_replication::peer_name`], followed by its intermediates.
-    pub certificate_file: PathBuf,
-    pub key_file: PathBuf,
-    pub ca_file: PathBuf,
-}
+use crate::tls::settings::Settings;
+pub use crate::tls::settings::{Clients, PeerTls, Tls};
 
 /// The value of `tls.client_certificates`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, clap::ValueEnum)]
@@ -116,5 +82,16 @@ pub(super) fn check_cluster_id(reader: &mut Reader, cluster_id: &Name) {
             "cannot be part of a DNS name, which certificates of [peer_tls] need: use letters, digits and single dots, \
              and dashes within, up to 63 characters between two dots",
         );
+    }
+}
+
+impl From<&Config> for Settings {
+    fn from(config: &Config) -> Self {
+        Self {
+            tls: config.tls.clone(),
+            peer_tls: config.peer_tls.clone(),
+            own_name: meridian_replication::peer_name(config.cluster_id.as_str(), config.node_id),
+            admin_is_loopback: config.listen.admin.ip().is_loopback(),
+        }
     }
 }

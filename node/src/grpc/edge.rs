@@ -18,12 +18,12 @@ use tokio::time::{Instant, sleep_until};
 use tonic::{Extensions, Request, Response, Status};
 
 use super::access::{Access, Call};
-use super::{State, lookup, status};
+use super::{Backend, lookup, status};
 use crate::auth::{self, Operator, Reason};
 use crate::lifecycle::serving_state::Departure;
+use crate::millis;
 use crate::observability::telemetry;
 use crate::reads::access::Ended;
-use crate::reads::freshness::millis;
 use crate::reads::streams::Open;
 
 /// For the leader to confirm that it leads. Edges ask with the patience of their readers, which is no longer.
@@ -32,7 +32,7 @@ const CONFIRMATION: Duration = Duration::from_millis(1_500);
 /// Serves edges.
 pub(super) struct Relays {
     pub(super) access: Arc<Access>,
-    pub(super) state: State,
+    pub(super) state: Backend,
 }
 
 #[tonic::async_trait]

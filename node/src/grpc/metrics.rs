@@ -3,17 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue};
+use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
 use tonic::Code;
 
 use super::methods::Method;
 use crate::admission::Class;
-use crate::observability::metrics::show;
 use crate::observability::slo::{self, Asker, Tally};
 
 /// Counters of one listener. Cheap to clone.
@@ -25,12 +23,6 @@ pub struct Metrics {
     seconds: Family<Answer, Histogram>,
     /// Bytes of answers.
     sent: Counter,
-    /// From a publish until it was sent on a stream that was open then.
-    pub(crate) pushed: Histogram,
-    /// Config streams that are open now.
-    pub(crate) streams: Gauge,
-    /// Config streams that were refused because too many were open.
-    pub(crate) streams_refused: Family<Bound, Counter>,
     /// How readers fared.
     readers: Tally,
     /// Whether anything is counted that happens with each request.
@@ -50,30 +42,7 @@ struct Answer {
     outcome: &'static str,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-pub(crate) struct Bound {
-    pub(crate) bound: StreamBound,
-}
-
-/// Which bound on open streams was reached.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelValue)]
-pub(crate) enum StreamBound {
-    Node,
-    Credential,
-    /// Of those that need no credential.
-    Strangers,
-}
-
-impl StreamBound {
-    const ALL: [Self; 3] = [Self::Node, Self::Credential, Self::Strangers];
-}
-
 impl Metrics {
-    /// Config streams that are open now.
-    pub fn open_streams(&self) -> u64 {
-        self.streams.get().try_into().unwrap_or(0)
-    }
-
     /// How readers fared.
     pub(crate) fn readers(&self) -> &Tally {
         &self.readers
@@ -85,7 +54,7 @@ impl Metrics {
     }
 
     /// The answer to a call begins.
-    pub(crate) fn answered(&self, class: Class, method: &Method, asker: &Asker, code: Code, took: Duration) {
+    pub(super) fn answered(&self, class: Class, method: &Method, asker: &Asker, code: Code, took: Duration) {
         if !self.counts_requests {
             return;
         }
@@ -106,14 +75,14 @@ impl Metrics {
     }
 
     /// A part of an answer is on its way.
-    pub(crate) fn sent(&self, bytes: usize) {
+    pub(super) fn sent(&self, bytes: usize) {
         if self.counts_requests {
             self.sent.inc_by(bytes as u64);
         }
     }
 
     /// A call is over.
-    pub(crate) fn ended(&self, method: &Method, code: Code) {
+    pub(super) fn ended(&self, method: &Method, code: Code) {
         if !self.counts_requests {
             return;
         }
@@ -127,30 +96,18 @@ impl Metrics {
         };
     }
 
-    /// Config streams that were refused because the node had enough of them.
-    pub(crate) fn streams_without_room(&self) -> u64 {
-        let refused = self.streams_refused.get(&Bound { bound: StreamBound::Node });
-        refused.map_or(0, |refused| refused.get())
-    }
-
     /// Makes the counters and shows them in `registry`.
     pub fn register(registry: &mut Registry) -> Self {
         /// From an answer out of memory to a change that waits for an election.
         const BUCKETS: [f64; 12] =
             [0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.5, 2.0, 10.0];
-        /// From the same rack to a node that was away.
-        const PUSHED: [f64; 11] = [0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 60.0];
         let metrics = Self {
             calls: Family::default(),
             seconds: Family::new_with_constructor(|| Histogram::new(BUCKETS)),
             sent: Counter::default(),
-            pushed: Histogram::new(PUSHED),
-            streams: Gauge::default(),
-            streams_refused: Family::default(),
             readers: Tally::default(),
             counts_requests: true,
         };
-        show(&metrics.streams_refused, StreamBound::ALL.map(|bound| Bound { bound }));
         let registry = registry.sub_registry_with_prefix("meridian_grpc");
         registry.register("calls", "Finished calls by method and status code", metrics.calls.clone());
         registry.register_with_unit(
@@ -160,24 +117,12 @@ impl Metrics {
             metrics.seconds.clone(),
         );
         registry.register_with_unit("sent", "Bytes of answers", Unit::Bytes, metrics.sent.clone());
-        registry.register_with_unit(
-            "push",
-            "From a publish until it was sent on a stream that was open then",
-            Unit::Seconds,
-            metrics.pushed.clone(),
-        );
-        registry.register("streams", "Open config streams", metrics.streams.clone());
-        registry.register(
-            "streams_refused",
-            "Config streams refused because too many are open, by bound",
-            metrics.streams_refused.clone(),
-        );
         metrics
     }
 }
 
 /// As gRPC spells it.
-pub(crate) fn code_name(code: Code) -> &'static str {
+pub(super) fn code_name(code: Code) -> &'static str {
     match code {
         Code::Ok => "OK",
         Code::Cancelled => "CANCELLED",

@@ -10,8 +10,7 @@ use meridian_ratelimit::{Limit, grpc};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::Status;
 
-use super::metrics::{Bound, Metrics, StreamBound};
-use crate::admission::Admission;
+use crate::reads::streams::{StreamBound, Streams};
 
 /// Open at once, on the whole node. Some kilobytes each.
 const MOST: usize = 8_192;
@@ -25,13 +24,12 @@ const CHECK: &str = "/grpc.health.v1.Health/Check";
 /// The places for them.
 pub(super) struct Strangers {
     places: Arc<Semaphore>,
-    admission: Admission,
-    metrics: Metrics,
+    streams: Arc<Streams>,
 }
 
 impl Strangers {
-    pub(super) fn new(admission: Admission, metrics: Metrics) -> Self {
-        Self { places: Arc::new(Semaphore::new(MOST)), admission, metrics }
+    pub(super) fn new(streams: Arc<Streams>) -> Self {
+        Self { places: Arc::new(Semaphore::new(MOST)), streams }
     }
 
     /// The place that a call to this path needs, if it needs one. It is given back when dropped.
@@ -40,10 +38,9 @@ impl Strangers {
             return Ok(None);
         }
         self.places.clone().try_acquire_owned().map(Some).map_err(|_| {
-            self.metrics.streams_refused.get_or_create(&Bound { bound: StreamBound::Strangers }).inc();
-            let why =
+                        let why =
                 "too many health and reflection streams are open on this node: call Check, or ask another one";
-            grpc::exhausted(why, self.admission.no_place(Limit::Streams).retry_after)
+            grpc::exhausted(why, self.streams.refuse(StreamBound::Strangers, Limit::Streams).retry_after)
         })
     }
 }
@@ -55,13 +52,14 @@ mod tests {
     use tonic::Code;
 
     use super::*;
+    use crate::admission::Admission;
     use crate::config::Limits;
 
     #[test]
     fn strangers_hold_few_calls_open_and_places_come_back() {
         const REFLECT: &str = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
-        let metrics = Metrics::register(&mut Registry::default());
-        let strangers = Strangers::new(Admission::new(&Limits::default()), metrics);
+        let streams = Streams::register(Admission::new(&Limits::default()), &mut Registry::default());
+        let strangers = Strangers::new(streams);
         let watch = || strangers.place("/grpc.health.v1.Health/Watch");
         let mut held: Vec<_> = (0..MOST).map(|_| watch().unwrap().unwrap()).collect();
         assert_eq!(watch().unwrap_err().code(), Code::ResourceExhausted);

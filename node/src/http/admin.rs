@@ -22,6 +22,7 @@ use crate::lifecycle::health::{Health, Unfit};
 use crate::listener;
 use crate::observability::metrics::{Format, Metrics};
 use crate::observability::slo;
+use crate::reads::freshness::Stamper;
 
 /// Connections that there is room for: probes, scrapers and a few people. It has its own, so that SDKs take none.
 pub const CONNECTIONS: usize = 64;
@@ -112,17 +113,17 @@ fn verdict(verdict: Result<(), Unfit>) -> impl IntoResponse {
 
 /// How fresh the node is, by its own stopwatch. One that is still reading its disk is not.
 fn freshness(health: &Health) -> impl IntoResponse + use<> {
-    let Some(stamper) = health.stamper() else {
+    let Some((replica, bounds)) = health.freshness() else {
         let starting = json!({ "fresh": false, "degraded": Unfit::Starting.to_string() });
         return (StatusCode::SERVICE_UNAVAILABLE, Json(starting));
     };
-    let stamp = stamper.look().1;
+    let stamp = Stamper::new(replica, bounds).look().1;
     let freshness = stamp.freshness();
-    let fresh = stamp.within_bound();
+    let fresh = stamp.staleness.is_some_and(|staleness| staleness <= bounds.bound);
     let shown = json!({
         "fresh": fresh,
         "staleness_ms": freshness.staleness_ms,
-        "bound_ms": stamp.bound().as_millis(),
+        "bound_ms": bounds.bound.as_millis(),
         "fresh_as_of_ms": freshness.fresh_as_of_ms,
         "revision": freshness.revision,
         "leader": health.handle().and_then(|handle| handle.status().leader),

@@ -22,11 +22,11 @@ use tower::ServiceExt as _;
 
 use super::refusal::Refusal;
 use crate::admission::Carried;
-use crate::commands::bundle::Signing;
 use crate::grpc::wire;
 use crate::listener::Origin;
 use crate::reads::access::Access;
 use crate::tls::Wrong;
+use crate::tls::signing::Signing;
 
 /// What bundles are made from.
 #[derive(Clone)]

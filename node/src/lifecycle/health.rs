@@ -19,9 +19,8 @@ use tokio_util::sync::CancellationToken;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
-use crate::grpc::State;
-use crate::lifecycle::serving_state::{Away, Service};
-use crate::reads::freshness::Stamper;
+use crate::config::Freshness;
+use crate::lifecycle::serving_state::{Away, ServingState};
 
 /// How old the report over gRPC may be.
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
@@ -33,7 +32,7 @@ pub struct Health(Arc<Milestones>);
 #[derive(Debug, Default)]
 struct Milestones {
     running: OnceLock<Running>,
-    service: Service,
+    service: ServingState,
     failed: OnceLock<String>,
 }
 
@@ -41,7 +40,7 @@ struct Milestones {
 struct Running {
     replica: Arc<dyn Replica>,
     member: Option<Handle>,
-    stamper: Stamper,
+    freshness: Freshness,
 }
 
 /// Why a node does not live, or may not be sent work.
@@ -63,12 +62,8 @@ pub enum Unfit {
 
 impl Health {
     /// There is a state to serve.
-    pub fn running(&self, state: &State, stamper: Stamper) {
-        self.0.running.get_or_init(|| Running {
-            replica: state.replica(),
-            member: state.member().cloned(),
-            stamper,
-        });
+    pub fn running(&self, replica: Arc<dyn Replica>, member: Option<Handle>, freshness: Freshness) {
+        self.0.running.get_or_init(|| Running { replica, member, freshness });
     }
 
     /// The node cannot go on.
@@ -77,7 +72,7 @@ impl Health {
     }
 
     /// Whether this node is in service.
-    pub fn service(&self) -> &Service {
+    pub fn service(&self) -> &ServingState {
         &self.0.service
     }
 
@@ -91,9 +86,9 @@ impl Health {
         self.0.running.get().map(|running| &*running.replica)
     }
 
-    /// Stamps answers, once there is a state.
-    pub fn stamper(&self) -> Option<&Stamper> {
-        self.0.running.get().map(|running| &running.stamper)
+    /// The state and the bounds on its staleness. `None` during startup.
+    pub fn freshness(&self) -> Option<(Arc<dyn Replica>, Freshness)> {
+        self.0.running.get().map(|running| (running.replica.clone(), running.freshness))
     }
 
     /// Whether the process should be left alone. A node that is starting, catching up or stopping should.
@@ -113,7 +108,9 @@ impl Health {
 
     /// Whether this node is known to be no staler than the bound.
     pub fn fresh(&self) -> bool {
-        self.stamper().is_some_and(|stamper| stamper.look().1.within_bound())
+        self.freshness().is_some_and(|(replica, freshness)| {
+            replica.staleness().is_some_and(|staleness| staleness <= freshness.bound)
+        })
     }
 
     fn verdict(&self, in_service: Result<(), Away>) -> Result<(), Unfit> {

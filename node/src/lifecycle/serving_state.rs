@@ -22,7 +22,7 @@ use tokio::time::Instant;
 
 /// Whether this node is in service. Cheap to clone; all clones are one.
 #[derive(Clone, Debug)]
-pub struct Service(Arc<watch::Sender<Phase>>);
+pub struct ServingState(Arc<watch::Sender<Phase>>);
 
 /// How far along.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,13 +57,13 @@ pub enum Away {
     Stopping,
 }
 
-impl Default for Service {
+impl Default for ServingState {
     fn default() -> Self {
         Self(Arc::new(watch::Sender::new(Phase::Serving)))
     }
 }
 
-impl Service {
+impl ServingState {
     /// How far along it is.
     pub fn phase(&self) -> Phase {
         *self.0.borrow()
@@ -183,7 +183,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn streams_end_spread_over_the_window() {
-        let service = Service::default();
+        let service = ServingState::default();
         let mut streams: Vec<Departure> = (0..1_000).map(|_| service.departure()).collect();
         assert!(streams[0].due().now_or_never().is_none());
         let began = Instant::now();
@@ -204,7 +204,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_stream_that_is_left_alone_again_goes_on() {
-        let service = Service::default();
+        let service = ServingState::default();
         let mut stream = service.departure();
         service.drain(WINDOW);
         stream.due().now_or_never();
@@ -217,7 +217,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_node_that_stops_does_not_come_back() {
-        let service = Service::default();
+        let service = ServingState::default();
         let check = |expected: Result<(), Away>, reads: Result<(), Away>| {
             assert_eq!((service.ready(), service.answers_reads()), (expected, reads));
         };

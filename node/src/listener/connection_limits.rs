@@ -27,7 +27,7 @@ const RESERVED_DESCRIPTORS: u64 = 1_024;
 
 /// The places of all listeners that share them. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Places {
+pub struct ConnectionLimits {
     shared: Arc<Shared>,
 }
 
@@ -69,7 +69,7 @@ pub(super) struct Turn<'a> {
     _of_all: SemaphorePermit<'a>,
 }
 
-impl Places {
+impl ConnectionLimits {
     /// So many connections, and so many of them from one address. At least 1 each.
     pub fn new(all: usize, per_peer: usize) -> Self {
         let all = all.clamp(1, Semaphore::MAX_PERMITS);
@@ -84,7 +84,7 @@ impl Places {
         Self { shared: Arc::new(shared) }
     }
 
-    /// As [`Places::new`], but never so many that the process, which may open so many files, could not open those that
+    /// As [`ConnectionLimits::new`], but never so many that the process, which may open so many files, could not open those that
     /// it needs for anything else.
     pub fn within(descriptors: Option<u64>, all: usize, per_peer: usize) -> Self {
         let Some(descriptors) = descriptors else { return Self::new(all, per_peer) };
@@ -181,7 +181,7 @@ mod tests {
 
     #[test]
     fn an_address_has_its_share_and_gets_it_back() {
-        let places = Places::new(10, 2);
+        let places = ConnectionLimits::new(10, 2);
         let (one, other) = (address("192.0.2.1"), address("192.0.2.2"));
         let first = places.share_of(one).unwrap().try_place().unwrap();
         let second = places.share_of(one).unwrap().try_place().unwrap();
@@ -197,7 +197,7 @@ mod tests {
 
     #[test]
     fn two_addresses_do_not_keep_everybody_else_out() {
-        let places = Places::new(640, 320);
+        let places = ConnectionLimits::new(640, 320);
         let place = |from| places.share_of(address(from)).and_then(|share| share.try_place().ok());
         let all_that_it_gets = |from| std::iter::from_fn(|| place(from)).collect::<Vec<_>>();
         let first = all_that_it_gets("192.0.2.1");
@@ -212,7 +212,7 @@ mod tests {
 
     #[tokio::test]
     async fn when_all_places_are_taken_the_next_one_waits() {
-        let places = Places::new(1, 2);
+        let places = ConnectionLimits::new(1, 2);
         let place = places.share_of(address("192.0.2.1")).unwrap().try_place().unwrap();
         let share = places.share_of(address("192.0.2.2")).unwrap().try_place().unwrap_err();
         let mut waiting = Box::pin(share.place());
@@ -224,7 +224,7 @@ mod tests {
 
     #[test]
     fn an_address_that_finishes_no_handshake_holds_up_nobody_else() {
-        let places = Places::new(1_000, 1_000);
+        let places = ConnectionLimits::new(1_000, 1_000);
         let place = |text| places.share_of(address(text)).unwrap().try_place().unwrap();
         let hostile: Vec<Place> = (0..=HANDSHAKES_PER_PEER).map(|_| place("192.0.2.1")).collect();
         let turns: Vec<_> = hostile.iter().map(|place| place.handshake().now_or_never()).collect();
@@ -241,7 +241,7 @@ mod tests {
             (Some(1_024), 20_000, 512),
             (Some(2), 20_000, 1),
         ] {
-            let places = Places::within(descriptors, asked, 1);
+            let places = ConnectionLimits::within(descriptors, asked, 1);
             assert_eq!((places.count(), places.taken()), (left, 0), "{descriptors:?}");
         }
     }

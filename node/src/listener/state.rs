@@ -13,7 +13,7 @@ use super::metrics::{Counts, Reason};
 use super::streams::Stream;
 use super::wire::Wire;
 use super::{Options, Origin};
-use crate::lifecycle::serving_state::Service;
+use crate::lifecycle::serving_state::ServingState;
 
 /// Clients that send one request after the other may lose one if the connection is closed in between (hyper's does not send it
 /// again). So it is closed when nothing came for so long, and after so many pauses in any case.
@@ -27,7 +27,7 @@ pub(super) struct State {
     pub(super) floor: MinThroughput,
     pub(super) header_timeout: Duration,
     pub(super) counts: Counts,
-    service: Service,
+    service: ServingState,
     old_at: Instant,
     requests: AtomicU64,
     /// The client shall send its next request on another connection.

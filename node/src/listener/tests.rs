@@ -33,12 +33,12 @@ pub(super) fn options() -> Options {
     Options {
         protocol: crate::http::PROTOCOL,
         door: Door::default(),
-        places: Places::new(8, 8),
+        places: ConnectionLimits::new(8, 8),
         tls: None,
         handshake_timeout: Duration::from_secs(10),
         header_timeout: HEADER_TIMEOUT,
         floor: MinThroughput { bytes_per_s: 16 << 10, grace: Duration::from_secs(20) },
-        service: Service::default(),
+        service: ServingState::default(),
         age: Duration::from_secs(3_600),
         counts: Metrics::default().of("test"),
     }
@@ -114,7 +114,7 @@ async fn garbage_ends_its_own_connection_only() {
 
 #[tokio::test]
 async fn a_panic_ends_its_own_connection_only() {
-    let served = start(|options| options.places = Places::new(1, 1)).await;
+    let served = start(|options| options.places = ConnectionLimits::new(1, 1)).await;
     assert_eq!(served.exchange(b"GET /panic HTTP/1.1\r\nhost: a\r\n\r\n").await, b"");
     assert!(served.is_serving().await);
 }
@@ -210,7 +210,7 @@ async fn an_answer_is_the_last_one_where_clients_should_go_elsewhere() {
 async fn a_silent_client_gives_its_place_back() {
     for http1 in [true, false] {
         let served = start(|options| {
-            options.places = Places::new(1, 1);
+            options.places = ConnectionLimits::new(1, 1);
             options.protocol.http1 = http1;
         })
         .await;
@@ -246,7 +246,7 @@ async fn the_denied_are_not_heard() {
 
 #[tokio::test]
 async fn an_address_past_its_share_is_closed_and_others_are_served() {
-    let served = start(|options| options.places = Places::new(8, 2)).await;
+    let served = start(|options| options.places = ConnectionLimits::new(8, 2)).await;
     let held = [
         TcpStream::connect(served.address).await.unwrap(),
         TcpStream::connect(served.address).await.unwrap(),
@@ -265,7 +265,7 @@ async fn an_address_past_its_share_is_closed_and_others_are_served() {
 
 #[tokio::test]
 async fn listeners_share_places_and_whoever_has_none_waits() {
-    let places = Places::new(1, 1);
+    let places = ConnectionLimits::new(1, 1);
     let one = start(|options| options.places = places.clone()).await;
     let other = start(|options| options.places = places.clone()).await;
     let held = TcpStream::connect(one.address).await.unwrap();

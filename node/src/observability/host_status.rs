@@ -18,7 +18,7 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
-use crate::listener::Places;
+use crate::listener::ConnectionLimits;
 use crate::observability::metrics::process::Process;
 use crate::tls;
 
@@ -31,14 +31,14 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) struct Source {
     data_dir: PathBuf,
     /// Of the public listeners.
-    places: Places,
+    places: ConnectionLimits,
     certificates: tls::Metrics,
     /// What does not change while it runs.
     lasting: Vitals,
 }
 
 impl Source {
-    pub(crate) fn new(config: &Config, places: Places, certificates: tls::Metrics) -> Self {
+    pub(crate) fn new(config: &Config, places: ConnectionLimits, certificates: tls::Metrics) -> Self {
         Self { data_dir: config.data_dir.clone(), places, certificates, lasting: lasting(config) }
     }
 
@@ -82,11 +82,11 @@ pub(crate) fn before_start(config: &Config) -> Vitals {
     // What a node raises its own limit to.
     let descriptors = getrlimit(Resource::Nofile).maximum;
     let limits = &config.limits;
-    let places = Places::within(descriptors, limits.connections, limits.connections_per_peer);
+    let places = ConnectionLimits::within(descriptors, limits.connections, limits.connections_per_peer);
     Vitals {
         descriptors_max: descriptors,
         connections_max: places.count() as u64,
-        certificates: tls::certificates(config),
+        certificates: tls::certificates(&config.into()),
         ..with_disk(lasting(config), &config.data_dir)
     }
 }

@@ -456,6 +456,7 @@ mod tests {
     fn every_name_is_used_once() {
         let mut registry = Registry::default();
         grpc::Metrics::register(&mut registry);
+        crate::reads::streams::Streams::register(Admission::new(&Limits::default()), &mut registry);
         http::config::Metrics::register(&mut registry);
         consistency::Metrics::register(&mut registry);
         events::Metrics::register(&mut registry);

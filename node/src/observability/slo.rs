@@ -21,10 +21,8 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
-use crate::admission::Admission;
 use crate::config::{Objectives, Slo};
-use crate::lifecycle::serving_state::Service;
-use crate::{grpc, http};
+use crate::lifecycle::serving_state::ServingState;
 
 mod book;
 mod canary;
@@ -85,20 +83,10 @@ impl Levels {
 
 /// Everybody who answers readers, or turns them away.
 pub(crate) struct Sources {
-    pub(crate) grpc: grpc::Metrics,
-    pub(crate) http: http::config::Metrics,
-    pub(crate) admission: Admission,
-}
-
-impl Sources {
-    fn tallies(&self) -> [&Tally; 2] {
-        [self.grpc.readers(), self.http.readers()]
-    }
-
-    /// Since the process started.
-    fn without_room(&self) -> u64 {
-        self.admission.refused_by_node() + self.grpc.streams_without_room()
-    }
+    /// Of the gRPC and the HTTP listener.
+    pub(crate) tallies: [Tally; 2],
+    /// Reads that the node refused because of its load, since the process started.
+    pub(crate) overload_refusals: Box<dyn Fn() -> u64 + Send + Sync>,
 }
 
 /// Keeps the book, and tells the others what is in it.
@@ -106,7 +94,7 @@ pub(crate) struct Keeper {
     pub(crate) levels: Levels,
     pub(crate) sources: Sources,
     pub(crate) handle: Handle,
-    pub(crate) service: Service,
+    pub(crate) service: ServingState,
     /// A node that may have missed something for longer is stale.
     pub(crate) stale_after: Duration,
 }
@@ -126,7 +114,7 @@ impl Keeper {
     /// Until cancelled.
     pub(crate) async fn run(self, stopping: CancellationToken) -> Result<(), Infallible> {
         let objectives = *self.levels.book().objectives();
-        self.sources.tallies().iter().for_each(|tally| tally.promise(objectives.latency));
+        self.sources.tallies.iter().for_each(|tally| tally.promise(objectives.latency));
         let (began, mut before) = (Instant::now(), Before::default());
         let mut ticks = tokio::time::interval(LOOK_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -146,10 +134,10 @@ impl Keeper {
         if before.tick.0 != status.tally_index {
             before.tick = (status.tally_index, age);
         }
-        let without_room = self.sources.without_room();
+        let without_room = (self.sources.overload_refusals)();
         let refused = without_room.saturating_sub(std::mem::replace(&mut before.without_room, without_room));
         // Taken also when it does not count, so that it does not count later.
-        let taken = self.sources.tallies().map(Tally::take);
+        let taken = self.sources.tallies.each_ref().map(Tally::take);
         let arrivals = self.handle.catalog().take_arrivals();
         let judged = before.propagation.look(arrivals, self.handle.leader_clock());
         if judged.jumped {

@@ -12,12 +12,12 @@ use meridian_replication::reads::catalog::View;
 use crate::admission::Admission;
 use crate::auth::{Auth, Holder, Reason};
 use crate::events::Events;
-use crate::grpc::Streams;
 use crate::lifecycle::health::Health;
 use crate::lifecycle::serving_state::Away;
 use crate::observability::telemetry::Requests;
 use crate::reads::consistency::{Demand, Prover, Unproved};
 use crate::reads::freshness::{Stamp, Stamper};
+use crate::reads::streams::Streams;
 use crate::render::cache::Renderings;
 
 /// Decides who reads what on this node, and whether it can be shown as they demand. All listeners share one.

@@ -14,6 +14,7 @@ use meridian_replication::reads::catalog::View;
 use meridian_replication::{Replica, utc};
 
 use crate::config::Freshness;
+use crate::millis;
 
 const VERSION: HeaderName = HeaderName::from_static("meridian-version");
 const DIGEST: HeaderName = HeaderName::from_static("meridian-digest");
@@ -67,16 +68,6 @@ impl Stamp {
     /// Why newer versions may be missing, for people. Plain ASCII.
     pub fn degraded(&self) -> Option<String> {
         degraded(self.staleness, self.own.freshness.degraded_after, self.fresh_as_of_ms)
-    }
-
-    /// Whether the node may be recommended: it is known to be no staler than the bound.
-    pub fn within_bound(&self) -> bool {
-        self.staleness.is_some_and(|staleness| staleness <= self.own.freshness.bound)
-    }
-
-    /// See [`Stamp::within_bound`].
-    pub fn bound(&self) -> Duration {
-        self.own.freshness.bound
     }
 
     /// In a message.
@@ -133,10 +124,6 @@ fn degraded(staleness: Option<Duration>, after: Duration, fresh_as_of_ms: u64) -
         )),
         Some(_) => None,
     }
-}
-
-pub(crate) fn millis(duration: Duration) -> u64 {
-    duration.as_millis().try_into().unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

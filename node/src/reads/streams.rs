@@ -6,17 +6,39 @@ use std::time::Duration;
 
 use meridian_ratelimit::{Limit, LimitError};
 use parking_lot::Mutex;
+use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue};
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::metrics::histogram::Histogram;
+use prometheus_client::registry::{Registry, Unit};
 
 use crate::admission::Admission;
 use crate::auth::Holder;
-use crate::grpc::metrics::{Bound, Metrics, StreamBound};
+use crate::observability::metrics::show;
 
 /// Counts the open streams. Checking and counting are one step, so no burst of opens gets past a bound.
 #[derive(Debug)]
 pub struct Streams {
     counts: Mutex<Counts>,
     admission: Admission,
-    metrics: Metrics,
+    open: Gauge,
+    refused: Family<Labels, Counter>,
+    push_seconds: Histogram,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct Labels {
+    bound: StreamBound,
+}
+
+/// The limit that refused a stream. The variant names are metric labels.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelValue)]
+pub(crate) enum StreamBound {
+    Node,
+    Credential,
+    /// Streams without a credential.
+    Strangers,
 }
 
 /// Holders without a stream have no entry, so the map is no larger than the number of streams.
@@ -27,9 +49,28 @@ struct Counts {
 }
 
 impl Streams {
-    /// None is open yet.
-    pub fn new(admission: Admission, metrics: Metrics) -> Arc<Self> {
-        Arc::new(Self { counts: Mutex::default(), admission, metrics })
+    pub fn register(admission: Admission, registry: &mut Registry) -> Arc<Self> {
+        /// From the same rack to a node that was disconnected.
+        const BUCKETS: [f64; 11] = [0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 60.0];
+        let (open, refused, push_seconds) = (Gauge::default(), Family::default(), Histogram::new(BUCKETS));
+        let bounds = [StreamBound::Node, StreamBound::Credential, StreamBound::Strangers];
+        show(&refused, bounds.map(|bound| Labels { bound }));
+        let registry = registry.sub_registry_with_prefix("meridian_grpc");
+        let help = "Time from a publish to its push on an open stream";
+        registry.register_with_unit("push", help, Unit::Seconds, push_seconds.clone());
+        registry.register("streams", "Open config streams", open.clone());
+        let help = "Config streams refused because too many are open, by bound";
+        registry.register("streams_refused", help, refused.clone());
+        Arc::new(Self { counts: Mutex::default(), admission, open, refused, push_seconds })
+    }
+
+    pub fn open_streams(&self) -> u64 {
+        self.counts.lock().open as u64
+    }
+
+    /// Streams that were refused because the node had reached its limit.
+    pub(crate) fn refused_by_node(&self) -> u64 {
+        self.refused.get_or_create(&Labels { bound: StreamBound::Node }).get()
     }
 
     /// Counts one more stream for as long as the answer lives.
@@ -38,19 +79,19 @@ impl Streams {
         let mut counts = self.counts.lock();
         let held = counts.by_holder.get(&holder).copied().unwrap_or(0);
         if counts.open >= most.on_node {
-            return Err(self.refused(StreamBound::Node, Limit::Streams));
+            return Err(self.refuse(StreamBound::Node, Limit::Streams));
         }
         if held >= most.with_credential {
-            return Err(self.refused(StreamBound::Credential, Limit::KeyStreams));
+            return Err(self.refuse(StreamBound::Credential, Limit::KeyStreams));
         }
         counts.open += 1;
         counts.by_holder.insert(holder, held + 1);
-        self.metrics.streams.inc();
+        self.open.inc();
         Ok(Open { streams: self.clone(), holder })
     }
 
-    fn refused(&self, bound: StreamBound, limit: Limit) -> LimitError {
-        self.metrics.streams_refused.get_or_create(&Bound { bound }).inc();
+    pub(crate) fn refuse(&self, bound: StreamBound, limit: Limit) -> LimitError {
+        self.refused.get_or_create(&Labels { bound }).inc();
         self.admission.no_place(limit)
     }
 }
@@ -65,7 +106,7 @@ pub(crate) struct Open {
 impl Open {
     /// A release was sent on it, so long after it was published.
     pub(crate) fn pushed(&self, after: Duration) {
-        self.streams.metrics.pushed.observe(after.as_secs_f64());
+        self.streams.push_seconds.observe(after.as_secs_f64());
     }
 }
 
@@ -79,7 +120,7 @@ impl Drop for Open {
                 counts.by_holder.remove(&self.holder);
             }
         }
-        self.streams.metrics.streams.dec();
+        self.streams.open.dec();
     }
 }
 
@@ -87,14 +128,13 @@ impl Drop for Open {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use meridian_model::KeyHash;
-    use prometheus_client::registry::Registry;
 
     use super::*;
     use crate::config::Limits;
 
     fn streams(per_node: usize, per_credential: usize) -> Arc<Streams> {
         let limits = Limits { streams: per_node, streams_per_key: per_credential, ..Limits::default() };
-        Streams::new(Admission::new(&limits), Metrics::register(&mut Registry::default()))
+        Streams::register(Admission::new(&limits), &mut Registry::default())
     }
 
     fn holder(secret: &str) -> Holder {
@@ -115,13 +155,13 @@ mod tests {
         assert_eq!(refused(&streams, "a"), Limit::KeyStreams);
         let third = streams.open(holder("b")).unwrap();
         assert_eq!(refused(&streams, "c"), Limit::Streams);
-        assert_eq!(streams.metrics.streams.get(), 3);
+        assert_eq!(streams.open.get(), 3);
         drop(first);
         let fourth = streams.open(holder("a")).unwrap();
         drop((second, third, fourth));
         let counts = streams.counts.lock();
         assert_eq!((counts.open, counts.by_holder.len()), (0, 0));
-        assert_eq!(streams.metrics.streams.get(), 0);
+        assert_eq!(streams.open.get(), 0);
     }
 
     #[test]

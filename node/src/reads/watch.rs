@@ -21,11 +21,11 @@ use meridian_replication::reads::catalog::{Subscription, View};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::admission::Held;
-use crate::grpc::Open;
 use crate::lifecycle::serving_state::{Away, Departure};
 use crate::reads::access::{Access, Ended, Reader};
 use crate::reads::consistency::Demand;
 use crate::reads::freshness::Stamp;
+use crate::reads::streams::Open;
 
 mod position;
 

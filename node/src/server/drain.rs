@@ -5,14 +5,15 @@
 //! window, single reads at its end. The others are told how far this node is.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_replication::{Handle, ServiceState};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::grpc;
-use crate::lifecycle::serving_state::{Phase, Service};
+use crate::lifecycle::serving_state::{Phase, ServingState};
+use crate::reads::streams::Streams;
 
 /// How soon a drain begins once it is applied here, and how old what others are told may be.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
@@ -23,9 +24,9 @@ const STUCK: Duration = Duration::from_secs(5);
 /// Watches over one node.
 pub(super) struct Drainer {
     pub(super) handle: Handle,
-    pub(super) service: Service,
+    pub(super) service: ServingState,
     pub(super) window: Duration,
-    pub(super) metrics: grpc::Metrics,
+    pub(super) streams: Arc<Streams>,
 }
 
 impl Drainer {
@@ -57,7 +58,7 @@ impl Drainer {
                 self.service.drain(self.window);
             }
             (Phase::Draining { until }, true) if self.let_go(until) => {
-                tracing::info!(streams = self.metrics.open_streams(), "drained: this node serves nobody");
+                tracing::info!(streams = self.streams.open_streams(), "drained: this node serves nobody");
                 self.service.drained();
             }
             (Phase::Draining { .. } | Phase::Drained, false) => {
@@ -73,7 +74,7 @@ impl Drainer {
     /// The window is over, and so are the streams.
     fn let_go(&self, until: Instant) -> bool {
         let now = Instant::now();
-        now >= until && (self.metrics.open_streams() == 0 || now >= until + STUCK)
+        now >= until && (self.streams.open_streams() == 0 || now >= until + STUCK)
     }
 
     fn tell(&self) {
@@ -83,7 +84,7 @@ impl Drainer {
             Phase::Drained if !self.leads() => ServiceState::Drained,
             Phase::Drained | Phase::Draining { .. } | Phase::Stopping { .. } => ServiceState::Draining,
         };
-        self.handle.report_service(state, self.metrics.open_streams());
+        self.handle.report_service(state, self.streams.open_streams());
     }
 
     fn is_drained(&self) -> bool {

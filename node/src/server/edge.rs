@@ -11,7 +11,7 @@ use meridian_client::Client;
 use meridian_replication::platform;
 use tokio_util::sync::CancellationToken;
 
-use super::frontend::Front;
+use super::frontend::Frontend;
 #[cfg(not(feature = "simulation"))]
 use super::{Process, asked_to_stop};
 use super::{STREAMS_END, Stop, TASKS_END, let_go, raise_descriptor_limit, unless_stopping};
@@ -60,7 +60,7 @@ pub async fn run(
     listeners: Listeners,
     stop: impl Future<Output = Stop>,
 ) -> anyhow::Result<()> {
-    let (front, mut metrics) = Front::new(&config, raise_descriptor_limit())?;
+    let (front, mut metrics) = Frontend::new(&config, raise_descriptor_limit())?;
     let edge_metrics = edge_upstream::Metrics::register(metrics.registry());
     let console = http::console::Source::default();
     let admin_stopping = CancellationToken::new();
@@ -78,15 +78,15 @@ pub async fn run(
     };
     let stale_after = config.freshness.degraded_after;
     let (relay, follower) = edge_upstream::open(place, upstream, stale_after, edge_metrics).await?;
-    let state = grpc::State::Edge(relay.clone(), followed);
+    let state = grpc::Backend::Edge(relay.clone(), followed);
     let health = front.health.clone();
     let access = front.access(&config, &state);
-    health.running(&state, access.stamper.clone());
+    health.running(state.replica(), state.member().cloned(), config.freshness);
 
     let tasks = Supervisor::default();
     let stopping = tasks.stopping();
     tasks.spawn("admin listener", Policy::Essential, unless_stopping(stopping.clone(), admin));
-    front.let_in(&config, state, &access, (listeners.grpc, listeners.http), &console, &tasks)?;
+    front.start_listeners(&config, state, &access, (listeners.grpc, listeners.http), &console, &tasks)?;
     front.push_metrics(&config, metrics, &tasks)?;
     tasks.spawn("follower", Policy::Essential, follower.run(stopping.clone()));
     let proving = async move { relay.keep_proving().await };
@@ -103,7 +103,7 @@ pub async fn run(
     }
     systemd::stopping();
     health.service().stop(STREAMS_END);
-    let_go(&front.grpc_metrics).await;
+    let_go(&front.streams).await;
     tasks.stop(TASKS_END).await;
     if let Some(export) = front.export {
         export.finish().await;

@@ -11,30 +11,32 @@ use tonic_health::server::HealthReporter;
 use super::adopted;
 use crate::admission::{self, Admission, quotas};
 use crate::auth::{Auth, Denials};
-use crate::commands::bundle::Signing;
 use crate::config::{Config, Door};
 use crate::events::{self, Events};
-use crate::grpc::{self, State};
+use crate::grpc::{self, Backend};
 use crate::http;
 use crate::lifecycle::health::Health;
-use crate::lifecycle::serving_state::Service;
-use crate::listener::{self, Places, Protocol};
+use crate::lifecycle::serving_state::ServingState;
+use crate::listener::{self, ConnectionLimits, Protocol};
 use crate::observability::metrics::{Metrics, Pusher, Pushes};
 use crate::observability::telemetry::{self, Export, Requests};
 use crate::reads::access::Access;
 use crate::reads::consistency::{self, Prover};
 use crate::reads::freshness::Stamper;
+use crate::reads::streams::Streams;
 use crate::render::cache::{DEFAULT_CAPACITY_BYTES, Renderings};
 use crate::server::supervisor::{Policy, Supervisor};
+use crate::tls::signing::Signing;
 use crate::tls::{self, ServerTls, Tls};
 
 /// All of it that is there before there is a state.
-pub struct Front {
+pub struct Frontend {
     pub(super) health: Health,
     pub(super) admission: Admission,
     pub(super) requests: Requests,
+    pub(super) streams: Arc<Streams>,
     /// Of the public listeners.
-    pub(super) places: Places,
+    pub(super) places: ConnectionLimits,
     pub(super) tls: Tls,
     pub(super) tls_metrics: tls::Metrics,
     pub(super) grpc_metrics: grpc::Metrics,
@@ -48,10 +50,10 @@ pub struct Front {
     renderings: Renderings,
 }
 
-impl Front {
+impl Frontend {
     /// Reads certificates, and sets up what counts and bounds. `descriptors`: files that the process may open.
     pub fn new(config: &Config, descriptors: Option<u64>) -> anyhow::Result<(Self, Metrics)> {
-        let tls = tls::open(config)?;
+        let tls = tls::open(&config.into())?;
         let health = Health::default();
         let renderings = Renderings::new(DEFAULT_CAPACITY_BYTES);
         let mut metrics = Metrics::new(config, health.clone(), renderings.clone());
@@ -64,9 +66,10 @@ impl Front {
         let limits = &config.limits;
         let front = Self {
             health,
+            streams: Streams::register(admission.clone(), registry),
             admission,
             requests,
-            places: Places::within(descriptors, limits.connections, limits.connections_per_peer),
+            places: ConnectionLimits::within(descriptors, limits.connections, limits.connections_per_peer),
             tls_metrics: tls::Metrics::register(registry, tls.peers()),
             tls,
             grpc_metrics: grpc::Metrics::register(registry).counting_requests(config.counts_requests),
@@ -94,11 +97,11 @@ impl Front {
         console: http::console::Source,
         stopping: CancellationToken,
     ) -> anyhow::Result<impl Future<Output = Result<(), http::admin::Error>> + Send + 'static> {
-        let places = Places::new(http::admin::CONNECTIONS, http::admin::CONNECTIONS);
+        let places = ConnectionLimits::new(http::admin::CONNECTIONS, http::admin::CONNECTIONS);
         let (door, tls) = (&config.network.admin, self.tls.admin());
         let options = listener::Options {
             // Probes and operators are served while the node drains.
-            service: Service::default(),
+            service: ServingState::default(),
             ..self.options(config, "admin", http::PROTOCOL, door, places, tls)
         };
         http::admin::spawn(listener, self.health.clone(), metrics, console, options, stopping)
@@ -120,7 +123,7 @@ impl Front {
     }
 
     /// What readers are served from, now that there is a state.
-    pub fn access(&self, config: &Config, state: &State) -> Arc<Access> {
+    pub fn access(&self, config: &Config, state: &Backend) -> Arc<Access> {
         let replica = state.replica();
         let stamper = Stamper::new(replica.clone(), config.freshness);
         let hashes = config.operator_token_hashes.iter().copied();
@@ -133,17 +136,17 @@ impl Front {
             admission: self.admission.clone(),
             events: Events::new(replica.node_id(), self.event_metrics.clone()),
             renderings: self.renderings.clone(),
-            streams: grpc::Streams::new(self.admission.clone(), self.grpc_metrics.clone()),
+            streams: self.streams.clone(),
             requests: self.requests.clone(),
             replica,
         })
     }
 
     /// Lets readers and operators in, with tasks of `tasks`.
-    pub fn let_in(
+    pub fn start_listeners(
         &self,
         config: &Config,
-        state: State,
+        state: Backend,
         access: &Arc<Access>,
         (grpc_listener, http_listener): (platform::Bound, platform::Bound),
         console: &http::console::Source,
@@ -219,7 +222,7 @@ impl Front {
         name: &'static str,
         protocol: Protocol,
         door: &Door,
-        places: Places,
+        places: ConnectionLimits,
         tls: Option<ServerTls>,
     ) -> listener::Options {
         listener::Options {

@@ -12,8 +12,8 @@ use rustls::sign::CertifiedKey;
 use rustls::{CertificateError, Error, InconsistentKeys, RootCertStore};
 
 use super::files::{File, Wrong};
+use super::settings::{Clients, PeerTls, Tls};
 use super::validity::Validity;
-use crate::config::{Clients, PeerTls, Tls};
 
 /// Validity periods and warnings that were found while loading.
 #[derive(Clone, Debug, Default)]

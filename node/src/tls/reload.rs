@@ -12,8 +12,8 @@ use tokio_util::sync::CancellationToken;
 use super::files::{File, Wrong};
 use super::material::{Facts, Peers, Server};
 use super::metrics::Metrics;
+use super::settings;
 use super::{Listeners, Tls, told, unusable};
-use crate::config;
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -23,8 +23,8 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(3_600);
 /// A set of files that is reloaded as a whole, with the configuration that it updates.
 #[derive(Clone, Debug)]
 pub(super) enum Part {
-    Listeners(config::Tls, Listeners),
-    Peers(config::PeerTls, PeerTls, String),
+    Listeners(settings::Tls, Listeners),
+    Peers(settings::PeerTls, PeerTls, String),
 }
 
 impl Part {

@@ -30,8 +30,8 @@ use super::material::provider;
 use super::testing::{Authority, ClientAuth, ServerAuth, Signed, Wanted, write, year};
 use super::*;
 use crate::config::{Clients, Door};
-use crate::lifecycle::serving_state::Service;
-use crate::listener::{self, Places};
+use crate::lifecycle::serving_state::ServingState;
+use crate::listener::{self, ConnectionLimits};
 
 const DEADLINE: Duration = Duration::from_secs(20);
 
@@ -41,8 +41,8 @@ fn own() -> Wanted<'static> {
     Wanted { names: &[OWN], ..Wanted::default() }
 }
 
-fn peer_files(folder: &Path) -> config::PeerTls {
-    config::PeerTls {
+fn peer_files(folder: &Path) -> settings::PeerTls {
+    settings::PeerTls {
         certificate_file: folder.join("node.pem"),
         key_file: folder.join("node.key"),
         ca_file: folder.join("ca.pem"),
@@ -174,7 +174,7 @@ impl Node {
     async fn start(clients: impl FnOnce(&Path) -> Clients) -> Self {
         let (folder, authority) = (TempDir::new().unwrap(), Authority::new("servers"));
         authority.sign(Wanted::default()).write(folder.path(), &authority.pem);
-        let files = config::Tls {
+        let files = settings::Tls {
             certificate_file: folder.path().join("node.pem"),
             key_file: folder.path().join("node.key"),
             clients: clients(folder.path()),
@@ -247,12 +247,12 @@ async fn serve(
     let options = listener::Options {
         protocol,
         door: Door::default(),
-        places: Places::new(64, 64),
+        places: ConnectionLimits::new(64, 64),
         tls: Some(Arc::new(move || tls.current())),
         handshake_timeout: DEADLINE,
         header_timeout: DEADLINE,
         floor: MinThroughput { bytes_per_s: 16 << 10, grace: DEADLINE },
-        service: Service::default(),
+        service: ServingState::default(),
         age: DEADLINE,
         counts: listener::Metrics::register(&mut Registry::default()).of("test"),
     };

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use futures::future::Either;
 use meridian::config::{Limits, Listen};
-use meridian::grpc::State;
+use meridian::grpc::Backend;
 use meridian::http::console;
 use meridian::observability::metrics::{self, Metrics};
 use meridian::reads::access::Access;
 use meridian::server::supervisor::Supervisor;
-use meridian::server::{Front, Listeners};
+use meridian::server::{Frontend, Listeners};
 use meridian_proto::admin::admin_service_client::AdminServiceClient;
 use meridian_proto::admin::{
     CreateEnvironmentRequest, CreateKeyRequest, CreateProjectRequest, PublishRequest,
@@ -91,14 +91,14 @@ impl Node {
         config.operator_token_hashes = operators.iter().map(|token| Sha256::digest(token).into()).collect();
         config.limits = limits.clone();
 
-        let (front, metrics) = Front::new(&config, None).unwrap();
+        let (front, metrics) = Frontend::new(&config, None).unwrap();
         let handle = meridian_replication::start(config.replication(), bound.peer).unwrap();
-        let state = State::Member(handle.clone());
+        let state = Backend::Member(handle.clone());
         let access = front.access(&config, &state);
-        access.health.running(&state, access.stamper.clone());
+        access.health.running(state.replica(), state.member().cloned(), config.freshness);
         let tasks = Supervisor::default();
         let console = console::Source::default();
-        front.let_in(&config, state, &access, (bound.grpc, bound.http), &console, &tasks).unwrap();
+        front.start_listeners(&config, state, &access, (bound.grpc, bound.http), &console, &tasks).unwrap();
         Self { address, http, access, handle, tasks, metrics, _data_dir: data_dir }
     }
 

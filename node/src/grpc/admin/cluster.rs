@@ -9,9 +9,9 @@ use meridian_replication::{ListedMember, NodeReport, NodeStatus, Readiness, Serv
 
 use super::caller::Caller;
 use super::{drill, fleet, members};
+use crate::millis;
 use crate::observability::diagnosis::by_urgency;
 use crate::observability::slo;
-use crate::reads::freshness::millis;
 
 mod fitness;
 mod problems;

@@ -73,6 +73,6 @@ pub(super) fn shown(status: &DrillStatus) -> admin::Drill {
         purpose: drill.purpose.clone(),
         operator: drill.operator.clone(),
         cut_from: drill.cut_from.iter().copied().collect(),
-        ends_in_ms: crate::reads::freshness::millis(*ends_in),
+        ends_in_ms: crate::millis(*ends_in),
     }
 }

@@ -23,10 +23,10 @@ use serde_json::json;
 use super::caching::NEVER;
 use super::{Asked, Refusal, Source, wrong_header};
 use crate::admission::Carried;
-use crate::grpc::Open;
 use crate::reads::access::{Ended, Reader};
 use crate::reads::consistency::Demand;
 use crate::reads::freshness::Stamp;
+use crate::reads::streams::Open;
 use crate::reads::watch::{self, Feed, Position, Sent, Step, Watch};
 use crate::render::cache::Renderings;
 

@@ -11,7 +11,7 @@ use super::projects::Projects;
 use super::series::{Counts, LONGEST, Series, WINDOWS};
 use super::tally::Taken;
 use crate::config::{Objectives, Slo};
-use crate::reads::freshness::millis;
+use crate::millis;
 
 /// Stands for all projects without numbers of their own. No project can be called so.
 pub(super) const OTHERS: &str = "_other";

@@ -7,7 +7,7 @@ use meridian_proto::raft::{ServiceCounts, ServiceLevelsResponse};
 use meridian_replication::Handle;
 
 use super::series::{Counts, LONGEST, WINDOWS};
-use crate::reads::freshness::millis;
+use crate::millis;
 
 /// How much faster than allowed errors may come in a longer and in a shorter window, by number in [`WINDOWS`], and whom it
 /// wakes if both are passed. The shorter one ends an alert soon after the errors do.

@@ -2,44 +2,38 @@
 
 use meridian_proto::admin::*;
 use meridian_proto::config::Format;
-use tonic::{Code, Status};
+use tonic::Code::{
+    AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unauthenticated,
+};
 
+use crate::client::*;
 use crate::node::{KEY, Node, accepting_format, bearing, operator, publish, refusal};
 use crate::statsig::PROJECT;
 
 /// Repeats a change under one id.
 const ID: &str = "67e55044-10b1-426f-9247-bb680e5fe0c8";
 
-fn shop() -> String {
-    "shop".to_owned()
-}
-
-fn live() -> String {
-    "live".to_owned()
-}
-
 fn rollback(to_version: u64) -> RollbackRequest {
     RollbackRequest { project: shop(), environment: live(), to_version, ..Default::default() }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_operators_are_let_in() {
+async fn admin_api_requires_operator_token() {
     let node = Node::start().await;
     let mut admin = node.admin();
     let none = admin.list_projects(ListProjectsRequest {}).await.unwrap_err();
-    assert_eq!(none.code(), Code::Unauthenticated);
+    assert_eq!(none.code(), Unauthenticated);
     for (credential, says) in [("wrong", "not known"), (KEY, "sdk key")] {
         let refused = admin.list_projects(bearing(ListProjectsRequest {}, credential)).await.unwrap_err();
-        assert_eq!(refused.code(), Code::PermissionDenied);
-        assert!(refused.message().contains(says), "{refused}");
+        assert_refused(&refused, PermissionDenied, says);
         let refused = admin.publish(bearing(publish(Format::Json, "1"), credential)).await.unwrap_err();
-        assert_eq!(refused.code(), Code::PermissionDenied);
+        assert_eq!(refused.code(), PermissionDenied);
     }
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_release_is_made_kept_and_brought_back() {
+async fn release_is_published_listed_and_rolled_back() {
     let node = Node::start().await;
     let mut admin = node.admin();
     let request =
@@ -59,7 +53,7 @@ async fn a_release_is_made_kept_and_brought_back() {
     let list = ListReleasesRequest { project: shop(), environment: live(), limit: 2, before_version: 0 };
     let page = admin.list_releases(operator(list)).await.unwrap().into_inner();
     assert_eq!((page.releases, page.next_before_version), (vec![third.clone(), second], 2));
-    for (version, expected) in [(0, Ok("1")), (1, Ok("1")), (2, Ok("2")), (4, Err(Code::NotFound))] {
+    for (version, expected) in [(0, Ok("1")), (1, Ok("1")), (2, Ok("2")), (4, Err(NotFound))] {
         let request = GetReleaseRequest { project: shop(), environment: live(), version };
         let answer = admin.get_release(operator(request)).await;
         let document = answer.map(|answer| answer.into_inner().document).map_err(|status| status.code());
@@ -76,7 +70,7 @@ async fn a_release_is_made_kept_and_brought_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_repeat_is_answered_as_the_first_time() {
+async fn retried_change_gets_first_response() {
     let node = Node::start().await;
     let mut admin = node.admin();
     let change = || PublishRequest {
@@ -90,10 +84,7 @@ async fn a_repeat_is_answered_as_the_first_time() {
 
     let reused = PublishRequest { request_id: ID.to_owned(), ..publish(Format::Json, "3") };
     let refused = admin.publish(operator(reused)).await.unwrap_err();
-    assert_eq!(
-        (refused.code(), refusal(&refused).reason.as_str()),
-        (Code::InvalidArgument, "request-id-reused")
-    );
+    assert_eq!((refused.code(), refusal(&refused).reason.as_str()), (InvalidArgument, "request-id-reused"));
 
     let request_id = "67e55044-10b1-426f-9247-bb680e5fe0c9".to_owned();
     let change = || RollbackRequest { request_id: request_id.clone(), ..rollback(0) };
@@ -109,7 +100,7 @@ async fn a_repeat_is_answered_as_the_first_time() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rollback_restores_nothing_that_was_rolled_back() {
+async fn default_rollback_skips_rolled_back_releases() {
     let node = Node::start().await;
     let mut admin = node.admin();
     for document in ["works", "broken", "broken"] {
@@ -118,17 +109,17 @@ async fn a_rollback_restores_nothing_that_was_rolled_back() {
     let back = admin.rollback(operator(rollback(0))).await.unwrap().into_inner().release.unwrap();
     assert_eq!((back.version, back.rollback_of), (4, 1));
     let again = admin.rollback(operator(rollback(0))).await.unwrap_err();
-    assert_eq!((again.code(), &*refusal(&again).reason), (Code::FailedPrecondition, "no-earlier-version"));
+    assert_eq!((again.code(), &*refusal(&again).reason), (FailedPrecondition, "no-earlier-version"));
     node.publish(Format::Json, "\"broken too\"").await;
     let back = admin.rollback(operator(rollback(0))).await.unwrap().into_inner().release.unwrap();
     assert_eq!((back.version, back.rollback_of), (6, 4));
     let named = admin.rollback(operator(rollback(2))).await.unwrap().into_inner().release.unwrap();
-    assert_eq!((named.version, named.rollback_of), (7, 2), "who names a version gets it");
+    assert_eq!((named.version, named.rollback_of), (7, 2), "an explicit version is restored");
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_format_changes_only_where_that_is_accepted() {
+async fn format_change_requires_accept_metadata() {
     let node = Node::start().await;
     let mut admin = node.admin();
     let first = || PublishRequest { request_id: ID.to_owned(), ..publish(Format::Statsig, PROJECT) };
@@ -136,7 +127,7 @@ async fn a_format_changes_only_where_that_is_accepted() {
     for validate_only in [true, false] {
         let json = || PublishRequest { validate_only, ..publish(Format::Json, PROJECT) };
         let refused = admin.publish(operator(json())).await.unwrap_err();
-        assert_eq!((refused.code(), &*refusal(&refused).reason), (Code::FailedPrecondition, "format-change"));
+        assert_eq!((refused.code(), &*refusal(&refused).reason), (FailedPrecondition, "format-change"));
         assert!(refused.message().contains("format statsig, and this document is json"), "{refused}");
         let accepted = admin.publish(accepting_format(operator(json()))).await.unwrap().into_inner();
         assert_eq!(accepted.release.unwrap().version, 2);
@@ -148,7 +139,7 @@ async fn a_format_changes_only_where_that_is_accepted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dry_run_says_what_would_happen_and_changes_nothing() {
+async fn dry_run_predicts_publish_and_changes_nothing() {
     let node = Node::start().await;
     let mut admin = node.admin();
     node.publish(Format::Json, "1").await;
@@ -160,51 +151,39 @@ async fn a_dry_run_says_what_would_happen_and_changes_nothing() {
     let conflict = admin.publish(dry(conflict)).await.unwrap_err();
     assert_eq!(refusal(&conflict).current_version, 1);
     let elsewhere = PublishRequest { environment: "test".to_owned(), ..publish(Format::Json, "2") };
-    assert_eq!(admin.publish(dry(elsewhere)).await.unwrap_err().code(), Code::NotFound);
+    assert_eq!(admin.publish(dry(elsewhere)).await.unwrap_err().code(), NotFound);
     assert_eq!(node.publish(Format::Json, "2").await.version, 2);
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bad_change_is_refused_by_name() {
+async fn invalid_change_is_refused_with_reason() {
     let node = Node::start().await;
     let mut admin = node.admin();
-    let check = |status: Status, code: Code, says: &str| {
-        assert_eq!(status.code(), code, "{status}");
-        assert!(status.message().contains(says), "{:?} should contain {says:?}", status.message());
-    };
     let good = || publish(Format::Json, "1");
     for (request, code, says) in [
-        (publish(Format::Json, "{"), Code::InvalidArgument, "the document is refused: error at $"),
-        (publish(Format::Flagd, "{}"), Code::InvalidArgument, "the document is refused: error at $"),
-        (publish(Format::Unspecified, "1"), Code::InvalidArgument, "use json, statsig or flagd"),
-        (PublishRequest { format: 99, ..good() }, Code::InvalidArgument, "use json, statsig or flagd"),
-        (publish(Format::Json, &"1".repeat(4_190_001)), Code::InvalidArgument, "4190001 bytes"),
-        (
-            PublishRequest { project: "nul\0".to_owned(), ..good() },
-            Code::InvalidArgument,
-            "project: \"nul\\0\"",
-        ),
-        (PublishRequest { project: "blog".to_owned(), ..good() }, Code::NotFound, "blog"),
-        (PublishRequest { environment: "test".to_owned(), ..good() }, Code::NotFound, "shop/test"),
-        (
-            PublishRequest { message: "x".repeat(1_025), ..good() },
-            Code::InvalidArgument,
-            "message has 1025 bytes",
-        ),
-        (PublishRequest { request_id: "1".to_owned(), ..good() }, Code::InvalidArgument, "not a UUID"),
-        (PublishRequest { expect_version: Some(3), ..good() }, Code::FailedPrecondition, "version 0, not 3"),
+        (publish(Format::Json, "{"), InvalidArgument, "the document is refused: error at $"),
+        (publish(Format::Flagd, "{}"), InvalidArgument, "the document is refused: error at $"),
+        (publish(Format::Unspecified, "1"), InvalidArgument, "use json, statsig or flagd"),
+        (PublishRequest { format: 99, ..good() }, InvalidArgument, "use json, statsig or flagd"),
+        (publish(Format::Json, &"1".repeat(4_190_001)), InvalidArgument, "4190001 bytes"),
+        (PublishRequest { project: "nul\0".to_owned(), ..good() }, InvalidArgument, "project: \"nul\\0\""),
+        (PublishRequest { project: "blog".to_owned(), ..good() }, NotFound, "blog"),
+        (PublishRequest { environment: "test".to_owned(), ..good() }, NotFound, "shop/test"),
+        (PublishRequest { message: "x".repeat(1_025), ..good() }, InvalidArgument, "message has 1025 bytes"),
+        (PublishRequest { request_id: "1".to_owned(), ..good() }, InvalidArgument, "not a UUID"),
+        (PublishRequest { expect_version: Some(3), ..good() }, FailedPrecondition, "version 0, not 3"),
     ] {
-        check(admin.publish(operator(request)).await.unwrap_err(), code, says);
+        assert_refused(&admin.publish(operator(request)).await.unwrap_err(), code, says);
     }
     let invalid = admin.publish(operator(publish(Format::Statsig, "{}"))).await.unwrap_err();
     let invalid = refusal(&invalid);
     assert_eq!(invalid.reason, "invalid-document");
     assert!(invalid.findings.iter().any(|finding| finding.rule.starts_with("statsig/")), "{invalid:?}");
 
-    check(admin.rollback(operator(rollback(9))).await.unwrap_err(), Code::NotFound, "no version 9");
+    assert_refused(&admin.rollback(operator(rollback(9))).await.unwrap_err(), NotFound, "no version 9");
     let request = CreateProjectRequest { project: shop(), ..Default::default() };
-    check(admin.create_project(operator(request)).await.unwrap_err(), Code::AlreadyExists, "shop");
+    assert_refused(&admin.create_project(operator(request)).await.unwrap_err(), AlreadyExists, "shop");
     assert_eq!(node.publish(Format::Json, "1").await.version, 1, "nothing was published before");
     node.stop().await;
 }
@@ -213,23 +192,15 @@ async fn a_bad_change_is_refused_by_name() {
 async fn keys_are_made_listed_and_revoked() {
     let node = Node::start().await;
     let mut admin = node.admin();
-    let create = |secret: &str| CreateKeyRequest {
-        project: shop(),
-        environment: live(),
-        secret: secret.to_owned(),
-        label: "checkout".to_owned(),
-        ..Default::default()
-    };
-    let made =
-        admin.create_key(operator(create("secret-of-the-checkout"))).await.unwrap().into_inner().key.unwrap();
+    let create = |secret: &str| CreateKeyRequest { label: "checkout".to_owned(), ..new_key(secret, None) };
+    let made = node.add_key(create("secret-of-the-checkout")).await;
     assert_eq!((made.prefix.as_str(), made.label.as_str(), made.id.len()), ("secre", "checkout", 16));
     assert!(made.created_at_ms > 0);
-    for (secret, code) in [("short", Code::InvalidArgument), ("secret-of-the-checkout", Code::AlreadyExists)]
-    {
+    for (secret, code) in [("short", InvalidArgument), ("secret-of-the-checkout", AlreadyExists)] {
         assert_eq!(admin.create_key(operator(create(secret))).await.unwrap_err().code(), code);
     }
     for (project, environment, expected) in
-        [("", "", Ok(2)), ("shop", "live", Ok(2)), ("shop", "test", Err(Code::NotFound))]
+        [("", "", Ok(2)), ("shop", "live", Ok(2)), ("shop", "test", Err(NotFound))]
     {
         let request = ListKeysRequest { project: project.to_owned(), environment: environment.to_owned() };
         let listed = admin.list_keys(operator(request)).await;
@@ -240,16 +211,13 @@ async fn keys_are_made_listed_and_revoked() {
     let revoked = admin.revoke_key(operator(revoke(&made.id))).await.unwrap().into_inner().key.unwrap();
     assert_eq!(revoked, made);
     let gone = admin.revoke_key(operator(revoke(&made.id))).await.unwrap_err();
-    assert_eq!((gone.code(), refusal(&gone).reason.as_str()), (Code::NotFound, "unknown-key"));
-    assert_eq!(
-        admin.revoke_key(operator(revoke("nonsense"))).await.unwrap_err().code(),
-        Code::InvalidArgument
-    );
+    assert_eq!((gone.code(), refusal(&gone).reason.as_str()), (NotFound, "unknown-key"));
+    assert_eq!(admin.revoke_key(operator(revoke("nonsense"))).await.unwrap_err().code(), InvalidArgument);
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_cluster_describes_itself() {
+async fn cluster_status_describes_single_node() {
     let node = Node::start().await;
     let status = node.admin().cluster_status(operator(ClusterStatusRequest {})).await.unwrap().into_inner();
     let [only] = status.nodes.as_slice() else { panic!("{} nodes", status.nodes.len()) };

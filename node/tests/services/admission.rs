@@ -1,4 +1,4 @@
-//! Who is refused when there is too much, what they are told, and that nobody else notices.
+//! Rejections under overload, and the isolation of other clients from them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -6,13 +6,10 @@ use std::time::{Duration, Instant};
 
 use meridian::config::Limits;
 use meridian_proto::admin::{
-    CreateEnvironmentRequest, CreateKeyRequest, CreateProjectRequest, ListProjectsRequest, PublishRequest,
-    Quota, RevokeKeyRequest, SetLimitRequest, set_limit_request::Target,
+    ListProjectsRequest, PublishRequest, Quota, SetLimitRequest, set_limit_request::Target,
 };
 use meridian_proto::config::config_service_client::ConfigServiceClient;
 use meridian_proto::config::{Format, GetConfigRequest, WatchConfigRequest, WatchConfigResponse};
-use meridian_proto::statsig::ConfigSpecRequest;
-use meridian_proto::statsig::config_spec_request::ApiVersion;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status, Streaming};
@@ -20,13 +17,13 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 use tonic_types::StatusExt as _;
 
+use crate::client::*;
 use crate::daemon::{Cluster, until};
 use crate::node::{KEY, Node, OPERATOR, bearing, is_silent, next, operator, publish};
 
-/// Of the same environment as `KEY`.
+/// A second key of `shop/live`.
 const OTHER_KEY: &str = "another-abcdefghijklmnop";
 
-/// Of another project.
 const BLOG_KEY: &str = "of-the-blog-abcdefghijkl";
 
 fn fetch(key: &str) -> Request<GetConfigRequest> {
@@ -37,29 +34,13 @@ fn watch(key: &str, since_version: u64) -> Request<WatchConfigRequest> {
     bearing(WatchConfigRequest { since_version, ..Default::default() }, key)
 }
 
-async fn create_key(node: &Node, project: &str, secret: &str) -> String {
-    let request = CreateKeyRequest {
-        project: project.to_owned(),
-        environment: "live".to_owned(),
-        secret: secret.to_owned(),
-        ..Default::default()
-    };
-    node.admin().create_key(operator(request)).await.unwrap().into_inner().key.unwrap().id
-}
-
 /// A node with a second key, and a second project with its own.
 async fn two_tenants(limits: &Limits) -> Node {
     let node = Node::limited(limits).await;
-    let (mut admin, blog) = (node.admin(), || "blog".to_owned());
-    let request = CreateProjectRequest { project: blog(), ..Default::default() };
-    admin.create_project(operator(request)).await.unwrap();
-    let request =
-        CreateEnvironmentRequest { project: blog(), environment: "live".to_owned(), ..Default::default() };
-    admin.create_environment(operator(request)).await.unwrap();
-    create_key(&node, "shop", OTHER_KEY).await;
-    create_key(&node, "blog", BLOG_KEY).await;
-    let request = PublishRequest { project: blog(), ..publish(Format::Json, &quoted(64 << 10)) };
-    admin.publish(operator(request)).await.unwrap();
+    node.add_key(new_key(OTHER_KEY, None)).await;
+    node.add_tenant("blog", BLOG_KEY).await;
+    let request = PublishRequest { project: "blog".to_owned(), ..publish(Format::Json, &quoted(64 << 10)) };
+    node.admin().publish(operator(request)).await.unwrap();
     node.publish(Format::Json, "{}").await;
     node
 }
@@ -69,7 +50,7 @@ fn quoted(bytes: usize) -> String {
     format!("\"{}\"", "x".repeat(bytes))
 }
 
-/// What a program reads of a refusal, once all its parts agree.
+/// Returns the reason and delay of a rejection, after checking that its details and metadata agree.
 fn limit(refused: &Status) -> (String, Duration) {
     assert_eq!(refused.code(), Code::ResourceExhausted, "{refused}");
     let retry_after = refused.get_details_retry_info().unwrap().retry_delay.unwrap();
@@ -80,13 +61,12 @@ fn limit(refused: &Status) -> (String, Duration) {
     (why.reason, retry_after)
 }
 
-/// A value as it is scraped.
 pub(crate) fn scraped(node: &Node, name: &str) -> f64 {
     node.scraped(name).unwrap_or_else(|| panic!("there is no {name}"))
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_hot_key_is_refused_and_nobody_else() {
+async fn hot_key_is_rejected_without_affecting_others() {
     let quota = |rate, burst| meridian_ratelimit::Quota::new(rate, burst).ok();
     let limits = Limits { key: quota(0.1, 20), project: quota(100.0, 60), ..Limits::default() };
     let node = two_tenants(&limits).await;
@@ -108,12 +88,8 @@ async fn a_hot_key_is_refused_and_nobody_else() {
     }
     let stream = client.watch_config(watch(KEY, 0)).await.unwrap_err();
     assert_eq!(limit(&stream).0, "LIMIT_KEY");
-    let request = ConfigSpecRequest {
-        sdk_key: KEY.to_owned(),
-        version: Some(ApiVersion::V2.into()),
-        ..Default::default()
-    };
-    // A key with room, shown in the head, does not pay for the one in the message.
+    let request = spec_request(KEY, None);
+    // The key in the message is charged, even if the metadata has another one.
     for request in [Request::new(request.clone()), bearing(request, OTHER_KEY)] {
         let statsig = node.statsig().get_config_spec(request).await.unwrap_err();
         assert_eq!(limit(&statsig).0, "LIMIT_KEY");
@@ -123,9 +99,7 @@ async fn a_hot_key_is_refused_and_nobody_else() {
         client.get_config(fetch(OTHER_KEY)).await.unwrap();
         client.get_config(fetch(BLOG_KEY)).await.unwrap();
     }
-    let request =
-        GetConfigRequest { project: "shop".to_owned(), environment: "live".to_owned(), ..Default::default() };
-    client.get_config(bearing(request, OPERATOR)).await.unwrap();
+    node.read(OPERATOR).await.unwrap();
     let refused = scraped(&node, r#"meridian_admission_decisions_total{limit="key",outcome="refused"}"#);
     assert_eq!(refused, 104.0);
     assert_eq!(scraped(&node, r#"meridian_admission_given_back_total{limit="project"}"#), 104.0);
@@ -133,7 +107,7 @@ async fn a_hot_key_is_refused_and_nobody_else() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_address_pays_for_every_attempt_and_strangers_are_not_remembered() {
+async fn unknown_keys_charge_peer_and_are_not_tracked() {
     let limits = Limits { peer: meridian_ratelimit::Quota::new(0.1, 300).ok(), ..Limits::default() };
     let node = Node::limited(&limits).await;
     let remembered =
@@ -156,11 +130,11 @@ async fn an_address_pays_for_every_attempt_and_strangers_are_not_remembered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_node_hears_operators_and_health_checks() {
+async fn overloaded_node_serves_operators_and_health_checks() {
     let node = Node::limited(&Limits::default()).await;
     node.publish(Format::Json, "{}").await;
     let mut client = node.config();
-    // Said again and again, because the node looks at its own lateness, too.
+    // Reported repeatedly, because the node also reports its real lateness.
     let (lateness, admission) = (Arc::new(AtomicU64::new(0)), node.access.admission.clone());
     let late = |ms: u64| {
         lateness.store(ms, Relaxed);
@@ -189,7 +163,7 @@ async fn a_full_node_hears_operators_and_health_checks() {
     node.admin().list_projects(operator(ListProjectsRequest {})).await.unwrap();
     HealthClient::new(node.channel()).check(HealthCheckRequest::default()).await.unwrap();
     node.publish(Format::Json, "[]").await;
-    assert_eq!(next(&mut stream).await.unwrap().document, "[]", "who is in stays in");
+    assert_eq!(next(&mut stream).await.unwrap().document, "[]", "open streams are not shed");
 
     late(0);
     client.get_config(fetch(KEY)).await.unwrap();
@@ -199,7 +173,7 @@ async fn a_full_node_hears_operators_and_health_checks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn streams_past_a_cap_are_told_to_come_back() {
+async fn stream_past_cap_gets_retry_delay() {
     let limits = Limits { streams: 3, streams_per_key: 2, ..Limits::default() };
     let node = two_tenants(&limits).await;
     let mut client = node.config();
@@ -222,7 +196,7 @@ async fn streams_past_a_cap_are_told_to_come_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_ends_of_old_age_and_comes_back_without_a_document() {
+async fn aged_stream_ends_and_resumes_without_document() {
     let limits = Limits { stream_age: Duration::from_secs(1), ..Limits::default() };
     let node = Node::limited(&limits).await;
     node.publish(Format::Json, "{}").await;
@@ -242,7 +216,7 @@ async fn a_stream_ends_of_old_age_and_comes_back_without_a_document() {
     node.stop().await;
 }
 
-/// A client that takes no more than 64 KiB of what it does not read.
+/// A client with a flow control window of 64 KiB.
 async fn slow(node: &Node) -> ConfigServiceClient<Channel> {
     let endpoint = Endpoint::from_shared(format!("http://{}", node.address)).unwrap();
     let channel = endpoint.initial_stream_window_size(65_535).initial_connection_window_size(65_535);
@@ -254,10 +228,10 @@ async fn unread(node: &Node, key: &str) -> Streaming<WatchConfigResponse> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whole_documents_wait_for_their_bytes_and_nothing_else_does() {
+async fn byte_budget_delays_only_full_documents() {
     let limits = Limits { delivery_bytes: 4 << 20, delivery_waiting: 2, ..Limits::default() };
     let node = two_tenants(&limits).await;
-    let revoked = create_key(&node, "shop", "revoked-abcdefghijklmnop").await;
+    node.add_key(new_key("revoked-abcdefghijklmnop", None)).await;
     let document = quoted(3 << 20);
     let version = node.publish(Format::Json, &document).await.version;
     let gauge = |name: &str| scraped(&node, &format!("meridian_admission_delivery_{name}"));
@@ -271,20 +245,19 @@ async fn whole_documents_wait_for_their_bytes_and_nothing_else_does() {
     let refused = node.config().get_config(fetch(KEY)).await.unwrap_err();
     assert_eq!(limit(&refused).0, "LIMIT_DELIVERIES");
 
-    // Whoever has it, and another tenant, is served at once.
+    // Up-to-date clients and other tenants are served at once.
     let request = GetConfigRequest { since_version: version, ..Default::default() };
     assert!(node.config().get_config(bearing(request, KEY)).await.unwrap().into_inner().not_modified);
     let blog = node.config().get_config(fetch(BLOG_KEY)).await.unwrap().into_inner();
     assert!(blog.document.len() > 64 << 10);
 
-    // In line or not, a stream ends with its key, and leaves its place.
-    let request = RevokeKeyRequest { id: revoked, ..Default::default() };
-    node.admin().revoke_key(operator(request)).await.unwrap();
+    // Revocation ends a queued stream and frees its slot.
+    node.revoke("revoked-abcdefghijklmnop").await;
     assert_eq!(next(&mut in_line).await.unwrap_err().code(), Code::PermissionDenied);
     assert_eq!(gauge("waiting"), 1.0);
     assert!(!waiting.is_finished());
 
-    // A client that goes away while it waits leaves the line, too.
+    // A disconnect also frees the slot.
     let gone = unread(&node, OTHER_KEY).await;
     until("it waits", async || gauge("waiting") == 2.0).await;
     drop(gone);
@@ -298,7 +271,7 @@ async fn whole_documents_wait_for_their_bytes_and_nothing_else_does() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_that_waits_holds_nothing() {
+async fn idle_stream_holds_no_budget() {
     let limits = Limits { delivery_bytes: 4 << 20, ..Limits::default() };
     let node = two_tenants(&limits).await;
     let document = quoted(1 << 20);
@@ -312,7 +285,7 @@ async fn a_stream_that_waits_holds_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_limit_counts_on_every_node_and_over_http() {
+async fn quota_applies_on_every_node_and_protocol() {
     let cluster = Cluster::start(&["us-east", "eu-west", "ap-south"], &[]).await;
     cluster.publish(Format::Json, "{}").await;
     for node in &cluster.nodes {
@@ -321,7 +294,7 @@ async fn a_limit_counts_on_every_node_and_over_http() {
     let set = async |quota| {
         let target = Target::Project("shop".to_owned());
         let request = SetLimitRequest { target: Some(target), quota, ..Default::default() };
-        cluster.nodes[cluster.leader().await].admin().set_limit(operator(request)).await.unwrap();
+        cluster.leader_node().await.admin().set_limit(operator(request)).await.unwrap();
         Instant::now()
     };
     let since = set(Some(Quota { requests_per_second: 0.1, burst: 1 })).await;

@@ -1,4 +1,4 @@
-//! Signed configs: who gets one, and that it is what was published.
+//! Signed config bundles.
 
 use bytes::Bytes;
 use meridian::commands::bundle::{self, Command};
@@ -11,7 +11,7 @@ use crate::node::KEY;
 const PATH: &str = "/v1/projects/shop/environments/live/bundle";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_reads_a_config_gets_it_signed() {
+async fn bundle_is_signed_for_authorized_reader() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("bundle-key.pem");
     let make = |new| bundle::run(Command::Key { file: file.clone(), new }, false);
@@ -22,7 +22,7 @@ async fn whoever_reads_a_config_gets_it_signed() {
     let cluster = Cluster::start(&["a"], &[("bundle.key_file", file.to_str().unwrap())]).await;
     let address = cluster.nodes[0].listen.http;
     let bearer = format!("Bearer {KEY}");
-    // What would leave the document out, or pack it, is not for the bundle.
+    // Bundles ignore conditional and compression headers.
     let headers = [("authorization", bearer.as_str()), ("if-none-match", "*"), ("accept-encoding", "gzip")];
     assert_eq!(get(address, PATH, &headers).await.status, 404, "nothing is published");
     let document = format!(r#"{{"text":"{}"}}"#, "a\\n".repeat(5_000));
@@ -45,7 +45,7 @@ async fn whoever_reads_a_config_gets_it_signed() {
         assert_eq!(answer.status, status, "{path}: {answer:?}");
     }
 
-    // The key is exchanged without a restart; what is no key is told.
+    // The signing key rotates without a restart. An invalid key file gives 503.
     std::fs::remove_file(&file).unwrap();
     let next: PublicKey = make(true).unwrap().parse().unwrap();
     let answer = get(address, PATH, &headers[..1]).await;
@@ -56,7 +56,7 @@ async fn whoever_reads_a_config_gets_it_signed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_key_the_answer_says_how_to_make_one() {
+async fn bundle_without_signing_key_explains_setup() {
     let cluster = Cluster::start(&["a"], &[]).await;
     let bearer = format!("Bearer {KEY}");
     let answer = get(cluster.nodes[0].listen.http, PATH, &[("authorization", &bearer)]).await;

@@ -1,24 +1,20 @@
 //! `ConfigService`.
 
-use meridian_proto::admin::{CreateKeyRequest, RevokeKeyRequest};
 use meridian_proto::config::config_service_client::ConfigServiceClient;
 use meridian_proto::config::{Format, GetConfigRequest, WatchConfigRequest};
 use tonic::Code;
 use tonic::transport::Endpoint;
 
-use crate::node::{KEY, Node, OPERATOR, bearing, is_silent, next, operator, refusal};
+use crate::client::*;
+use crate::node::{KEY, Node, OPERATOR, bearing, is_silent, next, refusal};
 
 fn get(project: &str, environment: &str, since_version: u64) -> GetConfigRequest {
-    GetConfigRequest {
-        project: project.to_owned(),
-        environment: environment.to_owned(),
-        since_version,
-        ..Default::default()
-    }
+    let (project, environment) = (project.to_owned(), environment.to_owned());
+    GetConfigRequest { project, environment, since_version, ..Default::default() }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_config_is_fetched_once_and_then_not_modified() {
+async fn fetch_returns_document_then_not_modified() {
     let node = Node::start().await;
     let mut client = node.config();
     let nothing = client.get_config(bearing(get("", "", 0), KEY)).await.unwrap_err();
@@ -43,7 +39,7 @@ async fn a_config_is_fetched_once_and_then_not_modified() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_may_not_read_is_told_why() {
+async fn unauthorized_read_gets_reason() {
     let node = Node::start().await;
     let mut client = node.config();
     let none = client.get_config(get("shop", "live", 0)).await.unwrap_err();
@@ -71,7 +67,7 @@ async fn who_may_not_read_is_told_why() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watcher_is_pushed_each_release_and_never_an_older_one() {
+async fn watch_pushes_only_newer_releases() {
     let node = Node::start().await;
     let mut client = node.config();
     let watch = |since_version| bearing(WatchConfigRequest { since_version, ..Default::default() }, KEY);
@@ -101,14 +97,13 @@ async fn a_watcher_is_pushed_each_release_and_never_an_older_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_storm_of_publishes_is_few_messages_to_who_reads_slowly() {
+async fn slow_watcher_skips_intermediate_releases() {
     const PUBLISHES: u64 = 200;
     const DOCUMENT_BYTES: usize = 50_000;
-    /// How much a client takes before it is looked at.
+    /// The client's flow control window.
     const WINDOW_BYTES: u32 = 65_535;
-    /// What fits there and into what the node holds of an answer on its way out, which is as much; what waits for room; and the
-    /// newest.
-    const FEW: usize = 2 + 2 + 1 + 1;
+    /// Two messages in the window, two in the node's send buffer, one that waits, and the newest.
+    const MAX_MESSAGES: usize = 2 + 2 + 1 + 1;
     let node = Node::start().await;
     let watch = async || {
         let client = Endpoint::from_shared(format!("http://{}", node.address)).unwrap();
@@ -120,7 +115,7 @@ async fn a_storm_of_publishes_is_few_messages_to_who_reads_slowly() {
         stream
     };
     let (mut fast, mut slow) = (watch().await, watch().await);
-    // Each comes as soon as who is fast has the one before.
+    // Each publish waits until the fast watcher has the previous one.
     for version in 1..=PUBLISHES {
         node.publish(Format::Json, &format!("\"{version}{}\"", "x".repeat(DOCUMENT_BYTES))).await;
         assert_eq!(next(&mut fast).await.unwrap().release.unwrap().version, version);
@@ -132,22 +127,16 @@ async fn a_storm_of_publishes_is_few_messages_to_who_reads_slowly() {
         assert!(pushed.document.starts_with(format!("\"{version}x").as_bytes()));
         seen.push(version);
     }
-    assert!(seen.is_sorted_by(|a, b| a < b) && seen.len() <= FEW, "{seen:?}");
+    assert!(seen.is_sorted_by(|a, b| a < b) && seen.len() <= MAX_MESSAGES, "{seen:?}");
     assert!(is_silent(&mut slow).await && is_silent(&mut fast).await, "nothing comes behind the newest");
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn revoking_a_key_ends_its_streams_only() {
-    const OTHER: &str = "secret-of-somebody-else";
+    const OTHER: &str = "secret-of-another-service";
     let node = Node::start().await;
-    let request = CreateKeyRequest {
-        project: "shop".to_owned(),
-        environment: "live".to_owned(),
-        secret: OTHER.to_owned(),
-        ..Default::default()
-    };
-    let key = node.admin().create_key(operator(request)).await.unwrap().into_inner().key.unwrap();
+    node.add_key(new_key(OTHER, None)).await;
     let mut client = node.config();
     let mut streams = Vec::new();
     for credential in [KEY, OTHER] {
@@ -156,8 +145,8 @@ async fn revoking_a_key_ends_its_streams_only() {
         next(&mut stream).await.unwrap();
         streams.push(stream);
     }
-    let request = RevokeKeyRequest { id: key.id.clone(), ..Default::default() };
-    node.admin().revoke_key(operator(request)).await.unwrap();
+
+    node.revoke(OTHER).await;
     assert_eq!(next(&mut streams[1]).await.unwrap_err().code(), Code::PermissionDenied);
     assert!(is_silent(&mut streams[0]).await);
     node.publish(Format::Json, "1").await;

@@ -1,17 +1,18 @@
-//! The console on the admin listener: who is told what, and that probes find a place all the same.
+//! The console on the admin listener: authorization and connection bounds.
 
-use meridian_proto::admin::{CreateOperatorRequest, CreateProjectRequest, RevokeOperatorRequest, Role};
+use meridian_proto::admin::{RevokeOperatorRequest, Role};
 use meridian_proto::config::Format;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
 use tokio::net::TcpStream;
 
+use crate::client::*;
 use crate::daemon::{Cluster, Daemon, get, until};
 use crate::node::{KEY, OPERATOR, PATIENCE, operator};
 
 const ALICE: &str = "token-of-alice-the-reader";
 
-/// An open page, or what it was answered instead.
+/// A console page's event stream, or its error response.
 struct Page {
     status: String,
     lines: Lines<BufReader<TcpStream>>,
@@ -29,7 +30,7 @@ impl Page {
         Self { status: status.split(' ').nth(1).unwrap().to_owned(), lines }
     }
 
-    /// The next message about this.
+    /// The next event of this type.
     async fn hear(&mut self, about: &str) -> Value {
         let wanted = format!("event: {about}");
         let heard = async {
@@ -42,7 +43,7 @@ impl Page {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_page_is_for_everybody_and_what_it_shows_is_not() {
+async fn console_assets_are_public_and_data_needs_token() {
     let cluster = Cluster::start(&["a"], &[]).await;
     let node = &cluster.nodes[0];
     let page = node.probe("/console/").await;
@@ -67,20 +68,12 @@ async fn the_page_is_for_everybody_and_what_it_shows_is_not() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_operator_is_told_of_their_projects_alone() {
-    // A busy machine must not elect anew all the while.
+async fn console_shows_only_operators_projects() {
+    // Long timeouts avoid spurious elections on a busy machine.
     let cluster = Cluster::start(&["a", "b", "c"], &[("raft.profile", "wan")]).await;
-    let mut admin = cluster.nodes[cluster.leader().await].admin();
-    let blog = CreateProjectRequest { project: "blog".to_owned(), ..Default::default() };
-    admin.create_project(operator(blog)).await.unwrap();
-    let alice = CreateOperatorRequest {
-        name: "alice".to_owned(),
-        role: Role::Reader.into(),
-        projects: vec!["shop".to_owned()],
-        token: ALICE.to_owned(),
-        ..Default::default()
-    };
-    let alice = admin.create_operator(operator(alice)).await.unwrap().into_inner().operator.unwrap();
+    let leader = cluster.leader_node().await;
+    leader.add_project("blog").await;
+    let alice = leader.add_operator(ALICE, Role::Reader, &["shop"]).await;
     let node = &cluster.nodes[2];
     until("alice is known everywhere", async || {
         Page::open(node, "", Some(ALICE), "127.0.0.1").await.status == "200"
@@ -94,20 +87,20 @@ async fn an_operator_is_told_of_their_projects_alone() {
     assert_eq!(page.hear("projects").await, json!({ "names": ["shop"], "are_more": false }));
     assert_eq!(page.hear("project").await["name"], "shop");
 
-    // What is published is told of each node, as soon as it serves it.
+    // The console shows each node's served version.
     cluster.publish(Format::Json, "1").await;
     let everywhere = json!({ "1": { "live": 1 }, "2": { "live": 1 }, "3": { "live": 1 } });
     while page.hear("project").await["served"] != everywhere {}
     while page.hear("events").await["events"][0]["name"] != "publish" {}
 
     let revoked = RevokeOperatorRequest { id: alice.id, ..Default::default() };
-    admin.revoke_operator(operator(revoked)).await.unwrap();
+    leader.admin().revoke_operator(operator(revoked)).await.unwrap();
     assert_eq!(page.hear("end").await["status"], 403);
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pages_leave_a_place_for_probes_and_hold_up_no_stop() {
+async fn console_pages_block_neither_probes_nor_shutdown() {
     let cluster = Cluster::start(&["a"], &[]).await;
     let node = &cluster.nodes[0];
     let mut pages = Vec::new();
@@ -121,7 +114,7 @@ async fn pages_leave_a_place_for_probes_and_hold_up_no_stop() {
     }
     assert_eq!(pages.len(), 16);
     assert_eq!(node.probe("/livez").await.status, 200);
-    // Who leaves makes room.
+    // Closing a page frees its slot.
     pages.pop();
     until("there is a place again", async || {
         Page::open(node, "", Some(OPERATOR), "127.0.0.1").await.status == "200"
@@ -137,12 +130,12 @@ async fn pages_leave_a_place_for_probes_and_hold_up_no_stop() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_open_console_is_for_whoever_is_at_the_machine() {
+async fn open_console_accepts_only_localhost() {
     let cluster = Cluster::start(&["a"], &[("console.open", "true")]).await;
     let node = &cluster.nodes[0];
     let mut page = Page::open(node, "", None, "localhost:7403").await;
     assert_eq!(page.hear("projects").await["names"], json!(["shop"]));
-    // A page of somebody else, whose name was made to point here.
+    // DNS rebinding.
     assert_eq!(Page::open(node, "", None, "rebound.example").await.status, "401");
     assert_eq!(Page::open(node, "", Some("token-of-nobody"), "localhost").await.status, "401");
     cluster.stop().await;

@@ -5,25 +5,19 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use meridian::config::{self, Config, Listen, Sources};
 use meridian::server::{self, Listeners, Stop};
-use meridian_proto::admin::admin_service_client::AdminServiceClient;
-use meridian_proto::admin::{
-    ClusterStatusRequest, ClusterStatusResponse, CreateEnvironmentRequest, CreateKeyRequest,
-    CreateProjectRequest,
-};
-use meridian_proto::config::config_service_client::ConfigServiceClient;
+use meridian_proto::admin::{ClusterStatusRequest, ClusterStatusResponse};
 use meridian_proto::config::{Format, Release};
-use meridian_proto::statsig::statsig_forward_proxy_client::StatsigForwardProxyClient;
 use sha2::{Digest as _, Sha256};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
-use tonic::transport::{Channel, Endpoint};
 
-use crate::node::{KEY, OPERATOR, PATIENCE, accepting_format, operator, publish};
+use crate::client::*;
+use crate::node::{KEY, OPERATOR, PATIENCE, operator, publish};
 
-/// One node.
 pub(crate) struct Daemon {
     config: Config,
     pub(crate) listen: Listen,
@@ -31,9 +25,32 @@ pub(crate) struct Daemon {
     _data_dir: tempfile::TempDir,
 }
 
-struct Running {
+pub(crate) struct Running {
     stop: oneshot::Sender<()>,
     ended: JoinHandle<anyhow::Result<()>>,
+}
+
+impl Running {
+    /// Spawns a server, which gets its stop signal as argument.
+    pub(crate) fn spawn<F>(run: impl FnOnce(BoxFuture<'static, Stop>) -> F) -> Self
+    where
+        F: Future<Output = anyhow::Result<()>> + Send + 'static,
+    {
+        let (stop, stopped) = oneshot::channel();
+        let signal = Box::pin(async {
+            // A failed test drops the sender, which must not start a shutdown.
+            if stopped.await.is_err() {
+                std::future::pending::<()>().await;
+            }
+            Stop::ForNow
+        });
+        Self { stop, ended: tokio::spawn(run(signal)) }
+    }
+
+    pub(crate) async fn stop(self) {
+        let _ = self.stop.send(());
+        self.ended.await.unwrap().unwrap();
+    }
 }
 
 /// Nodes 1, 2, … of one cluster, one per region, with `shop/live` and its key.
@@ -76,7 +93,7 @@ impl Cluster {
         cluster
     }
 
-    /// The place of the leader in `nodes`, once there is one and all that run follow it.
+    /// Waits until all running nodes follow a leader, and returns its index in `nodes`.
     pub(crate) async fn leader(&self) -> usize {
         let mut leader = 0;
         until("a leader that all follow", async || {
@@ -95,20 +112,12 @@ impl Cluster {
         leader
     }
 
+    pub(crate) async fn leader_node(&self) -> &Daemon {
+        &self.nodes[self.leader().await]
+    }
+
     async fn set_up(&self) {
-        let (shop, live) = (|| "shop".to_owned(), || "live".to_owned());
-        let mut admin = self.nodes[self.leader().await].admin();
-        let request = CreateProjectRequest { project: shop(), ..Default::default() };
-        admin.create_project(operator(request)).await.unwrap();
-        let request = CreateEnvironmentRequest { project: shop(), environment: live(), ..Default::default() };
-        admin.create_environment(operator(request)).await.unwrap();
-        let request = CreateKeyRequest {
-            project: shop(),
-            environment: live(),
-            secret: KEY.to_owned(),
-            ..Default::default()
-        };
-        let key = admin.create_key(operator(request)).await.unwrap().into_inner().key.unwrap();
+        let key = self.leader_node().await.add_tenant("shop", KEY).await;
         for node in &self.nodes {
             let request = meridian_proto::admin::ListKeysRequest::default();
             until("the key is everywhere", async || {
@@ -120,10 +129,7 @@ impl Cluster {
     }
 
     pub(crate) async fn publish(&self, format: Format, document: &str) -> Release {
-        let mut admin = self.nodes[self.leader().await].admin();
-        let request = accepting_format(operator(publish(format, document)));
-        let answer = admin.publish(request).await.unwrap();
-        answer.into_inner().release.unwrap()
+        self.leader_node().await.publish(format, document).await
     }
 
     pub(crate) async fn stop(mut self) {
@@ -131,14 +137,13 @@ impl Cluster {
     }
 }
 
-/// A founder, as a configuration lists it.
 pub(crate) fn founder(node_id: usize, region: &str, peer: SocketAddr, grpc: SocketAddr) -> String {
     format!(
         "[[founders]]\nnode_id={node_id}\nregion=\"{region}\"\nzone=\"z\"\npeer=\"{peer}\"\ngrpc=\"{grpc}\"\n"
     )
 }
 
-/// What `meridian serve` reads for one of these founders, which keeps everything in this directory.
+/// Writes and loads the configuration of one founder.
 pub(crate) fn configuration(
     directory: &Path,
     node_id: usize,
@@ -157,21 +162,18 @@ pub(crate) fn configuration(
     config::load(Sources { file, environment: Vec::new(), flags }).unwrap().config
 }
 
+impl GrpcServer for Daemon {
+    fn grpc_address(&self) -> SocketAddr {
+        self.listen.grpc
+    }
+}
+
 impl Daemon {
     fn run(&mut self, listeners: Listeners) {
-        let (stop, stopped) = oneshot::channel();
-        let asked = async {
-            // A test that failed asks nobody to stop.
-            if stopped.await.is_err() {
-                std::future::pending::<()>().await;
-            }
-            Stop::ForNow
-        };
-        let ended = tokio::spawn(server::run(self.config.clone(), listeners, asked));
-        self.running = Some(Running { stop, ended });
+        self.running = Some(Running::spawn(|stop| server::run(self.config.clone(), listeners, stop)));
     }
 
-    /// As after a restart of the process, at the same addresses: another test may have one of them for a while.
+    /// Restarts at the same addresses. Another test may hold one of them for a while.
     pub(crate) async fn start_again(&mut self) {
         let mut listeners = None;
         until("its addresses are free", async || {
@@ -183,26 +185,9 @@ impl Daemon {
     }
 
     pub(crate) async fn stop(&mut self) {
-        if let Some(Running { stop, ended }) = self.running.take() {
-            let _ = stop.send(());
-            ended.await.unwrap().unwrap();
+        if let Some(running) = self.running.take() {
+            running.stop().await;
         }
-    }
-
-    pub(crate) fn channel(&self) -> Channel {
-        Endpoint::from_shared(format!("http://{}", self.listen.grpc)).unwrap().connect_lazy()
-    }
-
-    pub(crate) fn admin(&self) -> AdminServiceClient<Channel> {
-        AdminServiceClient::new(self.channel())
-    }
-
-    pub(crate) fn config(&self) -> ConfigServiceClient<Channel> {
-        ConfigServiceClient::new(self.channel())
-    }
-
-    pub(crate) fn statsig(&self) -> StatsigForwardProxyClient<Channel> {
-        StatsigForwardProxyClient::new(self.channel())
     }
 
     pub(crate) async fn status(&self) -> Option<ClusterStatusResponse> {
@@ -210,7 +195,7 @@ impl Daemon {
         answer.ok().map(tonic::Response::into_inner)
     }
 
-    /// What the admin listener says.
+    /// Sends a GET to the admin listener.
     pub(crate) async fn probe(&self, path: &str) -> Answer {
         get(self.listen.admin, path, &[]).await
     }
@@ -223,7 +208,6 @@ impl Daemon {
     }
 }
 
-/// An HTTP answer.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) status: u16,
@@ -246,7 +230,7 @@ pub(crate) async fn get(address: SocketAddr, path: &str, headers: &[(&str, &str)
     ask(address, &format!("GET {path}"), headers, &[]).await
 }
 
-/// Sends a whole body, and only then listens.
+/// Sends the whole body before it reads the response.
 pub(crate) async fn post(address: SocketAddr, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
     let length = body.len().to_string();
     let headers = [headers, &[("content-length", length.as_str())]].concat();
@@ -270,7 +254,6 @@ pub(crate) async fn ask(address: SocketAddr, what: &str, headers: &[(&str, &str)
     Answer { status, headers: headers.to_owned(), body: body.to_owned() }
 }
 
-/// Waits for what must come.
 pub(crate) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     let waited = async {
         while !holds().await {
@@ -280,7 +263,7 @@ pub(crate) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     tokio::time::timeout(PATIENCE, waited).await.unwrap_or_else(|_| panic!("never so: {what}"));
 }
 
-/// Whether the node at this admin address says that it is not ready. Once it is gone, it is not.
+/// Whether the node at this admin address is not ready, or is gone.
 pub(crate) async fn is_unavailable(admin: SocketAddr) -> bool {
     let Ok(mut socket) = tokio::net::TcpStream::connect(admin).await else { return true };
     let asked = socket.write_all(b"GET /readyz HTTP/1.1\r\nhost: test\r\nconnection: close\r\n\r\n").await;

@@ -1,15 +1,14 @@
-//! Stamps on answers, and what readers demand of them.
+//! Freshness metadata of responses, and the consistency requirements of reads.
 
-use meridian_proto::admin::CreateKeyRequest;
 use meridian_proto::config::{
     Demand, Format, GetConfigRequest, GetConfigResponse, Stale, WatchConfigRequest,
 };
 use meridian_proto::statsig::ConfigSpecRequest;
-use meridian_proto::statsig::config_spec_request::ApiVersion;
 use prost::Message as _;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Request, Status};
 
+use crate::client::*;
 use crate::daemon::{Cluster, Daemon, until};
 use crate::node::{KEY, Node, bearing, next, operator};
 
@@ -22,13 +21,7 @@ fn watch(demand: Demand, stamp_interval_ms: u32) -> Request<WatchConfigRequest> 
 }
 
 fn specs() -> Request<ConfigSpecRequest> {
-    Request::new(ConfigSpecRequest {
-        sdk_key: KEY.to_owned(),
-        // It holds a project, and hears that there is no newer one.
-        since_time: Some(1),
-        version: Some(ApiVersion::V2.into()),
-        ..Default::default()
-    })
+    Request::new(spec_request(KEY, Some(1)))
 }
 
 fn with<T>(mut request: Request<T>, header: &'static str, value: &str) -> Request<T> {
@@ -46,7 +39,7 @@ fn stalest(max_staleness_ms: u64) -> Demand {
 
 const LINEARIZABLE: Demand = Demand { max_staleness_ms: None, at_least_version: 0, linearizable: true };
 
-/// What a refusal says of the node that refused.
+/// Decodes the status details.
 fn stale(status: &Status) -> Stale {
     assert_eq!(status.code(), Code::FailedPrecondition, "{status}");
     let details = tonic_types::Status::decode(status.details()).unwrap().details;
@@ -55,7 +48,7 @@ fn stale(status: &Status) -> Stale {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_answer_is_stamped_the_same_way() {
+async fn freshness_is_equal_across_protocols() {
     let cluster = Cluster::start(&["here"], &[]).await;
     let node = &cluster.nodes[0];
     let release = cluster.publish(Format::Json, "{}").await;
@@ -103,7 +96,7 @@ async fn every_answer_is_stamped_the_same_way() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_version_that_is_not_there_is_refused_with_the_stamp() {
+async fn missing_version_is_refused_with_freshness() {
     let cluster = Cluster::start(&["here"], &[]).await;
     let node = &cluster.nodes[0];
     cluster.publish(Format::Json, "1").await;
@@ -135,7 +128,7 @@ async fn a_version_that_is_not_there_is_refused_with_the_stamp() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_malformed_demand_is_refused_by_name() {
+async fn malformed_consistency_is_refused_over_grpc() {
     let node = Node::start().await;
     node.publish(Format::Json, "1").await;
     for (header, value) in [
@@ -155,14 +148,13 @@ async fn a_malformed_demand_is_refused_by_name() {
         (watch(stalest(999), 0), "max staleness of a stream is 999 ms"),
     ] {
         let refused = node.config().watch_config(request).await.unwrap_err();
-        assert_eq!(refused.code(), Code::InvalidArgument);
-        assert!(refused.message().contains(says), "{refused}");
+        assert_refused(&refused, Code::InvalidArgument, says);
     }
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_malformed_demand_over_http_is_refused_by_name() {
+async fn malformed_consistency_is_refused_over_http() {
     let cluster = Cluster::start(&["here"], &[]).await;
     cluster.publish(Format::Json, "1").await;
     let refused = cluster.nodes[0].fetch(&[("meridian-max-staleness-ms", "1s")]).await;
@@ -175,7 +167,7 @@ async fn a_malformed_demand_over_http_is_refused_by_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_published_is_read_on_every_node() {
+async fn consistent_read_sees_publish_on_every_node() {
     let cluster = Cluster::start(&["a", "b", "c"], &[]).await;
     for version in 1..=10 {
         let document = version.to_string();
@@ -193,7 +185,7 @@ async fn what_was_published_is_read_on_every_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_on_its_own_serves_and_says_what_it_cannot_prove() {
+async fn isolated_node_serves_only_unconstrained_reads() {
     let mut cluster = Cluster::start(&["a", "b", "c"], &[("freshness.degraded_after_ms", "1000")]).await;
     cluster.publish(Format::Json, "1").await;
     let mut streams = Vec::new();
@@ -204,7 +196,7 @@ async fn a_node_on_its_own_serves_and_says_what_it_cannot_prove() {
         assert_eq!(next(&mut stream).await.unwrap().document, "1");
         streams.push(stream);
     }
-    // While all is well, both say so again and again.
+    // With a leader, both streams get heartbeats.
     for stream in &mut streams {
         let stamp = next(stream).await.unwrap();
         assert!(stamp.not_modified && stamp.release.is_none());
@@ -226,8 +218,7 @@ async fn a_node_on_its_own_serves_and_says_what_it_cannot_prove() {
     })
     .await;
 
-    let plain = node.config().get_config(bearing(GetConfigRequest::default(), KEY)).await.unwrap();
-    let plain = plain.into_inner();
+    let plain = node.read(KEY).await.unwrap();
     assert!(!plain.freshness.unwrap().degraded.is_empty());
     assert_eq!(plain.document, "1");
     for (demand, says) in [(stalest(500), "may have missed"), (LINEARIZABLE, "linearizable")] {
@@ -237,22 +228,15 @@ async fn a_node_on_its_own_serves_and_says_what_it_cannot_prove() {
     cluster.stop().await;
 }
 
-/// A key that was made a moment ago may not be known everywhere. "Unknown" turns a client away for good, so a node says it
-/// to nobody who demands freshness before it has made sure.
+/// Clients treat "unknown key" as final, so a node catches up before it refuses a linearizable read.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_that_was_just_made_reads_where_freshness_is_demanded() {
+async fn new_key_works_at_once_for_linearizable_reads() {
     let cluster = Cluster::start(&["a", "b", "c"], &[]).await;
     cluster.publish(Format::Json, "1").await;
-    let mut admin = cluster.nodes[cluster.leader().await].admin();
+    let mut admin = cluster.leader_node().await.admin();
     for number in 0..20 {
         let secret = format!("secret-just-made-{number:04}");
-        let request = CreateKeyRequest {
-            project: "shop".to_owned(),
-            environment: "live".to_owned(),
-            secret: secret.clone(),
-            ..Default::default()
-        };
-        admin.create_key(operator(request)).await.unwrap();
+        admin.create_key(operator(new_key(&secret, None))).await.unwrap();
         for node in &cluster.nodes {
             let read = GetConfigRequest { demand: Some(LINEARIZABLE), ..Default::default() };
             let answer = node.config().get_config(bearing(read, &secret)).await.unwrap();

@@ -1,11 +1,13 @@
 //! A node's part in a drill.
 
 use meridian_proto::admin::*;
-use meridian_proto::config::{Format, GetConfigRequest};
-use tonic::{Code, Status};
+use meridian_proto::config::Format;
+use tonic::Code::{FailedPrecondition, InvalidArgument};
+use tonic::Status;
 
-use crate::daemon::{Cluster, Daemon, until};
-use crate::node::{KEY, bearing, operator, refusal};
+use crate::client::*;
+use crate::daemon::{Cluster, until};
+use crate::node::{operator, refusal};
 
 const ONE: &str = "67e55044-10b1-426f-9247-bb680e5fe0c8";
 const OTHER: &str = "67e55044-10b1-426f-9247-bb680e5fe0c9";
@@ -26,13 +28,8 @@ async fn hold(cluster: &Cluster, part: HoldDrillRequest) -> Result<(), Status> {
     node.admin().hold_drill(operator(part)).await.map(drop)
 }
 
-async fn version(node: &Daemon) -> u64 {
-    let answer = node.config().get_config(bearing(GetConfigRequest::default(), KEY)).await.unwrap();
-    answer.into_inner().release.unwrap().version
-}
-
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cut_keeps_a_node_apart_until_nobody_renews_it() {
+async fn drill_cut_ends_when_lease_expires() {
     let cluster = Cluster::start(&["a", "b", "c"], &[]).await;
     cluster.publish(Format::Json, "1").await;
     let leader = cluster.leader().await as u64 + 1;
@@ -42,7 +39,7 @@ async fn a_cut_keeps_a_node_apart_until_nobody_renews_it() {
         _ => [1, 2],
     };
     let node = &cluster.nodes[apart as usize - 1];
-    until("the first version is there", async || version(node).await == 1).await;
+    until("the first version is there", async || node.version().await == 1).await;
 
     hold(&cluster, part(leader, ONE, &[])).await.unwrap();
     hold(&cluster, part(apart, ONE, &[leader, bystander])).await.unwrap();
@@ -50,31 +47,31 @@ async fn a_cut_keeps_a_node_apart_until_nobody_renews_it() {
     let status = cluster.nodes[leader as usize - 1].status().await.unwrap();
     let cut = status.problems.iter().find(|problem| problem.contains("a drill of operator-"));
     assert!(cut.is_some_and(|cut| cut.contains(&format!("cuts node {apart} off"))), "{:?}", status.problems);
-    assert_eq!(version(node).await, 1, "it hears nothing, and serves what it has");
+    assert_eq!(node.version().await, 1, "it hears nothing, and serves what it has");
     let metrics = node.probe("/metrics").await.body;
     assert!(metrics.contains("meridian_drill_cut_peers 2"), "{metrics}");
 
-    // With one voter apart the other two are needed.
+    // With one voter cut off, the majority needs both others.
     for (asked, reason, says) in [
         (part(bystander, ONE, &[leader]), "no-majority", "1 of 3 voters"),
         (part(apart, OTHER, &[]), "other-drill", "a test"),
         (part(leader, OTHER, &[]), "other-drill", "of operator-"),
     ] {
         let refused = hold(&cluster, asked).await.unwrap_err();
-        assert_eq!((refused.code(), refusal(&refused).reason.as_str()), (Code::FailedPrecondition, reason));
+        assert_eq!((refused.code(), refusal(&refused).reason.as_str()), (FailedPrecondition, reason));
         assert!(refused.message().contains(says), "{refused}");
     }
 
-    // The last renewal; then whoever drills is gone.
+    // The operator stops renewing after this.
     let last = HoldDrillRequest { lease_ms: 1_000, ..part(apart, ONE, &[leader, bystander]) };
     hold(&cluster, last.clone()).await.unwrap();
-    until("the node hears the others again", async || version(node).await == 2).await;
+    until("the node hears the others again", async || node.version().await == 2).await;
     let late = hold(&cluster, last).await.unwrap_err();
     assert_eq!(refusal(&late).reason, "drill-over", "a lease that ran out does not come back");
 
     let over = HoldDrillRequest { lease_ms: 0, purpose: "it went well".into(), ..part(leader, ONE, &[]) };
     hold(&cluster, over).await.unwrap();
-    let mut admin = cluster.nodes[cluster.leader().await].admin();
+    let mut admin = cluster.leader_node().await.admin();
     let events =
         admin.list_events(operator(ListEventsRequest { limit: 10 })).await.unwrap().into_inner().events;
     for text in ["drill: a test", "drill over: it went well"] {
@@ -84,27 +81,18 @@ async fn a_cut_keeps_a_node_apart_until_nobody_renews_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_drill_that_makes_no_sense_is_refused() {
+async fn invalid_drill_is_refused() {
     let cluster = Cluster::start(&["a"], &[]).await;
     for (asked, code, says) in [
-        (
-            HoldDrillRequest { node: 7, ..part(1, ONE, &[]) },
-            Code::FailedPrecondition,
-            "this is node 1, not node 7",
-        ),
-        (part(1, "7", &[]), Code::InvalidArgument, "UUID"),
-        (HoldDrillRequest { lease_ms: 999, ..part(1, ONE, &[]) }, Code::InvalidArgument, "1000 to 10000"),
-        (HoldDrillRequest { lease_ms: 10_001, ..part(1, ONE, &[]) }, Code::InvalidArgument, "1000 to 10000"),
-        (
-            HoldDrillRequest { purpose: "\u{1b}".into(), ..part(1, ONE, &[]) },
-            Code::InvalidArgument,
-            "purpose",
-        ),
-        (part(1, ONE, &[1]), Code::FailedPrecondition, "no other member"),
+        (HoldDrillRequest { node: 7, ..part(1, ONE, &[]) }, FailedPrecondition, "this is node 1, not node 7"),
+        (part(1, "7", &[]), InvalidArgument, "UUID"),
+        (HoldDrillRequest { lease_ms: 999, ..part(1, ONE, &[]) }, InvalidArgument, "1000 to 10000"),
+        (HoldDrillRequest { lease_ms: 10_001, ..part(1, ONE, &[]) }, InvalidArgument, "1000 to 10000"),
+        (HoldDrillRequest { purpose: "\u{1b}".into(), ..part(1, ONE, &[]) }, InvalidArgument, "purpose"),
+        (part(1, ONE, &[1]), FailedPrecondition, "no other member"),
     ] {
         let refused = cluster.nodes[0].admin().hold_drill(operator(asked)).await.unwrap_err();
-        assert_eq!(refused.code(), code, "{refused}");
-        assert!(refused.message().contains(says), "{refused}");
+        assert_refused(&refused, code, says);
     }
     cluster.stop().await;
 }

@@ -1,12 +1,9 @@
-//! What does not fit: nodes that are not ready, garbage, what is too large; and what a stranger may look at.
+//! The gRPC listener: unready nodes, garbage, size bounds, reflection and metrics.
 
-use meridian_proto::admin::admin_service_client::AdminServiceClient;
 use meridian_proto::admin::{ClusterStatusRequest, CreateProjectRequest, ListProjectsRequest};
 use meridian_proto::config::{Format, GetConfigRequest, WatchConfigRequest};
 use meridian_proto::flagd::SyncFlagsRequest;
 use meridian_proto::flagd::flag_sync_service_client::FlagSyncServiceClient;
-use meridian_proto::statsig::ConfigSpecRequest;
-use meridian_proto::statsig::config_spec_request::ApiVersion;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_stream::StreamExt as _;
 use tonic::Code;
@@ -15,28 +12,19 @@ use tonic_reflection::pb::v1::server_reflection_client::ServerReflectionClient;
 use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
 use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 
+use crate::client::*;
 use crate::daemon::until;
 use crate::node::{KEY, Node, OPERATOR, PATIENCE, bearing, operator};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_not_ready_turns_nobody_away_for_good() {
+async fn unready_node_answers_unavailable() {
     let node = Node::of_cluster(3, &[OPERATOR]).await;
     for credential in [KEY, OPERATOR] {
-        let request = GetConfigRequest {
-            project: "shop".to_owned(),
-            environment: "live".to_owned(),
-            ..Default::default()
-        };
-        let fetch = node.config().get_config(bearing(request, credential)).await.unwrap_err();
-        assert_eq!(fetch.code(), Code::Unavailable, "{fetch}");
+        assert_eq!(node.reads(credential).await, Err(Code::Unavailable));
     }
     let watch = node.config().watch_config(bearing(WatchConfigRequest::default(), KEY)).await.unwrap_err();
     assert_eq!(watch.code(), Code::Unavailable);
-    let request = ConfigSpecRequest {
-        sdk_key: KEY.to_owned(),
-        version: Some(ApiVersion::V2.into()),
-        ..Default::default()
-    };
+    let request = spec_request(KEY, None);
     assert_eq!(node.statsig().stream_config_spec(request).await.unwrap_err().code(), Code::Unavailable);
     let request = SyncFlagsRequest { selector: KEY.to_owned(), ..Default::default() };
     let sync = FlagSyncServiceClient::new(node.channel()).sync_flags(request).await.unwrap_err();
@@ -44,7 +32,7 @@ async fn a_node_that_is_not_ready_turns_nobody_away_for_good() {
     let mut admin = node.admin();
     let list = admin.list_projects(operator(ListProjectsRequest {})).await.unwrap_err();
     assert_eq!(list.code(), Code::Unavailable);
-    let request = CreateProjectRequest { project: "shop".to_owned(), ..Default::default() };
+    let request = CreateProjectRequest { project: shop(), ..Default::default() };
     assert_eq!(admin.create_project(operator(request)).await.unwrap_err().code(), Code::Unavailable);
     let status = admin.cluster_status(operator(ClusterStatusRequest {})).await.unwrap().into_inner();
     assert_eq!((status.cluster_id.as_str(), status.answered_by), ("test", 1));
@@ -52,17 +40,16 @@ async fn a_node_that_is_not_ready_turns_nobody_away_for_good() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_configured_token_the_answer_says_what_to_configure() {
+async fn missing_operator_config_is_explained() {
     let node = Node::of_cluster(1, &[]).await;
     node.is_ready().await;
     let refused = node.admin().list_projects(operator(ListProjectsRequest {})).await.unwrap_err();
-    assert_eq!(refused.code(), Code::PermissionDenied);
-    assert!(refused.message().contains("auth.operator_token_sha256"), "{refused}");
+    assert_refused(&refused, Code::PermissionDenied, "auth.operator_token_sha256");
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn garbage_on_the_port_disturbs_nobody() {
+async fn garbage_on_port_does_not_affect_reads() {
     let node = Node::start().await;
     node.publish(Format::Json, "1").await;
     for garbage in [
@@ -74,17 +61,16 @@ async fn garbage_on_the_port_disturbs_nobody() {
         socket.write_all(garbage).await.unwrap();
         socket.shutdown().await.unwrap();
         let mut said = Vec::new();
-        // It may be cut off while it still speaks.
+        // The read may end with a reset.
         let end = tokio::time::timeout(PATIENCE, socket.read_to_end(&mut said)).await;
         assert!(end.is_ok(), "the connection is closed");
     }
-    let answer = node.config().get_config(bearing(GetConfigRequest::default(), KEY)).await.unwrap();
-    assert_eq!(answer.into_inner().document, "1");
+    assert_eq!(node.read(KEY).await.unwrap().document, "1");
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_too_large_is_refused() {
+async fn oversized_request_is_refused() {
     let node = Node::start().await;
     let huge = "x".repeat(10 << 20);
     let request = GetConfigRequest { project: huge.clone(), ..Default::default() };
@@ -101,17 +87,16 @@ async fn what_is_too_large_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_largest_document_comes_through() {
+async fn largest_document_fits_default_client() {
     let node = Node::start().await;
-    let mut admin = AdminServiceClient::new(node.channel());
+    let mut admin = node.admin();
     let document = format!("\"{}\"", "x".repeat(meridian_model::bounds::MAX_DOCUMENT_BYTES - 2));
     let release = node.publish(Format::Json, &document).await;
-    // A client that knows nothing of us takes four mebibytes.
-    let answer = node.config().get_config(bearing(GetConfigRequest::default(), KEY)).await.unwrap();
-    assert_eq!(answer.into_inner().document, document);
+    // A default gRPC client accepts 4 MiB.
+    assert_eq!(node.read(KEY).await.unwrap().document, document);
     let request = meridian_proto::admin::GetReleaseRequest {
-        project: "shop".to_owned(),
-        environment: "live".to_owned(),
+        project: shop(),
+        environment: live(),
         version: release.version,
     };
     assert_eq!(admin.get_release(operator(request)).await.unwrap().into_inner().document, document);
@@ -119,7 +104,7 @@ async fn the_largest_document_comes_through() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reflection_lists_what_this_port_serves() {
+async fn reflection_lists_all_services() {
     let node = Node::start().await;
     let request = ServerReflectionRequest {
         host: String::new(),
@@ -167,7 +152,7 @@ async fn calls_and_streams_are_counted() {
     };
     shows("meridian_grpc_streams", 1.0).await;
     shows(&calls("GetConfig", "NOT_FOUND"), 1.0).await;
-    // A call is over when the server is done with it, which a client may know earlier.
+    // The server may finish a call after the client does.
     drop(watch);
     shows("meridian_grpc_streams", 0.0).await;
     shows(&calls("WatchConfig", "CANCELLED"), 1.0).await;

@@ -1,4 +1,4 @@
-//! What happens in a project: sent to one node, seen on all; and what bad input gets.
+//! SDK events: ingestion, tailing from any node, bad input and forwarding.
 
 use std::io::{Read as _, Write as _};
 use std::sync::atomic::{AtomicU16, Ordering::Relaxed};
@@ -10,13 +10,12 @@ use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use meridian_proto::admin::live_event::Kind;
-use meridian_proto::admin::{
-    CreateProjectRequest, EventPosition, LiveEvent, TailEventsRequest, TailEventsResponse,
-};
-use meridian_proto::config::{Format, GetConfigRequest, WatchConfigRequest};
+use meridian_proto::admin::{EventPosition, LiveEvent, TailEventsRequest, TailEventsResponse};
+use meridian_proto::config::{Format, GetConfigRequest};
 use serde_json::json;
 use tonic::{Code, Streaming};
 
+use crate::client::*;
 use crate::daemon::{self, Answer, Cluster, Daemon, post};
 use crate::node::{KEY, OPERATOR, bearing, next, operator};
 
@@ -44,11 +43,11 @@ async fn send(node: &Daemon, encoding: &str, body: &[u8]) -> Answer {
 }
 
 async fn tail(node: &Daemon, after: Vec<EventPosition>) -> Streaming<TailEventsResponse> {
-    let request = TailEventsRequest { project: "shop".to_owned(), after };
+    let request = TailEventsRequest { project: shop(), after };
     node.admin().tail_events(operator(request)).await.unwrap().into_inner()
 }
 
-/// Reads on until there is an event like this, and answers what came until then.
+/// Returns all messages up to the first matching event.
 async fn until(
     stream: &mut Streaming<TailEventsResponse>,
     is_it: impl Fn(&LiveEvent) -> bool,
@@ -63,7 +62,7 @@ async fn until(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_one_node_sees_all_nodes_tell() {
+async fn tail_shows_events_of_all_nodes() {
     let cluster = Cluster::start(&["a", "b", "c"], &[]).await;
     let [first, second, third] = &cluster.nodes[..] else { panic!("three nodes") };
     let answer = send(first, "gzip", &gzip(&sent("ada"))).await;
@@ -90,19 +89,18 @@ async fn what_one_node_sees_all_nodes_tell() {
     assert_eq!((counts.users, counts.sdk_instances, counts.missing_nodes), (2, 2, vec![]));
 
     // A client comes to one node, and an operator to another.
-    let mut watch =
-        first.config().watch_config(bearing(WatchConfigRequest::default(), KEY)).await.unwrap().into_inner();
+    let mut watch = first.watch(KEY).await;
     let came = until(&mut stream, |event| event.kind() == Kind::Connect && event.node == 1).await;
     cluster.publish(Format::Json, "1").await;
     next(&mut watch).await.unwrap();
     let published = until(&mut stream, |event| event.name == "publish" && event.detail == "version 1").await;
-    // Who asks for what the key is not for, is turned away.
+    // A key that asks for another project is rejected.
     let request = GetConfigRequest { project: "blog".to_owned(), ..Default::default() };
     let refused = second.config().get_config(bearing(request, KEY)).await.unwrap_err();
     assert_eq!(refused.code(), Code::PermissionDenied);
     let refused = until(&mut stream, |event| event.kind() == Kind::Reject && event.node == 2).await;
 
-    // Another node goes on where this one ended, and tells nothing twice.
+    // Resuming on another node repeats no event.
     let seen = [came, published, refused].concat();
     assert_eq!(seen.iter().flat_map(|message| &message.events).count(), 3);
     drop(stream);
@@ -115,7 +113,7 @@ async fn what_one_node_sees_all_nodes_tell() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_gone_is_missing_in_the_counts() {
+async fn event_counts_list_unreachable_node() {
     let mut cluster = Cluster::start(&["a", "b", "c"], &[]).await;
     assert_eq!(send(&cluster.nodes[0], "identity", &sent("ada")).await.status, 202);
     cluster.nodes[1].stop().await;
@@ -126,15 +124,14 @@ async fn a_node_that_is_gone_is_missing_in_the_counts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_those_of_the_project_look_on() {
+async fn tail_shows_only_requested_project() {
     let cluster = Cluster::start(&["a"], &[]).await;
     let node = &cluster.nodes[0];
     let nowhere = TailEventsRequest { project: "nowhere".to_owned(), ..Default::default() };
     let refused = node.admin().tail_events(operator(nowhere)).await.unwrap_err();
     assert_eq!(refused.code(), Code::NotFound, "{refused}");
     // The events of one project are not in another one.
-    let blog = CreateProjectRequest { project: "blog".to_owned(), ..Default::default() };
-    node.admin().create_project(operator(blog)).await.unwrap();
+    node.add_project("blog").await;
     assert_eq!(send(node, "identity", &sent("ada")).await.status, 202);
     let blog = TailEventsRequest { project: "blog".to_owned(), ..Default::default() };
     let mut stream = node.admin().tail_events(operator(blog)).await.unwrap().into_inner();
@@ -144,8 +141,7 @@ async fn only_those_of_the_project_look_on() {
     cluster.stop().await;
 }
 
-/// Sends something bad to a node that serves, and looks at what comes of it: a status that says what is wrong, a count, and
-/// nothing that a reader would notice.
+/// Posts a bad batch. Checks the status, the message and the counters, and that reads keep working.
 async fn check(headers: &[(&str, &str)], body: &[u8], status: u16, told: &str) {
     let cluster = Cluster::start(&["a"], &[]).await;
     cluster.publish(Format::Json, "1").await;
@@ -175,7 +171,7 @@ const PLAIN: &[(&str, &str)] = &[("statsig-api-key", KEY)];
 const GZIP: &[(&str, &str)] = &[("statsig-api-key", KEY), ("content-encoding", "gzip")];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_body_of_fifty_megabytes_is_refused() {
+async fn oversized_event_batch_is_refused() {
     check(PLAIN, &vec![b' '; 50_000_000], 413, "larger than 8388608 bytes").await;
 }
 
@@ -186,7 +182,7 @@ async fn broken_gzip_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_gzip_bomb_is_refused() {
+async fn gzip_bomb_is_refused() {
     check(GZIP, &gzip(&vec![b' '; 200 << 20]), 413, "larger than 8388608 bytes").await;
 }
 
@@ -196,14 +192,14 @@ async fn wrong_json_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_sends_without_a_key_is_refused() {
+async fn event_batch_without_sdk_key_is_refused() {
     check(&[], &sent("ada"), 401, "no sdk key").await;
     check(&[("statsig-api-key", "secret-of-nobody-at-all")], &sent("ada"), 401, "not known").await;
     check(&[("statsig-api-key", OPERATOR)], &sent("ada"), 403, "operator").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_million_names_are_counted_together() {
+async fn event_names_past_bound_count_as_others() {
     let cluster = Cluster::start(&["a"], &[]).await;
     cluster.publish(Format::Json, "1").await;
     let node = &cluster.nodes[0];
@@ -221,12 +217,11 @@ async fn a_million_names_are_counted_together() {
 
 const SINK_TOKEN: &str = "token-of-the-collector";
 
-/// Where events go on to.
+/// A collector for forwarded events.
 struct Sink {
     url: String,
-    /// What it answers.
     status: Arc<AtomicU16>,
-    /// Who sent each event that it took, in order.
+    /// The user id of each accepted event.
     taken: Arc<Mutex<Vec<String>>>,
 }
 
@@ -251,7 +246,7 @@ impl Sink {
     }
 }
 
-/// Who sent each of the events that a sink is given.
+/// The user ids in a forwarded batch.
 fn senders(packed: &[u8]) -> Vec<String> {
     let mut text = String::new();
     GzDecoder::new(packed).read_to_string(&mut text).unwrap();
@@ -264,7 +259,7 @@ fn senders(packed: &[u8]) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sink_gets_what_was_sent_while_it_was_down() {
+async fn sink_gets_spooled_events_after_outage() {
     let sink = Sink::start().await;
     let settings = [("events.sink_url", sink.url.as_str()), ("events.sink_token", SINK_TOKEN)];
     let mut cluster = Cluster::start(&["a"], &settings).await;
@@ -286,7 +281,7 @@ async fn a_sink_gets_what_was_sent_while_it_was_down() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sink_that_hangs_holds_up_nobody() {
+async fn hanging_sink_blocks_no_request() {
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/", silent.local_addr().unwrap());
     let cluster = Cluster::start(&["a"], &[("events.sink_url", url.as_str())]).await;
@@ -296,7 +291,7 @@ async fn a_sink_that_hangs_holds_up_nobody() {
     for _ in 0..20 {
         let answers = async { tokio::join!(send(node, "identity", &batch), node.fetch(&[])) };
         let answers = tokio::time::timeout(std::time::Duration::from_secs(5), answers).await;
-        let (sent, fetched) = answers.expect("nobody waits for the sink");
+        let (sent, fetched) = answers.expect("no request waits for the sink");
         assert_eq!((sent.status, fetched.status), (202, 200));
     }
     cluster.stop().await;

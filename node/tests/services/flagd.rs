@@ -1,6 +1,5 @@
 //! `flagd.sync.v1.FlagSyncService`.
 
-use meridian_proto::admin::{ListKeysRequest, RevokeKeyRequest};
 use meridian_proto::config::Format;
 use meridian_proto::flagd::flag_sync_service_client::FlagSyncServiceClient;
 use meridian_proto::flagd::{FetchAllFlagsRequest, GetMetadataRequest, SyncFlagsRequest, SyncFlagsResponse};
@@ -8,7 +7,8 @@ use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status, Streaming};
 
-use crate::node::{KEY, Node, OPERATOR, bearing, is_silent, next, operator};
+use crate::client::*;
+use crate::node::{KEY, Node, OPERATOR, bearing, is_silent, next};
 
 const EMPTY: &str = r#"{"metadata":{"scope":"shop/live"},"flags":{}}"#;
 
@@ -26,7 +26,7 @@ fn served(chosen: &str) -> String {
     format!(r#"{{"metadata":{{"scope":"shop/live"}},{}"#, flags(chosen))
 }
 
-/// As today's providers ask: the selector is in the metadata too.
+/// Adds the selector to the metadata, as current providers do.
 fn ask<T>(message: T, selector: &str) -> Request<T> {
     let mut request = Request::new(message);
     request.metadata_mut().insert("flagd-selector", selector.parse().unwrap());
@@ -54,7 +54,7 @@ async fn next_flags(stream: &mut Streaming<SyncFlagsResponse>) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_provider_gets_the_flags_and_then_each_change() {
+async fn flagd_sync_sends_flags_then_changes() {
     let node = Node::start().await;
     let mut client = FlagSyncServiceClient::new(node.channel());
     let mut early = open(&mut client, KEY).await.unwrap();
@@ -72,7 +72,7 @@ async fn a_provider_gets_the_flags_and_then_each_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_takes_a_clients_flags_away() {
+async fn flagd_client_keeps_flags_on_format_change() {
     let node = Node::start().await;
     let mut client = FlagSyncServiceClient::new(node.channel());
     node.publish(Format::Flagd, &published("on")).await;
@@ -81,10 +81,9 @@ async fn nothing_takes_a_clients_flags_away() {
 
     node.publish(Format::Json, "{}").await;
     assert!(is_silent(&mut stream).await);
-    // One that comes back may hold flags: it is told nothing that would replace them.
+    // A reconnecting provider may hold flags, which an empty set would wipe.
     let refused = next(&mut open(&mut client, KEY).await.unwrap()).await.unwrap_err();
-    assert_eq!(refused.code(), Code::FailedPrecondition);
-    assert!(refused.message().contains("--format flagd"), "{refused}");
+    assert_refused(&refused, Code::FailedPrecondition, "--format flagd");
     assert_eq!(fetch(&mut client).await.unwrap_err().code(), Code::FailedPrecondition);
 
     node.publish(Format::Flagd, &published("off")).await;
@@ -95,7 +94,7 @@ async fn nothing_takes_a_clients_flags_away() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_selector_is_a_key_or_a_name_with_a_credential() {
+async fn flagd_selector_accepts_key_or_name_with_credential() {
     let node = Node::start().await;
     let mut client = FlagSyncServiceClient::new(node.channel());
     let with = |credential: &str, selector: &str| bearing(by_message(selector), credential);
@@ -133,21 +132,19 @@ async fn a_selector_is_a_key_or_a_name_with_a_credential() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_revoked_key_ends_its_stream() {
+async fn flagd_stream_ends_on_key_revocation() {
     let node = Node::start().await;
     let mut client = FlagSyncServiceClient::new(node.channel());
     let mut stream = open(&mut client, KEY).await.unwrap();
     next(&mut stream).await.unwrap();
-    let keys = node.admin().list_keys(operator(ListKeysRequest::default())).await.unwrap().into_inner().keys;
-    let request = RevokeKeyRequest { id: keys[0].id.clone(), ..Default::default() };
-    node.admin().revoke_key(operator(request)).await.unwrap();
+    node.revoke(KEY).await;
     assert_eq!(next(&mut stream).await.unwrap_err().code(), Code::PermissionDenied);
     assert_eq!(open(&mut client, KEY).await.unwrap_err().code(), Code::PermissionDenied);
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_largest_flag_set_fits_a_client_that_takes_four_megabytes() {
+async fn largest_flag_set_fits_default_client() {
     let node = Node::start().await;
     let head = published("on");
     let padding = " ".repeat(meridian_model::bounds::MAX_DOCUMENT_BYTES - head.len());

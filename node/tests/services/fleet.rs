@@ -1,36 +1,37 @@
-//! `AdminService`, where it is about the nodes themselves.
+//! The `AdminService` calls that manage nodes.
 
 use meridian_proto::admin::change_members_request::Change;
 use meridian_proto::admin::*;
 use meridian_proto::config::Format;
+use tonic::Code::{FailedPrecondition, InvalidArgument, Unavailable};
 use tonic::{Code, Status};
 
+use crate::client::*;
 use crate::daemon::Cluster;
 use crate::node::{operator, refusal};
 
-/// A refusal for a reason, in words that say the way out.
+/// An empty `reason` is not checked.
 fn check(status: &Status, code: Code, reason: &str, says: &str) {
-    assert_eq!(status.code(), code, "{status}");
-    assert!(status.message().contains(says), "{:?} should contain {says:?}", status.message());
+    assert_refused(status, code, says);
     if !reason.is_empty() {
         assert_eq!(refusal(status).reason, reason);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bad_change_of_the_fleet_is_refused_by_name() {
+async fn invalid_fleet_change_is_refused_with_reason() {
     let cluster = Cluster::start(&["a", "b", "c"], &[]).await;
-    let mut admin = cluster.nodes[cluster.leader().await].admin();
+    let mut admin = cluster.leader_node().await.admin();
 
     let drain = |nodes: &[u64], region: &str| {
         operator(DrainRequest { nodes: nodes.to_vec(), region: region.to_owned(), ..Default::default() })
     };
     for (request, code, reason, says) in [
-        (drain(&[1], "a"), Code::InvalidArgument, "", "not both"),
-        (drain(&[], ""), Code::InvalidArgument, "", "name nodes or a region"),
-        (drain(&[9], ""), Code::FailedPrecondition, "unknown-node", "members are 1, 2, 3"),
-        (drain(&[], "x"), Code::FailedPrecondition, "unknown-region", "members are in a, b, c"),
-        (drain(&[1, 2, 3], ""), Code::FailedPrecondition, "none-would-serve", "--force"),
+        (drain(&[1], "a"), InvalidArgument, "", "not both"),
+        (drain(&[], ""), InvalidArgument, "", "name nodes or a region"),
+        (drain(&[9], ""), FailedPrecondition, "unknown-node", "members are 1, 2, 3"),
+        (drain(&[], "x"), FailedPrecondition, "unknown-region", "members are in a, b, c"),
+        (drain(&[1, 2, 3], ""), FailedPrecondition, "none-would-serve", "--force"),
     ] {
         check(&admin.drain(request).await.unwrap_err(), code, reason, says);
     }
@@ -40,18 +41,18 @@ async fn a_bad_change_of_the_fleet_is_refused_by_name() {
         ..Default::default()
     };
     for (request, code, reason, says) in [
-        (place(&["a", "x"]), Code::FailedPrecondition, "unknown-region", "members are in a, b, c"),
-        (place(&["a", "a"]), Code::InvalidArgument, "", "named twice"),
-        (place(&["A b"]), Code::InvalidArgument, "", "region"),
+        (place(&["a", "x"]), FailedPrecondition, "unknown-region", "members are in a, b, c"),
+        (place(&["a", "a"]), InvalidArgument, "", "named twice"),
+        (place(&["A b"]), InvalidArgument, "", "region"),
         (
             SetPlacementRequest { expect_version: Some(7), ..place(&["a"]) },
-            Code::FailedPrecondition,
+            FailedPrecondition,
             "placement-conflict",
             "version 0, not 7",
         ),
         (
             SetPlacementRequest { repair_after_ms: Some(1), ..place(&["a"]) },
-            Code::InvalidArgument,
+            InvalidArgument,
             "",
             "repair_after_ms is 1",
         ),
@@ -66,33 +67,33 @@ async fn a_bad_change_of_the_fleet_is_refused_by_name() {
         (change(Some(Change::Remove(none))), "no node is named"),
         (change(Some(Change::Add(AddMember { peer_address: "x".to_owned() }))), "host:port"),
     ] {
-        check(&admin.change_members(request).await.unwrap_err(), Code::InvalidArgument, "", says);
+        check(&admin.change_members(request).await.unwrap_err(), InvalidArgument, "", says);
     }
     let unknown = change(Some(Change::Demote(NodeSet { nodes: vec![9] })));
     let unknown = admin.change_members(unknown).await.unwrap_err();
-    check(&unknown, Code::FailedPrecondition, "member-rules", "9");
+    check(&unknown, FailedPrecondition, "member-rules", "9");
     assert!(!refusal(&unknown).findings.is_empty());
 
     for request_id in ["", "7"] {
         let request = GetOutcomeRequest { request_id: request_id.to_owned(), settle: false };
         let refused = admin.get_outcome(operator(request)).await.unwrap_err();
-        check(&refused, Code::InvalidArgument, "", "request_id");
+        check(&refused, InvalidArgument, "", "request_id");
     }
 
     let unknown = admin.transfer_leader(operator(TransferLeaderRequest { to: 9 })).await.unwrap_err();
-    check(&unknown, Code::FailedPrecondition, "cannot-lead", "9");
+    check(&unknown, FailedPrecondition, "cannot-lead", "9");
     let events = admin.list_events(operator(ListEventsRequest::default())).await.unwrap().into_inner().events;
     assert_eq!(events.iter().filter(|event| event.text.contains("placement")).count(), 0, "{events:?}");
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn placement_is_versioned_and_leaves_a_trace() {
+async fn placement_is_versioned_and_audited() {
     let cluster = Cluster::start(&["a", "b", "c"], &[]).await;
-    let mut admin = cluster.nodes[cluster.leader().await].admin();
+    let mut admin = cluster.leader_node().await.admin();
     let before = admin.get_placement(operator(GetPlacementRequest {})).await.unwrap().into_inner();
     assert_eq!(before.placement, Some(Placement::default()));
-    // The region that leads already, so that nothing moves meanwhile.
+    // Prefer the current leader's region, so that leadership stays.
     let leads = ["a", "b", "c"][cluster.leader().await].to_owned();
     let request = SetPlacementRequest {
         regions: vec![leads.clone()],
@@ -129,7 +130,7 @@ async fn placement_is_versioned_and_leaves_a_trace() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_does_not_lead_says_who_does() {
+async fn follower_redirects_changes_to_leader() {
     let cluster = Cluster::start(&["a", "b", "c"], &[]).await;
     let leader = cluster.leader().await;
     let mut admin = cluster.nodes[(leader + 1) % 3].admin();
@@ -146,7 +147,7 @@ async fn a_node_that_does_not_lead_says_who_does() {
         admin.transfer_leader(operator(TransferLeaderRequest { to: 0 })).await.unwrap_err(),
     ];
     for refused in refusals {
-        assert_eq!(refused.code(), Code::Unavailable, "{refused}");
+        assert_eq!(refused.code(), Unavailable, "{refused}");
         let hint = refused.metadata().get("meridian-leader").unwrap().to_str().unwrap();
         assert_eq!(hint, cluster.nodes[leader].listen.grpc.to_string());
     }
@@ -154,7 +155,7 @@ async fn a_node_that_does_not_lead_says_who_does() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_comes_whole() {
+async fn backup_has_announced_size() {
     let cluster = Cluster::start(&["here"], &[]).await;
     cluster.publish(Format::Json, "1").await;
     let mut admin = cluster.nodes[0].admin();

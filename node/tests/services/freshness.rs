@@ -1,9 +1,10 @@
-//! Whether a node is recommended: `/freshz` and the health of each service.
+//! `/freshz` and the gRPC health of each service.
 
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
+use crate::client::*;
 use crate::daemon::{Cluster, Daemon, until};
 
 const OF_CONFIGS: [&str; 2] =
@@ -16,7 +17,7 @@ async fn serves(node: &Daemon, service: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_cut_off_is_not_recommended_until_it_hears_a_leader() {
+async fn isolated_node_is_unhealthy_until_it_has_leader() {
     let settings = [("freshness.degraded_after_ms", "1000"), ("freshness.bound_ms", "1000")];
     let mut cluster = Cluster::start(&["a", "b", "c"], &settings).await;
     let told = async |node: &Daemon, fresh: bool| {

@@ -1,11 +1,10 @@
-//! Configs over HTTP: codings and tags, versions, answers that wait, and server-sent events.
+//! Configs over HTTP: content codings, ETags, versions, long polling and server-sent events.
 
 use std::time::{Duration, Instant};
 
 use axum::http::Version as Protocol;
 use meridian::config::Limits;
 use meridian_model::{Mutation, RequestId};
-use meridian_proto::admin::RevokeKeyRequest;
 use meridian_proto::config::Format;
 use reqwest::header::{
     ACCEPT_ENCODING, AUTHORIZATION, CACHE_CONTROL, CONTENT_LENGTH, ETAG, IF_NONE_MATCH, VARY,
@@ -15,8 +14,9 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tonic::body::Body;
 use tower::ServiceExt as _;
 
+use crate::client::*;
 use crate::daemon::until;
-use crate::node::{KEY, Node, PATIENCE, operator};
+use crate::node::{KEY, Node, PATIENCE};
 
 fn get(node: &Node, path: &str) -> RequestBuilder {
     let url = format!("http://{}/v1/projects/shop/environments/live/{path}", node.http);
@@ -36,26 +36,25 @@ async fn error(answer: Response) -> String {
     format!("{}; {}", body["error"].as_str().unwrap(), body["hint"].as_str().unwrap())
 }
 
-/// Streams that the node counts, those that wait for an answer among them.
+/// Waits until the node counts `count` streams, including long polls.
 async fn has_streams(node: &Node, count: usize) {
     let has_them = async || node.scraped("meridian_grpc_streams") == Some(count as f64);
     until(&format!("{count} streams"), has_them).await;
 }
 
-/// What was packed in this coding of HTTP.
 pub(crate) fn unpacked(coding: &str, body: &[u8]) -> Vec<u8> {
     let mut plain = Vec::new();
     match coding {
         "gzip" => std::io::Read::read_to_end(&mut flate2::read::GzDecoder::new(body), &mut plain).unwrap(),
         "zstd" => return zstd::decode_all(body).unwrap(),
         "" => return body.to_vec(),
-        other => panic!("nobody was to answer in {other}"),
+        other => panic!("unexpected coding {other}"),
     };
     plain
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_coding_has_a_tag_that_saves_its_body() {
+async fn each_coding_has_own_etag() {
     let node = Node::start().await;
     let document = format!("[{}1]", "1234567,".repeat(10_000));
     node.publish(Format::Json, &document).await;
@@ -97,10 +96,10 @@ async fn each_coding_has_a_tag_that_saves_its_body() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn http_2_is_spoken_without_an_upgrade() {
+async fn http2_works_with_prior_knowledge() {
     let node = Node::start().await;
     node.publish(Format::Json, "[1]").await;
-    // What gRPC clients open is HTTP/2 with prior knowledge.
+    // A gRPC channel uses HTTP/2 with prior knowledge.
     let channel = tonic::transport::Endpoint::from_shared(format!("http://{}", node.http)).unwrap();
     let request =
         axum::http::Request::get(format!("http://{}/v1/projects/shop/environments/live/config", node.http));
@@ -115,7 +114,7 @@ async fn http_2_is_spoken_without_an_upgrade() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_version_never_changes_and_is_there_once_it_may_be_shown() {
+async fn version_url_is_immutable_and_respects_pointer() {
     let node = Node::start().await;
     for document in ["[1]", "[2]", "[3]"] {
         node.publish(Format::Json, document).await;
@@ -130,7 +129,7 @@ async fn a_version_never_changes_and_is_there_once_it_may_be_shown() {
     let again = get(&node, "versions/1").header(IF_NONE_MATCH, tag).send().await.unwrap();
     assert_eq!(again.status(), StatusCode::NOT_MODIFIED);
 
-    // What this region may not show yet is not there, and says no more than what never was.
+    // A version ahead of the region's pointer looks like one that does not exist.
     let environment = meridian_model::EnvironmentRef::parse("shop", "live").unwrap();
     let back = Mutation::MovePointer { environment, version: 2, regions: Vec::new() };
     let asked = (RequestId([7; 16]), "test".to_owned(), String::new());
@@ -146,9 +145,9 @@ async fn a_version_never_changes_and_is_there_once_it_may_be_shown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_answer_waits_for_what_is_newer() {
+async fn long_poll_waits_for_newer_release() {
     let node = Node::start().await;
-    // The first release is news to somebody who holds none.
+    // A poll without a version waits for the first release.
     let (answer, _) = tokio::join!(fetch(&node, "config?wait=20s"), async {
         has_streams(&node, 1).await;
         node.publish(Format::Json, "[1]").await
@@ -178,7 +177,7 @@ async fn an_answer_waits_for_what_is_newer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_makes_no_sense_is_refused_by_name() {
+async fn invalid_poll_parameter_is_refused_with_reason() {
     let node = Node::start().await;
     node.publish(Format::Json, "[1]").await;
     for (path, says) in [
@@ -203,7 +202,7 @@ async fn what_makes_no_sense_is_refused_by_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_that_vanish_while_they_wait_leave_nothing_behind() {
+async fn abandoned_long_polls_free_their_slots() {
     const CLIENTS: usize = 500;
     let limits = Limits { streams: CLIENTS, peer: None, ..Limits::default() };
     let node = Node::limited(&limits).await;
@@ -223,14 +222,14 @@ async fn clients_that_vanish_while_they_wait_leave_nothing_behind() {
         let refused = fetch(&node, "config?since=1&wait=60s").await;
         assert_eq!(refused.status(), StatusCode::TOO_MANY_REQUESTS);
         assert!(refused.headers().contains_key("retry-after"));
-        assert_eq!(fetch(&node, "config").await.status(), StatusCode::OK, "who does not wait takes no place");
+        assert_eq!(fetch(&node, "config").await.status(), StatusCode::OK, "a plain fetch needs no slot");
         drop(clients);
         has_streams(&node, 0).await;
     }
     node.stop().await;
 }
 
-/// Reads until this was said.
+/// Reads until the stream contains `what`.
 async fn hear(stream: &mut Response, what: &str) -> String {
     let mut said = String::new();
     let heard = async {
@@ -244,7 +243,7 @@ async fn hear(stream: &mut Response, what: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_bring_each_newer_release_and_resume() {
+async fn sse_pushes_releases_and_resumes() {
     let node = Node::start().await;
     let mut stream = fetch(&node, "config/stream").await;
     assert_eq!(header(&stream, "content-type"), "text/event-stream");
@@ -256,7 +255,7 @@ async fn events_bring_each_newer_release_and_resume() {
     node.publish(Format::Json, "[2]").await;
     assert_eq!(hear(&mut stream, "\n\n").await, "id: 2\ndata: [2]\n\n");
 
-    // The URL says what was true when it came first.
+    // `last-event-id` overrides `since`, because a reconnecting client keeps its first URL.
     let resumed = async |last: &str| {
         let request = get(&node, "config/stream?since=0").header("last-event-id", last);
         let said = hear(&mut request.send().await.unwrap(), "\n\n").await;
@@ -279,7 +278,7 @@ async fn events_bring_each_newer_release_and_resume() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_loses_its_key_is_told_nothing_more() {
+async fn key_revocation_ends_sse_and_long_poll() {
     let node = Node::start().await;
     let release = node.publish(Format::Json, "[1]").await;
     let mut stream = fetch(&node, "config/stream").await;
@@ -287,10 +286,7 @@ async fn whoever_loses_its_key_is_told_nothing_more() {
     let since = format!("config?since={}&wait=20s", release.version);
     let (waited, ()) = tokio::join!(fetch(&node, &since), async {
         has_streams(&node, 2).await;
-        let mut admin = node.admin();
-        let listed = admin.list_keys(operator(Default::default())).await.unwrap().into_inner();
-        let request = RevokeKeyRequest { id: listed.keys[0].id.clone(), ..Default::default() };
-        admin.revoke_key(operator(request)).await.unwrap();
+        node.revoke(KEY).await;
     });
     assert_eq!(waited.status(), StatusCode::UNAUTHORIZED);
     assert!(hear(&mut stream, "\n\n").await.contains("this credential was revoked"));
@@ -299,7 +295,7 @@ async fn whoever_loses_its_key_is_told_nothing_more() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_never_reads_costs_one_document_and_is_cut() {
+async fn stalled_sse_client_is_disconnected() {
     const DOCUMENT_BYTES: usize = 3 << 20;
     let floor = meridian_ratelimit::min_throughput::MinThroughput {
         bytes_per_s: 1 << 20,

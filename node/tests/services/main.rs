@@ -1,10 +1,11 @@
-//! What one node serves over gRPC and HTTP, over real sockets, on a real log.
+//! Tests of a node's gRPC and HTTP services, over real sockets and a real log.
 
 #![allow(clippy::unwrap_used)]
 
 mod admin;
 mod admission;
 mod bundle;
+mod client;
 mod config;
 mod console;
 mod daemon;

@@ -1,4 +1,4 @@
-//! A node to talk to: a cluster of one, its gRPC listener, and clients of each contract.
+//! A single node whose internals tests can reach.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,31 +12,25 @@ use meridian::observability::metrics::{self, Metrics};
 use meridian::reads::access::Access;
 use meridian::server::supervisor::Supervisor;
 use meridian::server::{Frontend, Listeners};
-use meridian_proto::admin::admin_service_client::AdminServiceClient;
-use meridian_proto::admin::{
-    CreateEnvironmentRequest, CreateKeyRequest, CreateProjectRequest, PublishRequest,
-};
-use meridian_proto::config::config_service_client::ConfigServiceClient;
-use meridian_proto::config::{Format, Release};
-use meridian_proto::statsig::statsig_forward_proxy_client::StatsigForwardProxyClient;
+use meridian_proto::admin::PublishRequest;
+use meridian_proto::config::Format;
 use meridian_replication::Handle;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
-use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status, Streaming};
 
-use crate::daemon::{configuration, founder};
+use crate::client::*;
+use crate::daemon::{configuration, founder, until};
 
 pub(crate) const OPERATOR: &str = "operator-token";
 pub(crate) const KEY: &str = "secret-abcdefghijklmnop";
 
-/// How long anything may take here.
+/// The timeout of every wait.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
-/// What `meridian serve` puts before its readers, with its parts at hand.
+/// The frontend of `meridian serve`, with access to its parts.
 pub(crate) struct Node {
     pub(crate) address: SocketAddr,
-    /// Of the listener for configs over HTTP.
     pub(crate) http: SocketAddr,
     pub(crate) access: Arc<Access>,
     pub(crate) handle: Handle,
@@ -51,29 +45,14 @@ impl Node {
         Self::limited(&Limits::default()).await
     }
 
-    /// The same with bounds of its own.
     pub(crate) async fn limited(limits: &Limits) -> Self {
         let node = Self::with(1, &[OPERATOR], limits).await;
         node.is_ready().await;
-        let mut admin = node.admin();
-        let project = || "shop".to_owned();
-        let request = CreateProjectRequest { project: project(), ..Default::default() };
-        admin.create_project(operator(request)).await.unwrap();
-        let environment = || "live".to_owned();
-        let request =
-            CreateEnvironmentRequest { project: project(), environment: environment(), ..Default::default() };
-        admin.create_environment(operator(request)).await.unwrap();
-        let request = CreateKeyRequest {
-            project: project(),
-            environment: environment(),
-            secret: KEY.to_owned(),
-            ..Default::default()
-        };
-        admin.create_key(operator(request)).await.unwrap();
+        node.add_tenant("shop", KEY).await;
         node
     }
 
-    /// One of `founders` nodes; the others are not there.
+    /// Starts one of `founders` nodes. The others never start.
     pub(crate) async fn of_cluster(founders: u16, operators: &[&str]) -> Self {
         Self::with(founders, operators, &Limits::default()).await
     }
@@ -102,7 +81,6 @@ impl Node {
         Self { address, http, access, handle, tasks, metrics, _data_dir: data_dir }
     }
 
-    /// A value as it is scraped, if there is one.
     pub(crate) fn scraped(&self, name: &str) -> Option<f64> {
         let text = self.metrics.text(metrics::Format::OpenMetrics);
         let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
@@ -111,39 +89,8 @@ impl Node {
 
     /// Waits until it leads and serves.
     pub(crate) async fn is_ready(&self) {
-        self.until(|handle| handle.status().leader == Some(1) && handle.readiness().is_ready()).await;
-    }
-
-    async fn until(&self, condition: impl Fn(&Handle) -> bool) {
-        let holds = async {
-            while !condition(&self.handle) {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        };
-        tokio::time::timeout(PATIENCE, holds).await.expect("the node comes up");
-    }
-
-    pub(crate) fn channel(&self) -> Channel {
-        Endpoint::from_shared(format!("http://{}", self.address)).unwrap().connect_lazy()
-    }
-
-    pub(crate) fn admin(&self) -> AdminServiceClient<Channel> {
-        AdminServiceClient::new(self.channel())
-    }
-
-    pub(crate) fn config(&self) -> ConfigServiceClient<Channel> {
-        ConfigServiceClient::new(self.channel())
-    }
-
-    pub(crate) fn statsig(&self) -> StatsigForwardProxyClient<Channel> {
-        StatsigForwardProxyClient::new(self.channel())
-    }
-
-    /// In whatever format the environment was before.
-    pub(crate) async fn publish(&self, format: Format, document: &str) -> Release {
-        let request = accepting_format(operator(publish(format, document)));
-        let answer = self.admin().publish(request).await.unwrap();
-        answer.into_inner().release.unwrap()
+        let leads = async || self.handle.status().leader == Some(1) && self.handle.readiness().is_ready();
+        until("the node leads", leads).await;
     }
 
     pub(crate) async fn stop(self) {
@@ -152,10 +99,16 @@ impl Node {
     }
 }
 
+impl GrpcServer for Node {
+    fn grpc_address(&self) -> SocketAddr {
+        self.address
+    }
+}
+
 pub(crate) fn publish(format: Format, document: &str) -> PublishRequest {
     PublishRequest {
-        project: "shop".to_owned(),
-        environment: "live".to_owned(),
+        project: shop(),
+        environment: live(),
         format: format.into(),
         document: document.to_owned().into(),
         ..Default::default()
@@ -183,14 +136,14 @@ pub(crate) async fn next<T>(stream: &mut Streaming<T>) -> Result<T, Status> {
     message.transpose().expect("a stream never ends with OK")
 }
 
-/// Whether nothing more comes for now: what would come is already under way when this is asked.
+/// Whether no message arrives for a while. Any message must already be in flight when this is called.
 pub(crate) async fn is_silent<T>(stream: &mut Streaming<T>) -> bool {
     let silence = tokio::time::sleep(Duration::from_millis(200));
     let (message, silence) = (std::pin::pin!(stream.message()), std::pin::pin!(silence));
     matches!(futures::future::select(message, silence).await, Either::Right(_))
 }
 
-/// Why a change was refused.
+/// Decodes the status details.
 pub(crate) fn refusal(status: &Status) -> meridian_proto::admin::Refusal {
     let details = tonic_types::Status::decode(status.details()).unwrap().details;
     meridian_proto::admin::Refusal::decode(details[0].value.as_slice()).unwrap()

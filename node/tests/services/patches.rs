@@ -1,10 +1,9 @@
-//! Readers who hold a document are sent what is different in the next one, and those who take zstd get the compressed bytes.
+//! Patches and zstd compression of documents.
 
 use bytes::Bytes;
 use futures::future::join_all;
 use meridian_client::{Client, Config, Event, Options, Watch};
 use meridian_model::Digest;
-use meridian_proto::config::config_service_client::ConfigServiceClient;
 use meridian_proto::config::{Format, GetConfigRequest, GetConfigResponse, WatchConfigRequest};
 use prost::Message as _;
 use serde_json::{Map, Value, json};
@@ -13,10 +12,10 @@ use tonic::codec::CompressionEncoding;
 use zstd::zstd_safe::DCtx;
 
 use crate::admission::scraped;
+use crate::client::*;
 use crate::node::{KEY, Node, PATIENCE, bearing, next};
 
-/// A Statsig project of the usual size, 430 KB, which packs to a fifth as real ones do. `passes` is the only thing that
-/// changes in it.
+/// A typical Statsig project of 430 KB that compresses to a fifth. `passes` changes one gate.
 fn project(passes: u32) -> String {
     const GATES: u32 = 900;
     let mut random = fastrand::Rng::with_seed(7);
@@ -45,7 +44,6 @@ fn since(since_version: u64, takes_patch: bool) -> GetConfigRequest {
     GetConfigRequest { since_version, takes_patch, ..Default::default() }
 }
 
-/// As any client may do it.
 fn apply(old: &str, answer: &GetConfigResponse) -> Bytes {
     let mut document = Vec::with_capacity(answer.release.as_ref().unwrap().size_bytes as usize);
     let mut context = DCtx::create();
@@ -55,7 +53,7 @@ fn apply(old: &str, answer: &GetConfigResponse) -> Bytes {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_one_changed_gate_a_few_hundred_bytes_are_sent() {
+async fn small_change_is_sent_as_patch() {
     let node = Node::start().await;
     let (old, new) = (project(10), project(20));
     for document in [&old, &new] {
@@ -80,7 +78,7 @@ async fn of_one_changed_gate_a_few_hundred_bytes_are_sent() {
     let counted_now = scraped(&node, "meridian_admission_deliveries_total{outcome=\"admitted\"}");
     assert_eq!(counted_now, counted, "the budget counts what is sent, and this is too little");
 
-    // A small document goes whole, and so does one that has nothing of the one before.
+    // Small documents and unrelated ones are sent whole.
     node.publish(Format::Json, "{}").await;
     assert_eq!(get(since(2, true)).await.document, "{}");
     node.publish(Format::Statsig, &new).await;
@@ -90,7 +88,7 @@ async fn of_one_changed_gate_a_few_hundred_bytes_are_sent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_takes_zstd_gets_the_stored_bytes_and_nobody_else() {
+async fn zstd_is_sent_only_when_accepted() {
     let node = Node::start().await;
     let document = project(10);
     node.publish(Format::Statsig, &document).await;
@@ -101,7 +99,7 @@ async fn who_takes_zstd_gets_the_stored_bytes_and_nobody_else() {
     let plain = node.config().get_config(request()).await.unwrap();
     let plain_bytes = sent() - before;
     assert!(plain.metadata().get("grpc-encoding").is_none());
-    let zstd = || ConfigServiceClient::new(node.channel()).accept_compressed(CompressionEncoding::Zstd);
+    let zstd = || node.config().accept_compressed(CompressionEncoding::Zstd);
     let before = sent();
     let packed = zstd().get_config(request()).await.unwrap();
     assert_eq!(packed.metadata().get("grpc-encoding").unwrap(), "zstd");
@@ -110,7 +108,7 @@ async fn who_takes_zstd_gets_the_stored_bytes_and_nobody_else() {
     let packed_bytes = sent() - before;
     assert!(packed_bytes * 3.0 < plain_bytes, "{packed_bytes} bytes instead of {plain_bytes}");
 
-    // What a client takes at most is counted as it comes out.
+    // The client's size limit applies after decompression.
     let short = zstd().max_decoding_message_size(document.len() / 2);
     let refused = { short }.get_config(request()).await.unwrap_err();
     assert_eq!(refused.code(), Code::ResourceExhausted, "{refused}");
@@ -118,7 +116,7 @@ async fn who_takes_zstd_gets_the_stored_bytes_and_nobody_else() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_who_watch_share_one_rendering_of_each_kind() {
+async fn watchers_share_one_rendering_per_kind() {
     const WATCHERS: usize = 60;
     let node = Node::start().await;
     node.publish(Format::Statsig, &project(10)).await;
@@ -144,13 +142,12 @@ async fn all_who_watch_share_one_rendering_of_each_kind() {
             _ => assert_eq!(pushed.document, new),
         }
     }
-    // The plain document, and that the compressed one is whole.
+    // One decompression, and one integrity check of the compressed bytes.
     assert_eq!(node.access.renderings.counts().1 - before, 2);
     assert_eq!(node.access.renderings.patch_counts().made, 1);
     node.stop().await;
 }
 
-/// The next config that is pushed.
 async fn pushed(watch: &mut Watch) -> Config {
     let next = async {
         loop {
@@ -163,7 +160,7 @@ async fn pushed(watch: &mut Watch) -> Config {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn our_client_makes_documents_of_patches_and_does_without_where_they_do_not_fit() {
+async fn client_applies_patches_and_falls_back_on_mismatch() {
     let node = Node::start().await;
     let options = Options { token: Some(KEY.into()), ..Options::new([node.address.into()]) };
     let client = Client::new(options).unwrap();
@@ -177,7 +174,7 @@ async fn our_client_makes_documents_of_patches_and_does_without_where_they_do_no
     }
     assert_eq!((client.counts().patches, client.counts().misfits), (4, 0));
 
-    // Whoever holds another document than its version says, e.g. of a cluster that was set up anew.
+    // The client holds another document under the same version, as after a cluster was recreated.
     let held = reader.read().await.unwrap();
     let other = Config { document: project(99).replace("gate_", "flag_").into(), ..(*held).clone() };
     let mut watch = client.watch("", "", 0).patched(Some(&other));

@@ -1,48 +1,38 @@
-//! Edges, as `meridian edge` runs them: what readers find there, in a row of two, and when whoever is followed is gone.
+//! Edges: chaining, upstream failover and cost.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use meridian::config::{self, Listen, Sources};
 use meridian::server::edge::Listeners;
-use meridian::server::{self, Stop};
-use meridian_proto::admin::admin_service_client::AdminServiceClient;
-use meridian_proto::admin::{
-    CreateKeyRequest, CreateOperatorRequest, ListProjectsRequest, RevokeKeyRequest, Role,
-};
-use meridian_proto::config::config_service_client::ConfigServiceClient;
+use meridian::server::{self};
+use meridian_proto::admin::{ListProjectsRequest, Role};
 use meridian_proto::config::{Demand, Format, GetConfigRequest, GetConfigResponse, WatchConfigRequest};
 use meridian_proto::relay::relay_service_client::RelayServiceClient;
 use meridian_proto::relay::{FollowRequest, ProveRequest};
-use meridian_proto::statsig::ConfigSpecRequest;
-use meridian_proto::statsig::config_spec_request::ApiVersion;
-use meridian_proto::statsig::statsig_forward_proxy_client::StatsigForwardProxyClient;
-use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
-use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
-use crate::daemon::{Answer, Cluster, get, until};
+use crate::client::*;
+use crate::daemon::{Answer, Cluster, Running, get, until};
 use crate::node::{KEY, bearing, next, operator, refusal};
 use crate::statsig::PROJECT;
 
-/// What edges show to whom they follow.
+/// The edges' operator token.
 const EDGES: &str = "token-of-all-the-edges";
 
-struct Running {
-    stop: oneshot::Sender<()>,
-    ended: JoinHandle<anyhow::Result<()>>,
-}
-
 struct Edge {
-    config: config::Edge,
     listen: Listen,
-    running: Option<Running>,
+    running: Running,
     _data_dir: tempfile::TempDir,
 }
 
+impl GrpcServer for Edge {
+    fn grpc_address(&self) -> SocketAddr {
+        self.listen.grpc
+    }
+}
+
 impl Edge {
-    /// In region `a`, and as impatient as it may be.
+    /// Starts an edge in region `a`.
     fn start(upstream: &[SocketAddr]) -> Self {
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
         let listeners = Listeners::bind(&Listen { grpc: any, peer: any, http: any, admin: any }).unwrap();
@@ -65,43 +55,18 @@ impl Edge {
         .map(|(key, value)| (key.to_owned(), value.to_owned()));
         let file = config::edge::NO_FILE.into();
         let loaded = config::edge::load(Sources { file, environment: Vec::new(), flags: flags.into() });
-        let config = loaded.unwrap().config;
-        let mut edge = Self { config, listen, running: None, _data_dir: data_dir };
-        edge.run(listeners);
-        edge
+        let running = Running::spawn(|stop| server::edge::run(loaded.unwrap().config, listeners, stop));
+        Self { listen, running, _data_dir: data_dir }
     }
 
-    fn run(&mut self, listeners: Listeners) {
-        let (stop, stopped) = oneshot::channel::<()>();
-        let asked = async {
-            if stopped.await.is_err() {
-                std::future::pending::<()>().await;
-            }
-            Stop::ForNow
-        };
-        let ended = tokio::spawn(server::edge::run(self.config.clone(), listeners, asked));
-        self.running = Some(Running { stop, ended });
-    }
-
-    async fn stop(&mut self) {
-        if let Some(Running { stop, ended }) = self.running.take() {
-            let _ = stop.send(());
-            ended.await.unwrap().unwrap();
-        }
-    }
-
-    fn channel(&self) -> Channel {
-        Endpoint::from_shared(format!("http://{}", self.listen.grpc)).unwrap().connect_lazy()
+    async fn stop(self) {
+        self.running.stop().await;
     }
 
     async fn get(&self, key: &str, demand: Option<Demand>) -> Result<GetConfigResponse, Status> {
         let request = GetConfigRequest { demand, ..Default::default() };
-        let answer = ConfigServiceClient::new(self.channel()).get_config(bearing(request, key)).await;
+        let answer = self.config().get_config(bearing(request, key)).await;
         answer.map(tonic::Response::into_inner)
-    }
-
-    async fn version(&self) -> u64 {
-        self.get(KEY, None).await.map_or(0, |answer| answer.release.unwrap().version)
     }
 
     async fn probe(&self, path: &str) -> Answer {
@@ -109,23 +74,12 @@ impl Edge {
     }
 }
 
-async fn let_edges_in(cluster: &Cluster) {
-    let request = CreateOperatorRequest {
-        name: "edges".to_owned(),
-        role: Role::Edge.into(),
-        token: EDGES.to_owned(),
-        ..Default::default()
-    };
-    let mut admin = cluster.nodes[cluster.leader().await].admin();
-    admin.create_operator(operator(request)).await.unwrap();
-}
-
 #[tokio::test(flavor = "multi_thread")]
-async fn an_edge_of_an_edge_serves_what_the_cluster_does() {
+async fn chained_edge_serves_cluster_state() {
     let cluster = Cluster::start(&["a"], &[]).await;
-    let_edges_in(&cluster).await;
-    let mut near = Edge::start(&[cluster.nodes[0].listen.grpc]);
-    let mut far = Edge::start(&[near.listen.grpc]);
+    cluster.leader_node().await.add_operator(EDGES, Role::Edge, &[]).await;
+    let near = Edge::start(&[cluster.nodes[0].listen.grpc]);
+    let far = Edge::start(&[near.listen.grpc]);
     cluster.publish(Format::Json, r#"{"a":1}"#).await;
     until("the far edge serves it", async || far.version().await == 1).await;
     assert_eq!(far.probe("/readyz").await.status, 200);
@@ -137,7 +91,7 @@ async fn an_edge_of_an_edge_serves_what_the_cluster_does() {
     let over_http = get(far.listen.http, path, &[("authorization", &authorization)]).await;
     assert_eq!((over_http.status, over_http.body.as_str()), (200, r#"{"a":1}"#));
     let request = WatchConfigRequest { since_version: 1, ..Default::default() };
-    let mut configs = ConfigServiceClient::new(far.channel());
+    let mut configs = far.config();
     let mut stream = configs.watch_config(bearing(request, KEY)).await.unwrap().into_inner();
     assert!(next(&mut stream).await.unwrap().not_modified);
     cluster.publish(Format::Json, r#"{"a":2}"#).await;
@@ -145,25 +99,15 @@ async fn an_edge_of_an_edge_serves_what_the_cluster_does() {
     assert_eq!((pushed.release.unwrap().version, &*pushed.document), (2, &br#"{"a":2}"#[..]));
     cluster.publish(Format::Statsig, PROJECT).await;
     assert_eq!(next(&mut stream).await.unwrap().release.unwrap().version, 3);
-    let request = ConfigSpecRequest {
-        sdk_key: KEY.to_owned(),
-        version: Some(ApiVersion::V2.into()),
-        ..Default::default()
-    };
-    let spec = StatsigForwardProxyClient::new(far.channel()).get_config_spec(request).await.unwrap();
+    let request = spec_request(KEY, None);
+    let spec = far.statsig().get_config_spec(request).await.unwrap();
     assert!(!spec.into_inner().spec.is_empty());
 
-    // What was committed a moment ago is proved to be there, through both of them.
+    // Linearizable reads work through both edges.
     let demand = Demand { linearizable: true, ..Default::default() };
     for number in 0..3 {
         let secret = format!("secret-made-just-now-{number}");
-        let request = CreateKeyRequest {
-            project: "shop".to_owned(),
-            environment: "live".to_owned(),
-            secret: secret.clone(),
-            ..Default::default()
-        };
-        cluster.nodes[0].admin().create_key(operator(request)).await.unwrap();
+        cluster.nodes[0].add_key(new_key(&secret, None)).await;
         assert_eq!(far.get(&secret, Some(demand)).await.unwrap().release.unwrap().version, 3);
     }
     let published = cluster.publish(Format::Json, "4").await.version;
@@ -173,8 +117,8 @@ async fn an_edge_of_an_edge_serves_what_the_cluster_does() {
     assert_eq!((answer.release.unwrap().version, freshness.region.as_str(), freshness.node), (4, "a", 0));
     assert_eq!(freshness.degraded, "");
 
-    // What it cannot do, it says, and where to go.
-    let mut admin = AdminServiceClient::new(far.channel());
+    // An edge refuses admin calls and names its upstream.
+    let mut admin = far.admin();
     let refused = admin.list_projects(operator(ListProjectsRequest {})).await.unwrap_err();
     assert_eq!((refused.code(), refusal(&refused).reason.as_str()), (Code::FailedPrecondition, "edge"));
     assert!(refused.message().contains(&near.listen.grpc.to_string()), "{refused}");
@@ -186,17 +130,13 @@ async fn an_edge_of_an_edge_serves_what_the_cluster_does() {
     let by_key = bearing(ProveRequest { confirm: false }, KEY);
     assert_eq!(relays.prove(by_key).await.unwrap_err().code(), Code::PermissionDenied);
 
-    // A key that is revoked ends its streams there.
+    // Revoking a key ends its streams on the edge.
     assert_eq!(next(&mut stream).await.unwrap().release.unwrap().version, 4);
-    let id = hex::encode(&<sha2::Sha256 as sha2::Digest>::digest(KEY)[..8]);
-    let mut nodes = cluster.nodes[0].admin();
-    nodes.revoke_key(operator(RevokeKeyRequest { id, ..Default::default() })).await.unwrap();
+    cluster.nodes[0].revoke(KEY).await;
     assert_eq!(next(&mut stream).await.unwrap_err().code(), Code::PermissionDenied);
 
-    // Streams are ended for a reason when it stops.
-    let request = bearing(WatchConfigRequest::default(), "secret-made-just-now-0");
-    let mut stream =
-        ConfigServiceClient::new(far.channel()).watch_config(request).await.unwrap().into_inner();
+    // A stopping edge ends its streams with a status.
+    let mut stream = far.watch("secret-made-just-now-0").await;
     next(&mut stream).await.unwrap();
     let ((), ended) = tokio::join!(far.stop(), next(&mut stream));
     assert_eq!(ended.unwrap_err().code(), Code::Unavailable);
@@ -205,18 +145,18 @@ async fn an_edge_of_an_edge_serves_what_the_cluster_does() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_edge_whose_upstream_is_lost_follows_another_one_and_never_goes_back() {
+async fn edge_fails_over_without_going_back() {
     let mut cluster = Cluster::start(&["a", "b", "c"], &[]).await;
-    let_edges_in(&cluster).await;
+    cluster.leader_node().await.add_operator(EDGES, Role::Edge, &[]).await;
     let upstream: Vec<SocketAddr> = cluster.nodes.iter().map(|node| node.listen.grpc).collect();
-    let mut edge = Edge::start(&upstream);
+    let edge = Edge::start(&upstream);
     cluster.publish(Format::Json, "1").await;
     until("the edge serves it", async || edge.version().await == 1).await;
     let mut seen = 0;
     for (lost, version) in [(0, 2), (1, 3), (2, 4)] {
         cluster.nodes[lost].stop().await;
         assert_eq!(cluster.publish(Format::Json, &version.to_string()).await.version, version);
-        until("news from somebody else", async || {
+        until("the edge follows another node", async || {
             let found = edge.version().await;
             assert!(found >= seen, "{found} after {seen}");
             seen = found;
@@ -226,31 +166,25 @@ async fn an_edge_whose_upstream_is_lost_follows_another_one_and_never_goes_back(
         cluster.nodes[lost].start_again().await;
     }
     let freshness = edge.get(KEY, None).await.unwrap().freshness.unwrap();
-    assert!(
-        freshness
-            .staleness_ms
-            .is_some_and(|staleness| staleness < Duration::from_secs(20).as_millis() as u64)
-    );
+    assert!(freshness.staleness_ms.is_some_and(|staleness_ms| staleness_ms < 20_000));
     edge.stop().await;
     cluster.stop().await;
 }
 
-/// What a region pays for its edges does not depend on who reads there.
+/// The upstream's load does not depend on the number of clients behind an edge.
 #[tokio::test(flavor = "multi_thread")]
 async fn each_edge_costs_one_stream() {
     const AT_ONCE: usize = 20;
     const READERS: usize = 10;
     let cluster = Cluster::start(&["a"], &[]).await;
-    let_edges_in(&cluster).await;
+    cluster.leader_node().await.add_operator(EDGES, Role::Edge, &[]).await;
     cluster.publish(Format::Json, "1").await;
-    let mut edges: Vec<Edge> = (0..AT_ONCE).map(|_| Edge::start(&[cluster.nodes[0].listen.grpc])).collect();
+    let edges: Vec<Edge> = (0..AT_ONCE).map(|_| Edge::start(&[cluster.nodes[0].listen.grpc])).collect();
     let mut readers = Vec::new();
     for edge in &edges {
         until("the edge serves it", async || edge.version().await == 1).await;
         for _ in 0..READERS {
-            let watch = bearing(WatchConfigRequest::default(), KEY);
-            let watch = ConfigServiceClient::new(edge.channel()).watch_config(watch).await;
-            readers.push(watch.unwrap().into_inner());
+            readers.push(edge.watch(KEY).await);
         }
     }
     for reader in &mut readers {
@@ -264,7 +198,7 @@ async fn each_edge_costs_one_stream() {
         assert_eq!(next(reader).await.unwrap().release.unwrap().version, 2);
     }
     drop(readers);
-    for edge in &mut edges {
+    for edge in edges {
         edge.stop().await;
     }
     cluster.stop().await;

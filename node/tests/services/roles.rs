@@ -1,24 +1,23 @@
-//! What each call of `AdminService` needs: every one of them, asked for with every kind of token. And who reads configs, and who
-//! follows the state.
+//! Authorization: every admin call, config read and edge call with every kind of token.
 
 use futures::future::BoxFuture;
 use meridian_proto::admin::admin_service_client::AdminServiceClient;
 use meridian_proto::admin::*;
-use meridian_proto::config::{Format, GetConfigRequest};
+use meridian_proto::config::Format;
 use meridian_proto::relay::relay_service_client::RelayServiceClient;
 use meridian_proto::relay::{FollowRequest, ProveRequest};
 use prost::Message as _;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
+use crate::client::*;
 use crate::node::{Node, bearing, operator, publish};
-use crate::operators::create_operator;
 
-/// Where a call needs its role.
+/// The scope in which a call needs its role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Where {
-    /// In whatever the token is for.
-    Somewhere,
+enum Scope {
+    /// Any scope.
+    Any,
     /// In project `shop`.
     Shop,
     /// In the whole cluster.
@@ -31,17 +30,17 @@ type Call = Box<dyn Fn(AdminServiceClient<Channel>, String) -> BoxFuture<'static
 struct Row {
     name: &'static str,
     role: Role,
-    place: Where,
+    scope: Scope,
     call: Call,
 }
 
 macro_rules! row {
-    ($name:literal $method:ident $role:ident $place:ident $message:expr) => {{
+    ($name:literal $method:ident $role:ident $scope:ident $message:expr) => {{
         let message = $message;
         Row {
             name: $name,
             role: Role::$role,
-            place: Where::$place,
+            scope: Scope::$scope,
             call: Box::new(move |mut admin, token| {
                 let request = bearing(message.clone(), &token);
                 Box::pin(async move { admin.$method(request).await.map(drop) })
@@ -50,27 +49,27 @@ macro_rules! row {
     }};
 }
 
-/// Every call. Those that change something have an id that is none: they are refused for that once they are let in.
+/// Every admin call. Changes have an invalid request id, so that they fail after authorization.
 fn table(key_id: &str, operator_id: &str) -> Vec<Row> {
-    let (id, shop, live) = (|| "none".to_owned(), || "shop".to_owned(), || "live".to_owned());
+    let id = || "none".to_owned();
     let (key, token) = (|| key_id.to_owned(), || operator_id.to_owned());
     let limit = |target| SetLimitRequest { target: Some(target), quota: None, request_id: id() };
     vec![
         row!("CreateProject" create_project Admin Cluster CreateProjectRequest { project: shop(), request_id: id() }),
-        row!("ListProjects" list_projects Reader Somewhere ListProjectsRequest {}),
+        row!("ListProjects" list_projects Reader Any ListProjectsRequest {}),
         row!("CreateEnvironment" create_environment Admin Shop CreateEnvironmentRequest {
             project: shop(), environment: live(), request_id: id(),
         }),
         row!("CreateKey" create_key Admin Shop CreateKeyRequest {
             project: shop(), environment: live(), request_id: id(), ..Default::default()
         }),
-        row!("ListKeys" list_keys Reader Somewhere ListKeysRequest::default()),
+        row!("ListKeys" list_keys Reader Any ListKeysRequest::default()),
         row!("ListKeys" list_keys Reader Shop ListKeysRequest { project: shop(), environment: live() }),
         row!("RevokeKey" revoke_key Admin Shop RevokeKeyRequest { id: key(), request_id: id() }),
         row!("RotateKey" rotate_key Admin Shop RotateKeyRequest {
             id: key(), request_id: id(), ..Default::default()
         }),
-        row!("WhoAmI" who_am_i Reader Somewhere WhoAmIRequest {}),
+        row!("WhoAmI" who_am_i Reader Any WhoAmIRequest {}),
         row!("CreateOperator" create_operator Admin Shop CreateOperatorRequest {
             projects: vec![shop()], request_id: id(), ..Default::default()
         }),
@@ -80,18 +79,18 @@ fn table(key_id: &str, operator_id: &str) -> Vec<Row> {
         row!("CreateOperator" create_operator Admin Cluster CreateOperatorRequest {
             projects: vec![shop(), "blog".to_owned()], request_id: id(), ..Default::default()
         }),
-        row!("ListOperators" list_operators Reader Somewhere ListOperatorsRequest {}),
+        row!("ListOperators" list_operators Reader Any ListOperatorsRequest {}),
         row!("RevokeOperator" revoke_operator Admin Shop RevokeOperatorRequest { id: token(), request_id: id() }),
         row!("RotateOperator" rotate_operator Admin Shop RotateOperatorRequest {
             id: token(), request_id: id(), ..Default::default()
         }),
-        // One's own.
-        row!("RotateOperator" rotate_operator Reader Somewhere RotateOperatorRequest {
+        // The caller's own token.
+        row!("RotateOperator" rotate_operator Reader Any RotateOperatorRequest {
             request_id: id(), ..Default::default()
         }),
         row!("SetLimit" set_limit Admin Cluster limit(set_limit_request::Target::Project(shop()))),
         row!("SetLimit" set_limit Admin Shop limit(set_limit_request::Target::Key(key()))),
-        row!("ListLimits" list_limits Reader Somewhere ListLimitsRequest {}),
+        row!("ListLimits" list_limits Reader Any ListLimitsRequest {}),
         row!("Publish" publish Publisher Shop PublishRequest { request_id: id(), ..publish(Format::Json, "1") }),
         row!("Publish" publish Reader Shop PublishRequest {
             request_id: id(), validate_only: true, ..publish(Format::Json, "1")
@@ -105,19 +104,19 @@ fn table(key_id: &str, operator_id: &str) -> Vec<Row> {
         row!("Rollback" rollback Publisher Shop RollbackRequest {
             project: shop(), environment: live(), request_id: id(), ..Default::default()
         }),
-        row!("GetOutcome" get_outcome Reader Somewhere GetOutcomeRequest { request_id: id(), settle: false }),
-        row!("GetOutcome" get_outcome Publisher Somewhere GetOutcomeRequest { request_id: id(), settle: true }),
-        row!("ClusterStatus" cluster_status Reader Somewhere ClusterStatusRequest {}),
-        row!("GetServiceLevels" get_service_levels Reader Somewhere GetServiceLevelsRequest {}),
+        row!("GetOutcome" get_outcome Reader Any GetOutcomeRequest { request_id: id(), settle: false }),
+        row!("GetOutcome" get_outcome Publisher Any GetOutcomeRequest { request_id: id(), settle: true }),
+        row!("ClusterStatus" cluster_status Reader Any ClusterStatusRequest {}),
+        row!("GetServiceLevels" get_service_levels Reader Any GetServiceLevelsRequest {}),
         row!("ChangeMembers" change_members Admin Cluster ChangeMembersRequest::default()),
         row!("TransferLeader" transfer_leader Admin Cluster TransferLeaderRequest { to: 9 }),
         row!("Drain" drain Admin Cluster DrainRequest { request_id: id(), ..Default::default() }),
-        row!("GetPlacement" get_placement Reader Somewhere GetPlacementRequest {}),
+        row!("GetPlacement" get_placement Reader Any GetPlacementRequest {}),
         row!("SetPlacement" set_placement Admin Cluster SetPlacementRequest { request_id: id(), ..Default::default() }),
         row!("ListEvents" list_events Admin Cluster ListEventsRequest::default()),
         row!("TailEvents" tail_events Reader Shop TailEventsRequest { project: shop(), ..Default::default() }),
         row!("HoldDrill" hold_drill Admin Cluster HoldDrillRequest::default()),
-        row!("ListAudit" list_audit Reader Somewhere ListAuditRequest::default()),
+        row!("ListAudit" list_audit Reader Any ListAuditRequest::default()),
         row!("ListAudit" list_audit Reader Shop ListAuditRequest { project: shop(), ..Default::default() }),
         row!("VerifyAudit" verify_audit Admin Cluster VerifyAuditRequest::default()),
         row!("Backup" backup Admin Cluster BackupRequest {}),
@@ -125,13 +124,12 @@ fn table(key_id: &str, operator_id: &str) -> Vec<Row> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_role_does_what_it_may_and_nothing_else() {
+async fn admin_calls_enforce_role_and_scope() {
     let node = Node::start().await;
     let mut admin = node.admin();
-    let blog = CreateProjectRequest { project: "blog".to_owned(), ..Default::default() };
-    admin.create_project(operator(blog)).await.unwrap();
+    node.add_project("blog").await;
     let keys = admin.list_keys(operator(ListKeysRequest::default())).await.unwrap().into_inner().keys;
-    let victim = create_operator(&node, "token-of-the-victim", Role::Reader, &["shop"]).await;
+    let victim = node.add_operator("token-of-the-victim", Role::Reader, &["shop"]).await;
 
     let table = table(&keys[0].id, &victim.id);
     let described = prost_types::FileDescriptorSet::decode(meridian_proto::FILE_DESCRIPTOR_SET).unwrap();
@@ -147,16 +145,16 @@ async fn each_role_does_what_it_may_and_nothing_else() {
         .flat_map(|role| [shop, &["blog"], &[]].map(|projects| (role, projects)))
     {
         let token = format!("token-of-{role:?}-of-{projects:?}").replace(['"', '[', ']'], "");
-        create_operator(&node, &token, role, projects).await;
+        node.add_operator(&token, role, projects).await;
         for row in &table {
-            let in_scope = match row.place {
-                Where::Somewhere => true,
-                Where::Shop => projects != ["blog"],
-                Where::Cluster => projects.is_empty(),
+            let in_scope = match row.scope {
+                Scope::Any => true,
+                Scope::Shop => projects != ["blog"],
+                Scope::Cluster => projects.is_empty(),
             };
             let answer = (row.call)(admin.clone(), token.clone()).await;
             let shown = format!("{} by {role:?} of {projects:?}: {answer:?}", row.name);
-            // Edges have no business here.
+            // The edge role may make no admin call.
             if in_scope && role >= row.role && role != Role::Edge {
                 let code = answer.err().map(|status| status.code());
                 assert!(!matches!(code, Some(Code::PermissionDenied | Code::Unauthenticated)), "{shown}");
@@ -174,7 +172,7 @@ async fn each_role_does_what_it_may_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_state_is_followed_by_edges_and_read_by_others() {
+async fn edge_role_replicates_and_cannot_read_configs() {
     let node = Node::start().await;
     node.publish(Format::Json, "1").await;
     for (role, follows, reads) in [
@@ -184,7 +182,7 @@ async fn the_state_is_followed_by_edges_and_read_by_others() {
         (Role::Admin, Ok(()), Ok(())),
     ] {
         let token = format!("token-of-somebody-{role:?}");
-        create_operator(&node, &token, role, &["shop"]).await;
+        node.add_operator(&token, role, &["shop"]).await;
         let mut relays = RelayServiceClient::new(node.channel());
         let request = FollowRequest { region: "here".to_owned(), ..Default::default() };
         let answers = [
@@ -197,33 +195,23 @@ async fn the_state_is_followed_by_edges_and_read_by_others() {
             }
             assert_eq!(answer.map_err(|status| status.code()), follows, "{role:?}");
         }
-        let (project, environment) = ("shop".to_owned(), "live".to_owned());
-        let request = GetConfigRequest { project, environment, ..Default::default() };
-        let answer = node.config().get_config(bearing(request, &token)).await;
-        assert_eq!(answer.map(drop).map_err(|status| status.code()), reads, "{role:?}");
+        assert_eq!(node.reads(&token).await, reads, "{role:?}");
     }
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_operator_reads_configs_of_their_projects() {
+async fn grpc_read_enforces_operator_scope() {
     let node = Node::start().await;
     node.publish(Format::Json, "1").await;
-    let blog = CreateProjectRequest { project: "blog".to_owned(), ..Default::default() };
-    node.admin().create_project(operator(blog)).await.unwrap();
+    node.add_project("blog").await;
     for (token, projects, expected) in [
         ("reader-of-everything", &[][..], Ok(())),
         ("reader-of-the-shop", &["shop"], Ok(())),
         ("reader-of-the-blog", &["blog"], Err(Code::PermissionDenied)),
     ] {
-        create_operator(&node, token, Role::Reader, projects).await;
-        let request = GetConfigRequest {
-            project: "shop".to_owned(),
-            environment: "live".to_owned(),
-            ..Default::default()
-        };
-        let answer = node.config().get_config(bearing(request, token)).await;
-        assert_eq!(answer.map(drop).map_err(|status| status.code()), expected, "{token}");
+        node.add_operator(token, Role::Reader, projects).await;
+        assert_eq!(node.reads(token).await, expected, "{token}");
     }
     node.stop().await;
 }

@@ -1,14 +1,15 @@
-//! How well promises are kept, as any node tells it.
+//! Service level reports.
 
 use meridian_proto::admin::GetServiceLevelsRequest;
 use meridian_proto::config::{Format, GetConfigRequest};
 use serde_json::Value;
 use tonic::Code;
 
+use crate::client::*;
 use crate::daemon::{Cluster, Daemon, until};
 use crate::node::{KEY, bearing, operator, publish};
 
-/// Of one region and project, as this node knows it.
+/// One service level, as `node` reports it.
 async fn level(node: &Daemon, slo: &str, region: &str, project: Option<&str>) -> Value {
     let told = node.probe("/slo").await.json();
     let is_meant = |level: &&Value| {
@@ -17,21 +18,16 @@ async fn level(node: &Daemon, slo: &str, region: &str, project: Option<&str>) ->
     told["levels"].as_array().unwrap().iter().find(is_meant).cloned().unwrap_or_default()
 }
 
-async fn read(node: &Daemon) -> Result<(), Code> {
-    let answer = node.config().get_config(bearing(GetConfigRequest::default(), KEY)).await;
-    answer.map(drop).map_err(|status| status.code())
-}
-
 #[tokio::test(flavor = "multi_thread")]
-async fn any_node_tells_how_each_region_keeps_its_promises() {
+async fn any_node_reports_service_levels_of_all_regions() {
     let mut cluster =
         Cluster::start(&["a", "b", "c"], &[("raft.profile", "wan"), ("slo.propagation_ms", "60000")]).await;
     until("a release is counted, and reads of it", async || {
-        let mut leader = cluster.nodes[cluster.leader().await].admin();
-        // Whoever leads now may not a moment later.
+        let mut leader = cluster.leader_node().await.admin();
+        // Leadership may have moved.
         let _ = leader.publish(operator(publish(Format::Json, "1"))).await;
         let [of_a, of_b] = [&cluster.nodes[0], &cluster.nodes[1]];
-        read(of_a).await.is_ok()
+        of_a.read(KEY).await.is_ok()
             && level(of_b, "reads", "a", Some("shop")).await["good"].as_u64() > Some(5)
             && level(of_b, "propagation", "c", None).await["good"].as_u64() > Some(0)
     })
@@ -58,7 +54,7 @@ async fn any_node_tells_how_each_region_keeps_its_promises() {
     assert_eq!((over_grpc.answered_by, over_grpc.objectives.len()), (2, 6));
 
     cluster.nodes[2].stop().await;
-    until("the loss of a region wakes somebody", async || {
+    until("the loss of a region pages", async || {
         level(&cluster.nodes[0], "reachability", "c", None).await["alert"] == "page"
     })
     .await;
@@ -67,7 +63,7 @@ async fn any_node_tells_how_each_region_keeps_its_promises() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_guesses_the_key_of_the_canary() {
+async fn guessed_probe_key_is_denied() {
     let cluster = Cluster::start(&["a"], &[]).await;
     for guess in ["canary-", "canary-00000000000000000000000000000000"] {
         let answer = cluster.nodes[0].config().get_config(bearing(GetConfigRequest::default(), guess)).await;

@@ -1,23 +1,17 @@
 //! `StatsigForwardProxy`.
 
 use meridian::render::statsig::{EMPTY, NO_UPDATES};
-use meridian_proto::admin::{CreateKeyRequest, ListKeysRequest, RevokeKeyRequest};
 use meridian_proto::config::Format;
-use meridian_proto::statsig::config_spec_request::ApiVersion;
 use meridian_proto::statsig::{ConfigSpecRequest, ConfigSpecResponse};
 use tonic::Code;
 
-use crate::node::{KEY, Node, is_silent, next, operator};
+use crate::client::*;
+use crate::node::{KEY, Node, is_silent, next};
 
 pub(crate) const PROJECT: &str = r#"{"feature_gates":{},"dynamic_configs":{},"layer_configs":{},"condition_map":{},"experiment_to_layer":{}}"#;
 
 fn ask(since_time: u64) -> ConfigSpecRequest {
-    ConfigSpecRequest {
-        sdk_key: KEY.to_owned(),
-        since_time: Some(since_time),
-        version: Some(ApiVersion::V2.into()),
-        zstd_dict_id: None,
-    }
+    spec_request(KEY, Some(since_time))
 }
 
 fn rendered(time_ms: u64) -> ConfigSpecResponse {
@@ -30,7 +24,7 @@ fn no_updates(last_updated: u64) -> ConfigSpecResponse {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_sdk_gets_the_project_and_then_each_change() {
+async fn statsig_stream_sends_project_then_changes() {
     let node = Node::start().await;
     let mut client = node.statsig();
     let empty = ConfigSpecResponse { spec: EMPTY.to_owned(), last_updated: 1, zstd_dict_id: None };
@@ -58,7 +52,7 @@ async fn an_sdk_gets_the_project_and_then_each_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_release_in_another_format_takes_no_values_away() {
+async fn statsig_client_keeps_project_on_format_change() {
     let node = Node::start().await;
     let mut client = node.statsig();
     let published = node.publish(Format::Statsig, PROJECT).await.time_ms;
@@ -70,8 +64,7 @@ async fn a_release_in_another_format_takes_no_values_away() {
     assert_eq!(held.spec, NO_UPDATES);
     // The empty project would turn every gate off in an application that starts now.
     let refused = client.get_config_spec(ask(0)).await.unwrap_err();
-    assert_eq!(refused.code(), Code::FailedPrecondition);
-    assert!(refused.message().contains("--format statsig"), "{refused}");
+    assert_refused(&refused, Code::FailedPrecondition, "--format statsig");
     let mut fresh = client.stream_config_spec(ask(0)).await.unwrap().into_inner();
     assert_eq!(next(&mut fresh).await.unwrap_err().code(), Code::FailedPrecondition);
     let again = node.publish(Format::Statsig, PROJECT).await.time_ms;
@@ -80,7 +73,7 @@ async fn a_release_in_another_format_takes_no_values_away() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refused_sdk_hears_it_before_the_stream_begins() {
+async fn statsig_refusal_precedes_stream() {
     let node = Node::start().await;
     let mut client = node.statsig();
     let unknown = || ConfigSpecRequest { sdk_key: "secret-nobody-knows".to_owned(), ..ask(0) };
@@ -102,24 +95,16 @@ async fn a_refused_sdk_hears_it_before_the_stream_begins() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_revoked_key_ends_its_streams_and_no_others() {
+async fn statsig_key_revocation_ends_only_its_streams() {
     let node = Node::start().await;
     let mut stream = node.statsig().stream_config_spec(ask(0)).await.unwrap().into_inner();
     next(&mut stream).await.unwrap();
-    let keys = node.admin().list_keys(operator(ListKeysRequest::default())).await.unwrap().into_inner().keys;
-    let other = "secret-of-another-application".to_owned();
-    let key = CreateKeyRequest {
-        project: "shop".to_owned(),
-        environment: "live".to_owned(),
-        secret: other.clone(),
-        ..Default::default()
-    };
-    node.admin().create_key(operator(key)).await.unwrap();
-    let request = ConfigSpecRequest { sdk_key: other, ..ask(0) };
+    let other = "secret-of-another-application";
+    node.add_key(new_key(other, None)).await;
+    let request = spec_request(other, Some(0));
     let mut other = node.statsig().stream_config_spec(request).await.unwrap().into_inner();
     next(&mut other).await.unwrap();
-    let request = RevokeKeyRequest { id: keys[0].id.clone(), ..Default::default() };
-    node.admin().revoke_key(operator(request)).await.unwrap();
+    node.revoke(KEY).await;
     assert_eq!(next(&mut stream).await.unwrap_err().code(), Code::PermissionDenied);
     assert_eq!(node.statsig().stream_config_spec(ask(0)).await.unwrap_err().code(), Code::PermissionDenied);
     let published = node.publish(Format::Statsig, PROJECT).await.time_ms;

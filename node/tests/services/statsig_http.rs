@@ -1,4 +1,4 @@
-//! Statsig's "download config specs" over HTTP: what SDKs that poll hear, and Statsig's forward proxy.
+//! Statsig's "download config specs" over HTTP, for polling SDKs and Statsig's forward proxy.
 
 use axum::http::Request;
 use http_body_util::BodyExt as _;
@@ -12,11 +12,11 @@ use tower::ServiceExt as _;
 use crate::daemon::{Cluster, Daemon, ask, get, post, until};
 use crate::http::unpacked;
 use crate::node::{KEY, PATIENCE};
+use crate::statsig::PROJECT;
 
 const PATH: &str = "/v2/download_config_specs";
-const PROJECT: &str = r#"{"feature_gates":{},"dynamic_configs":{},"layer_configs":{},"condition_map":{},"experiment_to_layer":{}}"#;
 
-/// As SDKs ask: GET with the key in the path, GET and POST with it in a header. All hear the same.
+/// Polls in the three ways that SDKs use, and checks that the responses are equal.
 async fn poll(node: &Daemon, since_time: u64) -> (String, Option<u64>, bool) {
     let (address, key) = (node.listen.http, [("statsig-api-key", KEY)]);
     let in_path = format!("{PATH}/{KEY}.json?supports_proto=true&sinceTime={since_time}&checksum=a%2Fb");
@@ -41,7 +41,7 @@ async fn poll(node: &Daemon, since_time: u64) -> (String, Option<u64>, bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_sdk_that_polls_gets_each_project_once() {
+async fn statsig_poll_returns_each_project_once() {
     let cluster = Cluster::start(&["a"], &[]).await;
     let node = &cluster.nodes[0];
     assert_eq!(poll(node, 0).await, (EMPTY.to_owned(), Some(1), false));
@@ -59,7 +59,7 @@ async fn an_sdk_that_polls_gets_each_project_once() {
     }
     let second = cluster.publish(Format::Statsig, PROJECT).await.time_ms;
     assert_eq!(poll(node, first).await, (rendered(second), Some(second), false));
-    // Who holds values keeps them.
+    // An SDK keeps its project when the format changes.
     cluster.publish(Format::Json, "{}").await;
     assert_eq!(poll(node, second).await.0, NO_UPDATES);
     // The empty project would turn every gate off in an application that starts now.
@@ -77,7 +77,7 @@ async fn an_sdk_that_polls_gets_each_project_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_project_goes_in_the_coding_that_a_client_likes_best() {
+async fn statsig_poll_negotiates_coding() {
     let cluster = Cluster::start(&["a"], &[]).await;
     let large = gates(200);
     let time_ms = cluster.publish(Format::Statsig, &large).await.time_ms;
@@ -100,7 +100,7 @@ async fn a_project_goes_in_the_coding_that_a_client_likes_best() {
         answers.remove(0)
     };
     for (accepts, coding) in [
-        // Statsig's server SDKs. The first of these is their own, for another form of the document.
+        // Statsig's server SDKs send this. `statsig-br` is their own document encoding.
         ("statsig-br, gzip, deflate, br", "gzip"),
         ("gzip, deflate, br, zstd", "zstd"),
         ("gzip", "gzip"),
@@ -118,7 +118,7 @@ async fn a_project_goes_in_the_coding_that_a_client_likes_best() {
     cluster.stop().await;
 }
 
-/// A project with so many gates that are on for everybody.
+/// A project with `count` gates that pass all users.
 fn gates(count: usize) -> String {
     let rule = r#"{"name":"all","id":"all","salt":"all","passPercentage":100,"returnValue":true,"conditions":["everyone"],"idType":"userID"}"#;
     let gate = |n| {
@@ -134,7 +134,7 @@ fn gates(count: usize) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bad_polls_are_told_what_is_wrong() {
+async fn invalid_statsig_poll_is_refused_with_reason() {
     let cluster = Cluster::start(&["a"], &[]).await;
     let address = cluster.nodes[0].listen.http;
     let with_key = format!("{PATH}/{KEY}.json");
@@ -165,7 +165,7 @@ async fn bad_polls_are_told_what_is_wrong() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_past_its_quota_is_told_when_to_poll_again() {
+async fn statsig_poll_past_quota_gets_retry_after() {
     let quota = [("limits.key_per_s", "1"), ("limits.key_burst", "1")];
     let cluster = Cluster::start(&["a"], &quota).await;
     let path = format!("{PATH}/{KEY}.json");
@@ -181,9 +181,9 @@ async fn a_key_past_its_quota_is_told_when_to_poll_again() {
     cluster.stop().await;
 }
 
-/// Statsig's forward proxy speaks HTTP/2 at once, without TLS and without asking.
+/// Statsig's forward proxy uses plaintext HTTP/2 with prior knowledge.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_forward_proxy_may_stand_in_front() {
+async fn statsig_forward_proxy_can_poll() {
     let cluster = Cluster::start(&["a"], &[]).await;
     let time_ms = cluster.publish(Format::Statsig, PROJECT).await.time_ms;
     let address = format!("http://{}", cluster.nodes[0].listen.http);

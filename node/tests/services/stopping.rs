@@ -1,28 +1,23 @@
-//! How the listener lets go of its clients.
+//! Shutdown of the gRPC listener.
 
 use std::time::{Duration, Instant};
 
 use meridian_proto::config::{GetConfigRequest, WatchConfigRequest};
-use meridian_proto::statsig::ConfigSpecRequest;
-use meridian_proto::statsig::config_spec_request::ApiVersion;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tonic::Code;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 
+use crate::client::*;
 use crate::node::{KEY, Node, PATIENCE, bearing, next};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_stream_ends_with_unavailable_and_the_listener_is_gone() {
+async fn shutdown_ends_streams_and_closes_listener() {
     let node = Node::start().await;
     let (mut config, mut statsig) = (node.config(), node.statsig());
     let mut watch =
         config.watch_config(bearing(WatchConfigRequest::default(), KEY)).await.unwrap().into_inner();
-    let request = ConfigSpecRequest {
-        sdk_key: KEY.to_owned(),
-        version: Some(ApiVersion::V2.into()),
-        ..Default::default()
-    };
+    let request = spec_request(KEY, None);
     let mut specs = statsig.stream_config_spec(request).await.unwrap().into_inner();
     let mut health = HealthClient::new(node.channel());
     let mut health = health.watch(HealthCheckRequest::default()).await.unwrap().into_inner();
@@ -44,14 +39,14 @@ async fn every_stream_ends_with_unavailable_and_the_listener_is_gone() {
     node.tasks.stop(PATIENCE).await;
     assert!(began.elapsed() < Duration::from_secs(4), "clients that let go do not hold it up");
     let late = config.get_config(bearing(GetConfigRequest::default(), KEY)).await.unwrap_err();
-    // Cancelled: the client took its connection for good a moment too long, and did not send anything on it.
+    // `Cancelled` means that the client had not yet noticed the closed connection.
     assert!(matches!(late.code(), Code::Unavailable | Code::Cancelled), "{late}");
     assert!(tokio::net::TcpStream::connect(node.address).await.is_err());
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_does_not_let_go_holds_it_up_for_a_bounded_time() {
+async fn unresponsive_client_delays_shutdown_for_bounded_time() {
     let node = Node::start().await;
     let mut client = tokio::net::TcpStream::connect(node.address).await.unwrap();
     // The preface and empty settings. From then on it never answers a ping.

@@ -5,6 +5,7 @@ use prost::Message as _;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, ORIGIN};
 use reqwest::{Client, Method, RequestBuilder, StatusCode};
 
+use crate::client::*;
 use crate::node::{KEY, Node};
 
 const WEB: &str = "application/grpc-web+proto";
@@ -20,14 +21,14 @@ fn call(node: &Node, method: &str, key: &str, message: &[u8]) -> RequestBuilder 
         .body(framed)
 }
 
-/// Whether any page may read it.
+/// Whether CORS exposes the response to every origin.
 fn is_shown(headers: &HeaderMap) -> bool {
     let shown =
         ["access-control-allow-origin", "access-control-expose-headers"].map(|name| headers.get(name));
     shown.into_iter().all(|value| value.is_some_and(|value| value == "*"))
 }
 
-/// What is in the first frame, and the rest.
+/// Splits off the first frame: its flag, its payload and the remaining bytes.
 fn unframe(bytes: &[u8]) -> (u8, &[u8], &[u8]) {
     let (head, rest) = bytes.split_first_chunk::<5>().unwrap();
     let length = u32::from_be_bytes(head[1..].try_into().unwrap()) as usize;
@@ -35,7 +36,7 @@ fn unframe(bytes: &[u8]) -> (u8, &[u8], &[u8]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_page_reads_a_config_and_follows_it() {
+async fn grpc_web_fetches_and_watches() {
     let node = Node::start().await;
     let asked = node.publish(Format::Json, "[1]").await;
     let answer = call(&node, "GetConfig", KEY, &[]).send().await.unwrap();
@@ -59,7 +60,7 @@ async fn a_page_reads_a_config_and_follows_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_is_refused_can_read_why() {
+async fn grpc_web_refusals_have_cors_headers() {
     let node = Node::start().await;
     let refused = call(&node, "GetConfig", "nobody", &[]).send().await.unwrap();
     assert!(is_shown(refused.headers()), "{refused:?}");

@@ -1,16 +1,16 @@
 #!/usr/bin/env bash
-# Fuzzes every parser, or the named ones, for so many seconds each: chaos/fuzz/run.sh SECONDS [TARGET …]
+# Fuzzes all targets, or the named ones, for SECONDS each: chaos/fuzz/run.sh SECONDS [TARGET …]
 #
-# Begins with the seeds and with what earlier runs found (libfuzzer/corpus). What breaks a target is left in
-# libfuzzer/artifacts: put it under seeds/TARGET, where the tests replay it. Without cargo-fuzz or a nightly compiler there
-# is nothing to run: that is said as SKIPPED, and is no failure, unless MERIDIAN_REQUIRE_FUZZ=1.
+# Starts from the seeds and from the corpus of earlier runs (libfuzzer/corpus). A failing input is left in
+# libfuzzer/artifacts/TARGET: move it to seeds/TARGET, where the tests replay it. Without cargo-fuzz or a
+# nightly compiler the script prints SKIPPED and succeeds, unless MERIDIAN_REQUIRE_FUZZ=1.
 set -euo pipefail
 
 seconds=${1:?usage: $0 SECONDS [TARGET …]}
 shift
 cd "$(dirname "$0")"
 fuzz() { cargo +nightly fuzz "$1" --fuzz-dir libfuzzer "${@:2}"; }
-# See libfuzzer/Cargo.toml: both build, and have to agree on how.
+# See libfuzzer/Cargo.toml. `build` and `run` need the same flags, because both compile.
 cheaply=(-Z profile-hint-mostly-unused)
 
 if ! cargo +nightly fuzz --version >/dev/null 2>&1; then
@@ -20,12 +20,15 @@ if ! cargo +nightly fuzz --version >/dev/null 2>&1; then
 fi
 
 fuzz build "${cheaply[@]}"
-if [ $# = 0 ]; then mapfile -t targets < <(fuzz list); set -- "${targets[@]}"; fi
+if [ $# = 0 ]; then targets=(seeds/*); set -- "${targets[@]#seeds/}"; fi
 for target; do
+    [ -d "seeds/$target" ] || { echo "unknown target $target: name a directory of $PWD/seeds" >&2; exit 2; }
     echo "== $target"
-    mkdir -p "libfuzzer/corpus/$target"
-    # Nothing here takes seconds or gigabytes, whatever its input.
-    fuzz run "${cheaply[@]}" "$target" "libfuzzer/corpus/$target" "seeds/$target" -- \
+    mkdir -p libfuzzer/{corpus,artifacts}/"$target"
+    export MERIDIAN_FUZZ_TARGET=$target
+    # No input may take seconds or gigabytes.
+    fuzz run "${cheaply[@]}" parsers "libfuzzer/corpus/$target" "seeds/$target" -- \
+        -artifact_prefix="libfuzzer/artifacts/$target/" \
         -max_total_time="$seconds" -max_len=65536 -timeout=5 -rss_limit_mb=1024 -verbosity=0 -print_final_stats=1 2>&1 |
         grep --line-buffered -v '^INFO:\|^stat::new_units\|^stat::average\|^stat::slowest'
 done

@@ -1,4 +1,4 @@
-//! Configurations, and what is typed on the command line.
+//! Configuration files and command-line values.
 
 use std::fs;
 use std::net::IpAddr;
@@ -10,19 +10,19 @@ use meridian::config::{self, Config, Sources};
 use meridian_client::Endpoint;
 use tempfile::TempDir;
 
-/// Any text as a file: JSON if it begins as that, else TOML.
+/// Loads the input as a configuration file.
 pub fn file(input: &[u8]) {
     with_file(input, |file| load(file, Vec::new()));
 }
 
-/// Any value for any key of a good file. The first line is the key.
+/// Overrides one key of a valid configuration. The first line is the key, and the rest is the value.
 pub fn value(input: &[u8]) {
     let Ok(text) = str::from_utf8(input) else { return };
     let Some((key, value)) = text.split_once('\n') else { return };
     with_file(GOOD.as_bytes(), |file| load(file, vec![(key.to_owned(), value.to_owned())]));
 }
 
-/// Words with a syntax of their own: what is understood can be shown, and is understood again.
+/// Values with their own syntax must round-trip through `Display`.
 pub fn operator_words(input: &[u8]) {
     let Ok(text) = str::from_utf8(input) else { return };
     if let Ok(endpoint) = text.parse::<Endpoint>() {
@@ -38,7 +38,7 @@ pub fn operator_words(input: &[u8]) {
     let _ = text.parse::<init::Site>();
 }
 
-/// A cluster of three, encrypted by nobody.
+/// A cluster of three without TLS.
 const GOOD: &str = include_str!("../seeds/config_file/founder.toml");
 
 fn load(file: PathBuf, flags: Vec<(String, String)>) {

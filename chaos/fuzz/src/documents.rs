@@ -5,26 +5,26 @@ use meridian::render::{flagd, statsig};
 use meridian_model::formats::{self, STATSIG_ENVELOPE_BYTES};
 use meridian_model::{Document, EnvironmentRef, Format, wire};
 
-/// What is accepted is JSON, and comes out of storage as it went in.
+/// An accepted document is JSON and round-trips through storage.
 pub fn publish_json(input: &[u8]) {
     if accepted(Format::Json, input) {
         serde_json::from_slice::<&serde_json::value::RawValue>(input).expect("an accepted document is JSON");
     }
 }
 
-/// What is accepted can be shown to SDKs, and grows by its envelope at most.
+/// An accepted project renders, and grows by at most its envelope.
 pub fn publish_statsig(input: &[u8]) {
     if accepted(Format::Statsig, input) {
         let shown = statsig::render(input, 1_700_000_000_000).expect("an accepted project renders");
         assert!(shown.len() <= input.len() + STATSIG_ENVELOPE_BYTES, "it grew to {} bytes", shown.len());
         serde_json::from_str::<&serde_json::value::RawValue>(&shown).expect("a rendered project is JSON");
     } else {
-        // Stored by a version with other rules, it may be rendered all the same.
+        // A version with other rules may have stored it, so rendering must not panic.
         let _ = statsig::render(input, 0);
     }
 }
 
-/// What is accepted can be shown to providers, and fits their messages.
+/// An accepted flag set renders, and fits a provider's message.
 pub fn publish_flagd(input: &[u8]) {
     let at = EnvironmentRef::parse("shop", "live").expect("two names");
     let shown = flagd::render(&Bytes::copy_from_slice(input), &at);
@@ -35,7 +35,7 @@ pub fn publish_flagd(input: &[u8]) {
     }
 }
 
-/// A document as it lies in the log and on the disk: damaged or not, it opens as itself or not at all.
+/// A stored document either matches its digest or fails to open.
 pub fn stored_document(input: &[u8]) {
     if let Ok(document) = wire::decode_document(Bytes::copy_from_slice(input))
         && let Ok(plain) = document.open()

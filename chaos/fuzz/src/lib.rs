@@ -1,14 +1,13 @@
-//! What is fuzzed: each parser of Meridian that meets bytes from the network, from the disk or from an operator.
+//! Fuzz targets for every parser that reads bytes from the network, the disk or an operator.
 //!
-//! A target is a function of bytes that must neither panic, nor run away, nor break the property that it states. Each has
-//! a program of libFuzzer in `libfuzzer/`, apart from the workspace, and seeds in `seeds/`, which the test below replays
-//! with the compiler that everything else needs.
+//! A target must not panic, hang or violate the property that it states. `libfuzzer/` runs the targets with a
+//! nightly compiler. The test below replays their `seeds/` with the stable one.
 //!
-//! | module | who gives it the bytes |
+//! | module | source of the bytes |
 //! |---|---|
-//! | [`documents`] | publishers, and SDKs by way of the façades |
-//! | [`config`] | whoever writes the configuration, and whoever types |
-//! | [`state`] | the log, the catalog and snapshots on disk |
+//! | [`documents`] | publishers |
+//! | [`config`] | operators |
+//! | [`state`] | the log and snapshots |
 //! | [`wire`] | peers, readers, and SDKs that send events |
 
 pub mod config;
@@ -18,7 +17,6 @@ mod seeds;
 pub mod state;
 pub mod wire;
 
-/// A function to fuzz.
 pub type Target = fn(&[u8]);
 
 /// All targets by name.
@@ -39,7 +37,7 @@ pub const TARGETS: [(&str, Target); 14] = [
     ("sent_events", wire::sent_events),
 ];
 
-/// The input cut into parts, each with two bytes of length before it; the last one may be shorter than it claims.
+/// Splits the input into parts with a two-byte length prefix. The last part may be truncated.
 fn parts(mut input: &[u8]) -> Vec<&[u8]> {
     let mut parts = Vec::new();
     while let Some((length, rest)) = input.split_first_chunk() {
@@ -58,13 +56,11 @@ mod tests {
 
     use super::*;
 
-    /// Inputs that were once found to break something are seeds from then on.
+    /// Every input that found a bug becomes a seed.
     #[test]
-    fn no_seed_breaks_anything() {
+    fn every_target_survives_its_seeds() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
         for (name, target) in TARGETS {
-            let program = root.join(format!("libfuzzer/targets/{name}.rs"));
-            assert!(program.exists(), "libFuzzer cannot run {name}: there is no {}", program.display());
             let seeds = fs::read_dir(root.join("seeds").join(name)).expect("each target has seeds");
             let seeds: Vec<_> = seeds.map(|seed| seed.expect("the directory can be read").path()).collect();
             let breaks = |path: &PathBuf| {

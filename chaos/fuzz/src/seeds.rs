@@ -1,4 +1,4 @@
-//! Seeds that are no text. Made once, and again when a format has changed: `cargo test -- --ignored make_binary_seeds`.
+//! Generates the binary seeds. After a format change, run `cargo test -- --ignored make_binary_seeds`.
 
 use std::fs;
 use std::path::Path;
@@ -12,7 +12,7 @@ use meridian_model::{
 use meridian_proto::{config, raft, statsig};
 use prost::Message;
 
-/// As [`crate::parts`] cuts it.
+/// The inverse of [`crate::parts`].
 fn joined<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> Vec<u8> {
     let mut joined = Vec::new();
     for part in parts {
@@ -22,7 +22,7 @@ fn joined<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> Vec<u8> {
     joined
 }
 
-/// The life of a small cluster.
+/// The log of a small cluster.
 fn history() -> Vec<Command> {
     let environment = EnvironmentRef::parse("shop", "live").expect("two names");
     let project = environment.project.clone();

@@ -1,4 +1,4 @@
-//! The replicated state: the commands that make it, the rows and files in which it lies on the disk.
+//! The replicated state: commands, rows and snapshot files.
 
 use std::fs;
 
@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use crate::parts;
 
-/// Commands out of a log, one after the other. Whatever they are, the rows of the state are the state.
+/// After any sequence of commands, the state round-trips through its rows.
 pub fn commands(input: &[u8]) {
     let mut state = State::default();
     for part in parts(input) {
@@ -25,7 +25,7 @@ pub fn commands(input: &[u8]) {
     assert!(restored.rows().eq(state.rows()), "rows changed on their way");
 }
 
-/// Rows out of a damaged catalog: they are a state, whose rows can be written and read, or they are refused.
+/// Damaged rows are either refused, or give a state that round-trips.
 pub fn catalog_rows(input: &[u8]) {
     let parts = parts(input);
     let rows = || parts.chunks_exact(2).map(|row| (row[0], row[1]));
@@ -39,8 +39,8 @@ pub fn catalog_rows(input: &[u8]) {
     }
 }
 
-/// A snapshot or a backup. The first byte says whether a right length and checksum are put under it, without which little
-/// of it is looked at; the next two how many rows and documents it claims.
+/// A snapshot or a backup. An even first byte appends a valid footer, without which parsing stops early. The
+/// next two bytes are the footer's row and document counts.
 pub fn snapshot_file(input: &[u8]) {
     let [sealed, rows, documents, body @ ..] = input else { return };
     let mut file = body.to_vec();
@@ -62,7 +62,7 @@ pub fn snapshot_file(input: &[u8]) {
     });
 }
 
-/// Audit rows as somebody may have left them. What is taken for whole ends where it says.
+/// A chain that passes the check without a head also passes it with its reported head.
 pub fn audit_chain(input: &[u8]) {
     let parts = parts(input);
     let rows: Vec<(u64, &[u8])> = (1..).zip(parts.iter().copied()).collect();

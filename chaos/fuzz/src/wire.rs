@@ -20,7 +20,7 @@ pub fn peer_message(input: &[u8]) {
     }
 }
 
-/// What a reader demands, holds and takes, in headers (`name: value`, a line each), messages and queries.
+/// A read request as headers (one `name: value` per line), as a message and as a query.
 pub fn reader_headers(input: &[u8]) {
     let mut headers = http::HeaderMap::new();
     for line in input.split(|byte| *byte == b'\n') {
@@ -51,7 +51,7 @@ pub fn reader_headers(input: &[u8]) {
     }
 }
 
-/// A batch of events; the first byte says how it is packed. All of them are counted, and what is remembered stays small.
+/// A batch of events, whose first byte selects the compression. All events are counted, in bounded memory.
 pub fn sent_events(input: &[u8]) {
     let Some((packing, body)) = input.split_first() else { return };
     let encoding = [Encoding::Identity, Encoding::Gzip, Encoding::Zstd][usize::from(*packing) % 3];

@@ -1,4 +1,4 @@
-//! Libraries look the source of random numbers up by its name while they run: ours must be found, see `src/machine.rs`.
+//! Exports our `getrandom` (see `src/machine.rs`), because libraries look it up by name at run time.
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");

@@ -1,5 +1,4 @@
-//! The applications of a region: some read, some publish, some watch, all through the shipped client, and all at moments that
-//! nobody planned.
+//! The applications of a region. They read, publish and watch at random times through the client library.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -22,38 +21,37 @@ mod operator;
 
 pub(crate) const PROJECT: &str = "simulated";
 
-/// Few, so that publishes meet.
+/// Few, so that publishes conflict.
 pub(crate) const ENVIRONMENTS: u32 = 2;
 
 /// Outlasts an election.
 const DEADLINE: Duration = Duration::from_secs(4);
 
-/// What some readers want proved.
 const MAX_STALENESS_MS: u64 = 2_000;
 
-/// Every so many publishes name the version that they must follow.
-const COMPARES: u64 = 4;
+/// One in this many publishes is a compare-and-set.
+const COMPARE_AND_SET_EVERY: u64 = 4;
 
 /// The name of an environment, by its number in the recording.
 pub(crate) fn environment(number: u32) -> String {
     format!("environment-{number}")
 }
 
-/// What the applications of all regions share.
+/// The state that the applications of all regions share.
 #[derive(Clone)]
-pub(crate) struct Everybody {
+pub(crate) struct Workload {
     pub(crate) plan: Arc<Plan>,
     pub(crate) history: History,
-    /// The newest version of each environment that was acknowledged to anybody.
+    /// The newest acknowledged version of each environment.
     newest: Arc<[AtomicU64; ENVIRONMENTS as usize]>,
-    /// Set when nothing is hurt any more: operators leave the cluster alone then, too.
+    /// Set when all faults have ended. The operator then stops too.
     is_healed: Arc<AtomicBool>,
-    /// Regions in which somebody publishes, and whether they shall go on.
+    /// The number of regions that still publish.
     publishing: Arc<AtomicUsize>,
     publishing_is_over: Arc<AtomicBool>,
 }
 
-impl Everybody {
+impl Workload {
     pub(crate) fn new(plan: Arc<Plan>, history: History) -> Self {
         let publishing = Arc::new(AtomicUsize::new(plan.regions().len()));
         Self {
@@ -74,7 +72,7 @@ impl Everybody {
         self.publishing_is_over.store(true, Ordering::Relaxed);
     }
 
-    pub(crate) fn nobody_publishes(&self) -> bool {
+    pub(crate) fn publishers_have_stopped(&self) -> bool {
         self.publishing.load(Ordering::Relaxed) == 0
     }
 
@@ -107,22 +105,22 @@ fn digest(bytes: impl AsRef<[u8]>) -> [u8; 32] {
     Sha256::digest(bytes).into()
 }
 
-/// All applications of a region, until the end of the run. Those of the first region make what all of them need.
-pub(crate) async fn run(everybody: Everybody, region: usize) -> turmoil::Result {
-    let client = everybody.client(region);
-    let desk = |number: u32| Desk {
+/// Runs a region's applications until the end. The first region also creates the project.
+pub(crate) async fn run(workload: Workload, region: usize) -> turmoil::Result {
+    let client = workload.client(region);
+    let application = |number: u32| Application {
         client_id: u32::try_from(region).expect("regions are few") * 100 + number,
         region: u16::try_from(region).expect("regions are few"),
-        everybody: everybody.clone(),
+        workload: workload.clone(),
         client: client.clone(),
         random: Random::new(
-            everybody.plan.seed ^ (region as u64 * 1_000 + u64::from(number)).wrapping_mul(0x9e37),
+            workload.plan.seed ^ (region as u64 * 1_000 + u64::from(number)).wrapping_mul(0x9e37),
         ),
     };
     if region == 0 {
         prepare(&client).await;
-        tokio::spawn(flood::run(everybody.clone(), client.clone()));
-        tokio::spawn(operator::run(everybody.clone(), client.clone()));
+        tokio::spawn(flood::run(workload.clone(), client.clone()));
+        tokio::spawn(operator::run(workload.clone(), client.clone()));
     }
     for environment in 0..ENVIRONMENTS {
         let demands = [
@@ -131,16 +129,16 @@ pub(crate) async fn run(everybody: Everybody, region: usize) -> turmoil::Result 
             recording::Demand::Linearizable,
         ];
         for (number, demand) in (0..).zip(demands) {
-            tokio::spawn(desk(10 + environment * 10 + number).read(environment, demand));
+            tokio::spawn(application(10 + environment * 10 + number).read(environment, demand));
         }
-        tokio::spawn(desk(50 + environment).watch(environment));
+        tokio::spawn(application(50 + environment).watch(environment));
     }
-    desk(0).publish().await?;
-    everybody.publishing.fetch_sub(1, Ordering::Relaxed);
+    application(0).publish().await?;
+    workload.publishing.fetch_sub(1, Ordering::Relaxed);
     std::future::pending().await
 }
 
-/// The project and its environments. Others ask for them until they are there.
+/// Creates the project and its environments. Other regions retry until they exist.
 async fn prepare(client: &Client) {
     let project = || CreateProjectRequest { project: PROJECT.to_owned(), ..Default::default() };
     while client.create_project(project()).await.is_err_and(|error| !exists(&error)) {
@@ -162,16 +160,15 @@ fn exists(error: &meridian_client::Error) -> bool {
     matches!(error, meridian_client::Error::Refused { .. })
 }
 
-/// One application.
-struct Desk {
+struct Application {
     client_id: u32,
     region: u16,
-    everybody: Everybody,
+    workload: Workload,
     client: Client,
     random: Random,
 }
 
-impl Desk {
+impl Application {
     async fn pause(&mut self, up_to_ms: u64) {
         sleep(Duration::from_millis(self.random.within(1..up_to_ms))).await;
     }
@@ -185,7 +182,7 @@ impl Desk {
             recording::Demand::Linearizable => Demand { linearizable: true, ..Demand::default() },
         };
         let reader = self.client.reader(PROJECT, &self::environment(environment)).demand(wanted);
-        let history = self.everybody.history.clone();
+        let history = self.workload.history.clone();
         loop {
             self.pause(400).await;
             let sent_us = history.now_us();
@@ -204,14 +201,14 @@ impl Desk {
     }
 
     async fn publish(mut self) -> turmoil::Result {
-        let history = self.everybody.history.clone();
-        while !self.everybody.publishing_is_over.load(Ordering::Relaxed) {
+        let history = self.workload.history.clone();
+        while !self.workload.publishing_is_over.load(Ordering::Relaxed) {
             self.pause(500).await;
             let environment = u32::try_from(self.random.below(ENVIRONMENTS as usize))?;
-            let newest = &self.everybody.newest.clone()[environment as usize];
+            let newest = &self.workload.newest.clone()[environment as usize];
             let expect_version = self
                 .random
-                .one_in(COMPARES)
+                .one_in(COMPARE_AND_SET_EVERY)
                 .then(|| newest.load(Ordering::Relaxed))
                 .filter(|newest| *newest > 0);
             let request_id = uuid::Uuid::new_v4().to_string();
@@ -246,7 +243,7 @@ impl Desk {
     }
 
     async fn watch(mut self, environment: u32) {
-        let (client, region, history) = (self.client_id, self.region, self.everybody.history.clone());
+        let (client, region, history) = (self.client_id, self.region, self.workload.history.clone());
         let mut watch = self.client.watch(PROJECT, &self::environment(environment), 0);
         loop {
             let event = watch.next().await;

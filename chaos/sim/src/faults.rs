@@ -1,4 +1,4 @@
-//! What happens to the cluster, and how it ends.
+//! Injects and heals faults.
 
 use std::time::Duration;
 
@@ -8,22 +8,22 @@ use crate::machine;
 use crate::nodes::address;
 use crate::plan::{Plan, Random};
 
-/// One thing that goes wrong. Nodes are named by their place.
+/// Nodes are identified by their index.
 #[derive(Clone, Debug)]
 pub(crate) enum Fault {
-    /// The machine goes, with everything that was not synced, and comes back.
+    /// The node loses its unsynced writes and restarts.
     Crash { node: usize, down_ms: u64 },
-    /// The same, of all nodes at once.
+    /// All nodes crash at once.
     PowerCut { down_ms: u64 },
-    /// These hear nothing of the others, and the others nothing of them.
+    /// Isolates these nodes from all other hosts.
     Partition { nodes: Vec<usize> },
     /// One direction between two nodes.
     OneWay { from: usize, to: usize },
-    /// Nothing arrives between two nodes until the link is released, and then everything does.
+    /// Buffers all messages between two nodes until the next heal.
     Hold { one: usize, other: usize },
     /// All messages between two nodes take longer.
     Slow { one: usize, other: usize, latency_ms: u64 },
-    /// Every link is whole again.
+    /// Repairs all links.
     Heal,
     /// A node's wall clock is wrong from now on.
     Clock { node: usize, ahead_ms: i64 },
@@ -49,19 +49,16 @@ impl Fault {
     }
 }
 
-/// The faults that are there.
 #[derive(Default)]
 pub(crate) struct Faults {
-    /// When which node comes back.
+    /// The restart time of each crashed node.
     down: Vec<(Duration, usize)>,
-    /// Links that hold back what they carry.
     held: Vec<(usize, usize)>,
-    /// Links that are slow.
     slowed: Vec<(usize, usize)>,
 }
 
 impl Faults {
-    pub(crate) fn inflict(&mut self, sim: &mut Sim<'_>, plan: &Plan, fault: &Fault) {
+    pub(crate) fn inject(&mut self, sim: &mut Sim<'_>, plan: &Plan, fault: &Fault) {
         let now = sim.elapsed();
         match fault {
             Fault::Crash { node, down_ms } => self.crash(sim, *node, now + Duration::from_millis(*down_ms)),
@@ -100,7 +97,7 @@ impl Faults {
         self.down.push((until, node));
     }
 
-    /// Starts whoever is due again.
+    /// Restarts the nodes that are due.
     pub(crate) fn restart(&mut self, sim: &mut Sim<'_>) {
         let now = sim.elapsed();
         let due = self.down.extract_if(.., |(until, _)| *until <= now);
@@ -110,7 +107,7 @@ impl Faults {
         }
     }
 
-    /// Links only: who is down comes back in its own time.
+    /// Repairs links only. Crashed nodes keep their restart time.
     fn heal(&mut self, sim: &Sim<'_>, plan: &Plan) {
         for (one, other) in self.held.drain(..) {
             sim.release(address(one), address(other));
@@ -125,7 +122,7 @@ impl Faults {
         }
     }
 
-    /// Everything is well from now on.
+    /// Ends all faults.
     pub(crate) fn end(&mut self, sim: &mut Sim<'_>, plan: &Plan) {
         self.heal(sim, plan);
         for (until, _) in &mut self.down {

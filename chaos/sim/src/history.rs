@@ -1,4 +1,4 @@
-//! What applications were told, as the checks of `meridian-chaos` read it, and the trace of the run beside it.
+//! The clients' history, for the checks of `meridian-chaos`, and the trace of the run.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -29,12 +29,12 @@ impl History {
         recording.add(event);
     }
 
-    /// A promise was broken that no check of the recording looks at.
-    pub(crate) fn accuse(&self, why: String) {
+    /// Records a violation that the checks of the history cannot detect.
+    pub(crate) fn record_violation(&self, why: String) {
         self.record(Breakdown { at_us: self.now_us(), why });
     }
 
-    /// Something that no application is told.
+    /// Adds a line to the trace only.
     pub(crate) fn note(&self, at: Duration, what: &str) {
         self.lock().1.note(at, what);
     }

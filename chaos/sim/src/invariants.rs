@@ -1,5 +1,5 @@
-//! What must be true of the nodes at every moment, one promise a file. What applications are promised is checked at the end,
-//! by the checks of `meridian-chaos`.
+//! Invariants that must hold at every step, one per file. The checks of `meridian-chaos` verify the clients'
+//! guarantees at the end.
 
 use std::time::Duration;
 
@@ -12,10 +12,9 @@ mod equal_states;
 mod log_matching;
 mod votes;
 
-/// Between two looks at the logs, which are long.
+/// Logs are checked less often than states, because they are long.
 const LOGS_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What was seen so far.
 #[derive(Default)]
 pub(crate) struct Invariants {
     committed: committed::Committed,
@@ -27,21 +26,21 @@ pub(crate) struct Invariants {
 }
 
 impl Invariants {
-    /// Looks at all nodes. The error is a broken promise.
-    pub(crate) fn look(&mut self, now: Duration, history: &History) -> anyhow::Result<()> {
+    /// Fails with the first violated invariant.
+    pub(crate) fn check(&mut self, now: Duration, history: &History) -> anyhow::Result<()> {
         let nodes = simulation::nodes();
-        self.states.look(&nodes)?;
-        let told = nodes.iter().map(told).collect::<Vec<_>>().join(", ");
-        if told != self.last {
-            history.note(now, &told);
-            self.last = told;
+        self.states.check(&nodes)?;
+        let summary = nodes.iter().map(summary).collect::<Vec<_>>().join(", ");
+        if summary != self.last {
+            history.note(now, &summary);
+            self.last = summary;
         }
         if now >= self.logs_due {
             self.logs_due = now + LOGS_INTERVAL;
             let logs = simulation::logs();
-            self.committed.look(&nodes, &logs)?;
-            self.logs.look(&logs)?;
-            self.votes.look(&logs)?;
+            self.committed.check(&nodes, &logs)?;
+            self.logs.check(&logs)?;
+            self.votes.check(&logs)?;
         }
         Ok(())
     }
@@ -52,8 +51,8 @@ impl Invariants {
     }
 }
 
-/// What is worth a line in the trace when it changes.
-fn told(Seen { status, leads, .. }: &Seen) -> String {
+/// A node's summary. Each change of it is a line in the trace.
+fn summary(Seen { status, leads, .. }: &Seen) -> String {
     let role = if *leads { "leads" } else { "follows" };
     format!("node {} {role} in term {}, {} applied", status.node_id, status.term, status.applied_index)
 }

@@ -1,14 +1,13 @@
-//! Time and chance, as the C library tells them: of this program, both follow from the seed.
+//! Overrides the C library's time and randomness, so that both follow from the seed.
 //!
-//! Everything in it asks these functions in the end: `Instant`, `SystemTime`, the order of a `HashMap`, election timeouts,
-//! request ids. On the thread of the simulation the monotonic clock is tokio's, which stands still while anybody computes.
+//! `Instant`, `SystemTime`, `HashMap` order, election timeouts and request ids all come from these functions.
+//! On the simulation thread the monotonic clock is tokio's, which stands still during computation.
 //!
-//! So is what else differs from one process or machine to the next and shows. Nodes tell each other their process id: one that
-//! takes another byte makes a message longer, and that makes another run. Threads that read a disk are as many as there are
-//! processors, and each begins another sequence of random numbers.
+//! The process id is fixed, because nodes exchange it and its length changes message sizes. The CPU count is
+//! fixed, because it sets the number of disk threads, each of which draws random numbers.
 //!
-//! Each host has a wall clock of its own that can be wrong. Which host asks is known by its monotonic clock: the clocks of
-//! two hosts begin an era apart, as those of two machines do.
+//! Each host has its own wall clock, which may be wrong. Monotonic clocks start an era apart, so a reading
+//! identifies its host.
 
 #![allow(unsafe_code)]
 
@@ -20,34 +19,34 @@ use std::time::{Duration, Instant};
 /// Hosts that have a wall clock.
 const HOSTS: usize = 32;
 
-/// Between the beginnings of two hosts' clocks. No simulation lasts so long.
+/// The distance between two hosts' monotonic clocks. Longer than any simulation.
 const ERA_NS: u64 = 1_000_000_000_000_000;
 
 /// Where all wall clocks begin: 2026-01-01.
 const EPOCH_S: u64 = 1_767_225_600;
 
-/// From then on nothing here asks the machine.
+/// Until this is set, all calls go to the kernel.
 static IS_SIMULATED: AtomicBool = AtomicBool::new(false);
-/// Its moment is 0 on every clock.
+/// The zero of all monotonic clocks.
 static ORIGIN: OnceLock<Instant> = OnceLock::new();
 static SEED: AtomicU64 = AtomicU64::new(0);
-/// What each host's wall clock is ahead, in nanoseconds.
+/// Each host's wall clock offset, in nanoseconds.
 static OFFSETS: [AtomicI64; HOSTS] = [const { AtomicI64::new(0) }; HOSTS];
 
 thread_local! {
-    /// What time it is where no host is running.
+    /// The time outside of any host's runtime.
     static NOW_NS: Cell<u64> = const { Cell::new(0) };
     static RANDOM: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
-/// From here on the clocks are simulated, and chance follows from `seed` on every thread that begins later.
+/// Starts simulated time. Threads spawned afterwards draw their randomness from `seed`.
 pub(crate) fn begin(seed: u64) {
     SEED.store(seed, Ordering::Relaxed);
     IS_SIMULATED.store(true, Ordering::Relaxed);
     ORIGIN.get_or_init(Instant::now);
 }
 
-/// Says whose runtime is being made, and when: its clock begins there.
+/// Sets the start time for the next runtime that is created.
 pub(crate) fn make_host(host: usize, elapsed: Duration) {
     let elapsed = u64::try_from(elapsed.as_nanos()).expect("a simulation is short");
     NOW_NS.set(host as u64 * ERA_NS + elapsed);
@@ -76,10 +75,10 @@ fn wall_ns() -> u64 {
 
 /// POSIX `clock_gettime`.
 #[unsafe(no_mangle)]
-unsafe extern "C" fn clock_gettime(clock: libc::clockid_t, told: *mut libc::timespec) -> libc::c_int {
+unsafe extern "C" fn clock_gettime(clock: libc::clockid_t, out: *mut libc::timespec) -> libc::c_int {
     if !IS_SIMULATED.load(Ordering::Relaxed) {
         // SAFETY: the same call, with the arguments of the caller.
-        return unsafe { libc::syscall(libc::SYS_clock_gettime, clock, told) } as libc::c_int;
+        return unsafe { libc::syscall(libc::SYS_clock_gettime, clock, out) } as libc::c_int;
     }
     let ns = match clock {
         libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE => wall_ns(),
@@ -87,7 +86,7 @@ unsafe extern "C" fn clock_gettime(clock: libc::clockid_t, told: *mut libc::time
     };
     let time = libc::timespec { tv_sec: (ns / 1_000_000_000) as i64, tv_nsec: (ns % 1_000_000_000) as i64 };
     // SAFETY: the caller gives room for one.
-    unsafe { told.write(time) };
+    unsafe { out.write(time) };
     0
 }
 
@@ -121,7 +120,7 @@ unsafe extern "C" fn sched_getaffinity(
     0
 }
 
-/// Linux `getrandom`, by SplitMix64. The same on each thread: helpers do not disturb the one of the simulation.
+/// Linux `getrandom`. Each thread has its own generator, so that other threads cannot disturb the simulation.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn getrandom(buffer: *mut u8, bytes: usize, flags: u32) -> isize {
     if !IS_SIMULATED.load(Ordering::Relaxed) {

@@ -17,7 +17,7 @@ mod run;
 mod soak;
 mod trace;
 
-/// Runs clusters of real nodes on a simulated network, where a seed decides everything that happens
+/// Runs clusters of real nodes on a simulated network, deterministically by seed
 #[derive(Debug, Parser)]
 #[command(name = "meridian-sim", after_help = "Exit codes: 0 every promise was kept; 1 one was broken.")]
 struct Cli {
@@ -27,26 +27,25 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// One run
+    /// Run one seed
     Run(Args),
-    /// Many runs, each with a seed of its own and in a process of its own
+    /// Run many seeds, each in its own process
     Soak(soak::Args),
-    /// Plants bugs, one after the other, and expects each to be noticed
+    /// Enable each planted bug, and check that the simulation detects it
     Mutants(mutants::Args),
 }
 
-/// What one run is.
 #[derive(Clone, Debug, clap::Args)]
 struct Args {
-    /// Decides everything: the cluster, its network, who is hurt when, what applications do
+    /// Determines the cluster, the network, the faults and the workload
     #[arg(long)]
     seed: u64,
 
-    /// Write down everything that happened, one event a line
+    /// Write all events to this file, one per line
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
 
-    /// Show what the nodes log, e.g. `warn,openraft=info`
+    /// Show the nodes' logs, e.g. `warn,openraft=info`
     #[arg(long, value_name = "FILTER")]
     log: Option<String>,
 }

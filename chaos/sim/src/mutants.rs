@@ -1,5 +1,4 @@
-//! Plants one bug after the other, and expects each to be noticed. A simulation that stays green with a bug in it would not
-//! have found it either.
+//! Tests the simulation itself: it must detect each planted bug.
 
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -9,10 +8,9 @@ use anyhow::Context as _;
 
 use crate::soak;
 
-/// What nodes and clients look for: see `replication/src/failpoint.rs`.
+/// Names the bug that nodes and clients enable.
 const VARIABLE: &str = "MERIDIAN_PLANTED";
 
-/// Each bug with what it does.
 const BUGS: [(&str, &str); 8] = [
     ("ack-before-quorum", "a leader takes entries for written that no follower was sent"),
     ("skip-fsync", "the log says that entries are durable before they are"),
@@ -21,30 +19,29 @@ const BUGS: [(&str, &str); 8] = [
     ("local-is-linearizable", "linearizable reads are answered from whatever a node holds"),
     ("hand-out-older", "a reader is given an older version after it changed nodes"),
     ("drop-wake-ups", "watches are not told of every release"),
-    ("ignore-limits", "nobody's quota counts"),
+    ("ignore-limits", "quotas are not enforced"),
 ];
 
-/// One bug after the other is planted, and must be noticed
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Args {
     /// Only this bug
     #[arg(long, value_parser = BUGS.map(|(bug, _)| bug))]
     only: Option<String>,
 
-    /// Seeds that a bug may need until it shows
+    /// The maximum number of seeds per bug
     #[arg(long, default_value_t = 40)]
     seeds: u64,
 }
 
-/// Whether all of them were noticed.
+/// Whether all bugs were detected.
 pub(crate) fn run(args: &Args) -> anyhow::Result<bool> {
     let program = std::env::current_exe().context("cannot find this program")?;
     let wanted = |bug: &str| args.only.as_deref().is_none_or(|only| only == bug);
     let bugs: Vec<_> = BUGS.into_iter().filter(|(bug, _)| wanted(bug)).collect();
     let missed = AtomicUsize::new(0);
-    soak::at_once(&bugs, |(bug, meaning)| {
-        match first_breach(&program, bug, args.seeds)? {
-            Some((seed, breach)) => println!("noticed  {bug} ({meaning}), by seed {seed}: {breach}"),
+    soak::in_parallel(&bugs, |(bug, meaning)| {
+        match first_violation(&program, bug, args.seeds)? {
+            Some((seed, violation)) => println!("noticed  {bug} ({meaning}), by seed {seed}: {violation}"),
             None => {
                 missed.fetch_add(1, Ordering::Relaxed);
                 println!("MISSED   {bug} ({meaning}), by {} seeds", args.seeds);
@@ -55,16 +52,17 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<bool> {
     Ok(missed.into_inner() == 0)
 }
 
-/// The first seed that notices a bug, and the first thing that it says.
-fn first_breach(program: &Path, bug: &str, seeds: u64) -> anyhow::Result<Option<(u64, String)>> {
+/// The first seed that detects a bug, with its first violation.
+fn first_violation(program: &Path, bug: &str, seeds: u64) -> anyhow::Result<Option<(u64, String)>> {
     for seed in 1..=seeds {
         let mut run = Command::new(program);
         run.args(["run", "--seed", &seed.to_string()]).env(VARIABLE, bug).stdin(Stdio::null());
         let Output { status, stdout, .. } = run.output().context("cannot start a run")?;
         if !status.success() {
-            let told = String::from_utf8_lossy(&stdout);
-            let breach = told.lines().find_map(|line| line.strip_prefix("BROKEN ")).unwrap_or("it crashed");
-            return Ok(Some((seed, breach.chars().take(200).collect())));
+            let output = String::from_utf8_lossy(&stdout);
+            let violation =
+                output.lines().find_map(|line| line.strip_prefix("BROKEN ")).unwrap_or("it crashed");
+            return Ok(Some((seed, violation.chars().take(200).collect())));
         }
     }
     Ok(None)

@@ -12,10 +12,8 @@ use turmoil::net::TcpListener;
 
 use crate::plan::Plan;
 
-/// For the operators of the run.
 pub(crate) const TOKEN: &str = "simulated-operator";
 
-/// For nodes that want to be let in.
 const JOIN_TOKEN: &str = "simulated-node-that-joins";
 
 const GRPC: u16 = 7400;
@@ -23,12 +21,11 @@ const PEER: u16 = 7401;
 const HTTP: u16 = 7402;
 const ADMIN: u16 = 7403;
 
-/// Where a host is in the network.
 pub(crate) fn address(host: usize) -> IpAddr {
     Ipv4Addr::new(10, 0, 0, u8::try_from(host + 1).expect("hosts are few")).into()
 }
 
-/// Where clients reach the node, with its region before it.
+/// The node's endpoint, prefixed with its region.
 pub(crate) fn endpoint(plan: &Plan, node: usize) -> String {
     format!("{}=http://{}:{GRPC}", plan.region_of(node), address(node))
 }
@@ -71,7 +68,7 @@ fn save(directory: &Path, node: usize, text: &str) -> anyhow::Result<PathBuf> {
     Ok(path)
 }
 
-/// Runs a node until its host crashes. That it ends by itself is an error.
+/// Runs a node until its host crashes. Any other end is an error.
 pub(crate) async fn run(file: PathBuf) -> turmoil::Result {
     let loaded = config::load(Sources { file, environment: Vec::new(), flags: Vec::new() })?;
     let bind = async |port| TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await;
@@ -82,5 +79,5 @@ pub(crate) async fn run(file: PathBuf) -> turmoil::Result {
         admin: bind(ADMIN).await?,
     };
     server::run(loaded.config, listeners, std::future::pending()).await?;
-    Err("the node stopped, and nobody had asked for it".into())
+    Err("the node stopped by itself".into())
 }

@@ -1,15 +1,15 @@
-//! What a seed means: the cluster, what lies between its regions, and who is hurt when.
+//! Derives a run's cluster, network and fault schedule from its seed.
 
 use std::ops::Range;
 use std::time::Duration;
 
 use crate::faults::Fault;
 
-/// Hurt for so long; then everything is healed, and must work again.
-const SAFETY_S: Range<u64> = 12..25;
+/// The length of the fault phase.
+const FAULT_PHASE_S: Range<u64> = 12..25;
 
-/// Before the first fault the cluster forms, and applications have what they need.
-const QUIET: Duration = Duration::from_secs(4);
+/// Time for bootstrap and set-up before the first fault.
+const WARM_UP: Duration = Duration::from_secs(4);
 
 const REGIONS: [&str; 3] = ["us-east", "eu-west", "ap-south"];
 
@@ -17,9 +17,9 @@ const REGIONS: [&str; 3] = ["us-east", "eu-west", "ap-south"];
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) seed: u64,
-    /// Of each node, its region's place in the list.
+    /// Each node's region, as an index.
     homes: Vec<usize>,
-    /// How many of them found the cluster. The others ask to be let in, and get a vote.
+    /// The number of founders. The other nodes join as voters.
     pub(crate) founders: usize,
     /// `raft.profile`.
     pub(crate) profile: &'static str,
@@ -44,10 +44,10 @@ impl Plan {
             1 => ("default", 2..30),
             _ => ("wan", 10..90),
         };
-        let heal_at =
-            QUIET + Duration::from_millis(random.within(SAFETY_S.start * 1_000..SAFETY_S.end * 1_000));
+        let heal_at = WARM_UP
+            + Duration::from_millis(random.within(FAULT_PHASE_S.start * 1_000..FAULT_PHASE_S.end * 1_000));
         let mut faults = Vec::new();
-        let mut at = QUIET;
+        let mut at = WARM_UP;
         while at < heal_at {
             faults.push((at, Fault::draw(&mut random, homes.len())));
             at += Duration::from_millis(random.within(100..3_000));
@@ -67,7 +67,7 @@ impl Plan {
         &REGIONS
     }
 
-    /// The host of a region's applications: after those of the nodes.
+    /// Application hosts are numbered after the nodes.
     pub(crate) fn host_of_applications(&self, region: usize) -> usize {
         self.nodes() + region
     }

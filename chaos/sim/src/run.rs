@@ -1,4 +1,4 @@
-//! One run: a cluster is hurt while applications use it; then everything is healed, and it must work again.
+//! One run: faults under load, then recovery.
 
 use std::panic;
 use std::path::Path;
@@ -12,7 +12,7 @@ use meridian_chaos::check;
 use meridian_chaos::recording::{Breakdown, End, Event, Recording};
 use turmoil::Sim;
 
-use crate::applications::{self, Everybody};
+use crate::applications::{self, Workload};
 use crate::faults::Faults;
 use crate::history::History;
 use crate::invariants::Invariants;
@@ -22,19 +22,19 @@ use crate::{Args, machine, nodes};
 
 mod recovery;
 
-/// Hosts run one after the other, so long each.
+/// Hosts take turns in steps of this length.
 const TICK: Duration = Duration::from_millis(1);
 
-/// Time in which a healed cluster must have shown that it works.
-const RECOVERY: Duration = Duration::from_secs(60);
+/// The deadline for recovery after the last fault.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// openraft sends much at once, and a connection that is full breaks.
-const SEGMENTS: usize = 65_536;
+/// The TCP buffer, in segments. openraft sends bursts, and a full simulated connection breaks.
+const TCP_SEGMENTS: usize = 65_536;
 
-/// Somebody panicked: a task of tokio that does takes nothing else with it.
+/// Set by the panic hook, because a panic in a tokio task ends only that task.
 static PANICKED: AtomicBool = AtomicBool::new(false);
 
-/// Whether every promise was kept.
+/// Whether all checks passed.
 pub(crate) fn run(args: Args) -> anyhow::Result<bool> {
     if let Some(filter) = &args.log {
         let filter = tracing_subscriber::EnvFilter::try_new(filter)?;
@@ -45,10 +45,10 @@ pub(crate) fn run(args: Args) -> anyhow::Result<bool> {
         PANICKED.store(true, Ordering::Relaxed);
         usual(panicked);
     }));
-    // Its name is drawn while there is real chance. Runs beside each other would else draw the same one, and draw again.
+    // Created before the seed takes over, because parallel runs would otherwise collide and draw again.
     let directory = tempfile::Builder::new().prefix("meridian-sim-").tempdir()?;
     machine::begin(args.seed);
-    // What each thread draws by chance, it draws from its beginning on.
+    // A new thread has no random state from before the seed.
     let run = std::thread::spawn(move || simulate(&args, directory.path()));
     run.join().map_err(|_| anyhow!("the simulation panicked"))?
 }
@@ -57,7 +57,7 @@ fn simulate(args: &Args, directory: &Path) -> anyhow::Result<bool> {
     let plan = Arc::new(Plan::draw(args.seed));
     let trace = Trace::new(args.trace.as_deref()).context("cannot write the trace")?;
     let history = History::new(Recording::default(), trace);
-    let everybody = Everybody::new(plan.clone(), history.clone());
+    let workload = Workload::new(plan.clone(), history.clone());
     let mut sim = network(&plan);
     for node in 0..plan.nodes() {
         let file = nodes::configure(&plan, node, directory)?;
@@ -66,15 +66,15 @@ fn simulate(args: &Args, directory: &Path) -> anyhow::Result<bool> {
     }
     for region in 0..plan.regions().len() {
         let host = plan.host_of_applications(region);
-        let everybody = everybody.clone();
+        let workload = workload.clone();
         machine::make_host(host, Duration::ZERO);
-        sim.host(nodes::address(host), move || applications::run(everybody.clone(), region));
+        sim.host(nodes::address(host), move || applications::run(workload.clone(), region));
     }
 
     let mut invariants = Invariants::default();
-    let broken = live(&mut sim, &plan, &everybody, &mut invariants).err();
+    let broken = run_phases(&mut sim, &plan, &workload, &mut invariants).err();
     let at_us = u64::try_from(sim.elapsed().as_micros())?;
-    // Its name differs each time.
+    // The directory's random name must not reach the trace.
     let directory = format!("{}/", directory.display());
     let mut broken: Vec<String> =
         broken.into_iter().map(|error| format!("{error:#}").replace(&directory, "")).collect();
@@ -82,7 +82,7 @@ fn simulate(args: &Args, directory: &Path) -> anyhow::Result<bool> {
         history.record(Breakdown { at_us, why: why.clone() });
     }
     if broken.is_empty() {
-        // Otherwise publishes were under way, and are missing in the recording.
+        // After a violation the history has no end, because publishes in flight are missing from it.
         history.record(Event::End(End { at_us, dropped: 0 }));
     }
     if PANICKED.load(Ordering::Relaxed) {
@@ -112,45 +112,45 @@ fn network(plan: &Plan) -> Sim<'static> {
         .simulation_duration(Duration::from_secs(3_600))
         .min_message_latency(Duration::from_millis(plan.latency_ms.start))
         .max_message_latency(Duration::from_millis(plan.latency_ms.end))
-        .tcp_capacity(SEGMENTS)
+        .tcp_capacity(TCP_SEGMENTS)
         .enable_random_order()
         .build()
 }
 
-/// Faults, and then recovery. The error is the first promise that was seen broken.
-fn live(
+/// Runs the faults and the recovery. Fails with the first violation.
+fn run_phases(
     sim: &mut Sim<'_>,
     plan: &Arc<Plan>,
-    everybody: &Everybody,
+    workload: &Workload,
     invariants: &mut Invariants,
 ) -> anyhow::Result<()> {
     let mut faults = Faults::default();
     let mut planned = plan.faults.iter().peekable();
     while sim.elapsed() < plan.heal_at {
         while let Some((_, fault)) = planned.next_if(|(at, _)| *at <= sim.elapsed()) {
-            everybody.history.note(sim.elapsed(), &format!("{fault:?}"));
-            faults.inflict(sim, plan, fault);
+            workload.history.note(sim.elapsed(), &format!("{fault:?}"));
+            faults.inject(sim, plan, fault);
         }
         faults.restart(sim);
-        step(sim, everybody, invariants)?;
+        step(sim, workload, invariants)?;
     }
     faults.end(sim, plan);
-    everybody.heal();
-    everybody.history.note(sim.elapsed(), "everything is healed");
-    let recovery = recovery::begin(sim, everybody);
-    while let Some(missing) = recovery.told() {
-        if sim.elapsed() > plan.heal_at + RECOVERY {
+    workload.heal();
+    workload.history.note(sim.elapsed(), "everything is healed");
+    let recovery = recovery::begin(sim, workload);
+    while let Some(missing) = recovery.get() {
+        if sim.elapsed() > plan.heal_at + RECOVERY_TIMEOUT {
             let nodes = invariants.last();
             return Err(anyhow!(
-                "{RECOVERY:?} after everything was healed there is not yet {missing}; {nodes}"
+                "{RECOVERY_TIMEOUT:?} after everything was healed there is not yet {missing}; {nodes}"
             ));
         }
-        step(sim, everybody, invariants)?;
+        step(sim, workload, invariants)?;
     }
     Ok(())
 }
 
-fn step(sim: &mut Sim<'_>, everybody: &Everybody, invariants: &mut Invariants) -> anyhow::Result<()> {
+fn step(sim: &mut Sim<'_>, workload: &Workload, invariants: &mut Invariants) -> anyhow::Result<()> {
     sim.step().map_err(|error| anyhow!("a host ended: {}", with_causes(&*error)))?;
-    invariants.look(sim.elapsed(), &everybody.history)
+    invariants.check(sim.elapsed(), &workload.history)
 }

@@ -1,5 +1,4 @@
-//! Many seeds. Each runs in a process of its own: nothing that one left behind can change another, and a seed that fails here
-//! fails alone too.
+//! Runs many seeds. Each gets its own process, so that a failing seed also fails alone.
 
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -9,48 +8,50 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::Context as _;
 
-use crate::trace::Parting;
+use crate::trace::Divergence;
 
-/// Seeds that found something once.
-const KEPT: &str = include_str!("../seeds.txt");
+/// Regression seeds.
+const REGRESSION_SEEDS: &str = include_str!("../seeds.txt");
 
-/// Between two words about how far it is.
-const TOLD_EVERY: usize = 100;
+/// Seeds between two progress lines.
+const PROGRESS_EVERY: usize = 100;
 
-/// Many runs, each with a seed of its own
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Args {
-    /// How many, beside those that are kept because they found something once
+    /// The number of seeds, in addition to the regression seeds
     #[arg(long, default_value_t = 200)]
     seeds: u64,
 
-    /// The first of them; the others follow it. Default: others each second
+    /// The first seed. Default: derived from the current time
     #[arg(long)]
     first: Option<u64>,
 
-    /// Run each seed so often, and expect the same each time
+    /// Run each seed this often, and require identical traces
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     times: u64,
 }
 
-/// Whether every run kept all promises. Each that did not is told, with the command that repeats it.
+/// Whether all runs passed. Prints the command that repeats each failure.
 pub(crate) fn run(args: &Args) -> anyhow::Result<bool> {
     let program = std::env::current_exe().context("cannot find this program")?;
     let first = match args.first {
         Some(first) => first,
         None => SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs() * 1_000,
     };
-    let kept = KEPT.lines().filter_map(|line| line.split_whitespace().next()).filter(|word| *word != "#");
+    let kept = REGRESSION_SEEDS
+        .lines()
+        .filter_map(|line| line.split_whitespace().next())
+        .filter(|word| *word != "#");
     let kept = kept.map(str::parse).collect::<Result<Vec<u64>, _>>().context("seeds.txt has no number")?;
     let seeds: Vec<u64> = kept.into_iter().chain(first..first + args.seeds).collect();
     let (failed, done) = (AtomicUsize::new(0), AtomicUsize::new(0));
-    at_once(&seeds, |seed| {
-        if !keeps_its_promises(&program, *seed, args.times)? {
+    in_parallel(&seeds, |seed| {
+        if !passes(&program, *seed, args.times)? {
             failed.fetch_add(1, Ordering::Relaxed);
             println!("repeat it: just sim --seed {seed}");
         }
         let done = done.fetch_add(1, Ordering::Relaxed) + 1;
-        if done.is_multiple_of(TOLD_EVERY) {
+        if done.is_multiple_of(PROGRESS_EVERY) {
             eprintln!("{done} of {} seeds", seeds.len());
         }
         Ok(())
@@ -64,7 +65,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<bool> {
     Ok(failed == 0)
 }
 
-fn keeps_its_promises(program: &Path, seed: u64, times: u64) -> anyhow::Result<bool> {
+fn passes(program: &Path, seed: u64, times: u64) -> anyhow::Result<bool> {
     let mut first = None;
     let traces = tempfile::Builder::new().prefix("meridian-sim-traces-").tempdir()?;
     let [first_trace, trace] = ["first", "later"].map(|name| traces.path().join(name));
@@ -75,25 +76,25 @@ fn keeps_its_promises(program: &Path, seed: u64, times: u64) -> anyhow::Result<b
             run.arg("--trace").arg(if first.is_none() { &first_trace } else { &trace });
         }
         let Output { status, stdout, stderr } = run.output().context("cannot start a run")?;
-        let told = String::from_utf8_lossy(&stdout).into_owned();
-        let first = first.get_or_insert_with(|| told.clone());
-        if *first != told {
-            print!("BROKEN one seed, two runs:\n{first}{told}");
-            if let Some(parting) = Parting::of([&first_trace, &trace])? {
-                println!("{parting}\nboth traces are in {}", traces.keep().display());
+        let output = String::from_utf8_lossy(&stdout).into_owned();
+        let first = first.get_or_insert_with(|| output.clone());
+        if *first != output {
+            print!("BROKEN one seed, two runs:\n{first}{output}");
+            if let Some(divergence) = Divergence::of([&first_trace, &trace])? {
+                println!("{divergence}\nboth traces are in {}", traces.keep().display());
             }
             return Ok(false);
         }
         if !status.success() {
-            print!("{told}{}", String::from_utf8_lossy(&stderr));
+            print!("{output}{}", String::from_utf8_lossy(&stderr));
             return Ok(false);
         }
     }
     Ok(true)
 }
 
-/// Does all the work, a piece on each processor at a time. Ends at the first error.
-pub(crate) fn at_once<T: Sync>(
+/// Processes the pieces with one thread per CPU. Returns the first error.
+pub(crate) fn in_parallel<T: Sync>(
     pieces: &[T],
     work: impl Fn(&T) -> anyhow::Result<()> + Sync,
 ) -> anyhow::Result<()> {

@@ -1,5 +1,4 @@
-//! Everything that happened, line by line: two runs of one seed have the same trace, or there is chance in it that the seed
-//! does not decide.
+//! The event trace of a run. Two traces of one seed differ only if the run is not deterministic.
 
 use std::fmt;
 use std::fs::File;
@@ -10,7 +9,7 @@ use std::time::Duration;
 use meridian_chaos::recording::Event;
 use sha2::{Digest as _, Sha256};
 
-/// A digest over all lines, and the lines themselves if somebody wants to see them.
+/// A digest of all lines, and optionally a file with them.
 pub(crate) struct Trace {
     digest: Sha256,
     file: Option<BufWriter<File>>,
@@ -43,18 +42,18 @@ impl Trace {
     }
 }
 
-/// Where two traces part.
+/// The first difference of two traces.
 #[derive(Debug)]
-pub(crate) struct Parting {
+pub(crate) struct Divergence {
     /// From 1 on.
     line: usize,
     /// The last line that both have.
     common: Option<String>,
-    /// What each has instead of the other. `None`: it ends there.
+    /// The differing lines. `None` where a trace ends.
     apart: [Option<String>; 2],
 }
 
-impl Parting {
+impl Divergence {
     /// `None` for equal traces.
     pub(crate) fn of(traces: [&Path; 2]) -> io::Result<Option<Self>> {
         let [one, other] = traces.map(|trace| File::open(trace).map(|file| BufReader::new(file).lines()));
@@ -70,7 +69,7 @@ impl Parting {
     }
 }
 
-impl fmt::Display for Parting {
+impl fmt::Display for Divergence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let or = |line: &Option<String>, none: &str| line.clone().unwrap_or_else(|| none.to_owned());
         let [one, other] = self.apart.each_ref().map(|line| or(line, "its end"));

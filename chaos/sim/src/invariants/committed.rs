@@ -1,5 +1,5 @@
-//! What any node has applied lies on the disks of a majority, and stays what it is: leader completeness and state machine
-//! safety (Ongaro and Ousterhout, 2014, figure 3), and what I5 of docs/INVARIANTS.md rests on.
+//! An applied entry is durable on a majority and never changes (invariant I5). This is leader completeness
+//! and state machine safety (Ongaro and Ousterhout, 2014, figure 3).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,10 +11,10 @@ use meridian_replication::simulation::{DurableLog, Seen, Written};
 pub(super) struct Committed(BTreeMap<u64, Written>);
 
 impl Committed {
-    pub(super) fn look(&mut self, nodes: &[Seen], logs: &BTreeMap<u64, DurableLog>) -> anyhow::Result<()> {
+    pub(super) fn check(&mut self, nodes: &[Seen], logs: &BTreeMap<u64, DurableLog>) -> anyhow::Result<()> {
         let Some(furthest) = nodes.iter().max_by_key(|node| node.status.applied_index) else { return Ok(()) };
         for index in 1..=furthest.status.applied_index {
-            // While the voters change, what the new ones have not agreed on yet was agreed on by the old ones.
+            // During a membership change, a majority of either voter set suffices.
             let Some(held) = furthest.voters.iter().find_map(|voters| agreed(index, voters, logs)) else {
                 bail!("entry {index} was applied, and is not on the disks of a majority");
             };
@@ -28,7 +28,7 @@ impl Committed {
     }
 }
 
-/// The entry that a majority of these voters holds; `Some(None)` where too many have purged it to tell which it was.
+/// The entry that a majority of `voters` holds. `Some(None)` if a majority has purged it.
 fn agreed(index: u64, voters: &BTreeSet<u64>, logs: &BTreeMap<u64, DurableLog>) -> Option<Option<Written>> {
     let logs = || voters.iter().filter_map(|voter| logs.get(voter));
     let purged = logs().filter(|log| log.purged >= Some(index)).count();

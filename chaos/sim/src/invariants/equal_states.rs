@@ -1,4 +1,4 @@
-//! Nodes that have applied the same entries hold the same state (I3 of docs/INVARIANTS.md).
+//! Nodes that applied the same entries have the same state (invariant I3).
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use meridian_replication::simulation::Seen;
 pub(super) struct States(BTreeMap<u64, (u64, String)>);
 
 impl States {
-    pub(super) fn look(&mut self, nodes: &[Seen]) -> anyhow::Result<()> {
+    pub(super) fn check(&mut self, nodes: &[Seen]) -> anyhow::Result<()> {
         for Seen { status, .. } in nodes.iter().filter(|node| node.status.tally_index > 0) {
             let tally = format!("{:?}", status.tally);
             let (node, first) =

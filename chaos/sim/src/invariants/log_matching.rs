@@ -1,12 +1,12 @@
-//! Two logs that have an entry of the same index and leader have the same entries up to it (Ongaro and Ousterhout, 2014, figure
-//! 3). Looked at on the disks, where it must be true of what is synced too.
+//! Log matching: if two durable logs have an entry with the same index and leader, they are equal up to it
+//! (Ongaro and Ousterhout, 2014, figure 3).
 
 use std::collections::BTreeMap;
 
 use anyhow::bail;
 use meridian_replication::simulation::{DurableLog, Written};
 
-/// Index and leader of an entry, by which it is known.
+/// An entry's index and leader.
 type Name = (u64, (u64, u64));
 
 /// Every entry that any log ever held, with its predecessor.
@@ -14,12 +14,12 @@ type Name = (u64, (u64, u64));
 pub(super) struct Logs(BTreeMap<Name, (Written, Option<Written>)>);
 
 impl Logs {
-    pub(super) fn look(&mut self, logs: &BTreeMap<u64, DurableLog>) -> anyhow::Result<()> {
+    pub(super) fn check(&mut self, logs: &BTreeMap<u64, DurableLog>) -> anyhow::Result<()> {
         for (node_id, log) in logs {
             let mut before = None;
             for (index, written) in &log.entries {
                 let first = self.0.entry((*index, written.leader)).or_insert((*written, before));
-                // After a purge nobody knows what came before the first entry.
+                // After a purge, the first entry's predecessor is unknown.
                 let differs = first.1.is_some() && before.is_some() && first.1 != before;
                 if first.0 != *written || differs {
                     let (term, leader) = written.leader;

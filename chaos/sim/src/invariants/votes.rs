@@ -1,16 +1,16 @@
-//! A node never forgets a vote: what it voted for only rises (I6 of docs/INVARIANTS.md).
+//! A node's durable vote never decreases (invariant I6).
 
 use std::collections::BTreeMap;
 
 use anyhow::bail;
 use meridian_replication::simulation::DurableLog;
 
-/// The newest vote of each node: term, and for whom.
+/// Each node's newest vote: term and candidate.
 #[derive(Default)]
 pub(super) struct Votes(BTreeMap<u64, (u64, u64)>);
 
 impl Votes {
-    pub(super) fn look(&mut self, logs: &BTreeMap<u64, DurableLog>) -> anyhow::Result<()> {
+    pub(super) fn check(&mut self, logs: &BTreeMap<u64, DurableLog>) -> anyhow::Result<()> {
         for (node_id, log) in logs {
             let before = self.0.insert(*node_id, log.vote).unwrap_or_default();
             if log.vote < before {

@@ -1,5 +1,5 @@
-//! What must be true again once nothing is hurt any more: in each region somebody publishes and everybody reads, all nodes
-//! hold the same, and every watch has the newest of it.
+//! Checks liveness after the faults: every application succeeds again, all nodes converge, and every watch
+//! has the newest release.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -11,78 +11,81 @@ use meridian_client::{Client, Error};
 use tokio::time::sleep;
 use turmoil::Sim;
 
-use crate::applications::{ENVIRONMENTS, Everybody, PROJECT, environment};
+use crate::applications::{ENVIRONMENTS, PROJECT, Workload, environment};
 use crate::{machine, nodes};
 
 /// More releases than a run makes.
 const PAGE: u32 = 1_000;
 
-/// What the cluster has not shown yet; `None` once it has recovered.
+/// The condition that recovery waits for. `None` once the cluster has recovered.
 #[derive(Clone)]
 pub(super) struct Missing(Arc<Mutex<Option<String>>>);
 
 impl Missing {
-    pub(super) fn told(&self) -> Option<String> {
+    pub(super) fn get(&self) -> Option<String> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn tell(&self, missing: Option<String>) {
+    fn set(&self, missing: Option<String>) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = missing;
     }
 
-    /// Looks again and again, until nothing is missing.
-    async fn until_there(&self, mut look: impl AsyncFnMut() -> Option<String>) {
-        while let Some(missing) = look().await {
-            self.tell(Some(missing));
+    /// Polls until `check` returns `None`.
+    async fn wait_for(&self, mut check: impl AsyncFnMut() -> Option<String>) {
+        while let Some(missing) = check().await {
+            self.set(Some(missing));
             sleep(Duration::from_millis(50)).await;
         }
     }
 }
 
-/// Sets an operator to work who looks whether the cluster has recovered.
-pub(super) fn begin(sim: &mut Sim<'_>, everybody: &Everybody) -> Missing {
+/// Starts a client that checks the recovery.
+pub(super) fn begin(sim: &mut Sim<'_>, workload: &Workload) -> Missing {
     let missing = Missing(Arc::new(Mutex::new(Some("anything".to_owned()))));
-    let host = everybody.plan.hosts();
+    let host = workload.plan.hosts();
     machine::make_host(host, sim.elapsed());
-    let (told, everybody) = (missing.clone(), everybody.clone());
+    let (progress, workload) = (missing.clone(), workload.clone());
     sim.client(nodes::address(host), async move {
-        let history = &everybody.history;
+        let history = &workload.history;
         let healed_us = history.now_us();
-        told.until_there(async || {
-            let unserved = history.read(|recording| unserved(recording, healed_us));
-            (!unserved.is_empty()).then(|| format!("good answers for applications {unserved:?}"))
-        })
-        .await;
-        everybody.stop_publishing();
-        told.until_there(async || {
-            (!everybody.nobody_publishes()).then(|| "an end of the last publish".to_owned())
-        })
-        .await;
-        let clients: Vec<Client> =
-            (0..everybody.plan.nodes()).map(|node| everybody.client_of(node)).collect();
+        progress
+            .wait_for(async || {
+                let unserved = history.read(|recording| unserved(recording, healed_us));
+                (!unserved.is_empty()).then(|| format!("good answers for applications {unserved:?}"))
+            })
+            .await;
+        workload.stop_publishing();
+        progress
+            .wait_for(async || {
+                (!workload.publishers_have_stopped()).then(|| "an end of the last publish".to_owned())
+            })
+            .await;
+        let clients: Vec<Client> = (0..workload.plan.nodes()).map(|node| workload.client_of(node)).collect();
         let mut held = Vec::new();
-        told.until_there(async || match holdings(&clients).await {
-            Ok(Some(same)) => {
-                held = same;
-                None
-            }
-            Ok(None) => Some("nodes that hold the same".to_owned()),
-            Err(error) => Some(format!("an answer of a node: {error}")),
-        })
-        .await;
+        progress
+            .wait_for(async || match holdings(&clients).await {
+                Ok(Some(same)) => {
+                    held = same;
+                    None
+                }
+                Ok(None) => Some("nodes that hold the same".to_owned()),
+                Err(error) => Some(format!("an answer of a node: {error}")),
+            })
+            .await;
         held.iter().cloned().for_each(|held| history.record(held));
-        told.until_there(async || {
-            let behind = history.read(|recording| behind(recording, &held));
-            (!behind.is_empty()).then(|| format!("the newest version for watches {behind:?}"))
-        })
-        .await;
-        told.tell(None);
+        progress
+            .wait_for(async || {
+                let behind = history.read(|recording| behind(recording, &held));
+                (!behind.is_empty()).then(|| format!("the newest version for watches {behind:?}"))
+            })
+            .await;
+        progress.set(None);
         Ok(())
     });
     missing
 }
 
-/// Who got an answer once, and none since.
+/// The clients without a successful request since `since_us`.
 fn unserved(recording: &Recording, since_us: u64) -> BTreeSet<u32> {
     let served = recording.reads.iter().rev().take_while(|read| read.ended_us > since_us);
     let served =
@@ -98,7 +101,7 @@ fn unserved(recording: &Recording, since_us: u64) -> BTreeSet<u32> {
     all.filter(|client| !served.contains(client)).collect()
 }
 
-/// What each node holds; `None` while they differ.
+/// Each node's releases. `None` while they differ.
 async fn holdings(clients: &[Client]) -> Result<Option<Vec<Held>>, Error> {
     let mut all = Vec::new();
     for number in 0..ENVIRONMENTS {
@@ -129,7 +132,7 @@ async fn holdings(clients: &[Client]) -> Result<Option<Vec<Held>>, Error> {
     Ok(Some(all))
 }
 
-/// Watches that have not what nodes hold.
+/// The watches that lack the newest release.
 fn behind(recording: &Recording, held: &[Held]) -> BTreeSet<u32> {
     let watches: BTreeSet<(u32, u32)> =
         recording.watch_links.iter().map(|link| (link.client, link.environment)).collect();

@@ -1,6 +1,6 @@
 //! Checks the generated code against the `.proto` files. It is committed, so that a build needs no Protobuf
 //! compiler.
-#![allow(clippy::unwrap_used, missing_docs)]
+#![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,6 +1,6 @@
 //! Checks that no released field, value or method is removed or changed, because other versions depend on
 //! them.
-#![allow(clippy::unwrap_used, missing_docs)]
+#![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeSet;
 

@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use crate::client::*;
-use crate::node::{KEY, OPERATOR, PATIENCE, operator, publish};
+use crate::node::{KEY, OPERATOR, PATIENCE, operator};
 
 pub(crate) struct Daemon {
     config: Config,

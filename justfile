@@ -6,22 +6,22 @@ set shell := ["bash", "-euo", "pipefail", "-c"]
 default:
     @just --list --unsorted
 
-# Read only: formatting, lints, tests, dependency rules, scripts. What a change must pass.
+# Check formatting, lints, tests, dependency rules and scripts. Every change must pass this.
 verify: && deny scripts
     cargo fmt --all --check
     cargo clippy --workspace --all-targets --locked -- -D warnings
     cargo test --workspace --locked
 
-# Write: format, and apply what clippy knows how to mend.
+# Format the code and apply clippy's fixes.
 fix:
     cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
     cargo fmt --all
 
-# Write: the code of the `.proto` files, after one was changed.
+# Regenerate the code of the `.proto` files.
 proto:
     cargo test -p meridian-proto --test generated -- --ignored
 
-# Who may depend on whom, licences, sources. Needs cargo-deny; its advisory database needs the network.
+# Check dependency rules, licences and sources. Needs cargo-deny.
 deny:
     #!/usr/bin/env bash
     set -euo pipefail
@@ -31,7 +31,7 @@ deny:
     fi
     cargo deny --log-level error check bans licenses sources
 
-# Form, types and mistakes of all scripts. Needs ruff, mypy and shellcheck.
+# Lint and type-check all scripts. Needs ruff, mypy and shellcheck.
 scripts:
     #!/usr/bin/env bash
     set -euo pipefail
@@ -43,6 +43,7 @@ scripts:
     done
     ruff format --check
     ruff check
+    python3 -m doctest chaos/bench/soak.py
     # Tests need no types.
     git ls-files '*.py' ':!node/tests' ':!node/packaging' | xargs mypy --strict --cache-dir target/mypy
     git ls-files .ci/run '*.sh' | xargs shellcheck --severity=warning
@@ -51,11 +52,11 @@ scripts:
 lines:
     @.ci/lines.py
 
-# Runs all tests so often beside two busy loops, and lists which failed how often.
+# Repeat all tests beside two busy loops, and list the failures.
 flaky TIMES="10":
     .ci/suite.py --times {{TIMES}}
 
-# Before a release: whatever takes too long for each change. Goes on when something fails, and tells it at the end. Half a day.
+# Run all long checks before a release, and list their outcomes at the end. Half a day.
 proof:
     #!/usr/bin/env bash
     set -uo pipefail
@@ -73,21 +74,20 @@ proof:
 dev *ARGS:
     cargo run --release -- dev {{ARGS}}
 
-# Unmodified SDKs against `meridian dev`, in plaintext and with certificates: first value, push, outage, recovery. Statsig's, which
-# also poll over HTTP, and flagd's providers, each for Python and Node. Needs Python and PyPI, and npm for Node.
+# Test Statsig's SDKs and flagd's providers through push, outage and recovery. Needs PyPI and npm.
 sdk BINARY="target/release/meridian" *SDKS="statsig flagd":
     node/tests/sdk/run.sh {{BINARY}} {{SDKS}}
 
-# The console in a real browser: what it shows how soon, by keyboard, for everybody. Needs Chromium and npm, else SKIPPED.
+# Test the console in a browser: content, speed, accessibility. Needs Chromium and npm.
 console BINARY="target/release/meridian":
     node/tests/console/run.sh {{BINARY}}
 
-# The same, and makes the pictures of the console in the docs.
+# Test the console and update its screenshot in the docs.
 console-screenshots BINARY="target/release/meridian" DIRECTORY="target/console":
     node/tests/console/run.sh {{BINARY}} {{DIRECTORY}}
     cp {{DIRECTORY}}/console.png docs/console.png
 
-# Write: what this release leaves on disks, says to others and offers to programs. Later builds are held to it: docs/operations/upgrading.md.
+# Record this release's disk formats, wire formats and interface. Later builds must stay compatible.
 release-formats:
     cargo test -p meridian-proto --test released -- --ignored
     cargo test -p meridian-model --test released -- --ignored
@@ -102,11 +102,11 @@ reference:
 cdn BINARY="target/release/meridian":
     node/tests/cdn/run.sh {{BINARY}}
 
-# Fuzz each parser for so long, from the seeds that the tests replay. Needs a nightly compiler and cargo-fuzz.
+# Fuzz each parser, starting from the seeds of the tests. Needs a nightly compiler and cargo-fuzz.
 fuzz SECONDS="10" *TARGETS:
     chaos/fuzz/run.sh {{SECONDS}} {{TARGETS}}
 
-# Unit, completions, manual, Dockerfile, chart and Compose file, each held against what will read it. Needs Python and PyPI.
+# Validate the systemd unit, completions, manual, Dockerfile, chart and Compose file. Needs PyPI.
 packaging BINARY="target/release/meridian":
     node/packaging/check.sh {{BINARY}}
 
@@ -130,35 +130,34 @@ terraform-check BINARY="target/release/meridian":
 terraform-mutants BINARY="target/release/meridian":
     terraform/mutants.sh {{BINARY}}
 
-# A real cluster of three regions by Terraform, with all that operators do to one. Needs Terraform and root, else SKIPPED.
+# Build and operate a local cluster of three regions with Terraform. Needs Terraform and root.
 terraform-local:
     cargo build --release -p meridian -p meridian-client --bins --example keep_reading
     terraform/examples/local/run.sh target/release/meridian target/release/examples/keep_reading
 
-# Write: inputs and outputs into the READMEs of the modules, and which settings the daemon knows.
+# Regenerate the modules' READMEs and their list of the daemon's settings.
 terraform-readme BINARY="target/release/meridian":
     terraform/readme.py
     {{BINARY}} interface --settings > terraform/modules/configuration/known.json
 
-# What it costs a node to count requests and to follow them, each beside a node that does not; and how many lines that saves.
-# About two minutes. Needs valgrind, else the first half is SKIPPED.
+# Measure the cost of metrics and tracing (needs valgrind), and the log lines that sampling saves.
 bench-telemetry BINARY="target/release/meridian" *ARGS:
     python3 chaos/bench/telemetry.py {{BINARY}} {{ARGS}}
     python3 chaos/bench/sampling.py {{BINARY}}
 
-# How many events of SDKs a node takes for each second of a core, beside its readers. Seconds.
+# Measure how many SDK events a node ingests per second of processor time.
 bench-events BINARY="target/release/meridian" *ARGS:
     python3 chaos/bench/events.py {{BINARY}} {{ARGS}}
 
-# What `/metrics` and `/slo` take with ten thousand projects. Two minutes, most of them to make these.
+# Measure the size and latency of `/metrics` and `/slo` with 10,000 projects.
 metrics-size BINARY="target/release/meridian" *ARGS:
     python3 chaos/bench/metrics_size.py {{BINARY}} {{ARGS}}
 
-# Prometheus reads the metrics, takes the alert rules, and wakes somebody when a region is cut off. Needs Debian's prometheus.
+# Test that Prometheus scrapes the metrics and alerts on a partitioned region. Needs Debian's prometheus.
 prometheus BINARY="target/release/meridian":
     node/tests/prometheus/run.sh {{BINARY}}
 
-# How soon a node serves what is on its disk, alone: fills DIR first if it is not there.
+# Measure how soon a lone node serves from its disk. Fills DIR first if it does not exist.
 cold-start DIR ENVIRONMENTS="1000" RELEASES="100" DOCUMENT_BYTES="500":
     cargo build --release -p meridian-replication --example cold_start
     target/release/examples/cold_start {{DIR}} {{ENVIRONMENTS}} {{RELEASES}} {{DOCUMENT_BYTES}}
@@ -167,51 +166,52 @@ cold-start DIR ENVIRONMENTS="1000" RELEASES="100" DOCUMENT_BYTES="500":
 crash-loop KILLS="100" *ARGS:
     @just scenario crash-loop --duration "$(({{KILLS}} * 6))s" {{ARGS}}
 
-# Cut the power of all nodes at once and check the same.
+# Cut the power of all nodes at once and check that no acknowledged publish is lost.
 power-loss CUTS="10" *ARGS:
     @just scenario power-loss --duration "$(({{CUTS}} * 10))s" {{ARGS}}
 
-# How fast a node serves, beside bare servers that know nothing but the answer; then publishes beside etcd where that is
-# installed. One table, and pictures into docs/benchmarks. Wants a quiet machine.
-bench *ARGS:
-    cargo build --profile dist -p meridian -p meridian-chaos
-    chaos/bench/loopback.sh target/dist/meridian-chaos serving --binary target/dist/meridian --plots docs/benchmarks {{ARGS}}
-    if command -v etcd >/dev/null; then chaos/bench/publish.sh; else echo "SKIPPED publishes beside etcd: it is not installed"; fi
+# Measure serving beside bare servers and publishing beside etcd; redraw the charts. Needs a quiet machine.
+bench *ARGS: build-dist
+    chaos/bench/loopback.sh python3 chaos/bench/serving.py target/dist/meridian --plots docs/benchmarks {{ARGS}}
+    chaos/bench/loopback.sh python3 chaos/bench/publish.py target/dist/meridian
 
-# All of it, small, on a machine whose times say nothing. Seconds.
-bench-short BINARY="target/release/meridian" CHAOS="target/release/meridian-chaos":
-    {{CHAOS}} serving --binary {{BINARY}} --rounds 1 --time-ms 200 --watchers 200 --streams 1000 --projects 50
+[private]
+build-dist:
+    cargo build --profile dist -p meridian -p meridian-baseline
+
+# Smoke-test the serving benchmark. Needs `meridian-baseline` in the directory of BINARY.
+bench-short BINARY="target/release/meridian":
+    python3 chaos/bench/serving.py {{BINARY}} --rounds 1 --time-ms 200 --watchers 200 --streams 1000 --projects 50
 
 # Publish throughput beside a three-node etcd in the same run, large documents beside small, publish to push.
-bench-publish *ARGS:
-    chaos/bench/publish.sh {{ARGS}}
+bench-publish *ARGS: build-dist
+    chaos/bench/loopback.sh python3 chaos/bench/publish.py target/dist/meridian {{ARGS}}
 
-# How long nobody can publish when the leader goes: side by side, and 80 ms apart. Needs root and TUN devices. 15 minutes.
+# Measure the write outage after a leader loss, on a LAN and at 80 ms. Needs root and TUN. 15 minutes.
 bench-failover REPORT="target/failover" *ARGS:
     for profile in lan default wan; do \
         just scenario "failover-$profile" --duration 5m --report {{REPORT}}/$profile {{ARGS}}; \
     done
 
-# A flood, a herd, strangers: what everybody else notices, and what a decision costs. Table, JSON and SVG. About five minutes.
-bench-overload REPORT="target/overload" *ARGS:
-    cargo build --profile dist -p meridian -p meridian-chaos
-    chaos/bench/loopback.sh target/dist/meridian-chaos overload --binary target/dist/meridian --report {{REPORT}} {{ARGS}}
+# Measure how a flood, a thundering herd and unknown keys affect other clients. Table, JSON and SVG.
+bench-overload REPORT="target/overload" *ARGS: build-dist
+    chaos/bench/loopback.sh python3 chaos/bench/overload.py target/dist/meridian --report {{REPORT}} {{ARGS}}
     cargo bench -p meridian-ratelimit --bench decision
 
-# The herd and the strangers of it, small, on a machine whose times say nothing. Seconds.
-overload-short BINARY="target/release/meridian" CHAOS="target/release/meridian-chaos":
-    {{CHAOS}} overload --binary {{BINARY}} --parts herd,bogus --streams 2000 --document-bytes 500000 --bogus-keys 100000 --without-times
+# Run a small herd and unknown keys, without judging times.
+overload-short BINARY="target/release/meridian":
+    python3 chaos/bench/overload.py {{BINARY}} --parts herd,bogus --streams 2000 --document-bytes 500000 --bogus-keys 100000 --without-times
 
-# A node and an edge under all that comes and goes. Fails if memory, descriptors or tasks do not stay level. JSON and SVG.
+# Run a node and an edge under churn. Fails if memory, descriptors or tasks leak. JSON and SVG.
 soak MINUTES="30" REPORT="target/soak" *ARGS:
-    cargo build --release -p meridian -p meridian-chaos
-    target/release/meridian-chaos soak --binary target/release/meridian --minutes {{MINUTES}} --report {{REPORT}} {{ARGS}}
+    cargo build --release -p meridian
+    python3 chaos/bench/soak.py target/release/meridian --minutes {{MINUTES}} --report {{REPORT}} {{ARGS}}
 
 # Lose one region after the other while applications read. Two minutes.
 region-loss *ARGS:
     @just scenario region-loss {{ARGS}}
 
-# A voter that sends and hears nothing for 30 seconds.
+# Cut all traffic from the other nodes to one voter for 30 seconds.
 one-way *ARGS:
     @just scenario one-way {{ARGS}}
 
@@ -219,15 +219,15 @@ one-way *ARGS:
 rolling-restart *ARGS:
     @just scenario rolling-restart {{ARGS}}
 
-# Hurt a cluster as a file of chaos/scenarios says. Needs root and TUN devices, else SKIPPED.
+# Inject the faults of a file in chaos/scenarios. Needs root and TUN devices, else SKIPPED.
 scenario NAME *ARGS:
     cargo build --release -p meridian -p meridian-chaos
     target/release/meridian-chaos run --scenario {{NAME}} {{ARGS}}
 
-# One run of a simulated cluster, decided by its seed. `--log warn` and `--trace FILE` tell more.
+# Run a simulated cluster with one seed. `--log warn` and `--trace FILE` show details.
 sim *ARGS: (simulate "run" ARGS)
 
-# Many seeds. Says which ones broke a promise.
+# Run many seeds and list the ones that violate an invariant.
 sim-soak *ARGS: (simulate "soak" ARGS)
 
 # Plants bugs, and fails if the simulation does not notice one.
@@ -238,7 +238,7 @@ simulate *ARGS:
     cargo build --release --quiet --locked --manifest-path chaos/sim/Cargo.toml --target-dir target
     target/release/meridian-sim {{ARGS}}
 
-# Which faults this machine can do. Needs root; says what is missing.
+# List the faults that this machine supports. Needs root.
 chaos-doctor *ARGS:
     cargo build --release -p meridian-chaos
     target/release/meridian-chaos doctor {{ARGS}}
@@ -247,24 +247,24 @@ chaos-doctor *ARGS:
 chaos-smoke *ARGS:
     @just scenario smoke {{ARGS}}
 
-# What only a kernel can do to a node, in five minutes: what CI runs. 0 is a pass; whatever was not shown is none.
+# Run the scenario of CI: five minutes of kernel-level faults. Only exit code 0 is a pass.
 chaos-ci BINARY="target/release/meridian" CHAOS="target/release/meridian-chaos":
     {{CHAOS}} run --binary {{BINARY}} --scenario ci
 
-# Everything again and again for an hour, which four nines take. `--duration 5m` is one round, and proves less.
+# Repeat all faults for an hour, enough to prove 99.99 %. `--duration 5m` is one round.
 chaos-full *ARGS:
     @just scenario full --duration 60m {{ARGS}}
 
-# From the last release to this build, back, and forth again, under load. Without a tag: SKIPPED, unless a revision is named.
+# Upgrade from the last tag or REVISION, downgrade, and upgrade again, under load.
 chaos-upgrade REVISION="" *ARGS:
     cargo build --release -p meridian -p meridian-chaos
     previous=$(chaos/previous.sh {{REVISION}}) && \
         target/release/meridian-chaos run --scenario upgrade --previous "$previous" {{ARGS}}
 
-# A learner joins a cluster with 512 MB of documents, is stopped halfway and goes on. Prints how long, and what writers felt.
+# Measure a learner's interrupted join with 512 MB of documents, and its effect on publishes.
 learner-join:
     cargo test --release -p meridian-replication --test snapshots -- --ignored --nocapture
 
-# The leader goes in four ways: what a change must survive. Two minutes.
+# Lose the leader in four ways. Two minutes.
 chaos-short BINARY="target/release/meridian" CHAOS="target/release/meridian-chaos":
     {{CHAOS}} run --binary {{BINARY}} --scenario leaders

@@ -1,8 +1,7 @@
-"""How many events of SDKs a node takes beside its readers: events.py PATH_TO_MERIDIAN [--seconds 10] [--reads 1000]
+"""Measures how many SDK events a node ingests beside its readers.
 
-Batches of 1,000 events, packed with gzip as Statsig's SDKs send them, one after the other on two connections, from a million
-users; and reads at a fixed rate. What counts is the processor time of the whole node, reads included: 20,000 events or more for each
-second of one core, whatever else the machine does meanwhile; no read that fails; and memory that stays within what is set aside.
+Two connections send gzipped batches of 1,000 events from a million users, as Statsig's SDKs do, beside reads at a fixed rate.
+Targets: 20,000 events per second of the node's processor time, no failed read, and memory within its budgets.
 """
 
 import argparse
@@ -11,21 +10,20 @@ import http.client
 import json
 import random
 import sys
-import tempfile
 import threading
 import time
 from typing import Any
 
-from node import KEY, Node, report
+from nodes import UNLIMITED, Node, cluster, key, report
 
 BATCH, USERS, BATCHES = 1_000, 1_000_000, 100
 EVENTS_PER_CORE_S = 20_000
-# Batches on their way in may take 32 MiB, what is remembered of all projects 64.
+# The budgets are 32 MiB for incoming batches and 64 MiB for the summaries of all projects.
 GROWTH_MB = 100
 
 
 def batch(pick: random.Random) -> bytes:
-    """As the SDKs write it: mostly exposures."""
+    """Mostly exposures, in the format of the SDKs."""
 
     def event(number: int) -> dict[str, Any]:
         user = {
@@ -35,20 +33,19 @@ def batch(pick: random.Random) -> bytes:
         }
         if number % 10 == 0:
             return {"eventName": "bought", "value": 12.5, "metadata": {"sku": "a"}, "user": user, "time": 1797508700948}
-        told = {"gate": f"gate-{number % 20}", "gateValue": "true", "ruleID": "2TfGzj9", "reason": "Network:Recognized"}
-        return {"eventName": "statsig::gate_exposure", "value": None, "metadata": told, "user": user, "time": 1797508700948}
+        metadata = {"gate": f"gate-{number % 20}", "gateValue": "true", "ruleID": "2TfGzj9", "reason": "Network:Recognized"}
+        return {"eventName": "statsig::gate_exposure", "value": None, "metadata": metadata, "user": user, "time": 1797508700948}
 
     sdk = {"sdkType": "statsig-server-core-python", "sessionID": f"session-{pick.randrange(20)}"}
     return json.dumps({"events": [event(number) for number in range(BATCH)], "statsigMetadata": sdk}).encode()
 
 
 def send(node: Node, bodies: list[bytes], ends: float, statuses: list[int]) -> None:
-    """One after the other until that time."""
-    line = http.client.HTTPConnection("127.0.0.1", node.http)
-    headers = {"statsig-api-key": KEY, "content-type": "application/json", "content-encoding": "gzip"}
+    connection = http.client.HTTPConnection("127.0.0.1", node.http)
+    headers = {"statsig-api-key": key("shop"), "content-type": "application/json", "content-encoding": "gzip"}
     while time.monotonic() < ends:
-        line.request("POST", "/v1/log_event", random.choice(bodies), headers)
-        answer = line.getresponse()
+        connection.request("POST", "/v1/log_event", random.choice(bodies), headers)
+        answer = connection.getresponse()
         answer.read()
         statuses.append(answer.status)
 
@@ -62,11 +59,12 @@ def main() -> int:
     pick = random.Random(7)
     plain = [batch(pick) for _ in range(BATCHES)]
     bodies = [gzip.compress(body) for body in plain]
-    with tempfile.TemporaryDirectory() as directory, Node(args.binary, directory, "events", {}) as node:
-        report(node.reads(args.reads, 1))
+    with cluster(args.binary, UNLIMITED, size=1) as node:
+        node.create(["shop"])
+        report(node.flood("shop", rate=args.reads, duration="1s"))
         memory, cpu, began = node.memory_mb(), node.cpu_seconds(), time.monotonic()
         statuses: list[int] = []
-        reads = node.reads(args.reads, args.seconds)
+        reads = node.flood("shop", rate=args.reads, duration=f"{args.seconds}s")
         ends = began + args.seconds
         senders = [threading.Thread(target=send, args=(node, bodies, ends, statuses)) for _ in range(2)]
         for sender in senders:

@@ -1,9 +1,8 @@
 #!/usr/bin/env bash
-# Runs a command on a loopback of its own, where TCP sends at once: chaos/bench/loopback.sh COMMAND …
+# Runs a command on a loopback without TCP pacing: chaos/bench/loopback.sh COMMAND [ARGUMENTS]
 #
-# Machines whose congestion control is BBR pace what they send, also to themselves. That adds up to 40 ms to answers that no
-# network held up. The setting belongs to a network namespace, so nothing changes for anybody else. Without root, or where
-# nothing needs to change, the command runs where it is.
+# BBR paces loopback traffic too, which adds up to 40 ms to a response. A new network namespace changes the congestion
+# control for this command only. Without BBR or without root, the command runs unchanged.
 set -euo pipefail
 
 paced=$(cat /proc/sys/net/ipv4/tcp_congestion_control 2>/dev/null || true)
@@ -14,7 +13,7 @@ if ! unshare --net true 2>/dev/null || ! command -v ip >/dev/null; then
 fi
 exec unshare --net bash -euc '
     ip link set lo up
-    # Some kernels let a namespace have only the second of them.
+    # Some kernels allow only reno in a namespace.
     for control in cubic reno; do
         if echo "$control" 2>/dev/null >/proc/sys/net/ipv4/tcp_congestion_control; then break; fi
     done

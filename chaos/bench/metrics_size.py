@@ -1,19 +1,17 @@
-"""What a scrape takes with many projects: metrics_size.py PATH_TO_MERIDIAN [--projects 10000]
+"""Measures the size and latency of a scrape with many projects.
 
 Each project has a release, and was read once. Targets: `/metrics` at most 2 MB, and 50 ms at the median.
 """
 
 import argparse
 import http.client
-import pathlib
 import statistics
 import sys
-import tempfile
 import time
 
-from node import TOKEN, Node
+from nodes import TOKEN, UNLIMITED, cluster
 
-SCRAPES, MOST_BYTES, MOST_MS = 41, 2_000_000, 50
+SCRAPES, MAX_BYTES, MAX_MS = 41, 2_000_000, 50
 
 
 def main() -> int:
@@ -22,12 +20,8 @@ def main() -> int:
     parser.add_argument("--projects", type=int, default=10_000)
     args = parser.parse_args()
     names = [f"p{number}" for number in range(args.projects)]
-    with tempfile.TemporaryDirectory() as directory, Node(args.binary, directory, "size", {}) as node:
-        configs = pathlib.Path(directory, "configs")
-        for name in names:
-            configs.joinpath(name).mkdir(parents=True)
-            configs.joinpath(name, "live.json").write_text("1")
-        node.meridian("apply", str(configs))
+    with cluster(args.binary, UNLIMITED, size=1) as node:
+        node.create(names, 16, keys=0)
         reads = http.client.HTTPConnection("127.0.0.1", node.http)
         for name in names:
             get(reads, f"/v1/projects/{name}/environments/live/config", {"authorization": f"Bearer {TOKEN}"})
@@ -42,14 +36,14 @@ def main() -> int:
             seen[path] = max(sizes), statistics.median(took)
             print(f"{path}: {max(sizes)} bytes, {statistics.median(took):.1f} ms at the median, {max(took):.1f} at worst")
     size, median = seen["/metrics"]
-    met = size <= MOST_BYTES and median <= MOST_MS
-    print("MET" if met else f"MISSED: at most {MOST_BYTES} bytes and {MOST_MS} ms")
+    met = size <= MAX_BYTES and median <= MAX_MS
+    print("MET" if met else f"MISSED: at most {MAX_BYTES} bytes and {MAX_MS} ms")
     return 0 if met else 1
 
 
-def get(line: http.client.HTTPConnection, path: str, headers: dict[str, str]) -> bytes:
-    line.request("GET", path, headers=headers)
-    answer = line.getresponse()
+def get(connection: http.client.HTTPConnection, path: str, headers: dict[str, str]) -> bytes:
+    connection.request("GET", path, headers=headers)
+    answer = connection.getresponse()
     body = answer.read()
     assert answer.status == 200, (path, answer.status, body)
     return body

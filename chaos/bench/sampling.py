@@ -1,20 +1,17 @@
-"""How much is logged so that small projects are seen: sampling.py PATH_TO_MERIDIAN [--requests 200000]
+"""Compares the node's default request sampling with a fixed ratio.
 
-A hundred requests of one large project for each one of a hundred small projects together. The node logs what it follows by default. A
-fixed ratio that shows ten requests of each small project would have to be so large that it logs a hundred times as many lines, or
-more: that is the target.
+One large project sends a hundred times as many requests as a hundred small projects together.
+Target: a fixed ratio that logs ten requests of each small project needs at least a hundred times as many lines.
 """
 
 import argparse
 import collections
 import http.client
 import json
-import pathlib
 import random
 import sys
-import tempfile
 
-from node import TOKEN, Node, report
+from nodes import TOKEN, UNLIMITED, cluster, report
 
 SMALL, SKEW, FIRST, RATE = 100, 100, 10, 20_000
 
@@ -28,26 +25,27 @@ def main() -> int:
     assert each >= FIRST, f"at least {FIRST * SKEW * SMALL} requests"
     settings = {"MERIDIAN_TELEMETRY__LOG_REQUESTS": "true", "MERIDIAN_LOG__FORMAT": "json"}
     names = [f"small-{number}" for number in range(SMALL)]
-    with tempfile.TemporaryDirectory() as directory, Node(args.binary, directory, "sampling", settings) as node:
-        configs = pathlib.Path(directory, "configs")
-        for name in names:
-            configs.joinpath(name).mkdir(parents=True)
-            configs.joinpath(name, "live.json").write_text("1")
-        node.meridian("apply", str(configs))
-        line = http.client.HTTPConnection("127.0.0.1", node.http)
+    with cluster(args.binary, UNLIMITED | settings, size=1) as node:
+        node.create(["shop"])
+        node.create(names, 16, keys=0)
+        connection = http.client.HTTPConnection("127.0.0.1", node.http)
         for name in names * each:
-            line.request("GET", f"/v1/projects/{name}/environments/live/config", headers={"authorization": f"Bearer {TOKEN}"})
-            answer = line.getresponse()
+            connection.request(
+                "GET", f"/v1/projects/{name}/environments/live/config", headers={"authorization": f"Bearer {TOKEN}"}
+            )
+            answer = connection.getresponse()
             answer.read()
             assert answer.status == 200, answer.status
         large = 0
         while large < args.requests:
-            large += report(node.reads(RATE, min(5, -(-(args.requests - large) // RATE)), "--in-flight", "64"))["served"]["count"]
-        log = [json.loads(said) for said in node.log.read_text().splitlines() if said.startswith("{")]
-    reads = [said for said in log if said.get("method") in ("GET config", "meridian.config.v1.ConfigService/GetConfig")]
-    lines = collections.Counter(said["project"] for said in reads)
+            large += report(node.flood("shop", rate=RATE, in_flight=64, requests=max(args.requests - large, 1_000)))["served"][
+                "count"
+            ]
+        log = [json.loads(line) for line in node.log.read_text().splitlines() if line.startswith("{")]
+    reads = [line for line in log if line.get("method") in ("GET config", "meridian.config.v1.ConfigService/GetConfig")]
+    lines = collections.Counter(line["project"] for line in reads)
     fewest = min(lines[name] for name in names)
-    # The smallest ratio that has as many of each small project among what it happens to choose.
+    # The smallest ratio that happens to sample enough requests of each small project.
     pick = random.Random(7)
     needed = max(sorted(pick.random() for _ in range(each))[FIRST - 1] for _ in names)
     by_ratio = needed * (large + each * SMALL)

@@ -1,9 +1,7 @@
-"""What it costs a node to count requests, and to follow them: telemetry.py PATH_TO_MERIDIAN [--seconds 12]
+"""Measures the cost of request metrics and of tracing, in instructions per fetch.
 
-In instructions, which valgrind counts: times of shared machines differ by more than what is looked for. Three kinds of node answer
-fetches of a small document. One neither counts nor follows; one counts, as all do unless told otherwise; one also follows requests as
-it does by default, logs them, and sends spans to a collector. Each kind runs twice for the same time, with few fetches and with many:
-what the difference took is what fetches take. Targets: counting at most 1.02 times, following at most 1.03.
+Valgrind counts them, because timing noise on a shared machine exceeds the effect. Each configuration runs equally long at a
+low and at a high rate, and the difference is the cost of fetches. Targets: metrics at most 1.02 times, tracing at most 1.03.
 """
 
 import argparse
@@ -14,15 +12,15 @@ import sys
 import tempfile
 import threading
 
-from node import Node, report
+from nodes import UNLIMITED, cluster, report
 
 # Reads a second. Under valgrind a node is some fifty times slower.
 FEW, MANY = 40, 400
-TARGETS = {"counting": ("plain", 1.02), "following": ("counting", 1.03)}
+TARGETS = {"counting": ("plain", 1.02), "tracing": ("counting", 1.03)}
 
 
 class Collector(http.server.BaseHTTPRequestHandler):
-    """Takes whatever comes."""
+    """Accepts and discards spans."""
 
     protocol_version = "HTTP/1.1"
 
@@ -36,15 +34,17 @@ class Collector(http.server.BaseHTTPRequestHandler):
         pass
 
 
-def run(binary: str, directory: str, name: str, settings: dict[str, str], rate: int, seconds: int) -> tuple[int, int]:
-    """How many fetches were answered, and the instructions of the whole node from start to end."""
-    node = Node(binary, directory, f"{name}-{rate}", settings)
-    node.command = ["valgrind", "--tool=callgrind", f"--callgrind-out-file={directory}/callgrind", *node.command]
-    with node:
-        seen = report(node.reads(rate, seconds))
+def run(binary: str, directory: str, settings: dict[str, str], rate: int, seconds: int) -> tuple[int, int]:
+    """Returns the number of fetches served, and the node's instructions from start to exit."""
+    valgrind = ["valgrind", "--tool=callgrind", f"--callgrind-out-file={directory}/callgrind"]
+    with cluster(binary, UNLIMITED | settings, size=1, launcher=valgrind) as node:
+        node.create(["shop"])
+        seen = report(node.flood("shop", rate=rate, duration=f"{seconds}s"))
+        node.stop()
+        log = node.log.read_text()
     assert seen["served"]["count"] > 0.9 * rate * seconds, seen
-    collected = re.search(r"Collected : (\d+)", node.log.read_text())
-    assert collected, node.log
+    collected = re.search(r"Collected : (\d+)", log)
+    assert collected, log
     return seen["served"]["count"], int(collected[1])
 
 
@@ -54,14 +54,14 @@ def main() -> int:
     parser.add_argument("--seconds", type=int, default=12, help="of each run")
     args = parser.parse_args()
     if not shutil.which("valgrind"):
-        print("SKIPPED what telemetry costs: valgrind is not installed")
+        print("SKIPPED the cost of telemetry: valgrind is not installed")
         return 0
     collector = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Collector)
     threading.Thread(target=collector.serve_forever, daemon=True).start()
     kinds: dict[str, dict[str, str]] = {
         "plain": {"MERIDIAN_METRICS__REQUESTS": "false"},
         "counting": {},
-        "following": {
+        "tracing": {
             "MERIDIAN_TELEMETRY__OTLP_URL": f"http://127.0.0.1:{collector.server_port}",
             "MERIDIAN_TELEMETRY__OTLP_PROTOCOL": "http",
             "MERIDIAN_TELEMETRY__LOG_REQUESTS": "true",
@@ -70,7 +70,7 @@ def main() -> int:
     takes = {}
     with tempfile.TemporaryDirectory() as directory:
         for name, settings in kinds.items():
-            (few, less), (many, more) = (run(args.binary, directory, name, settings, rate, args.seconds) for rate in (FEW, MANY))
+            (few, less), (many, more) = (run(args.binary, directory, settings, rate, args.seconds) for rate in (FEW, MANY))
             takes[name] = (more - less) / (many - few)
             print(f"{name:<10} {takes[name]:.0f} instructions for a fetch", flush=True)
     missed = 0

@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::facility::{Facilities, Facility};
 use crate::fault::Class;
 use crate::isolation::{self, Isolation};
-use crate::runs::Output;
+use crate::output::Output;
 
 /// Tries which faults this machine can do
 #[derive(Clone, Debug, clap::Args)]

@@ -25,25 +25,6 @@ pub(crate) fn json(id: &str, size_bytes: usize, random: &mut Random) -> Bytes {
     text.into()
 }
 
-/// What a config looks like: gates with salts, shares and lists of ids. Of `size_bytes`, and at most one gate more; gzip
-/// halves it at best. Each is different from all others, by chance.
-pub(crate) fn config(size_bytes: usize, random: &mut Random) -> Bytes {
-    let mut text = String::from(r#"{"gates":["#);
-    for number in 0.. {
-        let separator = if number == 0 { "" } else { "," };
-        let [salt, first, second, third] = std::array::from_fn(|_| random.next());
-        let share = random.below(10_001);
-        text += &format!(
-            r#"{separator}{{"name":"gate_{number}","salt":"{salt:016x}","pass":{share},"ids":["{first:016x}","{second:016x}","{third:016x}"]}}"#
-        );
-        if text.len() >= size_bytes {
-            break;
-        }
-    }
-    text += "]}";
-    text.into()
-}
-
 pub(crate) fn digest(document: &[u8]) -> Digest {
     Sha256::digest(document).into()
 }
@@ -68,10 +49,6 @@ mod tests {
         let value: serde_json::Value = serde_json::from_slice(&document).unwrap();
         assert_eq!(value["id"], "a");
         assert_ne!(json("a", 1024, &mut random), document);
-        let document = config(10_000, &mut random);
-        assert!((10_000..10_200).contains(&document.len()), "{}", document.len());
-        let value: serde_json::Value = serde_json::from_slice(&document).unwrap();
-        assert_eq!(value["gates"][1]["name"], "gate_1");
         assert_eq!(parse_digest(&hex::encode(digest(&document))), Some(digest(&document)));
         assert_eq!(parse_digest("xyz"), None);
     }

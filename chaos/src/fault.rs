@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::cluster::Ended;
 use crate::facility::Facilities;
+use crate::output::note;
 use crate::recording::{self, Change, FaultOutcome, Recorder};
 use crate::rig::Rig;
 use crate::scenario::Planned;
@@ -71,8 +72,6 @@ pub(crate) struct Surgeon<'a> {
     /// The build under test, and the one before it.
     pub(crate) builds: &'a Builds,
     pub(crate) recorder: &'a Recorder,
-    /// Hears of each fault that is over.
-    pub(crate) note: &'a dyn Fn(&str),
 }
 
 /// Daemons that nodes can be.
@@ -143,7 +142,7 @@ impl Surgeon<'_> {
             FaultOutcome::Skipped { why } => format!("SKIPPED: {why}"),
             FaultOutcome::Indeterminate { why } => format!("NOT PROVED: {why}"),
         };
-        (self.note)(&format!("{began_s:>5} s  {} of {target}  {told}", fault.kind()));
+        note(&format!("{began_s:>5} s  {} of {target}  {told}", fault.kind()));
         self.recorder.record(fault);
         healed.map(|()| outcome)
     }

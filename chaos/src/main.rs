@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use meridian_chaos::{bench, doctor, overload, report, run, serving, soak};
+use meridian_chaos::{doctor, report, run};
 use tokio::runtime::Runtime;
 
 /// Hurts real Meridian processes and says whether they kept their promises
@@ -24,12 +24,6 @@ struct Cli {
 enum Command {
     Run(run::Args),
     Doctor(doctor::Args),
-    Overload(overload::Args),
-    Soak(soak::Args),
-    Bench(bench::Args),
-    Serving(serving::Args),
-    #[command(hide = true)]
-    Bare(serving::bare::Args),
     Check(report::Args),
 }
 
@@ -43,11 +37,6 @@ fn main() -> ExitCode {
             match command {
                 Command::Run(args) => run::run(args).await,
                 Command::Doctor(args) => doctor::run(args).await,
-                Command::Overload(args) => overload::run(args).await.map(|verdict| verdict.exit_code()),
-                Command::Soak(args) => soak::run(args).await.map(|verdict| verdict.exit_code()),
-                Command::Bench(args) => bench::run(args).await.map(|()| 0),
-                Command::Serving(args) => serving::run(args).await.map(|()| 0),
-                Command::Bare(args) => serving::bare::run(args).await.map(|()| 0),
                 Command::Check(args) => report::run(&args).map(|verdict| verdict.exit_code()),
             }
         })

@@ -1,8 +1,5 @@
 //! Chance that can be repeated: SplitMix64, so that a seed means the same in every version of every library.
 
-use std::ops::Range;
-use std::time::Duration;
-
 /// A seeded stream of numbers. Not for secrets.
 #[derive(Clone, Debug)]
 pub(crate) struct Random(u64);
@@ -40,11 +37,6 @@ impl Random {
         for end in (1..things.len()).rev() {
             things.swap(end, self.below(end + 1));
         }
-    }
-
-    /// A duration of whole milliseconds in a range that is not empty.
-    pub(crate) fn millis(&mut self, range: Range<u64>) -> Duration {
-        Duration::from_millis(range.start + self.next() % (range.end - range.start))
     }
 }
 

@@ -43,7 +43,7 @@ pub use event::{
     Attempts, Bounds, Breakdown, Change, Delivery, Demand, End, Event, Fault, FaultOutcome, Held,
     HeldRelease, PlaneRequirements, Publish, PublishOutcome, Read, ReadOutcome, Requirements, Run, WatchLink,
 };
-pub use load::{LoadError, Recording};
+pub use load::Recording;
 pub use recorder::{Recorder, Writing, start};
 
 /// The file in the directory of a run.

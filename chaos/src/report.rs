@@ -14,8 +14,8 @@ use crate::availability::episodes::{self, Class};
 use crate::availability::{self, Answer, Plane, Requests, percent};
 use crate::check::{self, Finding, watch_gaps};
 use crate::figures::Figures;
+use crate::output::Output;
 use crate::recording::{Fault, PlaneRequirements, Recording};
-use crate::runs::Output;
 use crate::verdict::{self, Check, Verdict};
 
 mod coverage;

@@ -1,5 +1,6 @@
 //! What is hurt: nodes in their places, each with a disk of its own, and the operator's view of them.
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -8,18 +9,15 @@ use futures::future::{join_all, try_join_all};
 use meridian_client::{Client, Endpoint, Options};
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::config::{self, Founder};
-use crate::cluster::ports::Listen;
-use crate::cluster::{Ended, Node, Seat, id, operator_token};
+use crate::cluster::config::Founder;
+use crate::cluster::{Ended, Node};
 use crate::disk::Disk;
 use crate::fault::Target;
 use crate::network::{Network, Way};
 use crate::random::Random;
 use crate::scenario::Scenario;
 
-/// The ports of every node, each in a network of its own: gRPC, peers, HTTP, admin.
-pub(crate) const PORTS: [u16; 4] = [7400, 7401, 7402, 7403];
-
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(20);
 const STATUS_DEADLINE: Duration = Duration::from_secs(2);
 
 /// Longer than any election, with all voters there.
@@ -96,24 +94,17 @@ impl Rig {
             if with_disks {
                 disks.push(Disk::create(&files.join(format!("{name}.img")), &data_dir)?);
             }
-            let place = network.place(place_of(index));
-            let [grpc, peer, http, admin] = PORTS.map(|port| place.at(port));
-            founders.push(Founder {
-                region: regions[region_of[index]].name.clone(),
-                zone: format!("zone-{}", index + 1),
-                listen: Listen { grpc, peer, http, admin },
-                peer,
-                grpc,
-            });
+            let (region, ip) =
+                (regions[region_of[index]].name.clone(), network.place(place_of(index)).address);
+            founders.push(Founder { id: index as u64 + 1, region, ip });
         }
-        let operator_token = operator_token();
+        let operator_token = format!("operator-{}", uuid::Uuid::new_v4().simple());
         let mut started = Vec::with_capacity(nodes);
         for (index, name) in names[..nodes].iter().enumerate() {
             let profile = scenario.profile.as_deref();
-            let text = config::text(index, &founders, &files.join(name), &operator_token, profile);
-            let seat = Seat { id: id(index), name: name.clone(), grpc: founders[index].grpc };
-            let mut node = Node::new(seat, binary, report, &text)?;
-            node.launcher = network.place(place_of(index)).launcher();
+            let text = founders[index].config(&founders, &files.join(name), &operator_token, profile);
+            let mut node =
+                Node::new(founders[index].id, network.place(place_of(index)), binary, report, &text)?;
             node.start()?;
             started.push(node);
         }
@@ -176,7 +167,7 @@ impl Rig {
             // All at once: those that stand still answer nobody.
             let told = join_all(self.clients.iter().map(Client::cluster_status)).await;
             let leaders = told.into_iter().enumerate().filter_map(|(index, status)| {
-                let own = status.ok()?.nodes.into_iter().find(|node| node.id == id(index))?;
+                let own = status.ok()?.nodes.into_iter().find(|node| node.id == self.nodes[index].id)?;
                 own.is_leader.then_some((own.term, index))
             });
             if let Some((_, index)) = leaders.max().filter(|(_, index)| may_lead(*index)) {
@@ -232,6 +223,17 @@ impl Rig {
     /// The process of a node that runs.
     pub(crate) fn pid(&self, node: usize) -> anyhow::Result<u32> {
         self.nodes[node].pid().with_context(|| format!("{} has no process", self.nodes[node].name))
+    }
+
+    pub(crate) fn address(&self, node: usize, port: u16) -> SocketAddr {
+        self.network.place(place_of(node)).at(port)
+    }
+
+    /// Makes a node write a snapshot, by asking it for a backup.
+    pub(crate) async fn snapshot(&self, node: usize) -> anyhow::Result<()> {
+        let (token, endpoint) = (Some(self.operator_token.as_str().into()), self.nodes[node].grpc.clone());
+        let client = Client::new(Options { token, deadline: SNAPSHOT_TIMEOUT, ..Options::new([endpoint]) })?;
+        client.backup().await.map(drop).context("the node did not write a snapshot")
     }
 
     /// Their names, for people.

@@ -18,15 +18,12 @@ use crate::document;
 use crate::facility::{Facilities, Facility};
 use crate::fault::{Builds, Surgeon};
 use crate::isolation::{self, Isolation};
+use crate::output::{Output, note};
 use crate::recording::{self, Breakdown, Held, HeldRelease, Run};
 use crate::report;
 use crate::rig::{Parts, Rig};
-use crate::runs::Runs;
 use crate::scenario::{Planned, Scenario};
-use crate::tool;
-
-/// Never a pass.
-const INCONCLUSIVE: u8 = 2;
+use crate::{Verdict, tool};
 
 /// After the load, until every node has everything.
 const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(20);
@@ -36,12 +33,22 @@ const PAGE: u32 = 1_000;
 
 /// Hurts a cluster in several regions as a scenario says (needs root and TUN devices)
 #[derive(Clone, Debug, clap::Args)]
-#[command(mut_arg("report", |report| report.help(
-    "Keep the recording, the report and the logs here [default: target/chaos/NAME]"
-)))]
 pub struct Args {
-    #[command(flatten)]
-    run: Runs,
+    /// The daemon under test
+    #[arg(long, value_name = "FILE", default_value = "target/release/meridian")]
+    binary: PathBuf,
+
+    /// Repeat the random choices of an earlier run; timing still varies [default: random]
+    #[arg(long, value_name = "N")]
+    seed: Option<u64>,
+
+    /// Keep the recording, the report and the logs here [default: target/chaos/NAME]
+    #[arg(long, value_name = "DIR")]
+    report: Option<PathBuf>,
+
+    /// Format of the result
+    #[arg(long, value_enum, default_value_t)]
+    output: Output,
 
     /// A name in chaos/scenarios, or a file
     #[arg(long, value_name = "NAME", default_value = "smoke")]
@@ -60,11 +67,19 @@ pub struct Args {
 }
 
 impl Args {
+    fn skip(&self, dir: &Path, why: &str) -> anyhow::Result<u8> {
+        let report = serde_json::json!({ "scenario": self.scenario, "verdict": "skipped", "why": why });
+        std::fs::write(dir.join("report.json"), report.to_string()).context("cannot write the report")?;
+        self.output.print(&report, &format!("SKIPPED: run: {why}"))?;
+        Ok(Verdict::Inconclusive.exit_code())
+    }
+
     fn builds(&self) -> anyhow::Result<Builds> {
-        let tested = self.run.binary()?;
+        let find =
+            |path: &Path| path.canonicalize().with_context(|| format!("no daemon at {}", path.display()));
+        let tested = find(&self.binary)?;
         let Some(previous) = &self.previous else { return Ok(Builds { tested, previous: None }) };
-        let previous =
-            previous.canonicalize().with_context(|| format!("no daemon at {}", previous.display()))?;
+        let previous = find(previous)?;
         let bytes =
             |path: &Path| std::fs::read(path).with_context(|| format!("cannot read {}", path.display()));
         ensure!(bytes(&tested)? != bytes(&previous)?, "--previous names the build that is under test");
@@ -75,14 +90,15 @@ impl Args {
 /// Runs to the end; the answer is the exit code. An error means that there is no verdict.
 pub async fn run(args: Args) -> anyhow::Result<u8> {
     let scenario = Scenario::load(&args.scenario)?;
+    let dir = args.report.clone().unwrap_or_else(|| Path::new("target/chaos").join(&scenario.name));
+    std::fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
+    let dir = dir.canonicalize()?;
     if scenario.needs_previous() && args.previous.is_none() {
-        let why = "it changes from an earlier build to this one: name that with --previous";
-        return args.run.skipped("run", why).map(|_| INCONCLUSIVE);
+        return args.skip(&dir, "the scenario needs an earlier build: name it with --previous");
     }
-    let dir = args.run.directory(&scenario.name)?;
     let Some(files) = args.isolation.files() else {
         return match isolation::obstacle() {
-            Some(why) => args.run.skipped("run", &why).map(|_| INCONCLUSIVE),
+            Some(why) => args.skip(&dir, &why),
             None => isolation::enter(&dir).await,
         };
     };
@@ -95,8 +111,9 @@ pub async fn run(args: Args) -> anyhow::Result<u8> {
 }
 
 async fn hurt(args: &Args, scenario: &Scenario, dir: &Path, files: &Path) -> anyhow::Result<u8> {
-    let note = |line: &str| args.run.note(line);
-    let (builds, seed) = (args.builds()?, args.run.seed());
+    let builds = args.builds()?;
+    // A short seed is easier to type.
+    let seed = args.seed.unwrap_or_else(|| uuid::Uuid::new_v4().as_u64_pair().0 >> 40);
     let duration = scenario.duration(args.duration);
     let plan = scenario.plan(duration);
     note(&format!(
@@ -125,7 +142,7 @@ async fn hurt(args: &Args, scenario: &Scenario, dir: &Path, files: &Path) -> any
     let clients = Clients::start(&rig, scenario, duration, seed, &recorder).await?;
     let began = Instant::now();
     let mut surgeon =
-        Surgeon { rig: &mut rig, facilities: &facilities, builds: &builds, recorder: &recorder, note: &note };
+        Surgeon { rig: &mut rig, facilities: &facilities, builds: &builds, recorder: &recorder };
     let mut hurt = hurt_as_planned(&plan, began, &mut surgeon).await;
     if hurt.is_ok() {
         sleep_until(began + duration).await;
@@ -138,7 +155,7 @@ async fn hurt(args: &Args, scenario: &Scenario, dir: &Path, files: &Path) -> any
     }
     writing.end().await?;
     let judged = report::write(dir)?;
-    args.run.output.print(&judged, &judged.text())?;
+    args.output.print(&judged, &judged.text())?;
     note(&format!("see {}", dir.join("report.html").display()));
     Ok(judged.verdict.exit_code())
 }

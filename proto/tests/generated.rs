@@ -25,11 +25,9 @@ const PRINTED_AS_JSON: [&str; 9] =
 
 /// Where the product's code is.
 const PRODUCT: &str = "src/generated";
-/// Where the code of etcd's contract is, for the comparison with it.
-const ETCD: &str = "../chaos/src/bench/etcd";
 
-/// Writes the code of all contracts into `product`, and that of etcd's into `etcd`.
-fn generate(product: &Path, etcd: &Path) {
+/// Writes the code of all contracts into `product`.
+fn generate(product: &Path) {
     let descriptors = protox::compile(CONTRACTS, ["."]).unwrap();
     std::fs::write(product.join("descriptors.bin"), descriptors.encode_to_vec()).unwrap();
     let builder = PRINTED_AS_JSON.iter().fold(tonic_prost_build::configure(), |builder, message| {
@@ -45,12 +43,6 @@ fn generate(product: &Path, etcd: &Path) {
         .out_dir(product)
         .compile_fds(descriptors)
         .unwrap();
-    tonic_prost_build::configure()
-        .build_server(false)
-        .bytes(".")
-        .out_dir(etcd)
-        .compile_fds(protox::compile(["etcd.proto"], ["../chaos/proto"]).unwrap())
-        .unwrap();
 }
 
 fn files(directory: &Path) -> BTreeMap<String, Vec<u8>> {
@@ -62,11 +54,10 @@ fn files(directory: &Path) -> BTreeMap<String, Vec<u8>> {
 
 #[test]
 fn generated_code_is_that_of_the_contracts() {
-    let (product, etcd) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    generate(product.path(), etcd.path());
-    let differs = |made: &Path, committed: &str| files(made) != files(Path::new(committed));
+    let product = tempfile::tempdir().unwrap();
+    generate(product.path());
     assert!(
-        !differs(product.path(), PRODUCT) && !differs(etcd.path(), ETCD),
+        files(product.path()) == files(Path::new(PRODUCT)),
         "a .proto file has changed: make the code anew by `just proto`"
     );
 }
@@ -74,5 +65,5 @@ fn generated_code_is_that_of_the_contracts() {
 #[test]
 #[ignore = "writes the code, for `just proto`"]
 fn write_the_generated_code() {
-    generate(Path::new(PRODUCT), Path::new(ETCD));
+    generate(Path::new(PRODUCT));
 }

@@ -4,7 +4,6 @@
 
 use std::ffi::OsString;
 use std::fs::{self, OpenOptions};
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
@@ -13,8 +12,10 @@ use anyhow::{Context as _, bail};
 use meridian_client::{Client, Endpoint};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
+
+use super::config::GRPC_PORT;
+use crate::network::Place;
 
 /// A node that has not become healthy after so long never will: debug builds on busy machines take seconds.
 const HEALTHY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -27,32 +28,20 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How much of a log is shown when its node died.
 const LOG_TAIL_CHARACTERS: usize = 1_500;
 
-/// Which node it is.
-pub(crate) struct Seat {
-    pub(crate) id: u64,
-    /// Names its files too.
-    pub(crate) name: String,
-    /// Where clients reach it.
-    pub(crate) grpc: SocketAddr,
-}
-
 /// What stays the same over the lives of a node, and its present life.
 pub(crate) struct Node {
     pub(crate) id: u64,
     pub(crate) name: String,
     pub(crate) grpc: Endpoint,
     /// A program that starts the daemon in its own place, with its arguments; empty where none is needed.
-    pub(crate) launcher: Vec<OsString>,
+    launcher: Vec<OsString>,
     /// Variables of the next life.
     pub(crate) environment: Vec<(OsString, OsString)>,
     /// The daemon of the next life.
     pub(crate) binary: PathBuf,
-    /// What it is to be: `serve` for a node.
-    pub(crate) verb: &'static str,
     config: PathBuf,
     log: PathBuf,
     child: Option<Child>,
-    life: watch::Sender<Life>,
 }
 
 /// A node ended by itself, or did not end well when it was asked to.
@@ -64,19 +53,16 @@ pub(crate) struct Ended {
     last_words: String,
 }
 
-/// What clients may expect of a node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Life {
-    /// Nothing: it is down, or coming up.
-    Down,
-    /// It was healthy, and nothing was done to it since. The process id tells one life from the next.
-    Up(u32),
-}
-
 impl Node {
     /// A node that is down, with this text for a configuration. Its files go to `files`.
-    pub(crate) fn new(seat: Seat, binary: &Path, files: &Path, text: &str) -> anyhow::Result<Self> {
-        let Seat { id, name, grpc } = seat;
+    pub(crate) fn new(
+        id: u64,
+        place: &Place,
+        binary: &Path,
+        files: &Path,
+        text: &str,
+    ) -> anyhow::Result<Self> {
+        let name = place.name.clone();
         let config = files.join(format!("{name}.toml"));
         let log = files.join(format!("{name}.log"));
         // Empty: an earlier run may have left one here.
@@ -85,16 +71,14 @@ impl Node {
         }
         Ok(Self {
             id,
-            grpc: format!("http://{grpc}").parse()?,
-            launcher: Vec::new(),
+            grpc: format!("http://{}", place.at(GRPC_PORT)).parse()?,
+            launcher: place.launcher(),
             environment: Vec::new(),
             binary: binary.to_owned(),
-            verb: "serve",
             config,
             log,
             name,
             child: None,
-            life: watch::Sender::new(Life::Down),
         })
     }
 
@@ -103,19 +87,8 @@ impl Node {
         self.child.as_ref().and_then(Child::id)
     }
 
-    /// Tells when clients may expect something of this node.
-    pub(crate) fn life(&self) -> watch::Receiver<Life> {
-        self.life.subscribe()
-    }
-
-    /// Lets nobody expect anything of this node any more; to be called before a fault.
-    pub(crate) fn give_up(&self) {
-        self.life.send_replace(Life::Down);
-    }
-
     /// Ends it with SIGKILL, and returns when it is gone. Does nothing to a node that is down.
     pub(crate) async fn kill(&mut self) -> anyhow::Result<()> {
-        self.give_up();
         if let Some(mut child) = self.child.take() {
             child.kill().await.with_context(|| format!("cannot kill {}", self.name))?;
         }
@@ -124,7 +97,6 @@ impl Node {
 
     /// Ends it with SIGTERM, and returns when it is gone. Fails if it does not end well.
     pub(crate) async fn stop(&mut self) -> anyhow::Result<()> {
-        self.give_up();
         let Some(mut child) = self.child.take() else { return Ok(()) };
         let pid = child.id().and_then(|pid| Pid::from_raw(i32::try_from(pid).ok()?));
         let pid = pid.with_context(|| format!("{} has ended", self.name))?;
@@ -145,7 +117,7 @@ impl Node {
         let log = log.with_context(|| format!("cannot write {}", self.log.display()))?;
         let mut words = self.launcher.iter().map(OsString::as_os_str).chain([self.binary.as_os_str()]);
         let mut command = Command::new(words.next().expect("the daemon is one of them"));
-        command.args(words).arg(self.verb).arg("--config").arg(&self.config).arg("--until-stdin-closes");
+        command.args(words).arg("serve").arg("--config").arg(&self.config).arg("--until-stdin-closes");
         // Variables of whoever runs this would override the configuration.
         for (name, _) in
             std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"MERIDIAN_"))
@@ -186,11 +158,6 @@ impl Node {
                 Err(error) => problem = error.to_string(),
                 Ok(status) => match status.nodes.into_iter().find(|node| node.id == self.id) {
                     Some(node) if node.healthy && node.applied_index > index => {
-                        self.life.send_modify(|life| {
-                            if *life == Life::Down {
-                                *life = Life::Up(node.pid);
-                            }
-                        });
                         return Ok(node.applied_index);
                     }
                     Some(node) if node.healthy => problem = "it applies nothing more".to_owned(),
@@ -211,7 +178,6 @@ impl Node {
         };
         if status.is_some() {
             self.child = None;
-            self.give_up();
         }
         Ok(status)
     }

@@ -13,8 +13,9 @@ use tokio::time::{Instant, sleep};
 
 use super::Fault;
 use crate::admin;
+use crate::cluster::config::ADMIN_PORT;
 use crate::facility;
-use crate::rig::{PORTS, Rig, place_of};
+use crate::rig::Rig;
 
 const JUMP: Duration = Duration::from_secs(3_600);
 
@@ -40,10 +41,10 @@ impl ClockJump {
 
     /// How far the node's clock is ahead, by its own word; once that is as wanted, or after a while.
     async fn until(&self, rig: &Rig, is_wanted: impl Fn(Duration) -> bool) -> anyhow::Result<Duration> {
-        let address = rig.network.place(place_of(self.node)).at(PORTS[3]);
+        let address = rig.address(self.node, ADMIN_PORT);
         let deadline = Instant::now() + TOLERANCE;
         loop {
-            let date = admin::get(address, "/livez").await?.date()?;
+            let date = admin::live_at(address).await?;
             let ahead = date.duration_since(SystemTime::now()).unwrap_or_default();
             if is_wanted(ahead) || Instant::now() > deadline {
                 return Ok(ahead);

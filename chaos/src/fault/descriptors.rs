@@ -9,7 +9,8 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
 
 use super::Fault;
-use crate::rig::{PORTS, Rig, place_of};
+use crate::cluster::config::{ADMIN_PORT, GRPC_PORT};
+use crate::rig::Rig;
 
 /// Descriptors that are left at first, and that [`STRANGERS`] use up.
 const LEFT: u64 = 8;
@@ -49,7 +50,7 @@ impl Fault for Descriptors {
         // The node has its upper limit from here. Whoever lowers that may not be allowed to raise it again.
         let limit = Rlimit { current: Some(self.limit), ..getrlimit(Resource::Nofile) };
         self.before = Some(self.set(rig, limit)?);
-        let address = rig.network.place(place_of(self.node)).at(PORTS[0]);
+        let address = rig.address(self.node, GRPC_PORT);
         for _ in 0..STRANGERS {
             self.strangers.push(TcpStream::connect(address).await.context("cannot connect to a node")?);
         }
@@ -75,8 +76,8 @@ impl Fault for Descriptors {
     }
 
     async fn prove_healed(&mut self, rig: &mut Rig) -> anyhow::Result<()> {
-        let address = rig.network.place(place_of(self.node)).at(PORTS[3]);
-        crate::admin::get(address, "/livez").await?;
+        let address = rig.address(self.node, ADMIN_PORT);
+        crate::admin::live_at(address).await?;
         Ok(())
     }
 }

@@ -1,73 +1,76 @@
-//! Bytes of a node's catalog change while the node is down, all over the file. The node has to make it anew, from a snapshot
-//! and its log, and must never serve anything of what was there. Whether it did is seen at the end, when what it holds is
-//! compared with what the others hold.
+//! Flips bits in a stopped node's newest snapshot and in its counters.
+//!
+//! The node must rebuild its state from the older snapshot and the log, and never serve damaged data. The
+//! final comparison of all nodes' releases shows whether it did.
 
 use std::fs::{self, File};
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 
 use super::Fault;
-use crate::document;
+use crate::document::{Digest, digest};
 use crate::rig::Rig;
 
-/// One byte changes in each block of this size: a single one may be of what nobody needs any more.
+/// One byte of each block changes, because a single byte might hit only obsolete data.
 const BLOCK_BYTES: usize = 512;
 
-/// The bit that changes.
-const MASK: u8 = 0x10;
+const FLIPPED_BIT: u8 = 0x10;
 
 pub(super) struct FlippedBytes {
     node: usize,
     count: usize,
-    /// The file, and the digest of what was in it.
-    flipped: Option<(PathBuf, document::Digest)>,
+    /// The snapshot, and its digest before the damage.
+    snapshot: Option<(PathBuf, Digest)>,
 }
 
 impl FlippedBytes {
     pub(super) fn new(node: usize) -> Self {
-        Self { node, count: 0, flipped: None }
+        Self { node, count: 0, snapshot: None }
     }
 }
 
-/// The largest file of the catalog in use.
-fn largest_file(data_dir: &Path) -> anyhow::Result<PathBuf> {
-    let groups = fs::read_dir(data_dir).context("cannot read the data directory")?.flatten();
-    let catalog = groups.map(|group| group.path().join("catalog")).find(|path| path.join("CURRENT").exists());
-    let catalog = catalog.context("the node has no catalog yet")?;
-    let current =
-        fs::read_to_string(catalog.join("CURRENT")).context("cannot read which catalog is in use")?;
-    let files = fs::read_dir(catalog.join(current.trim())).context("cannot read the catalog")?.flatten();
-    let files = files.filter_map(|file| Some((file.metadata().ok()?.len(), file.path())));
-    Ok(files.max().context("the catalog has no files")?.1)
+/// Lists all files below a path. A missing directory has none.
+fn files(path: &Path) -> Vec<PathBuf> {
+    if path.is_file() {
+        return vec![path.to_owned()];
+    }
+    fs::read_dir(path).into_iter().flatten().flatten().flat_map(|entry| files(&entry.path())).collect()
+}
+
+fn snapshot_index(path: &Path) -> Option<u64> {
+    path.file_name()?.to_str()?.strip_suffix(".snapshot")?.split('-').next()?.parse().ok()
 }
 
 impl Fault for FlippedBytes {
     async fn install(&mut self, rig: &mut Rig) -> anyhow::Result<()> {
+        // A short run has too few entries for a node to take a snapshot by itself.
+        rig.snapshot(self.node).await?;
         rig.kill(&[self.node]).await?;
-        let path = largest_file(&rig.files.join(&rig.nodes[self.node].name))?;
-        let mut bytes = fs::read(&path)?;
-        let before = document::digest(&bytes);
-        for block in bytes.chunks_mut(BLOCK_BYTES) {
-            // Files are longer than what is in them.
-            let used: Vec<usize> = (0..block.len()).filter(|offset| block[*offset] != 0).collect();
-            if !used.is_empty() {
-                block[used[rig.random.below(used.len())]] ^= MASK;
-                self.count += 1;
+        let data_dir = rig.files.join(&rig.nodes[self.node].name);
+        let snapshots = files(&data_dir).into_iter().filter_map(|path| Some((snapshot_index(&path)?, path)));
+        let (_, newest) = snapshots.max().context("the node has no snapshot")?;
+        self.snapshot = Some((newest.clone(), digest(&fs::read(&newest)?)));
+        for path in files(&data_dir.join("counters")).into_iter().chain([newest]) {
+            let mut bytes = fs::read(&path)?;
+            for block in bytes.chunks_mut(BLOCK_BYTES) {
+                // Zeros are mostly unused space.
+                let used: Vec<usize> = (0..block.len()).filter(|offset| block[*offset] != 0).collect();
+                if !used.is_empty() {
+                    block[used[rig.random.below(used.len())]] ^= FLIPPED_BIT;
+                    self.count += 1;
+                }
             }
+            fs::write(&path, bytes)?;
+            File::open(&path)?.sync_all()?;
         }
-        let mut file = File::options().write(true).open(&path)?;
-        file.write_all(&bytes)?;
-        file.sync_all()?;
-        self.flipped = Some((path, before));
         Ok(())
     }
 
     async fn prove(&mut self, _: &mut Rig) -> anyhow::Result<String> {
-        let (path, before) = self.flipped.as_ref().context("nothing was changed")?;
-        ensure!(document::digest(&fs::read(path)?) != *before, "the catalog is what it was");
-        Ok(format!("{} bytes of the catalog changed while the node was down", self.count))
+        let (path, before) = self.snapshot.as_ref().context("no file was changed")?;
+        ensure!(digest(&fs::read(path)?) != *before, "the snapshot is unchanged");
+        Ok(format!("{} bytes of the newest snapshot and the counters changed", self.count))
     }
 
     async fn heal(&mut self, rig: &mut Rig) -> anyhow::Result<()> {

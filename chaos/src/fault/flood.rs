@@ -3,21 +3,18 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use meridian_load::call::{Credential, Question};
+use meridian_load::call::{Method, Request};
 use meridian_load::flood::{Flood, Running, Schedule};
-use meridian_load::line::Windows;
 use tokio::time::{Instant, sleep};
 
 use super::Fault;
-use crate::rig::{PORTS, Rig, place_of};
+use crate::cluster::config::GRPC_PORT;
+use crate::rig::Rig;
 
 /// Ten times what the clients of a run ask for, of one node.
 const PER_SECOND: u32 = 2_000;
 
 const IN_FLIGHT: usize = 500;
-
-/// Longer than any fault lasts: it is stopped before.
-const LONGEST: Duration = Duration::from_secs(3_600);
 
 /// Until the first refusals are counted.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -35,20 +32,20 @@ impl ClientFlood {
     /// How many requests the node has refused since this was last asked.
     async fn refused(&self) -> anyhow::Result<u64> {
         let flood = self.flood.as_ref().context("there is no flood")?;
-        Ok(flood.cut().await?.refused.count)
+        Ok(flood.lap().await?.refused.count)
     }
 }
 
 impl Fault for ClientFlood {
     async fn install(&mut self, rig: &mut Rig) -> anyhow::Result<()> {
+        let requests = std::iter::repeat(Request::read("secret", 0)?).map(Request::with_invented_key);
         let flood = Flood {
-            targets: vec![rig.network.place(place_of(self.node)).at(PORTS[0]).into(); 4],
-            windows: Windows::default(),
-            question: Question::Fetch,
-            credential: Box::new(Credential::bogus),
-            schedule: Schedule::Rate { per_second: PER_SECOND, in_flight: IN_FLIGHT },
-            duration: LONGEST,
-            requests: u64::MAX,
+            targets: vec![rig.address(self.node, GRPC_PORT).into(); 4],
+            method: Method::FETCH,
+            requests: Box::new(requests),
+            schedule: Schedule::PerSecond(PER_SECOND),
+            in_flight: IN_FLIGHT,
+            duration: Duration::MAX,
         };
         // Its thread is where it is started.
         let strangers = rig.network.place(rig.strangers);

@@ -90,7 +90,7 @@ fn events(mishap: Mishap) -> Vec<Event> {
         let free_ms = held_up.map_or(sent_ms, |start_ms| start_ms + 1_500);
         // One after the other, as from one publisher.
         let sent_ms = sent_ms.max(acknowledged_ms.last().copied().unwrap_or(0));
-        let ended_ms = free_ms.max(sent_ms) + random.millis(80..110).as_millis() as u64;
+        let ended_ms = free_ms.max(sent_ms) + 80 + random.next() % 30;
         acknowledged_ms.push(ended_ms);
         let digest = document(version);
         events.push(Event::Publish(Publish {
@@ -121,8 +121,7 @@ fn events(mishap: Mishap) -> Vec<Event> {
         if mishap == Mishap::Stale && number == 5_000 {
             version -= 1;
         }
-        let took_us = if demand == Demand::Linearizable { 80_000 } else { 400 }
-            + random.millis(0..4).as_micros() as u64;
+        let took_us = if demand == Demand::Linearizable { 80_000 } else { 400 } + random.next() % 4 * MS;
         let out = mishap == Mishap::Outage && (28_000..30_000).contains(&sent_ms);
         let outcome = if out {
             ReadOutcome::Failed { reason: "no node could answer".to_owned() }

@@ -1,190 +1,182 @@
-//! One request, and what became of it.
+//! One gRPC call on raw HTTP/2. Response messages are counted, not decoded.
 
-use std::borrow::Cow;
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 use h2::RecvStream;
-use h2::client::{ResponseFuture, SendRequest};
+use h2::client::ResponseFuture;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue, InvalidHeaderValue, TE};
 use http::uri::Scheme;
-use http::{Method, Request, Uri, Version};
+use http::{Uri, Version};
 use meridian_proto::config::GetConfigRequest;
-use meridian_proto::config::config_service_server::SERVICE_NAME;
 use prost::Message;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-use crate::line::Target;
+use crate::connection::{Sender, Target};
 
-/// What is asked for. An SDK key says which environment it reads.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Question {
-    /// The config, once.
-    Fetch,
-    /// The config if it is newer than this version.
-    Newer(u64),
-    /// The config, and each later one.
-    Watch,
+/// The prefix of a gRPC message: a compression flag and the length.
+const FRAME_BYTES: usize = 5;
+
+#[derive(Clone, Copy, Debug)]
+pub struct Method {
+    pub path: &'static str,
+    /// A stream counts as served with its first message, and stays open.
+    pub is_stream: bool,
 }
 
-/// What became of a request.
+impl Method {
+    pub const FETCH: Self = Self { path: "/meridian.config.v1.ConfigService/GetConfig", is_stream: false };
+    pub const WATCH: Self = Self { path: "/meridian.config.v1.ConfigService/WatchConfig", is_stream: true };
+    pub const PUBLISH: Self = Self { path: "/meridian.admin.v1.AdminService/Publish", is_stream: false };
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
-    /// The config came.
+pub enum Outcome {
     Served,
-    /// The node said no.
     Refused {
-        /// Which limit it was, or the name of the code where the node does not say.
-        reason: Cow<'static, str>,
-        /// How long to stay away, if it said so.
+        /// The limit that the node names, or else the gRPC status code.
+        reason: String,
         retry_after: Option<Duration>,
     },
-    /// Nothing came that can be understood.
-    Failed(Cow<'static, str>),
+    /// The call ended without a gRPC status.
+    Failed(String),
 }
 
-/// An SDK key as it is sent.
+/// An encoded message with its credential. Cheap to clone.
 #[derive(Clone)]
-pub struct Credential(HeaderValue);
-
-impl Credential {
-    /// Fails on what cannot stand in a header.
-    pub fn new(key: &str) -> Result<Self, InvalidHeaderValue> {
-        HeaderValue::try_from(format!("Bearer {key}")).map(Self)
-    }
-
-    /// A key that nobody has. One of 2^64, so that a million of them are different.
-    pub fn bogus() -> Self {
-        let key = format!("Bearer sdk-nobody-{:016x}", fastrand::u64(..));
-        Self(HeaderValue::try_from(key).expect("hex digits are header text"))
-    }
-}
-
-/// Asks one node one kind of question. Cheap to clone.
-#[derive(Clone, Debug)]
-pub(crate) struct Asker {
-    uri: Uri,
-    headers: HeaderMap,
-    /// With its gRPC frame.
+pub struct Request {
+    authorization: HeaderValue,
     message: Bytes,
 }
 
-/// Before each message: whether it is compressed, and how long it is.
-const FRAME_BYTES: usize = 5;
+impl Request {
+    pub fn new(token: &str, message: &impl Message) -> Result<Self, InvalidHeaderValue> {
+        Ok(Self { authorization: format!("Bearer {token}").try_into()?, message: framed(message) })
+    }
 
-impl Asker {
-    pub(crate) fn new(question: Question, target: &Target) -> Result<Self, http::Error> {
-        let (method, since_version) = match question {
-            Question::Fetch => ("GetConfig", 0),
-            Question::Newer(version) => ("GetConfig", version),
-            Question::Watch => ("WatchConfig", 0),
-        };
-        // What both requests have in common.
-        let message = framed(&GetConfigRequest { since_version, ..Default::default() });
+    /// A fetch or a watch of the key's environment. Both methods use the same field numbers.
+    pub fn read(key: &str, since_version: u64) -> Result<Self, InvalidHeaderValue> {
+        Self::new(key, &GetConfigRequest { since_version, ..Default::default() })
+    }
+
+    /// Appends 64 random bits to the key, which makes it unique and unknown to the node.
+    pub fn with_invented_key(self) -> Self {
+        let suffix = format!("-{:016x}", fastrand::u64(..));
+        let value = [self.authorization.as_bytes(), suffix.as_bytes()].concat();
+        Self { authorization: value.try_into().expect("hex digits are valid in a header"), ..self }
+    }
+}
+
+/// Sends requests of one method to one server.
+pub(crate) struct Caller {
+    uri: Uri,
+    headers: HeaderMap,
+}
+
+impl Caller {
+    pub(crate) fn new(method: Method, target: &Target) -> Result<Self, http::Error> {
         let uri = Uri::builder()
             .scheme(if target.tls.is_some() { Scheme::HTTPS } else { Scheme::HTTP })
             .authority(target.address.to_string())
-            .path_and_query(format!("/{SERVICE_NAME}/{method}"))
+            .path_and_query(method.path)
             .build()?;
         let mut headers = HeaderMap::with_capacity(3);
         headers.insert(TE, HeaderValue::from_static("trailers"));
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
-        Ok(Self { uri, headers, message })
+        Ok(Self { uri, headers })
     }
 
-    /// Sends it. The line must be ready.
-    pub(crate) fn ask(
-        &self,
-        line: &mut SendRequest<Bytes>,
-        credential: Credential,
-    ) -> Result<ResponseFuture, h2::Error> {
-        let mut request = Request::new(());
-        *request.method_mut() = Method::POST;
-        *request.version_mut() = Version::HTTP_2;
-        *request.uri_mut() = self.uri.clone();
-        *request.headers_mut() = self.headers.clone();
-        request.headers_mut().insert(AUTHORIZATION, credential.0);
-        let (response, mut body) = line.send_request(request, false)?;
-        body.send_data(self.message.clone(), true)?;
+    /// The connection must be ready.
+    pub(crate) fn send(&self, sender: &mut Sender, request: &Request) -> Result<ResponseFuture, h2::Error> {
+        let mut head = http::Request::new(());
+        *head.method_mut() = http::Method::POST;
+        *head.version_mut() = Version::HTTP_2;
+        *head.uri_mut() = self.uri.clone();
+        *head.headers_mut() = self.headers.clone();
+        head.headers_mut().insert(AUTHORIZATION, request.authorization.clone());
+        let (response, mut body) = sender.send_request(head, false)?;
+        body.send_data(request.message.clone(), true)?;
         Ok(response)
     }
 }
 
-/// A message as it is sent: not compressed.
-fn framed(message: &impl Message) -> Bytes {
-    let mut framed = vec![0; FRAME_BYTES];
-    let length = u32::try_from(message.encoded_len()).expect("questions are short");
-    framed[1..].copy_from_slice(&length.to_be_bytes());
-    framed.extend(message.encode_to_vec());
+/// Encodes a message with its gRPC prefix, uncompressed.
+pub fn framed(message: &impl Message) -> Bytes {
+    let length = message.encoded_len();
+    let mut framed = Vec::with_capacity(FRAME_BYTES + length);
+    framed.push(0);
+    framed.extend(u32::try_from(length).expect("messages are below 4 GB").to_be_bytes());
+    message.encode(&mut framed).expect("a vector grows");
     framed.into()
 }
 
-/// What came back for a question, and the stream if more may follow.
-pub(crate) struct Heard {
-    pub(crate) answer: Answer,
-    pub(crate) open: Option<Open>,
-    /// Of the answer, with frames.
+pub(crate) struct Response {
+    pub(crate) outcome: Outcome,
+    pub(crate) open: Option<OpenStream>,
+    /// Includes the gRPC prefixes.
     pub(crate) bytes: u64,
 }
 
-impl From<Answer> for Heard {
-    fn from(answer: Answer) -> Self {
-        Self { answer, open: None, bytes: 0 }
+impl From<Outcome> for Response {
+    fn from(outcome: Outcome) -> Self {
+        Self { outcome, open: None, bytes: 0 }
     }
 }
 
-/// Reads the answer: all of it to a fetch, the first message of a watch.
-pub(crate) async fn hear(question: Question, response: ResponseFuture) -> Heard {
+/// Reads a whole unary response, or the first message of a stream.
+pub(crate) async fn receive(method: Method, response: ResponseFuture) -> Response {
     let response = match response.await {
         Ok(response) => response,
         Err(error) => return failed(&error).into(),
     };
     if response.status() != http::StatusCode::OK {
-        return Answer::Failed(format!("http status {}", response.status().as_u16()).into()).into();
+        return Outcome::Failed(format!("http status {}", response.status().as_u16())).into();
     }
     if let Some(status) = Status::from_header_map(response.headers()) {
         return refused(&status).into();
     }
     let mut body = response.into_body();
-    let mut messages = Messages::default();
+    let mut messages = MessageCounter::default();
     loop {
         match next(&mut body).await {
             Ok(Some(chunk)) => messages.read(chunk),
-            Ok(None) => return Heard { answer: end(&mut body).await, open: None, bytes: messages.bytes },
+            Ok(None) => return Response { outcome: end(&mut body).await, open: None, bytes: messages.bytes },
             Err(error) => return failed(&error).into(),
         }
-        if question == Question::Watch && messages.whole > 0 {
+        if method.is_stream && messages.complete > 0 {
             let bytes = messages.bytes;
-            return Heard { answer: Answer::Served, open: Some(Open { body, messages, told: 1 }), bytes };
+            return Response {
+                outcome: Outcome::Served,
+                open: Some(OpenStream { body, messages, consumed: 1 }),
+                bytes,
+            };
         }
     }
 }
 
-/// A stream that goes on.
-pub(crate) struct Open {
+pub(crate) struct OpenStream {
     body: RecvStream,
-    messages: Messages,
-    /// Messages that were told of.
-    told: u64,
+    messages: MessageCounter,
+    consumed: u64,
 }
 
-impl Open {
-    /// Waits for a further message. The error is how the stream ended.
-    pub(crate) async fn next(&mut self) -> Result<(), Answer> {
-        while self.messages.whole == self.told {
+impl OpenStream {
+    /// Waits for the next message. The error says how the stream ended.
+    pub(crate) async fn next(&mut self) -> Result<(), Outcome> {
+        while self.messages.complete == self.consumed {
             match next(&mut self.body).await {
                 Ok(Some(chunk)) => self.messages.read(chunk),
                 Ok(None) => return Err(end(&mut self.body).await),
                 Err(error) => return Err(failed(&error)),
             }
         }
-        self.told += 1;
+        self.consumed += 1;
         Ok(())
     }
 
-    /// Reads on, as a client that wants every later config, until the stream ends. Tells how it ended.
-    pub(crate) async fn end(mut self) -> Answer {
+    /// Discards messages until the stream ends.
+    pub(crate) async fn end(mut self) -> Outcome {
         loop {
             if let Err(end) = self.next().await {
                 return end;
@@ -199,46 +191,46 @@ async fn next(body: &mut RecvStream) -> Result<Option<Bytes>, h2::Error> {
     Ok(Some(chunk))
 }
 
-async fn end(body: &mut RecvStream) -> Answer {
+async fn end(body: &mut RecvStream) -> Outcome {
     match body.trailers().await {
         Err(error) => failed(&error),
         Ok(trailers) => match trailers.as_ref().and_then(Status::from_header_map) {
-            None => Answer::Failed("no grpc status".into()),
-            Some(status) if status.code() == Code::Ok => Answer::Served,
+            None => Outcome::Failed("no grpc status".into()),
+            Some(status) if status.code() == Code::Ok => Outcome::Served,
             Some(status) => refused(&status),
         },
     }
 }
 
-fn failed(error: &h2::Error) -> Answer {
-    Answer::Failed(error.to_string().into())
+fn failed(error: &h2::Error) -> Outcome {
+    Outcome::Failed(error.to_string())
 }
 
-fn refused(status: &Status) -> Answer {
+fn refused(status: &Status) -> Outcome {
     const RETRY_PUSHBACK: &str = "grpc-retry-pushback-ms";
     let details = status.get_error_details();
-    let told = details.retry_info().and_then(|info| info.retry_delay);
+    let pause = details.retry_info().and_then(|info| info.retry_delay);
     let pushback = status.metadata().get(RETRY_PUSHBACK).and_then(|value| value.to_str().ok()?.parse().ok());
     let reason = match details.error_info() {
-        Some(info) if !info.reason.is_empty() => Cow::Owned(info.reason.clone()),
-        _ => format!("{:?}", status.code()).into(),
+        Some(info) if !info.reason.is_empty() => info.reason.clone(),
+        _ => format!("{:?}", status.code()),
     };
-    Answer::Refused { reason, retry_after: told.max(pushback.map(Duration::from_millis)) }
+    Outcome::Refused { reason, retry_after: pause.max(pushback.map(Duration::from_millis)) }
 }
 
-/// Where messages end in a stream of bytes.
+/// Finds message boundaries in a response body.
 #[derive(Debug, Default)]
-struct Messages {
-    whole: u64,
+struct MessageCounter {
+    complete: u64,
     bytes: u64,
-    /// The beginning of a frame.
+    /// The prefix of the current message, of which `frame_bytes` have arrived.
     frame: [u8; FRAME_BYTES],
     frame_bytes: usize,
-    /// What is missing of the message after it.
+    /// Bytes of the current message that have not arrived.
     missing: usize,
 }
 
-impl Messages {
+impl MessageCounter {
     fn read(&mut self, mut chunk: Bytes) {
         self.bytes += chunk.len() as u64;
         while chunk.has_remaining() {
@@ -256,7 +248,7 @@ impl Messages {
             chunk.advance(taken);
             self.missing -= taken;
             if self.missing == 0 {
-                self.whole += 1;
+                self.complete += 1;
                 self.frame_bytes = 0;
             }
         }
@@ -271,7 +263,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_are_counted_however_they_are_cut() {
+    fn messages_are_counted_for_any_chunk_size() {
         let mut stream = Vec::new();
         for length in [0_u32, 3, 300] {
             stream.push(0);
@@ -279,17 +271,17 @@ mod tests {
             stream.extend(vec![7; length as usize]);
         }
         for size in [1, 2, 5, 7, 64, 1_000] {
-            let mut messages = Messages::default();
+            let mut messages = MessageCounter::default();
             stream.chunks(size).for_each(|chunk| messages.read(Bytes::copy_from_slice(chunk)));
-            assert_eq!((messages.whole, messages.bytes), (3, stream.len() as u64), "{size}");
+            assert_eq!((messages.complete, messages.bytes), (3, stream.len() as u64), "{size}");
             messages.read(Bytes::from_static(&[0, 0, 0, 0, 1]));
-            assert_eq!(messages.whole, 3, "half a message");
+            assert_eq!(messages.complete, 3, "half a message");
         }
     }
 
     #[test]
-    fn a_refusal_says_why_and_for_how_long() {
-        let refusal = |reason: &'static str, seconds| Answer::Refused {
+    fn refusal_has_reason_and_longest_retry_pause() {
+        let refusal = |reason: &'static str, seconds| Outcome::Refused {
             reason: reason.into(),
             retry_after: Some(Duration::from_secs(seconds)),
         };
@@ -301,7 +293,7 @@ mod tests {
         details.set_error_info("LIMIT_KEY", "meridian", []);
         let status = Status::with_error_details(Code::ResourceExhausted, "no", details);
         assert_eq!(refused(&status), refusal("LIMIT_KEY", 2));
-        let plain = Answer::Refused { reason: "PermissionDenied".into(), retry_after: None };
+        let plain = Outcome::Refused { reason: "PermissionDenied".into(), retry_after: None };
         assert_eq!(refused(&Status::permission_denied("no")), plain);
     }
 }

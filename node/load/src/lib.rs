@@ -1,30 +1,43 @@
-//! A load on a cluster, from outside: what `meridian bench` and the proofs under load send, and how it is shown.
+//! The load generator behind `meridian bench`. [`flood`] sends requests, and [`watchers`] measures fan-out.
 //!
-//! | module | subject |
-//! |---|---|
-//! | [`flood`] | fetches or streams, at fixed times or one after the other |
-//! | [`herd`] | many streams that all come at once, and come back when they are told to |
-//! | [`audience`] | many streams that are open, and how soon each of them has what is published |
-//! | [`call`] | one request, and what became of it |
-//! | [`line`](mod@line) | one connection |
-//! | [`report`] | what was counted |
-//! | [`times`] | how long things took |
-//! | [`plot`] | pictures of it |
-//!
-//! It speaks HTTP/2 directly. A client library spends more on a request than a node spends on refusing it, and on a
-//! machine of two processors the load would measure itself. What it does not do is what the client is for: no
-//! failover, no hedging, no retries but those of a herd.
+//! It speaks HTTP/2 directly, because a client library spends more on a request than a node spends on
+//! refusing it. It has no failover and no hedging, and only a herd retries.
 
 #![forbid(unsafe_code)]
 
-pub mod audience;
+use std::io;
+use std::net::SocketAddr;
+
 pub mod call;
+pub mod connection;
+pub mod document;
 pub mod flood;
-pub mod herd;
-pub mod line;
-mod metronome;
-mod pace;
+pub mod histogram;
 pub mod plot;
+mod pool;
+mod recorder;
 pub mod report;
-mod tally;
-pub mod times;
+mod ticker;
+pub mod watchers;
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("cannot connect to {address}")]
+    Connect { address: SocketAddr, source: io::Error },
+    #[error("{address} does not speak http/2")]
+    Handshake { address: SocketAddr, source: h2::Error },
+    #[error("there is no node to send requests to")]
+    NoTarget,
+    #[error("cannot address requests")]
+    Authority(#[from] http::Error),
+    #[error("a connection was lost")]
+    Lost(#[source] h2::Error),
+    #[error("a stream was not served: {0:?}")]
+    Refused(call::Outcome),
+    #[error("a stream was not answered: the node may limit the streams of one connection")]
+    Unanswered,
+    #[error("cannot start a thread or timer for the load")]
+    Io(#[from] io::Error),
+    #[error("the load ended unexpectedly")]
+    Aborted,
+}

@@ -1,14 +1,10 @@
-//! What was measured as a picture: panels below each other, each with its own legend and its own scale.
+//! Line charts as SVG: stacked panels, each with its own legend and scale.
 
 use std::fmt::Write as _;
 
-mod bars;
-
-pub use bars::{Bars, bars};
-
 const WIDTH: f64 = 1_040.0;
 const LEFT: f64 = 70.0;
-/// The legend stands there.
+/// The margin that holds the legend.
 const RIGHT: f64 = 190.0;
 const PANEL: f64 = 250.0;
 const TOP: f64 = 34.0;
@@ -16,46 +12,33 @@ const BOTTOM: f64 = 36.0;
 
 const COLOURS: [&str; 7] = ["#16a34a", "#dc2626", "#2563eb", "#d97706", "#7c3aed", "#0891b2", "#475569"];
 
-/// Lines over one axis.
 pub struct Panel {
-    /// What it shows.
     pub title: &'static str,
-    /// Of the values.
     pub unit: &'static str,
-    /// What they are drawn over.
     pub across: Axis,
-    /// At most seven can be told apart.
+    /// Colours repeat after seven lines.
     pub lines: Vec<Line>,
 }
 
-/// What lines are drawn over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Axis {
-    /// Time, in seconds.
     Seconds,
-    /// The part of all times that are shorter, by its nines: 2 is 99 %, 3 is 99.9 %.
+    /// Percentiles on a logarithmic scale: 2 is 99 %, 3 is 99.9 %.
     Nines,
 }
 
-/// One line of a panel.
 pub struct Line {
     name: String,
     points: Vec<(f64, f64)>,
 }
 
 impl Line {
-    /// Places on the axis, rising, and the value at each.
     pub fn new(name: &str, points: Vec<(f64, f64)>) -> Self {
         Self { name: name.to_owned(), points }
     }
 }
 
-/// An SVG that stands alone.
 pub fn lines(panels: &[Panel]) -> String {
-    picture(panels, Panel::draw)
-}
-
-fn picture<P>(panels: &[P], draw: impl Fn(&P, f64, &mut String) -> std::fmt::Result) -> String {
     let height = PANEL * panels.len() as f64;
     let mut svg = format!(
         r##"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" font-family="sans-serif" font-size="12">
@@ -63,20 +46,14 @@ fn picture<P>(panels: &[P], draw: impl Fn(&P, f64, &mut String) -> std::fmt::Res
 "##
     );
     for (number, panel) in panels.iter().enumerate() {
-        draw(panel, PANEL * number as f64, &mut svg).expect("writing to a string does not fail");
+        panel.draw(PANEL * number as f64, &mut svg).expect("writing to a string does not fail");
     }
     svg + "</svg>\n"
 }
 
 impl Panel {
-    /// How long things took, by how many took no longer.
     pub fn of_latencies(lines: Vec<Line>) -> Self {
-        Self {
-            title: "Time to the answer: so many took at most this",
-            unit: "ms",
-            across: Axis::Nines,
-            lines,
-        }
+        Self { title: "Latency by percentile", unit: "ms", across: Axis::Nines, lines }
     }
 
     fn draw(&self, top: f64, svg: &mut String) -> std::fmt::Result {
@@ -121,7 +98,7 @@ impl Axis {
     }
 }
 
-/// The title of a panel and the scale of its values, which ends at its upper edge.
+/// Draws the title and the vertical scale of a panel.
 fn frame(svg: &mut String, top: f64, title: &str, unit: &str, (step, end): (f64, f64)) -> std::fmt::Result {
     let (ceiling, floor) = (top + TOP, top + PANEL - BOTTOM);
     writeln!(svg, r##"<text x="{LEFT}" y="{:.0}" font-size="15">{title}</text>"##, top + 22.0)?;
@@ -139,7 +116,6 @@ fn frame(svg: &mut String, top: f64, title: &str, unit: &str, (step, end): (f64,
     Ok(())
 }
 
-/// What the colour of this number stands for.
 fn legend(svg: &mut String, ceiling: f64, number: usize, name: &str) -> std::fmt::Result {
     let (colour, left) = (COLOURS[number % COLOURS.len()], WIDTH - RIGHT);
     let at = ceiling + 10.0 + 18.0 * number as f64;
@@ -152,7 +128,7 @@ fn legend(svg: &mut String, ceiling: f64, number: usize, name: &str) -> std::fmt
     )
 }
 
-/// A round distance between ticks, and the end of the axis.
+/// Returns a round distance between ticks, and the end of the axis.
 fn scale(most: f64) -> (f64, f64) {
     let magnitude = 10_f64.powf((most / 5.0).log10().floor());
     let step = [1.0, 2.0, 5.0].map(|factor| factor * magnitude).into_iter().find(|step| most / step <= 6.0);
@@ -164,7 +140,7 @@ fn ticks(step: f64, end: f64) -> impl Iterator<Item = f64> {
     (0..).map(move |number| f64::from(number) * step).take_while(move |tick| *tick <= end + step / 2.0)
 }
 
-/// Without what adding up left behind.
+/// Removes floating-point noise.
 fn round(tick: f64) -> f64 {
     (tick * 1e6).round() / 1e6
 }
@@ -174,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn scales_are_round_and_hold_everything() {
+    fn scale_is_round_and_covers_maximum() {
         for (most, step, end) in
             [(1.0, 0.2, 1.0), (9.0, 2.0, 10.0), (61.0, 20.0, 80.0), (10_000.0, 2_000.0, 10_000.0)]
         {
@@ -184,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn each_line_is_drawn_and_named() {
+    fn chart_draws_and_names_each_line() {
         let line = |name| Line::new(name, vec![(0.0, 1.0), (1.0, 3.0)]);
         let panel = |across| {
             let lines = vec![line("hot"), line("calm")];

@@ -1,4 +1,4 @@
-//! Loads against a server that answers as it is told to: every request is accounted for, whatever becomes of it.
+//! Loads against a scripted server.
 
 #![allow(clippy::unwrap_used)]
 
@@ -10,52 +10,58 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use h2::server::SendResponse;
 use http::{HeaderMap, HeaderValue, Response};
-use meridian_load::audience::Audience;
-use meridian_load::call::{Credential, Question};
-use meridian_load::flood::{Error, Flood, Schedule};
-use meridian_load::herd::Herd;
-use meridian_load::line::Windows;
+use meridian_load::Error;
+use meridian_load::call::{Method, Request};
+use meridian_load::flood::{Flood, Schedule};
 use meridian_load::report::Report;
+use meridian_load::watchers::Watchers;
 use tokio::net::TcpListener;
+use tokio::sync::broadcast;
 
 /// A message of three bytes.
 const CONFIG: Bytes = Bytes::from_static(&[0, 0, 0, 0, 3, 1, 2, 3]);
 
 const PUSHBACK_MS: u64 = 250;
 
-/// What becomes of a request.
-#[derive(Clone, Copy, Debug)]
-enum Deed {
+enum Action {
     Serve,
     Refuse,
-    /// A stream that stays open.
+    /// Sends one message and keeps the stream open.
     Hold,
-    /// The connection goes.
-    Break,
+    /// Sends one message, and another for each broadcast.
+    Push(broadcast::Receiver<()>),
+    Disconnect,
 }
 
-/// Serves each request as its number says, counted over all connections.
-async fn server(deed: impl Fn(usize) -> Deed + Send + Sync + 'static) -> SocketAddr {
+/// Starts a server that treats each request according to its number, counted over all connections.
+async fn server(action: impl Fn(usize) -> Action + Send + Sync + 'static) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let (deed, requests) = (Arc::new(deed), Arc::new(AtomicUsize::new(0)));
+    let (action, requests) = (Arc::new(action), Arc::new(AtomicUsize::new(0)));
     tokio::spawn(async move {
         loop {
             let (socket, _) = listener.accept().await.unwrap();
-            let (deed, requests) = (deed.clone(), requests.clone());
+            let (action, requests) = (action.clone(), requests.clone());
             tokio::spawn(async move {
                 let mut connection = h2::server::handshake(socket).await.unwrap();
                 let mut held = Vec::new();
                 while let Some(Ok((_, mut response))) = connection.accept().await {
-                    match deed(requests.fetch_add(1, Ordering::Relaxed)) {
-                        Deed::Serve => serve(&mut response),
-                        Deed::Refuse => refuse(&mut response),
-                        Deed::Hold => {
-                            let mut body = response.send_response(Response::new(()), false).unwrap();
-                            body.send_data(CONFIG, false).unwrap();
-                            held.push(body);
+                    match action(requests.fetch_add(1, Ordering::Relaxed)) {
+                        Action::Serve => {
+                            let ok = [("grpc-status".parse().unwrap(), HeaderValue::from(0))];
+                            send_config(&mut response).send_trailers(HeaderMap::from_iter(ok)).unwrap();
                         }
-                        Deed::Break => return,
+                        Action::Refuse => refuse(&mut response),
+                        Action::Hold => held.push(send_config(&mut response)),
+                        Action::Push(mut published) => {
+                            let mut body = send_config(&mut response);
+                            tokio::spawn(async move {
+                                while published.recv().await.is_ok() {
+                                    body.send_data(CONFIG, false).unwrap();
+                                }
+                            });
+                        }
+                        Action::Disconnect => return,
                     }
                 }
             });
@@ -64,11 +70,10 @@ async fn server(deed: impl Fn(usize) -> Deed + Send + Sync + 'static) -> SocketA
     address
 }
 
-fn serve(response: &mut SendResponse<Bytes>) {
+fn send_config(response: &mut SendResponse<Bytes>) -> h2::SendStream<Bytes> {
     let mut body = response.send_response(Response::new(()), false).unwrap();
     body.send_data(CONFIG, false).unwrap();
-    body.send_trailers(HeaderMap::from_iter([("grpc-status".parse().unwrap(), HeaderValue::from(0))]))
-        .unwrap();
+    body
 }
 
 fn refuse(response: &mut SendResponse<Bytes>) {
@@ -76,27 +81,19 @@ fn refuse(response: &mut SendResponse<Bytes>) {
     response.send_response(refusal.body(()).unwrap(), true).unwrap();
 }
 
-struct Load {
-    question: Question,
-    schedule: Schedule,
-    duration_ms: u64,
-    requests: u64,
+fn fetches(address: SocketAddr, schedule: Schedule, count: usize) -> Flood {
+    Flood {
+        targets: vec![address.into(); 2],
+        method: Method::FETCH,
+        requests: Box::new(std::iter::repeat_n(Request::read("sdk-1", 0).unwrap(), count)),
+        schedule,
+        in_flight: if schedule == Schedule::Closed { 8 } else { 1_000 },
+        duration: Duration::from_secs(60),
+    }
 }
 
-/// Every request that was due is in the report once.
-async fn check(deed: impl Fn(usize) -> Deed + Send + Sync + 'static, load: Load) -> Report {
-    let address = server(deed).await;
-    let Load { question, schedule, duration_ms, requests } = load;
-    let credential = Credential::new("sdk-1").unwrap();
-    let flood = Flood {
-        targets: vec![address.into(); 2],
-        windows: Windows::default(),
-        question,
-        credential: Box::new(move || credential.clone()),
-        schedule,
-        duration: Duration::from_millis(duration_ms),
-        requests,
-    };
+/// Runs a load and checks that its report counts each due request once.
+async fn check(flood: Flood) -> Report {
     let report = flood.start().unwrap().report().await.unwrap();
     let failed: u64 = report.failed.values().sum();
     assert_eq!(report.sent, report.served.count + report.refused.count + failed, "{report:?}");
@@ -107,126 +104,69 @@ async fn check(deed: impl Fn(usize) -> Deed + Send + Sync + 'static, load: Load)
 }
 
 #[tokio::test]
-async fn a_rate_is_kept_and_refusals_are_told_from_answers() {
-    let schedule = Schedule::Rate { per_second: 1_000, in_flight: 1_000 };
-    let load = Load { question: Question::Fetch, schedule, duration_ms: 60_000, requests: 400 };
-    let deed = |number| if number % 4 == 0 { Deed::Refuse } else { Deed::Serve };
-    let report = check(deed, load).await;
+async fn open_loop_keeps_rate_and_counts_refusals() {
+    let address = server(|number| if number % 4 == 0 { Action::Refuse } else { Action::Serve }).await;
+    let report = check(fetches(address, Schedule::PerSecond(1_000), 400)).await;
     assert_eq!((report.served.count, report.refused.count, report.failures()), (300, 100, 0));
     assert_eq!(report.served.bytes, 300 * CONFIG.len() as u64);
     assert!(report.seconds >= 0.39, "the last of them was due after 400 ms: {report:?}");
-    let told = report.refusals["ResourceExhausted"].retry_after.unwrap();
-    assert_eq!(told.p50_ms.round(), PUSHBACK_MS as f64);
+    let pause = report.refusals["ResourceExhausted"].retry_after.unwrap();
+    assert_eq!(pause.p50_ms.round(), PUSHBACK_MS as f64);
 }
 
 #[tokio::test]
-async fn a_closed_load_sends_what_it_was_told_to() {
-    let schedule = Schedule::Closed { in_flight: 8 };
-    let load = Load { question: Question::Fetch, schedule, duration_ms: 60_000, requests: 500 };
-    let report = check(|_| Deed::Serve, load).await;
+async fn closed_loop_sends_all_requests() {
+    let report = check(fetches(server(|_| Action::Serve).await, Schedule::Closed, 500)).await;
     assert_eq!((report.served.count, report.unsent), (500, 0));
 }
 
 #[tokio::test]
-async fn connections_that_break_are_opened_again_and_what_was_on_them_has_failed() {
-    let schedule = Schedule::Rate { per_second: 1_000, in_flight: 1_000 };
-    let load = Load { question: Question::Fetch, schedule, duration_ms: 60_000, requests: 600 };
-    let report = check(|number| if number % 100 == 99 { Deed::Break } else { Deed::Serve }, load).await;
+async fn broken_connection_fails_its_requests_and_reopens() {
+    let address = server(|number| if number % 100 == 99 { Action::Disconnect } else { Action::Serve }).await;
+    let report = check(fetches(address, Schedule::PerSecond(1_000), 600)).await;
     assert!(report.reconnects > 0 && report.failures() > 0, "{report:?}");
     assert!(report.served.count > 200, "{report:?}");
 }
 
 #[tokio::test]
-async fn a_load_begins_with_who_answers() {
+async fn flood_needs_one_reachable_target() {
     let dead = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
-    let load = |targets| {
-        let credential = Credential::new("sdk-1").unwrap();
-        let flood = Flood {
-            targets,
-            windows: Windows::default(),
-            question: Question::Fetch,
-            credential: Box::new(move || credential.clone()),
-            schedule: Schedule::Closed { in_flight: 8 },
-            duration: Duration::from_secs(60),
-            requests: 100,
-        };
-        async { flood.start().unwrap().report().await }
-    };
-    let alive = server(|_| Deed::Serve).await;
-    let report = load(vec![dead.into(), alive.into()]).await.unwrap();
+    let targets = vec![dead.into(), server(|_| Action::Serve).await.into()];
+    let report = check(Flood { targets, ..fetches(dead, Schedule::Closed, 100) }).await;
     assert_eq!((report.served.count, report.closed), (100, 1), "{report:?}");
-    let nobody = load(vec![dead.into()]).await;
-    assert!(matches!(nobody, Err(Error::Line(_))), "{nobody:?}");
+    let result = fetches(dead, Schedule::Closed, 100).start().unwrap().report().await;
+    assert!(matches!(result, Err(Error::Connect { .. })), "{result:?}");
 }
 
 #[tokio::test]
 async fn streams_stay_open_up_to_their_bound() {
-    let schedule = Schedule::Rate { per_second: 1_000, in_flight: 10 };
-    let load = Load { question: Question::Watch, schedule, duration_ms: 200, requests: u64::MAX };
-    let report = check(|_| Deed::Hold, load).await;
-    assert_eq!((report.served.count, report.open), (10, 10));
-    assert!(report.unsent > 100, "{report:?}");
+    let flood = fetches(server(|_| Action::Hold).await, Schedule::PerSecond(1_000), 200);
+    let report = check(Flood { method: Method::WATCH, in_flight: 10, ..flood }).await;
+    assert_eq!((report.served.count, report.open, report.unsent), (10, 10, 190));
 }
 
 #[tokio::test]
-async fn a_herd_comes_back_when_it_was_told_to_and_not_before() {
+async fn herd_honours_retry_after() {
     const STREAMS: usize = 200;
-    let deed = |number| if number < STREAMS { Deed::Refuse } else { Deed::Hold };
-    let address = server(deed).await;
-    let herd = Herd {
-        targets: vec![address.into(); 4],
-        streams_per_line: STREAMS / 4,
-        credentials: vec![Credential::new("sdk-1").unwrap()],
-        windows: Windows::default(),
-        patience: Duration::from_secs(60),
-    };
-    let report = herd.start().unwrap().await.unwrap().unwrap();
-    assert_eq!((report.streams, report.served), (200, 200));
-    assert_eq!(report.refused["ResourceExhausted"], 200);
-    let again: u64 = report.timeline.iter().map(|second| second.again).sum();
-    assert_eq!(again, 200);
-    assert!(report.waited.p50_ms >= PUSHBACK_MS as f64, "{report:?}");
+    let action = |number| if number < STREAMS { Action::Refuse } else { Action::Hold };
+    let flood = fetches(server(action).await, Schedule::Herd, usize::MAX);
+    let report = check(Flood { method: Method::WATCH, in_flight: STREAMS, ..flood }).await;
+    assert_eq!((report.sent, report.open, report.refusals["ResourceExhausted"].count), (400, 200, 200));
+    assert!(report.served.latency.p50_ms >= PUSHBACK_MS as f64, "{report:?}");
 }
 
 #[tokio::test]
-async fn an_audience_hears_each_message_once_and_who_is_gone_is_missing() {
-    let (publish, _) = tokio::sync::broadcast::channel::<()>(4);
-    let (publishes, listener) = (publish.clone(), TcpListener::bind("127.0.0.1:0").await.unwrap());
-    let address = listener.local_addr().unwrap();
-    tokio::spawn(async move {
-        loop {
-            let (socket, _) = listener.accept().await.unwrap();
-            let publishes = publishes.clone();
-            tokio::spawn(async move {
-                let mut connection = h2::server::handshake(socket).await.unwrap();
-                while let Some(Ok((_, mut response))) = connection.accept().await {
-                    let mut published = publishes.subscribe();
-                    let mut body = response.send_response(Response::new(()), false).unwrap();
-                    body.send_data(CONFIG, false).unwrap();
-                    tokio::spawn(async move {
-                        while published.recv().await.is_ok() {
-                            body.send_data(CONFIG, false).unwrap();
-                        }
-                    });
-                }
-            });
-        }
-    });
-    let audience = Audience {
-        targets: vec![address.into(); 3],
-        streams: 10,
-        credentials: vec![Credential::new("sdk-1").unwrap()],
-        windows: Windows::default(),
-    };
-    let seated = audience.gather().await.unwrap();
+async fn watchers_record_one_arrival_per_stream_and_publish() {
+    let (publish, published) = broadcast::channel(4);
+    let targets = vec![server(move |_| Action::Push(published.resubscribe())).await.into(); 3];
+    let watchers = Watchers::open(targets, 10, Request::read("sdk-1", 0).unwrap()).await.unwrap();
     for _ in 0..2 {
-        seated.listen();
+        watchers.reset();
         let since = Instant::now();
         publish.send(()).unwrap();
-        let reach = seated.reached(since, Duration::from_secs(60)).await;
-        assert_eq!((reach.times.count(), reach.missing), (10, 0));
-        assert!(reach.last > Duration::ZERO && reach.last <= since.elapsed());
+        let arrivals = watchers.arrivals(Duration::from_secs(60)).await;
+        assert_eq!(arrivals.len(), 10);
+        assert!(arrivals.iter().all(|at| (since..=Instant::now()).contains(at)));
     }
-    let reach = seated.reached(Instant::now(), Duration::from_millis(20)).await;
-    assert_eq!((reach.times.count(), reach.missing), (0, 10), "nothing was published");
+    assert_eq!(watchers.arrivals(Duration::from_millis(20)).await, [], "nothing was published");
 }

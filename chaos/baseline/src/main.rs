@@ -1,0 +1,20 @@
+//! The baselines with which the scripts in `chaos/bench` compare a node.
+
+use clap::Parser;
+
+mod bare;
+mod writes;
+
+#[derive(Parser)]
+enum Command {
+    Serve(bare::Args),
+    Write(writes::Args),
+}
+
+#[tokio::main]
+async fn main() -> anyhow::Result<()> {
+    match Command::parse() {
+        Command::Serve(args) => bare::run(args).await,
+        Command::Write(args) => writes::run(args).await,
+    }
+}

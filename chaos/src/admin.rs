@@ -1,4 +1,4 @@
-//! Asks a node's admin port, as a monitoring system does.
+//! Probes a node's admin port.
 
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};

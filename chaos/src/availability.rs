@@ -1,9 +1,7 @@
-//! How often clients got what they asked for: reads (data plane), linearizable reads, and publishes (control plane), never
-//! averaged.
+//! Availability of plain reads, linearizable reads and publishes, each computed separately.
 //!
-//! A request counts from the moment at which the plan wanted it sent, whatever held it up, and is good if it was
-//! answered in time. What was refused rightly is counted apart, and so is what met a time without any node. Everything else
-//! is bad.
+//! A request counts from its scheduled time, and is good if it is answered within its deadline. Expected
+//! refusals and requests during a total outage are excluded. Every other request is bad.
 
 use std::time::Duration;
 
@@ -17,16 +15,13 @@ pub(crate) mod attempts;
 pub(crate) mod confidence;
 pub(crate) mod episodes;
 
-/// A slower read has failed its application.
 const READ_PATIENCE_US: u64 = 1_000_000;
 
-/// What needs the leader may take as long as an election and a retry.
+/// Leaves time for an election and a retry.
 const LEADER_PATIENCE_US: u64 = 5_000_000;
 
-/// The share of runs in which the proved figures are right.
 pub(crate) const CONFIDENCE: f64 = 0.95;
 
-/// A valid request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Request {
     pub(crate) intended_us: u64,
@@ -34,46 +29,41 @@ pub(crate) struct Request {
     pub(crate) good: bool,
 }
 
-/// All requests of one plane.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Requests {
-    /// In the order in which they were intended.
+    /// Sorted by scheduled time.
     pub(crate) valid: Vec<Request>,
-    /// Refused rightly.
+    /// Expected refusals.
     pub(crate) refused: u64,
-    /// Under way while no node was left, which nobody can answer.
+    /// Requests in flight while all nodes were down.
     pub(crate) in_outages: u64,
 }
 
-/// What one plane came to.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Plane {
     pub(crate) valid: u64,
     pub(crate) bad: u64,
-    /// Refused rightly: not counted.
     pub(crate) refused: u64,
-    /// Sent while no node was left: not counted.
     pub(crate) in_outages: u64,
-    /// The share of good requests in this run, as it is.
+    /// The observed share of good requests.
     pub(crate) availability: Option<f64>,
-    /// What it is at least, had every request failed or not on its own.
+    /// The lower confidence bound if requests fail independently.
     pub(crate) proved_by_requests: f64,
-    /// What it is at least, had whole faults gone better or worse. `None` with fewer than two faults.
+    /// The lower confidence bound from resampling whole faults. `None` with fewer than two faults.
     pub(crate) proved_by_episodes: Option<f64>,
-    /// The worse of the two.
+    /// The lower of the two bounds.
     pub(crate) proved: f64,
     pub(crate) required: Option<f64>,
-    /// Of good requests, from when they were intended.
+    /// Covers good requests, from their scheduled time.
     pub(crate) latency: Figures,
 }
 
-/// Whether a plane reached what was required of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Answer {
     NotAsked,
     Reached,
     Missed(String),
-    /// Too little was seen to say.
+    /// The run has too few requests to decide.
     Open(String),
 }
 
@@ -82,7 +72,7 @@ pub(crate) fn reads(recording: &Recording) -> Requests {
     reads_of(recording, |demand| demand != Demand::Linearizable, READ_PATIENCE_US)
 }
 
-/// Reads that need the word of the leader.
+/// Reads that need the leader.
 pub(crate) fn linearizable_reads(recording: &Recording) -> Requests {
     reads_of(recording, |demand| demand == Demand::Linearizable, LEADER_PATIENCE_US)
 }
@@ -99,7 +89,6 @@ fn reads_of(recording: &Recording, is_meant: impl Fn(Demand) -> bool, patience_u
     Requests::of(outcomes, &recording.faults, patience_us)
 }
 
-/// All publishes.
 pub(crate) fn publishes(recording: &Recording) -> Requests {
     let outcomes = recording.publishes.iter().map(|publish| {
         let answered = match publish.outcome {
@@ -113,7 +102,7 @@ pub(crate) fn publishes(recording: &Recording) -> Requests {
 }
 
 impl Requests {
-    /// Of when they were intended, when they ended, and whether they were answered; `None` where a refusal was right.
+    /// Takes each request's scheduled time, end time and success, which is `None` for an expected refusal.
     fn of(
         outcomes: impl Iterator<Item = (u64, u64, Option<bool>)>,
         faults: &[Fault],
@@ -123,7 +112,7 @@ impl Requests {
         let mut requests = Self::default();
         for (intended_us, ended_us, answered) in outcomes {
             if outages.iter().any(|(from_us, until_us)| intended_us <= *until_us && ended_us >= *from_us) {
-                // Also those that went well: to leave out only failures would be to choose.
+                // Successes are excluded too, because excluding only failures would bias the result.
                 requests.in_outages += 1;
             } else if let Some(answered) = answered {
                 let good = answered && ended_us - intended_us <= patience_us;
@@ -167,7 +156,7 @@ impl Plane {
         }
     }
 
-    /// Too few requests to reach the figure even without a failure are no answer.
+    /// The result is open if the run has too few requests to prove the target even without a failure.
     pub(crate) fn answer(&self, name: &str, required: &PlaneRequirements) -> Answer {
         let &Self { valid, bad, proved, .. } = self;
         let least = required.min_requests.max(1);
@@ -196,9 +185,9 @@ pub(crate) fn share(part: u64, whole: u64) -> f64 {
     part as f64 / whole as f64
 }
 
-/// With as many digits as it takes to tell four nines from five, and never rounded up to a promise that was not kept.
+/// Formats a share with three decimals, rounded down so that a miss never looks like the target.
 pub(crate) fn percent(share: f64) -> String {
-    // What 0.9999 lacks to itself in binary is no failure.
+    // The epsilon absorbs the binary rounding error of values such as 0.9999.
     let thousandths = (share * 1e5 + 1e-6).floor() / 1e3;
     let text = format!("{thousandths:.3}");
     format!("{} %", text.trim_end_matches('0').trim_end_matches('.'))

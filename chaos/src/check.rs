@@ -1,7 +1,7 @@
-//! Judges what happened in a run, one promise a file. Pure, so that it can be shown histories that are known to be bad.
+//! Checks a recorded history, one guarantee per file. The checks are pure, so tests feed them bad histories.
 //!
-//! No check may accuse a cluster that kept its word: where two moments are equal, or something was under way, the
-//! cluster is believed. Each says how much it looked at, since a promise that nobody tested was not kept either.
+//! A check must not raise false alarms: equal timestamps and concurrent operations count in the cluster's
+//! favour. Each check reports how much it examined, because an untested guarantee is not a pass.
 
 use serde::Serialize;
 
@@ -24,18 +24,17 @@ mod visibility;
 pub(crate) mod watch_gaps;
 mod watches;
 
-/// A promise, its answer, and what that rests on.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Finding {
     #[serde(flatten)]
     pub(crate) check: Check,
-    /// Requests, deliveries or whatever else was looked at.
+    /// The number of requests or deliveries examined.
     pub(crate) judged: usize,
-    /// Why there is no answer, or only half of one.
+    /// Reasons why the check is incomplete.
     pub(crate) undecided: Vec<String>,
 }
 
-/// Judges every promise. Where events are missing, only those are that no missing event can make look broken.
+/// Runs all checks. If events are missing, skips the checks in which a gap could look like a violation.
 pub(crate) fn recording(recording: &Recording) -> Vec<Finding> {
     let mut findings = vec![linearizability::check(recording)];
     findings.extend(durability::check(recording));
@@ -55,7 +54,7 @@ pub(crate) fn recording(recording: &Recording) -> Vec<Finding> {
     findings
 }
 
-/// The promises that a recording shows to be broken, each with how.
+/// Describes each violated guarantee.
 pub fn broken(history: &Recording) -> Vec<String> {
     let broken = recording(history).into_iter().filter(|finding| !finding.check.kept);
     broken.map(|Finding { check, .. }| format!("{}: {}", check.promise, check.told.join("; "))).collect()
@@ -67,12 +66,10 @@ impl Finding {
     }
 }
 
-/// Enough of a digest to find it by.
 fn short(digest: &Digest) -> String {
     hex::encode(&digest[..6])
 }
 
-/// A moment of the run, as the report writes it.
 fn seconds(at_us: u64) -> String {
     format!("{}.{:03} s", at_us / 1_000_000, at_us / 1_000 % 1_000)
 }
@@ -85,7 +82,7 @@ mod tests {
 
     #[test]
     fn nobody_is_accused_of_what_is_missing_in_the_history() {
-        // The publish of version 2 was dropped, and the client went back all the same.
+        // The publish of version 2 is missing from the history, and the client reads backwards.
         let reads = vec![read(1, 2, 20..30), read(1, 1, 40..50)];
         let whole = Case { publishes: vec![acknowledged(1, 0..10)], reads, ..Case::default() }.recording();
         let gaps = Recording { end: Some(End { at_us: 9, dropped: 1 }), ..whole.clone() };

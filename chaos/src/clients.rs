@@ -1,8 +1,6 @@
-//! The applications of a run: in each region some that read, publish and watch through the shipped client, from a place of
-//! their own in the network. Everything that they do, and everything that they are told, is recorded.
+//! The workload: clients in each region read, publish and watch through the client library, and record it.
 //!
-//! Requests are sent at fixed times, whatever became of those before them. So an outage is seen from its first moment to its
-//! last, and a load that cannot keep its times shows it.
+//! Requests are sent in an open loop, so the history shows the whole length of an outage.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -28,35 +26,29 @@ mod watches;
 
 use publishes::Publisher;
 
-/// Everything of a run is in here.
 pub(crate) const PROJECT: &str = "chaos";
 
-/// Environments that clients meet in, at least.
 const ENVIRONMENTS: u32 = 3;
 
-/// Nodes keep the newest 1,000 releases of an environment, and the run is judged by what they keep.
+/// Stays below the 1,000 releases that nodes keep per environment, because the checks need them all.
 const PUBLISHES_EACH: u64 = 900;
 
-/// To a reader, a slower answer is none.
 const READ_DEADLINE: Duration = Duration::from_secs(1);
 
-/// What half of the plain readers want proved. Longer than any election, so that it can be had whenever the nodes that are
-/// asked have a leader within a few seconds.
+/// The bound of half of the plain readers. It outlasts an election.
 const MAX_STALENESS_MS: u64 = 5_000;
 
 const PLAIN: &[Demand] = &[Demand::Any, Demand::MaxStalenessMs(MAX_STALENESS_MS)];
 
 const LINEARIZABLE: &[Demand] = &[Demand::Linearizable];
 
-/// Outlasts an election between far regions, and no more.
+/// Outlasts an election between distant regions.
 const PUBLISH_DEADLINE: Duration = Duration::from_secs(5);
 
-/// The name of an environment.
 pub(crate) fn environment_name(number: u32) -> String {
     format!("env-{number:06}")
 }
 
-/// All clients at work.
 pub(crate) struct Clients {
     regions: Vec<Runtime>,
     tasks: Vec<JoinHandle<()>>,
@@ -71,13 +63,13 @@ struct Group {
     regions: u16,
     recorder: Recorder,
     environments: u32,
-    /// The newest version of each environment that was acknowledged to anybody.
+    /// The newest acknowledged version of each environment.
     newest: Arc<[AtomicU64]>,
     stop: watch::Receiver<bool>,
 }
 
 impl Group {
-    /// A number for a client, different from all others of the run.
+    /// Returns a client id that is unique in the run.
     fn client(&self, number: u32) -> u32 {
         u32::from(self.region) * 10_000 + number
     }
@@ -86,8 +78,7 @@ impl Group {
         *self.stop.borrow()
     }
 
-    /// The moments at which this region sends, if all together send so often. Regions take turns. Who is late does not wait
-    /// for the next moment, and counts from the one that was missed.
+    /// Returns this region's share of a total rate. Regions take turns, and missed ticks keep their times.
     fn times(&self, per_s: u32) -> Interval {
         let turn = Duration::from_secs(1) / per_s;
         let mut times = interval_at(Instant::now() + turn * self.region.into(), turn * self.regions.into());
@@ -97,7 +88,7 @@ impl Group {
 }
 
 impl Clients {
-    /// Makes the environments and sets the clients of each region to work, who all have read once when this returns.
+    /// Creates the environments and starts all clients. Returns after each reader's first read.
     pub(crate) async fn start(
         rig: &Rig,
         scenario: &Scenario,
@@ -127,7 +118,7 @@ impl Clients {
             let options = rig.options(name, &names)?;
             let of = |deadline| Client::new(Options { deadline, ..options.clone() });
             let (reader, writer) = (of(READ_DEADLINE)?, of(PUBLISH_DEADLINE)?);
-            // They wait for a leader, as publishes do.
+            // Linearizable reads wait for a leader, as publishes do.
             let strict = of(PUBLISH_DEADLINE)?;
             let kinds = [
                 (reader.clone(), PLAIN, load.reads_per_s),
@@ -148,7 +139,7 @@ impl Clients {
         Ok(clients)
     }
 
-    /// Lets everybody finish what is under way. The answer is how many environments there are.
+    /// Waits for requests in flight. Returns the number of environments.
     pub(crate) async fn stop(mut self) -> anyhow::Result<u32> {
         self.stop.send_replace(true);
         for task in std::mem::take(&mut self.tasks) {
@@ -160,12 +151,12 @@ impl Clients {
 
 impl Drop for Clients {
     fn drop(&mut self) {
-        // A runtime must not be waited for where others run.
+        // Dropping a runtime would block, which panics inside another runtime.
         self.regions.drain(..).for_each(Runtime::shutdown_background);
     }
 }
 
-/// Makes everything that clients need, with a first release in each environment.
+/// Creates the project and its environments, each with a first release.
 async fn prepare(client: Client, group: &Group, seed: u64) -> anyhow::Result<()> {
     let project = CreateProjectRequest { project: PROJECT.to_owned(), ..Default::default() };
     client.create_project(project).await.context("cannot make the project of the run")?;

@@ -1,33 +1,29 @@
-//! Control groups of version 1 that keep processes of this run short. Each has the name of the run, by which it is removed.
+//! Limits processor time and memory with cgroups v1. A group is named after its run, for the clean-up.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 
-/// What is kept short.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Share {
-    /// So many percent of one processor.
+    /// A percentage of one processor.
     Cpu { percent: u32 },
-    /// So many bytes more than the processes have when they come in: the kernel counts what they take from then on, and
-    /// kills one of them when that is too much.
+    /// Counts only memory allocated after a process joins. Beyond it, the OOM killer acts.
     Memory { bytes: u32 },
 }
 
-/// Some processes and their share.
 pub(crate) struct ControlGroup {
     dir: PathBuf,
     controller: &'static str,
 }
 
-/// Shares of a processor are counted anew after so long.
 const PERIOD_US: u32 = 100_000;
 
 const CPU: &str = "cpu";
 const MEMORY: &str = "memory";
 
-/// The group of this controller that this process is in itself.
+/// Returns the cgroup of the harness itself.
 fn home(controller: &str) -> anyhow::Result<PathBuf> {
     let has = |list: &str| list.split(',').any(|name| name == controller);
     let mounts = fs::read_to_string("/proc/mounts").context("cannot read /proc/mounts")?;
@@ -47,7 +43,7 @@ fn home(controller: &str) -> anyhow::Result<PathBuf> {
 }
 
 impl ControlGroup {
-    /// Makes a group for this share. `run` is the directory of the run, whose name it takes.
+    /// Names the group after the directory `run`.
     pub(crate) fn create(run: &Path, share: Share) -> anyhow::Result<Self> {
         let controller = match share {
             Share::Cpu { .. } => CPU,
@@ -71,28 +67,26 @@ impl ControlGroup {
         self.write("cpu.cfs_quota_us", PERIOD_US / 100 * percent)
     }
 
-    /// Takes a process in, with all its threads.
+    /// Adds a process with all its threads.
     pub(crate) fn add(&self, pid: u32) -> anyhow::Result<()> {
         self.write("cgroup.procs", pid)
     }
 
-    /// Lets a process go, to where this one is.
+    /// Moves a process back to the cgroup of the harness.
     pub(crate) fn release(&self, pid: u32) -> anyhow::Result<()> {
         let procs = home(self.controller)?.join("cgroup.procs");
         fs::write(&procs, pid.to_string()).with_context(|| format!("cannot write {}", procs.display()))
     }
 
-    /// How often its processes had to wait for their next share of a processor.
     pub(crate) fn throttled(&self) -> anyhow::Result<u64> {
         self.count("cpu.stat", "nr_throttled")
     }
 
-    /// How many of its processes were killed for want of memory.
     pub(crate) fn killed(&self) -> anyhow::Result<u64> {
         self.count("memory.oom_control", "oom_kill")
     }
 
-    /// Removes the group. Fails while there are processes in it; what is left then, the end of the run removes.
+    /// Fails while the group has processes. [`remove_all`] then cleans up.
     pub(crate) fn remove(self) -> anyhow::Result<()> {
         fs::remove_dir(&self.dir).with_context(|| format!("cannot remove {}", self.dir.display()))
     }
@@ -109,7 +103,7 @@ impl ControlGroup {
     }
 }
 
-/// Removes what a run left. To be called when its processes have ended.
+/// Removes the groups of a run whose processes have exited.
 pub(crate) fn remove_all(run: &Path) -> anyhow::Result<()> {
     for controller in [CPU, MEMORY] {
         let (Ok(home), Some(name)) = (home(controller), run.file_name()) else { continue };

@@ -16,13 +16,12 @@ use crate::tool;
 pub(crate) mod control;
 mod shutdown;
 
-/// Sparse: what is not written takes no room. More than any run writes.
+/// The image is sparse, and larger than any run needs.
 const IMAGE_BYTES: u64 = 8 << 30;
 
-/// A killed process lets go of its files when the kernel gets to it.
+/// The kernel closes the files of a killed process with a delay.
 const UNMOUNT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A disk of one node.
 pub(crate) struct Disk {
     image: PathBuf,
     mount_point: PathBuf,
@@ -59,7 +58,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Unmounts it, as soon as no process uses it any more.
+    /// Retries until no process uses the file system.
     pub(crate) async fn unmount(&mut self) -> anyhow::Result<()> {
         let deadline = Instant::now() + UNMOUNT_TIMEOUT;
         while let Err(error) = tool::run("umount", |umount| umount.arg(&self.mount_point)) {
@@ -72,11 +71,11 @@ impl Disk {
         Ok(())
     }
 
-    /// Cuts all of them within microseconds, and proves of each that nothing can be written any more.
+    /// Cuts the power of all disks within microseconds, and verifies that writes fail.
     ///
-    /// Whoever writes there must stand still. Linux tells a process that what it wrote is safe, though it is lost, when the file
-    /// system stops in the middle of `fdatasync` (6.18: in one of three cuts under load, always the last record). Where the power
-    /// goes, nobody lives to be told.
+    /// Writers must be suspended first. If the file system shuts down during `fdatasync`, Linux can report
+    /// success for lost data (6.18: the last record, in one of three cuts under load). After a real power
+    /// cut, no process would see that result.
     pub(crate) fn cut_all<'a>(disks: impl IntoIterator<Item = &'a Self>) -> anyhow::Result<()> {
         let disks: Vec<_> = disks.into_iter().collect();
         let roots = disks.iter().map(|disk| disk.root()).collect::<Result<Vec<_>, _>>()?;
@@ -86,7 +85,7 @@ impl Disk {
         disks.into_iter().try_for_each(Self::prove_cut)
     }
 
-    /// Fails unless what is written gets to the disk.
+    /// Fails unless a write and a sync succeed.
     pub(crate) fn prove_sound(&self) -> anyhow::Result<()> {
         let path = self.mount_point.join("written");
         let written =
@@ -95,8 +94,8 @@ impl Disk {
         std::fs::remove_file(&path).context("cannot remove a file")
     }
 
-    /// The root of the file system. What is done to it must never hit the disk of the machine: so it has to be another
-    /// file system than the one below it.
+    /// Opens the root of the file system. Checks that it is a mount, so that a cut never hits the host's
+    /// disk.
     fn root(&self) -> anyhow::Result<File> {
         let root = File::open(&self.mount_point)?;
         let above = self.mount_point.parent().context("a mount point has a parent")?.metadata()?;
@@ -122,7 +121,7 @@ impl Disk {
 impl Drop for Disk {
     fn drop(&mut self) {
         if self.is_mounted {
-            // After an error: lazily, because a process that was just killed may still hold it.
+            // Lazy, because a process that was just killed may still hold the mount.
             let _ = Command::new("umount").arg("--lazy").arg(&self.mount_point).status();
         }
     }

@@ -1,4 +1,4 @@
-//! `meridian-chaos doctor`: which faults this machine can do. Everything is tried, nothing is read from a configuration.
+//! `meridian-chaos doctor`: tries each facility and lists the faults that this machine supports.
 
 use std::fmt::Write as _;
 
@@ -9,10 +9,10 @@ use crate::fault::Class;
 use crate::isolation::{self, Isolation};
 use crate::output::Output;
 
-/// Tries which faults this machine can do
+/// List the faults that this machine supports
 #[derive(Clone, Debug, clap::Args)]
 pub struct Args {
-    /// How the result is printed
+    /// Format of the result
     #[arg(long, value_enum, default_value_t)]
     output: Output,
 
@@ -30,7 +30,7 @@ struct Report {
 struct Row {
     facility: Facility,
     works: bool,
-    /// What was seen, or why it does not work.
+    /// The observation, or the reason for the failure.
     told: String,
 }
 
@@ -41,7 +41,7 @@ struct Possible {
     why_not: Option<String>,
 }
 
-/// The answer is the exit code: 0 also where little is possible.
+/// Returns the exit code, which is 0 even if faults are unsupported.
 pub async fn run(args: Args) -> anyhow::Result<u8> {
     let facilities = match (args.isolation.files(), isolation::obstacle()) {
         (Some(files), _) => Facilities::find(Facility::ALL, files).await,

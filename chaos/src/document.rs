@@ -1,4 +1,4 @@
-//! Documents to publish: valid JSON, each different from all others, and of a kind that hardly compresses.
+//! Unique JSON documents that hardly compress.
 
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
@@ -8,10 +8,10 @@ use crate::random::Random;
 /// SHA-256 of a document; it stands for the document in a history.
 pub(crate) type Digest = [u8; 32];
 
-/// Printable ASCII without `"`. The `\` in it does not stand for itself in a JSON string; `!` takes its place.
+/// Printable ASCII from `#` on. `!` replaces `\`, which JSON would need escaped.
 const ALPHABET: std::ops::RangeInclusive<u8> = b'#'..=b'~';
 
-/// A document of `size_bytes`, or a little more where that is too small for its parts. `id` makes it unique.
+/// Exceeds `size_bytes` only if that is too small for `id`.
 pub(crate) fn json(id: &str, size_bytes: usize, random: &mut Random) -> Bytes {
     let mut text = format!(r#"{{"id":"{id}","fill":""#).into_bytes();
     let end = br#""}"#;
@@ -29,7 +29,6 @@ pub(crate) fn digest(document: &[u8]) -> Digest {
     Sha256::digest(document).into()
 }
 
-/// The digest as the cluster writes it; `None` if it is none.
 pub(crate) fn parse_digest(text: &str) -> Option<Digest> {
     let mut digest = Digest::default();
     hex::decode_to_slice(text, &mut digest).ok()?;

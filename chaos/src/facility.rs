@@ -1,4 +1,4 @@
-//! What faults need of a machine, found out by doing it: a kernel may list what it does not do.
+//! Probes the kernel features and tools that faults need. A kernel may list a feature that does not work.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,6 @@ use crate::disk::{Disk, control};
 use crate::network::{Network, Quality};
 use crate::tool;
 
-/// One thing that a machine can do or not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Facility {
@@ -23,17 +22,17 @@ pub(crate) enum Facility {
     Network,
     /// ext4 on loop devices, whose power can be cut.
     Disk,
-    /// Control groups that hold processors back.
+    /// Processor throttling by cgroups.
     Cpu,
-    /// Control groups whose processes are killed when they take too much memory.
+    /// The OOM killer of cgroups.
     Memory,
-    /// libfaketime, which shows a process another time.
+    /// libfaketime.
     Clock,
     /// strace, which makes system calls of a process slow or fail.
     Trace,
 }
 
-/// What was found out: what was seen, or why it cannot be.
+/// The observation or the error of each probe.
 #[derive(Debug, Default)]
 pub(crate) struct Facilities(BTreeMap<Facility, Result<String, String>>);
 
@@ -54,7 +53,7 @@ impl Facility {
 }
 
 impl Facilities {
-    /// Tries these, with files in a directory of the run's own.
+    /// Probes the facilities, with scratch files in `files`.
     pub(crate) async fn find(wanted: impl IntoIterator<Item = Facility>, files: &Path) -> Self {
         let mut found = BTreeMap::new();
         for facility in wanted {
@@ -71,12 +70,11 @@ impl Facilities {
         Self(found)
     }
 
-    /// Nothing works, for one reason.
     pub(crate) fn none(why: &str) -> Self {
         Self(Facility::ALL.map(|facility| (facility, Err(why.to_owned()))).into())
     }
 
-    /// Why it cannot be used; `None` if it can.
+    /// Returns the reason why a facility is unusable.
     pub(crate) fn obstacle(&self, facility: Facility) -> Option<String> {
         match self.0.get(&facility) {
             Some(Ok(_)) => None,
@@ -90,7 +88,7 @@ impl Facilities {
     }
 }
 
-/// Two places, a delay, and a cut in one direction only.
+/// Checks a delay and a one-way cut between two hosts.
 async fn network(files: &Path) -> anyhow::Result<String> {
     const DELAY: Duration = Duration::from_millis(20);
     const PATIENCE: Duration = Duration::from_millis(200);
@@ -107,7 +105,6 @@ async fn network(files: &Path) -> anyhow::Result<String> {
     Ok(format!("a way of 20 ms takes {took_ms:.1} ms; a cut stops one direction and leaves the other"))
 }
 
-/// What was not synced is lost, what was synced is there.
 async fn disk(files: &Path) -> anyhow::Result<String> {
     let mount_point = files.join("tried");
     std::fs::create_dir_all(&mount_point)?;
@@ -115,7 +112,7 @@ async fn disk(files: &Path) -> anyhow::Result<String> {
     Ok(control::run(disk).await?.to_string())
 }
 
-/// A busy process is held back.
+/// Checks that a busy process is throttled.
 async fn cpu(files: &Path) -> anyhow::Result<String> {
     const PERCENT: u32 = 10;
     let group = ControlGroup::create(files, Share::Cpu { percent: PERCENT })?;
@@ -133,10 +130,10 @@ async fn cpu(files: &Path) -> anyhow::Result<String> {
     Ok(format!("a process with {PERCENT} % of a processor had to wait"))
 }
 
-/// A greedy process is killed.
+/// Checks that a process is killed at its memory limit.
 async fn memory(files: &Path) -> anyhow::Result<String> {
     let group = ControlGroup::create(files, Share::Memory { bytes: 16 << 20 })?;
-    // It takes nothing before it is in the group.
+    // Waits for stdin, so that it allocates only after joining the group.
     let script = "read go && exec dd if=/dev/zero of=/dev/null bs=64M count=1";
     let mut greedy = tokio::process::Command::new("sh");
     let greedy = greedy.args(["-c", script]).stdin(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true);
@@ -150,7 +147,6 @@ async fn memory(files: &Path) -> anyhow::Result<String> {
     Ok("a process that took more than it may was killed".to_owned())
 }
 
-/// Where Debian and others keep the library.
 pub(crate) fn faketime() -> anyhow::Result<PathBuf> {
     let directories = ["/usr/lib/x86_64-linux-gnu", "/usr/lib/aarch64-linux-gnu", "/usr/lib64", "/usr/lib"];
     let library = directories.iter().map(|dir| Path::new(dir).join("faketime/libfaketimeMT.so.1"));
@@ -158,7 +154,7 @@ pub(crate) fn faketime() -> anyhow::Result<PathBuf> {
     library.context("libfaketime is not installed (Debian: libfaketime)")
 }
 
-/// A process that was told another time tells it.
+/// Checks that libfaketime shifts the output of `date`.
 fn clock(_: &Path) -> anyhow::Result<String> {
     let library = faketime()?;
     let seconds = |command: &mut Command| -> anyhow::Result<i64> {
@@ -171,7 +167,7 @@ fn clock(_: &Path) -> anyhow::Result<String> {
     Ok("a process that is told an hour more tells it".to_owned())
 }
 
-/// A sync fails that had no reason to.
+/// Checks that strace can make a sync fail.
 fn trace(files: &Path) -> anyhow::Result<String> {
     ensure!(tool::exists("strace"), "strace is not installed (Debian: strace)");
     let output = Command::new("strace")

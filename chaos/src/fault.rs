@@ -1,9 +1,7 @@
-//! Faults: done on purpose, shown to be there, healed, and shown to be gone.
+//! Fault injection, one kind per file: install, prove, heal, prove healed.
 //!
-//! One file for each kind. A fault that was not shown to be there counts as no fault, however well the cluster did, and is
-//! done once more; and after each one every node must be healthy again before the run goes on.
-//!
-//! While some faults last, others may come and go. They go before it does, so each undoes only what it did itself.
+//! A fault without proof does not count and is tried once more. All nodes must be healthy before the next
+//! fault. Nested faults heal before the enclosing one, so each undoes only its own changes.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -44,43 +42,39 @@ pub(crate) use class::{Class, Target};
 use rolling::Rolling;
 use sync::Harm;
 
-/// One kind of harm, done to certain nodes. The steps are called in the order in which they stand here.
+/// The methods are called in the order of their declaration.
 trait Fault {
-    /// Does the harm.
     async fn install(&mut self, rig: &mut Rig) -> anyhow::Result<()>;
 
-    /// Shows that it is there, in words for the report; an error says what is missing.
+    /// Returns evidence for the report that the fault is active.
     async fn prove(&mut self, rig: &mut Rig) -> anyhow::Result<String>;
 
-    /// Lets it last. An error says that it was not there all the time.
+    /// Keeps the fault active. Fails if it lapsed.
     async fn last(&mut self, _rig: &mut Rig, time: Duration) -> anyhow::Result<()> {
         sleep(time).await;
         Ok(())
     }
 
-    /// Undoes the harm, however much of it was done.
+    /// Undoes the fault, also after a partial installation.
     async fn heal(&mut self, rig: &mut Rig) -> anyhow::Result<()>;
 
-    /// Shows that nothing of it is left. That all nodes are healthy is looked at after each kind.
+    /// Verifies that the fault is gone. The caller then waits for all nodes to be healthy.
     async fn prove_healed(&mut self, rig: &mut Rig) -> anyhow::Result<()>;
 }
 
-/// Does faults to a cluster, and records them.
+/// Injects faults and records them.
 pub(crate) struct Surgeon<'a> {
     pub(crate) rig: &'a mut Rig,
     pub(crate) facilities: &'a Facilities,
-    /// The build under test, and the one before it.
     pub(crate) builds: &'a Builds,
     pub(crate) recorder: &'a Recorder,
 }
 
-/// Daemons that nodes can be.
 pub(crate) struct Builds {
     pub(crate) tested: PathBuf,
     pub(crate) previous: Option<PathBuf>,
 }
 
-/// A fault that is over.
 struct Carried {
     install: Change,
     heal: Change,
@@ -89,8 +83,8 @@ struct Carried {
 }
 
 impl Surgeon<'_> {
-    /// Carries out one fault, and once more if it cannot be shown that it was there. An error says that the cluster did not
-    /// come back, or that the harm cannot be undone: the run cannot go on.
+    /// Injects a fault, and retries once if its proof fails. An error ends the run: the cluster did not
+    /// recover, or the fault could not be healed.
     pub(crate) async fn carry_out(&mut self, planned: &Planned, amid: Option<Class>) -> anyhow::Result<()> {
         if matches!(self.attempt(planned, amid, false).await?, FaultOutcome::Indeterminate { .. }) {
             self.attempt(planned, amid, true).await?;
@@ -147,7 +141,7 @@ impl Surgeon<'_> {
         healed.map(|()| outcome)
     }
 
-    /// Why it cannot be done here.
+    /// Returns the reason for skipping a fault.
     fn obstacle(&self, class: Class) -> Option<String> {
         if class.needs_previous() && self.builds.previous.is_none() {
             return Some("no earlier build was named".to_owned());
@@ -206,7 +200,7 @@ impl Surgeon<'_> {
         }
     }
 
-    /// `harmed`: the nodes that cannot be expected to work as long as it lasts.
+    /// `harmed` lists the nodes that are not expected to work during the fault.
     async fn steps(&mut self, mut fault: impl Fault, planned: &Planned, harmed: Vec<usize>) -> Carried {
         let dispatched_us = self.recorder.now_us();
         let mut proof = match fault.install(self.rig).await {
@@ -220,7 +214,7 @@ impl Surgeon<'_> {
                 fault.last(self.rig, Duration::from_secs(planned.for_s)).await
             } else {
                 company = self.meanwhile(planned, harmed).await;
-                // It has to be there to the end.
+                // The fault must have outlasted the nested ones.
                 fault.prove(self.rig).await.map(drop)
             };
             if let Err(error) = lasted {
@@ -235,7 +229,7 @@ impl Surgeon<'_> {
         };
         let mut healed = healed.await;
         let heal = Change { dispatched_us, acknowledged_us: self.recorder.now_us() };
-        // A node that ended as it should not have is what runs are made to find, not a fault that cannot be shown.
+        // An unexpected exit is a finding, not just a failed proof.
         if let Err(error) = &proof
             && let Some(ended) = error.downcast_ref::<Ended>()
         {
@@ -244,7 +238,7 @@ impl Surgeon<'_> {
         Carried { install, heal, proof, healed: company.and(healed) }
     }
 
-    /// The faults that come and go while this one lasts.
+    /// Injects the nested faults.
     async fn meanwhile(&mut self, lasting: &Planned, harmed: Vec<usize>) -> anyhow::Result<()> {
         let began = Instant::now();
         self.rig.harmed = harmed;
@@ -263,7 +257,7 @@ impl Surgeon<'_> {
     }
 }
 
-/// The regions whose nodes may be behind while it lasts: all, where somebody may not hear the leader, or there may be none.
+/// Returns the regions that may lag during a fault: all of them if it can affect the leader.
 fn lagging(rig: &Rig, class: Class, target: Target, victims: &[usize], is_alone: bool) -> Vec<u16> {
     let mut regions: Vec<usize> = match target {
         Target::Follower if class != Class::Bridge && is_alone => {

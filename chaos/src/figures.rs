@@ -1,10 +1,10 @@
-//! The order statistics of some times, and the median of any numbers.
+//! Exact percentiles of durations.
 
 use std::time::Duration;
 
 use serde::Serialize;
 
-/// By nearest rank: each figure is a time that was measured, and p99 of up to 100 times is the highest.
+/// Uses the nearest rank, so each value is a measured time.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub(crate) struct Figures {
     pub(crate) count: usize,
@@ -16,7 +16,7 @@ pub(crate) struct Figures {
 }
 
 impl Figures {
-    /// All zero where there is no time; see `count`.
+    /// All zero without samples.
     pub(crate) fn of(times: impl IntoIterator<Item = Duration>) -> Self {
         let mut times: Vec<_> = times.into_iter().collect();
         times.sort_unstable();

@@ -1,11 +1,9 @@
-//! Runs this program over in namespaces of its own: mounts, network, processes.
+//! Re-executes this program in new mount, network and PID namespaces.
 //!
-//! Whatever is done in there ends with it. When the inner program ends, however it ends, the kernel kills every process
-//! that it started, also stopped ones, and takes away its network devices and its mounts, and with them its loop devices.
-//! What namespaces do not hold, files and control groups, carries the name of the run, and the outer program removes it.
+//! When the inner program exits, the kernel removes its processes, network devices, mounts and loop devices.
+//! The outer program removes the files and cgroups.
 //!
-//! The inner program hears of its end by its standard input, which closes when the outer one is interrupted or gone. If
-//! it does not end soon after, it is killed.
+//! The inner program's stdin closes when the outer one is interrupted or dies. It then has a grace period.
 
 use std::fs::File;
 use std::io;
@@ -21,10 +19,10 @@ use tokio::time::timeout;
 
 use crate::{control_group, tool};
 
-/// To write down what was seen until then.
+/// Time to flush the recording.
 const GRACE: Duration = Duration::from_secs(10);
 
-/// What `unshare` is told. The program that it starts dies with it.
+/// The arguments of `unshare`, whose child dies with it.
 const NAMESPACES: [&str; 9] =
     ["--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc", "--propagation", "private", "--"];
 
@@ -33,19 +31,19 @@ const TOOLS: [&str; 5] = ["unshare", "nsenter", "ip", "mount", "umount"];
 /// An option that this program gives to itself.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Isolation {
-    /// Where the files of a run in its own namespaces are; set by this program
+    /// Scratch directory of the inner program; set by the outer one
     #[arg(long, hide = true, value_name = "DIR")]
     isolated: Option<PathBuf>,
 }
 
 impl Isolation {
-    /// The directory for what ends with the run, if this is the inner program.
+    /// Returns the scratch directory if this is the inner program.
     pub(crate) fn files(&self) -> Option<&Path> {
         self.isolated.as_deref()
     }
 }
 
-/// Why this machine cannot do it; `None` if it may.
+/// Returns the reason why this machine cannot isolate a run.
 pub(crate) fn obstacle() -> Option<String> {
     if !rustix::process::geteuid().is_root() {
         return Some("namespaces need root".to_owned());
@@ -61,7 +59,7 @@ pub(crate) fn obstacle() -> Option<String> {
         .map(|error| format!("{error:#}"))
 }
 
-/// Runs this command inside, with its files in a directory below `parent`. The answer is its exit code.
+/// Runs the inner program with a scratch directory below `parent`. Returns its exit code.
 pub(crate) async fn enter(parent: &Path) -> anyhow::Result<u8> {
     let files = tempfile::Builder::new().prefix("meridian-chaos-").tempdir_in(parent);
     let files = files.with_context(|| format!("cannot make a directory in {}", parent.display()))?;
@@ -79,7 +77,7 @@ pub(crate) async fn enter(parent: &Path) -> anyhow::Result<u8> {
         .kill_on_drop(true)
         .spawn()
         .context("cannot make namespaces")?;
-    // Taken out: waiting for a child closes what is left in it.
+    // `wait` would close stdin if it stayed in the child.
     let stdin = inner.stdin.take();
     let ended = tokio::select! {
         ended = inner.wait() => Some(ended),
@@ -97,7 +95,7 @@ pub(crate) async fn enter(parent: &Path) -> anyhow::Result<u8> {
     code.and_then(|code| u8::try_from(code).ok()).context("the run was killed")
 }
 
-/// Waits for one that knows that it is to end.
+/// Waits for the grace period, then kills the inner program.
 async fn end(inner: &mut Child) -> io::Result<ExitStatus> {
     if let Ok(ended) = timeout(GRACE, inner.wait()).await {
         return ended;
@@ -106,11 +104,11 @@ async fn end(inner: &mut Child) -> io::Result<ExitStatus> {
     inner.wait().await
 }
 
-/// Inside: returns when the run is to end. If it goes on for long after that, the process is aborted.
+/// Returns when stdin closes. Aborts the process if it outlives the grace period.
 pub(crate) async fn asked_to_end() {
     let (asked, heard) = oneshot::channel();
     let watch = std::thread::Builder::new().name("end".to_owned()).spawn(move || {
-        // Whatever comes, or an error, is an end too.
+        // A read error counts as closed.
         let _ = io::copy(&mut io::stdin(), &mut io::sink());
         let _ = asked.send(());
         std::thread::park_timeout(GRACE);

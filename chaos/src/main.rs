@@ -7,7 +7,7 @@ use clap::{Parser, Subcommand};
 use meridian_chaos::{doctor, report, run};
 use tokio::runtime::Runtime;
 
-/// Hurts real Meridian processes and says whether they kept their promises
+/// Injects faults into real Meridian processes and checks their guarantees
 #[derive(Debug, Parser)]
 #[command(
     name = "meridian-chaos",

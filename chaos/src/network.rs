@@ -1,16 +1,12 @@
-//! The network of a run: places with a network namespace each, and a router in this process that carries every packet
-//! between them, with the delay, jitter, loss, rate and cuts of its way.
+//! An emulated WAN: each host has a network namespace, and a router in this process forwards IP packets with
+//! delay, jitter, loss, bandwidth limits and cuts.
 //!
-//! Ways are directed, and can be changed at any time. Packets that are under way when a way is cut still arrive, as on
-//! a wire. What passes is IP: the kernels at both ends do what they do on any network, so retransmissions, back-off and
-//! resets are real.
+//! Routes are directed and can change at any time. Packets in flight survive a cut. The kernel's TCP runs at
+//! both ends, so retransmissions, back-off and resets are real.
 //!
-//! One place is this process's own network: the operator's. Its ways take no time, and faults leave them alone, so that
-//! what is wrong can be asked of the nodes themselves.
+//! The harness itself is the operator's host. Its routes have no delay and no faults.
 //!
-//! Not modelled: packets out of order, twice, or with other bytes. Delays are kept to about a millisecond.
-//!
-//! The namespaces end with the mounts and processes that hold them: see [`isolation`](crate::isolation).
+//! Reordering, duplication and corruption are not modelled. Delays are accurate to about a millisecond.
 
 use std::fs::File;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -33,19 +29,16 @@ mod router;
 pub(crate) use link::{Counts, Quality};
 use router::{Links, Router};
 
-/// The operator's place.
 pub(crate) const OPERATOR: usize = 0;
 
-/// All places of a run, and what lies between them.
 pub(crate) struct Network {
     places: Vec<Place>,
     links: Arc<Links>,
-    /// A socket in each place: how the network itself is tried.
+    /// One socket per host.
     probes: Vec<UdpSocket>,
     _router: Router,
 }
 
-/// Where something runs.
 pub(crate) struct Place {
     pub(crate) name: String,
     pub(crate) address: Ipv4Addr,
@@ -53,12 +46,11 @@ pub(crate) struct Place {
     namespace: Option<PathBuf>,
 }
 
-/// From one place to another, by index.
+/// The indexes of the source and the destination host.
 pub(crate) type Way = (usize, usize);
 
 impl Network {
-    /// Makes the operator's place and one for each name. `quality` says what each way between those is like; `files`
-    /// takes the handles of their namespaces.
+    /// Creates the operator's host and one host per name. Namespaces are bind-mounted in `files`.
     pub(crate) fn create(
         names: &[String],
         quality: impl Fn(Way) -> Quality,
@@ -70,7 +62,7 @@ impl Network {
         for name in names {
             let namespace = files.join(format!("{name}.net"));
             File::create(&namespace).with_context(|| format!("cannot make {}", namespace.display()))?;
-            // Makes the namespace, and mounts it there so that it stays.
+            // The bind mount keeps the namespace alive.
             let mut option = std::ffi::OsString::from("--net=");
             option.push(&namespace);
             tool::run("unshare", |unshare| unshare.arg(option).args(["ip", "link", "set", "lo", "up"]))?;
@@ -98,7 +90,7 @@ impl Network {
         &self.places[index]
     }
 
-    /// Changes these ways. The answer is what they were.
+    /// Returns the previous qualities, for [`Self::restore`].
     pub(crate) fn change(
         &self,
         ways: impl IntoIterator<Item = Way>,
@@ -107,12 +99,11 @@ impl Network {
         self.links.change(ways, change)
     }
 
-    /// Takes a change back. Of changes to the same way the last one goes first.
+    /// Undoes a change. Changes to the same route must be undone in reverse order.
     pub(crate) fn restore(&self, before: Vec<(Way, Quality)>) {
         self.links.restore(before);
     }
 
-    /// What became of the packets on these ways so far.
     pub(crate) fn counts(&self, ways: impl IntoIterator<Item = Way>) -> Counts {
         self.links.counts(ways)
     }
@@ -128,7 +119,7 @@ impl Place {
         (self.address, port).into()
     }
 
-    /// What starts a program here.
+    /// Returns the command prefix that runs a program on this host.
     pub(crate) fn launcher(&self) -> Vec<std::ffi::OsString> {
         let Some(namespace) = &self.namespace else { return Vec::new() };
         let mut option = std::ffi::OsString::from("--net=");
@@ -148,7 +139,7 @@ impl Place {
         builder.build().with_context(|| format!("cannot run clients in {}", self.name))
     }
 
-    /// Does something in this place, on a thread of its own: a thread that has left its network does not come back.
+    /// Runs `work` on this host. It gets a new thread, because the thread stays in the namespace.
     pub(crate) fn inside<T: Send>(
         &self,
         work: impl FnOnce() -> anyhow::Result<T> + Send,
@@ -161,7 +152,7 @@ impl Place {
     }
 }
 
-/// Moves this thread, and what it opens and starts from now on, into a network namespace.
+/// Moves this thread into a network namespace. New sockets and threads inherit it.
 fn enter(namespace: &Path) -> anyhow::Result<()> {
     let file = File::open(namespace).with_context(|| format!("cannot open {}", namespace.display()))?;
     move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::Network))

@@ -1,11 +1,11 @@
-//! Chance that can be repeated: SplitMix64, so that a seed means the same in every version of every library.
+//! SplitMix64, implemented here so that no library update changes the meaning of a seed.
 
 /// A seeded stream of numbers. Not for secrets.
 #[derive(Clone, Debug)]
 pub(crate) struct Random(u64);
 
 impl Random {
-    /// A stream of its own for each pair of seed and name.
+    /// Each pair of seed and stream gives an independent sequence.
     pub(crate) fn new(seed: u64, stream: u64) -> Self {
         let mut random = Self(seed ^ stream.wrapping_mul(0xa076_1d64_78bd_642f));
         random.next();
@@ -32,7 +32,7 @@ impl Random {
         (self.next() >> 11) as f64 / (1_u64 << 53) as f64
     }
 
-    /// Another order, any of them as likely as the others.
+    /// The Fisher-Yates shuffle.
     pub(crate) fn shuffle<T>(&mut self, things: &mut [T]) {
         for end in (1..things.len()).rev() {
             things.swap(end, self.below(end + 1));

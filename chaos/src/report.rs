@@ -1,7 +1,5 @@
-//! The report of a run: what it comes to, for people (`report.html`) and programs (`report.json`).
-//!
-//! Computed from the recording alone, so `meridian-chaos check DIR` says the same of the same run, and a check that was
-//! mended can be tried on old ones.
+//! The verdict of a run, as `report.html` and `report.json`. It depends only on the recording, so
+//! `meridian-chaos check DIR` can apply a corrected check to an old run.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -22,19 +20,18 @@ mod coverage;
 mod html;
 mod timeline;
 
-/// Judges a recorded run again, and writes its report anew
+/// Check a recorded run again and rewrite its report
 #[derive(Clone, Debug, clap::Args)]
 pub struct Args {
-    /// Where the run left its history.jsonl
+    /// Directory of history.jsonl
     #[arg(value_name = "DIR")]
     dir: PathBuf,
 
-    /// How the result is printed
+    /// Format of the result
     #[arg(long, value_enum, default_value_t)]
     output: Output,
 }
 
-/// All that is said of a run.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Report {
     pub(crate) scenario: String,
@@ -49,25 +46,22 @@ pub(crate) struct Report {
     /// `None` if the run had none.
     pub(crate) linearizable_reads: Option<Plane>,
     pub(crate) publishes: Plane,
-    /// What plain reads cost the cluster.
     pub(crate) attempts: Option<Attempts>,
-    /// Times in which a watch had no node.
     pub(crate) watch_gaps: Figures,
     pub(crate) findings: Vec<Finding>,
-    /// What the run did not do.
+    /// Reasons why the run is inconclusive.
     pub(crate) shortfalls: Vec<String>,
     pub(crate) classes: Vec<Class>,
     pub(crate) faults: Vec<Fault>,
 }
 
-/// Says what a recorded run comes to.
 pub fn run(args: &Args) -> anyhow::Result<Verdict> {
     let report = write(&args.dir)?;
     args.output.print(&report, &report.text())?;
     Ok(report.verdict)
 }
 
-/// Judges the recording in a directory, and leaves the report beside it.
+/// Checks the recording in a directory and writes the report beside it.
 pub(crate) fn write(dir: &Path) -> anyhow::Result<Report> {
     let recording = Recording::load(dir)?;
     let (report, page) = Report::of(&recording)?;
@@ -79,7 +73,7 @@ pub(crate) fn write(dir: &Path) -> anyhow::Result<Report> {
 }
 
 impl Report {
-    /// The report, and the page that shows it.
+    /// Returns the report and its HTML page.
     fn of(recording: &Recording) -> anyhow::Result<(Self, String)> {
         let run = &recording.run;
         let end_us = recording.end.map_or(run.duration_us, |end| end.at_us);
@@ -155,7 +149,6 @@ impl Report {
         Ok((report, page))
     }
 
-    /// The lines a person reads.
     pub(crate) fn text(&self) -> String {
         let mut text =
             format!("{}: {:.0} s, seed {}, {}\n", self.scenario, self.duration_s, self.seed, self.build);

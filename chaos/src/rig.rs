@@ -1,4 +1,4 @@
-//! What is hurt: nodes in their places, each with a disk of its own, and the operator's view of them.
+//! The cluster under test: nodes with their own hosts and disks, and the operator's clients.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -20,12 +20,11 @@ use crate::scenario::Scenario;
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(20);
 const STATUS_DEADLINE: Duration = Duration::from_secs(2);
 
-/// Longer than any election, with all voters there.
+/// Longer than an election with all voters up.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(20);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The nodes of a run, and all that can be done to them.
 pub(crate) struct Rig {
     pub(crate) nodes: Vec<Node>,
     /// The region of each node.
@@ -33,35 +32,33 @@ pub(crate) struct Rig {
     /// The disk of each node; empty where this machine cannot make any.
     pub(crate) disks: Vec<Disk>,
     pub(crate) network: Network,
-    /// The place of the clients of each region.
+    /// The host of each region's clients.
     pub(crate) client_places: Vec<usize>,
-    /// The place of those who mean harm: limits go by address.
+    /// Floods have their own host, because nodes limit by address.
     pub(crate) strangers: usize,
     pub(crate) random: Random,
-    /// Nodes that a fault keeps from working while others come and go: nobody is to wait for them, or to harm them more.
+    /// Nodes affected by an enclosing fault. Nested faults neither target them nor wait for them.
     pub(crate) harmed: Vec<usize>,
-    /// What is in here ends with the run.
+    /// The scratch directory, which is deleted after the run.
     pub(crate) files: PathBuf,
     operator_token: String,
-    /// Of one node each, from the operator's place.
+    /// One client per node, on the operator's host.
     clients: Vec<Client>,
 }
 
-/// What a rig is made of.
 pub(crate) struct Parts<'a> {
     pub(crate) scenario: &'a Scenario,
     pub(crate) binary: &'a Path,
-    /// Where configurations and logs stay.
+    /// The directory for configurations and logs.
     pub(crate) report: &'a Path,
-    /// Where everything is that ends with the run.
+    /// The scratch directory.
     pub(crate) files: &'a Path,
     pub(crate) seed: u64,
-    /// Whether nodes get disks of their own.
     pub(crate) with_disks: bool,
 }
 
 impl Rig {
-    /// Makes everything, and starts all nodes.
+    /// Creates the network and the disks, and waits for all nodes to be healthy.
     pub(crate) async fn start(parts: Parts<'_>) -> anyhow::Result<Self> {
         let Parts { scenario, binary, report, files, seed, with_disks } = parts;
         let regions = &scenario.regions;
@@ -81,7 +78,7 @@ impl Rig {
         let nodes = names.len();
         names.extend(regions.iter().map(|region| format!("{}-clients", region.name)));
         names.push("strangers".to_owned());
-        // The region of each place but the operator's.
+        // The region of each host except the operator's.
         let places: Vec<usize> = region_of.iter().copied().chain(0..regions.len()).chain([0]).collect();
         let quality = |(from, to): Way| scenario.quality(places[from - 1], places[to - 1]);
         let network = Network::create(&names, quality, files, seed)?;
@@ -130,7 +127,7 @@ impl Rig {
         Ok(rig)
     }
 
-    /// How clients in this region reach the cluster.
+    /// Returns the options for a client in a region.
     pub(crate) fn options(&self, region: &str, regions: &[String]) -> anyhow::Result<Options> {
         let endpoints = self.nodes.iter().zip(&self.region_of);
         let endpoints = endpoints.map(|(node, of)| format!("{}={}", regions[*of], node.grpc).parse());
@@ -139,12 +136,10 @@ impl Rig {
         Ok(Options { token, region: Some(region.to_owned()), ..Options::new(endpoints) })
     }
 
-    /// Each node's name, and a client of it alone from the operator's place.
     pub(crate) fn clients(&self) -> impl Iterator<Item = (&str, &Client)> {
         self.nodes.iter().map(|node| &*node.name).zip(&self.clients)
     }
 
-    /// Waits until each node says of itself that it is healthy.
     pub(crate) async fn until_healthy(&mut self) -> anyhow::Result<()> {
         for index in 0..self.nodes.len() {
             if !self.harmed.contains(&index) {
@@ -154,17 +149,17 @@ impl Rig {
         Ok(())
     }
 
-    /// Fails if a node ended that nobody ended.
+    /// Fails if a node exited unexpectedly.
     pub(crate) fn check_alive(&mut self) -> anyhow::Result<()> {
         let nodes = self.nodes.iter_mut().enumerate();
         nodes.filter(|(index, _)| !self.harmed.contains(index)).try_for_each(|(_, node)| node.check_alive())
     }
 
-    /// The node that leads, by its own word. Waits for one if there is none.
+    /// Waits for a leader. Of several nodes that claim to lead, the highest term wins.
     async fn leader(&self, may_lead: impl Fn(usize) -> bool) -> anyhow::Result<usize> {
         let deadline = Instant::now() + LEADER_TIMEOUT;
         while Instant::now() < deadline {
-            // All at once: those that stand still answer nobody.
+            // In parallel, because a suspended node does not respond.
             let told = join_all(self.clients.iter().map(Client::cluster_status)).await;
             let leaders = told.into_iter().enumerate().filter_map(|(index, status)| {
                 let own = status.ok()?.nodes.into_iter().find(|node| node.id == self.nodes[index].id)?;
@@ -178,7 +173,7 @@ impl Rig {
         bail!("nobody led for {LEADER_TIMEOUT:?}")
     }
 
-    /// The nodes that a fault is for, none of which is harmed already.
+    /// Chooses the nodes for a fault, avoiding the ones that an enclosing fault affects.
     pub(crate) async fn victims(&mut self, target: Target) -> anyhow::Result<Vec<usize>> {
         let is_sound = |node: usize| !self.harmed.contains(&node);
         Ok(match target {
@@ -200,14 +195,14 @@ impl Rig {
         Ok(())
     }
 
-    /// Starts those of these nodes that are down. Fails if any node went down by itself.
+    /// Starts the given nodes if they are down. Fails if any node exited unexpectedly.
     pub(crate) fn revive(&mut self, nodes: &[usize]) -> anyhow::Result<()> {
         self.check_alive()?;
         let down = nodes.iter().filter(|node| self.nodes[**node].pid().is_none());
         down.copied().collect::<Vec<_>>().into_iter().try_for_each(|node| self.nodes[node].start())
     }
 
-    /// Sees to a node that had every reason to end, and may be about to: waits until it writes, or starts it again.
+    /// After a fault that may end a node, waits until the node writes again, or restarts it.
     pub(crate) async fn recover(&mut self, node: usize) -> anyhow::Result<()> {
         let (node, client) = (&mut self.nodes[node], &self.clients[node]);
         node.ended()?;
@@ -220,7 +215,6 @@ impl Rig {
         node.start()
     }
 
-    /// The process of a node that runs.
     pub(crate) fn pid(&self, node: usize) -> anyhow::Result<u32> {
         self.nodes[node].pid().with_context(|| format!("{} has no process", self.nodes[node].name))
     }
@@ -236,29 +230,25 @@ impl Rig {
         client.backup().await.map(drop).context("the node did not write a snapshot")
     }
 
-    /// Their names, for people.
     pub(crate) fn names(&self, nodes: &[usize]) -> String {
         nodes.iter().map(|node| &*self.nodes[*node].name).collect::<Vec<_>>().join(", ")
     }
 
-    /// The nodes of the region that this one is in.
     pub(crate) fn neighbours(&self, node: usize) -> Vec<usize> {
         (0..self.nodes.len()).filter(|other| self.region_of[*other] == self.region_of[node]).collect()
     }
 
-    /// All ways between these nodes and the other nodes, in both directions.
+    /// Returns all routes between these nodes and the others, in both directions.
     pub(crate) fn ways_around(&self, nodes: &[usize]) -> Vec<Way> {
         let others = (0..self.nodes.len()).filter(|other| !nodes.contains(other));
         others.flat_map(|other| nodes.iter().flat_map(move |node| both_ways(*node, other))).collect()
     }
 }
 
-/// The place of a node, by its index.
 pub(crate) fn place_of(node: usize) -> usize {
     node + 1
 }
 
-/// There and back, between two nodes.
 pub(crate) fn both_ways(one: usize, other: usize) -> [Way; 2] {
     let (one, other) = (place_of(one), place_of(other));
     [(one, other), (other, one)]

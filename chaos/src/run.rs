@@ -1,8 +1,7 @@
-//! `meridian-chaos run`: a cluster in several regions, on one machine, under load, hurt as a scenario says.
+//! `meridian-chaos run`: injects a scenario's faults into a multi-region cluster under load, on one machine.
 //!
-//! Every node has a network namespace and a disk of its own; between them lies a router with the delays of real regions;
-//! clients in each region do what applications do. What they are told, and which faults there were, goes into one recording,
-//! and the verdict rests on that alone.
+//! Each node has its own network namespace and disk. Client results and faults go into one recording, from
+//! which the verdict is computed.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -25,13 +24,13 @@ use crate::rig::{Parts, Rig};
 use crate::scenario::{Planned, Scenario};
 use crate::{Verdict, tool};
 
-/// After the load, until every node has everything.
+/// Bounds the wait for all nodes to converge after the load.
 const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The whole history that a node keeps of an environment, in one page.
 const PAGE: u32 = 1_000;
 
-/// Hurts a cluster in several regions as a scenario says (needs root and TUN devices)
+/// Inject a scenario's faults into a cluster under load (needs root and TUN devices)
 #[derive(Clone, Debug, clap::Args)]
 pub struct Args {
     /// The daemon under test
@@ -58,7 +57,7 @@ pub struct Args {
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     duration: Option<u64>,
 
-    /// The daemon before the one under test, for scenarios that change from one to the other
+    /// The previous build of the daemon, for upgrade scenarios
     #[arg(long, value_name = "FILE")]
     previous: Option<PathBuf>,
 
@@ -87,7 +86,7 @@ impl Args {
     }
 }
 
-/// Runs to the end; the answer is the exit code. An error means that there is no verdict.
+/// Returns the exit code. An error makes the run inconclusive.
 pub async fn run(args: Args) -> anyhow::Result<u8> {
     let scenario = Scenario::load(&args.scenario)?;
     let dir = args.report.clone().unwrap_or_else(|| Path::new("target/chaos").join(&scenario.name));
@@ -160,7 +159,7 @@ async fn hurt(args: &Args, scenario: &Scenario, dir: &Path, files: &Path) -> any
     Ok(judged.verdict.exit_code())
 }
 
-/// The faults, each at its time, or as soon as the one before it is over.
+/// Injects each fault at its time, or as soon as the previous one is healed.
 async fn hurt_as_planned(plan: &[Planned], began: Instant, surgeon: &mut Surgeon<'_>) -> anyhow::Result<()> {
     for planned in plan {
         sleep_until(began + Duration::from_secs(planned.at_s)).await;
@@ -181,7 +180,7 @@ fn first_line(
     if let Some(previous) = &builds.previous {
         build = format!("{build}, and before it {}", version(previous)?);
     }
-    // The recipes build what they run; a daemon from elsewhere has its version alone.
+    // The recipes build the daemon from this checkout.
     if let Ok(commit) = tool::run("git", |git| git.args(["describe", "--always", "--dirty"])) {
         build = format!("{build}, run from a checkout of {}", commit.trim());
     }
@@ -203,7 +202,7 @@ fn version(binary: &Path) -> anyhow::Result<String> {
     Ok(version.lines().take(2).collect::<Vec<_>>().join(", "))
 }
 
-/// What each node holds of each environment, as soon as they hold the same, or when they have had the time to.
+/// Returns each node's releases, once all nodes agree or the timeout has passed.
 async fn holdings(rig: &Rig, environments: u32) -> anyhow::Result<Vec<Held>> {
     let deadline = Instant::now() + AGREEMENT_TIMEOUT;
     loop {
@@ -226,7 +225,7 @@ async fn holdings(rig: &Rig, environments: u32) -> anyhow::Result<Vec<Held>> {
     }
 }
 
-/// All releases of an environment, as one node tells them. An environment that a node does not know has none.
+/// Returns no releases if the node does not know the environment.
 async fn releases(client: &Client, environment: u32) -> anyhow::Result<Releases> {
     let environment = environment_name(environment);
     let message = ListReleasesRequest {
@@ -245,7 +244,7 @@ async fn releases(client: &Client, environment: u32) -> anyhow::Result<Releases>
     page.releases.into_iter().map(|release| Ok((release.version, digest(&release.digest)?))).collect()
 }
 
-/// A number with its unit, in seconds.
+/// Parses a duration such as `90s` or `10m`.
 fn seconds(text: &str) -> Result<u64, String> {
     let (number, factor) = match text.strip_suffix(['s', 'm', 'h']) {
         Some(number) if text.ends_with('h') => (number, 3_600),

@@ -1,7 +1,4 @@
-//! A scenario: which regions there are and what lies between them, what clients do, what is hurt and when, and what the
-//! run has to show. Data files, in `chaos/scenarios`.
-//!
-//! Nothing of it depends on chance or on the machine. What a file cannot mean is told with its place.
+//! Parses and validates the files in `chaos/scenarios`: regions, links, load, faults and requirements.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -14,33 +11,32 @@ use crate::fault::{Class, Target};
 use crate::network::Quality;
 use crate::recording::Requirements;
 
-/// Nodes of a run: each is a process with a disk on one machine.
+/// All nodes share one machine.
 const NODES: usize = 9;
 
-/// Watches of a region: clients are numbered, and readers come after them.
+/// Per region. Higher client ids belong to readers.
 const WATCHES: u32 = 900;
 
-/// A run of many rounds writes a history that grows with it.
+/// Bounds the size of the history.
 const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// What a file says.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Scenario {
     /// The file's name, without its ending.
     #[serde(skip)]
     pub(crate) name: String,
-    /// What it is good for, in a sentence.
+    /// A description in one sentence.
     pub(crate) about: String,
     /// `raft.profile` of all nodes.
     pub(crate) profile: Option<String>,
     /// The nodes begin as the build before the one under test.
     #[serde(default)]
     pub(crate) from_previous: bool,
-    /// How long the faults take, once through. A longer run repeats them.
+    /// The length of one pass through the faults. A longer run repeats them.
     pub(crate) round_s: u64,
     pub(crate) regions: Vec<Region>,
-    /// Regions that are not mentioned are next to each other.
+    /// Regions without a link have no delay.
     #[serde(default)]
     links: Vec<Link>,
     pub(crate) load: Load,
@@ -56,7 +52,7 @@ pub(crate) struct Region {
     pub(crate) nodes: usize,
 }
 
-/// What lies between two regions, the same in both directions.
+/// A symmetric link between two regions.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Link {
@@ -70,12 +66,11 @@ struct Link {
     bytes_per_s: Option<u32>,
 }
 
-/// What the clients of all regions do together.
+/// Rates are totals over all regions.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Load {
     pub(crate) reads_per_s: u32,
-    /// Beside those: reads that lack nothing which was acknowledged before.
     #[serde(default)]
     pub(crate) linearizable_reads_per_s: u32,
     pub(crate) publishes_per_s: u32,
@@ -87,18 +82,17 @@ pub(crate) struct Load {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Planned {
-    /// Since the start of the run; of one that comes while another lasts, since that was there.
+    /// Counts from the start of the round, or from the proof of the enclosing fault.
     pub(crate) at_s: u64,
-    /// From the proof that it is there until it is healed.
+    /// Counts from the proof of the fault.
     pub(crate) for_s: u64,
     pub(crate) class: Class,
     pub(crate) target: Target,
-    /// Faults that come and go while this one lasts, done to other nodes.
+    /// Nested faults, which target other nodes.
     #[serde(default)]
     pub(crate) meanwhile: Vec<Planned>,
 }
 
-/// What is wrong with a file, and where.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{place}: {problem}")]
 pub(crate) struct Invalid {
@@ -181,7 +175,6 @@ impl Scenario {
         self.regions.iter().map(|region| region.nodes).sum()
     }
 
-    /// What a way from one region to another is like.
     pub(crate) fn quality(&self, from: usize, to: usize) -> Quality {
         let names = [&self.regions[from].name, &self.regions[to].name];
         let is_between = |link: &&Link| names.iter().all(|name| link.between.contains(name)) && from != to;
@@ -194,12 +187,12 @@ impl Scenario {
         })
     }
 
-    /// One round, or as long as was asked for.
+    /// Defaults to one round.
     pub(crate) fn duration(&self, asked_s: Option<u64>) -> Duration {
         Duration::from_secs(asked_s.unwrap_or(self.round_s)).min(LONGEST)
     }
 
-    /// The faults of a run that takes so long: round after round, as far as they end within it.
+    /// Repeats the rounds, omitting faults that would end after the run.
     pub(crate) fn plan(&self, duration: Duration) -> Vec<Planned> {
         let rounds = (0..duration.as_secs()).step_by(usize::try_from(self.round_s).unwrap_or(usize::MAX));
         let faults = rounds.flat_map(|round| {
@@ -208,12 +201,11 @@ impl Scenario {
         faults.filter(|fault| fault.at_s + fault.for_s <= duration.as_secs()).collect()
     }
 
-    /// Whether it can be run with the build under test alone.
     pub(crate) fn needs_previous(&self) -> bool {
         self.from_previous || self.faults.iter().any(|fault| fault.class.needs_previous())
     }
 
-    /// What the run has to show: what the file says, and each planned fault.
+    /// Returns the file's requirements, plus each planned fault.
     pub(crate) fn requirements(&self, plan: &[Planned]) -> Requirements {
         let mut requires = self.requires.clone();
         let mut planned = BTreeMap::<String, u32>::new();
@@ -227,8 +219,7 @@ impl Scenario {
     }
 }
 
-/// Checks faults that come one by one, all of them `amid` another one if there is that. The answer is when the last one is
-/// over.
+/// Validates a sequence of faults, optionally nested in `amid`. Returns the end time of the last one.
 fn check_faults(faults: &[Planned], place: &str, amid: Option<&Planned>) -> Result<u64, Invalid> {
     let mut free_from = 0;
     for (index, fault) in faults.iter().enumerate() {
@@ -284,7 +275,7 @@ faults = [
 
     const FIRST: &str = r#"class = "kill", target = "leader""#;
 
-    /// The same, with another fault during the first one.
+    /// Replaces [`FIRST`] with a fault that encloses another.
     fn amid(class: &str, other: &str) -> String {
         format!(r#"class = "{class}", target = "leader", meanwhile = [{{ {other} }}]"#)
     }

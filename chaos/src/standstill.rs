@@ -1,4 +1,4 @@
-//! A process that stands still, with its memory and its connections, until it goes on or is killed.
+//! Suspends and resumes a process.
 
 use std::fs;
 use std::time::Duration;
@@ -7,11 +7,10 @@ use anyhow::{Context as _, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::{Instant, sleep};
 
-/// A thread stops when the kernel next looks at it.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Sends SIGSTOP, and returns once no thread of it runs. What the kernel is doing for one, such as a write to a disk, still
-/// goes on to its end; the process does not hear of it.
+/// Sends SIGSTOP and waits until no thread runs. A system call in progress may still complete in the kernel,
+/// but the process does not see its result.
 pub(crate) async fn begin(pid: u32) -> anyhow::Result<()> {
     signal(pid, Signal::STOP)?;
     let deadline = Instant::now() + PATIENCE;
@@ -22,18 +21,17 @@ pub(crate) async fn begin(pid: u32) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Lets it go on.
 pub(crate) fn end(pid: u32) -> anyhow::Result<()> {
     signal(pid, Signal::CONT)
 }
 
-/// Whether a thread is stopped, and every other one too or waiting for a disk, which it leaves stopped.
+/// A thread that waits for the disk counts as stopped, because it stops when that wait ends.
 pub(crate) fn is_still(pid: u32) -> anyhow::Result<bool> {
     let mut states = Vec::new();
     for thread in fs::read_dir(format!("/proc/{pid}/task"))? {
-        // One that ended since it was listed does not run.
+        // A thread may have exited since the listing.
         if let Ok(stat) = fs::read_to_string(thread?.path().join("stat")) {
-            // After the name, which may hold anything.
+            // The state follows the name, which may contain any character.
             let state = stat.rsplit_once(") ").and_then(|(_, rest)| rest.chars().next());
             states.push(state.context("a thread has a state")?);
         }

@@ -1,37 +1,31 @@
-//! What a run comes to: each promise with its answer, and the numbers beside it.
+//! The result of each check, and the verdict of a run.
 
 use std::fmt::{self, Write as _};
 
 use serde::Serialize;
 
-/// Breaches of one promise that are told in full; all are counted.
+/// Further violations are only counted.
 const TOLD: usize = 20;
 
-/// One promise, and whether it was kept.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Check {
     pub(crate) promise: &'static str,
     pub(crate) kept: bool,
-    /// How often it was broken.
     pub(crate) breaches: usize,
-    /// The first of them.
+    /// Descriptions of the first violations.
     pub(crate) told: Vec<String>,
 }
 
-/// The answer of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Verdict {
-    /// Every promise was kept, under everything the run was to do.
     Pass,
-    /// A promise was broken.
     Fail,
-    /// No promise was seen broken, but the run did not do what it was to do. Never a pass.
+    /// No violation was found, but the run did not cover its requirements.
     Inconclusive,
 }
 
 impl Check {
-    /// Kept if there is no breach.
     pub(crate) fn new(promise: &'static str, breaches: impl IntoIterator<Item = impl fmt::Display>) -> Self {
         let mut told = Vec::new();
         let mut count = 0;
@@ -46,7 +40,6 @@ impl Check {
 }
 
 impl Verdict {
-    /// `shortfalls`: what the run did not do.
     pub(crate) fn of(checks: &[Check], shortfalls: &[String]) -> Self {
         match (checks.iter().all(|check| check.kept), shortfalls.is_empty()) {
             (false, _) => Self::Fail,
@@ -55,7 +48,6 @@ impl Verdict {
         }
     }
 
-    /// 0 pass, 1 fail, 2 inconclusive.
     pub fn exit_code(self) -> u8 {
         match self {
             Self::Pass => 0,
@@ -75,7 +67,6 @@ impl fmt::Display for Verdict {
     }
 }
 
-/// The lines a person reads.
 pub(crate) fn text(verdict: Verdict, checks: &[Check], shortfalls: &[String]) -> String {
     let mut text = String::new();
     for check in checks {

@@ -1,4 +1,4 @@
-//! The program itself. Cargo builds it for this test, and CI hurts clusters with what it built.
+//! Tests the binary. This test also makes `cargo test` build it for the scenarios of CI.
 #![allow(clippy::unwrap_used)]
 
 use std::process::Command;

@@ -1,5 +1,4 @@
-//! What clients sent for their reads: a read that is slow or fails is sent to another node too. That hides failures, and
-//! must not become a load of its own.
+//! Retry amplification: hedges and retries hide failures, but must not multiply the load.
 
 use std::collections::HashMap;
 
@@ -7,24 +6,23 @@ use serde::Serialize;
 
 use crate::recording::{self, Recording};
 
-/// Requests for each read that are allowed.
+/// Requests allowed per read.
 const MOST_STEADY: f64 = 1.1;
 const MOST_IN_FAULTS: f64 = 2.0;
 
-/// Fewer reads say nothing about a share.
+/// A ratio of fewer reads is noise.
 const LEAST: u64 = 1_000;
 
-/// What is under way when a fault is healed still feels it.
+/// Requests in flight are still affected for this long after a fault is healed.
 const AFTER_US: u64 = 1_000_000;
 
-/// Of all plain reads of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub(crate) struct Attempts {
-    /// The share of requests that were answered: availability, had clients sent each read once.
+    /// The share of requests that were answered: the availability without retries.
     pub(crate) answered: f64,
-    /// Requests for each read while there was no fault; `None` if that was never long enough.
+    /// Requests per read outside of faults; `None` with too few reads.
     pub(crate) steady: Option<f64>,
-    /// The same during faults.
+    /// Requests per read during faults.
     pub(crate) in_faults: Option<f64>,
 }
 
@@ -35,7 +33,7 @@ struct Sum {
     answered: u64,
 }
 
-/// `None` if the run did not write it down.
+/// Returns `None` if the recording has no attempt counters.
 pub(crate) fn of(recording: &Recording) -> Option<Attempts> {
     let is_hurt = |from_us: u64, until_us: u64| {
         recording.faults.iter().any(|fault| {
@@ -67,7 +65,6 @@ impl Sum {
 }
 
 impl Attempts {
-    /// What was sent too often.
     pub(crate) fn excesses(&self) -> impl Iterator<Item = String> {
         let bounds = [
             (self.steady, MOST_STEADY, "while there was no fault"),
@@ -89,7 +86,7 @@ mod tests {
 
     #[test]
     fn requests_in_faults_are_told_from_others() {
-        // Counts of two regions, at these seconds. The fault lasts from 3 to 4 s, and is felt until 5 s.
+        // The fault lasts from 3 s to 4 s, and counts until 5 s.
         let at = |region, at_s: u64, reads, attempts, answered| recording::Attempts {
             region,
             at_us: at_s * 1_000_000,

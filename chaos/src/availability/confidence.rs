@@ -1,9 +1,8 @@
-//! What a count of failures proves about the rate behind them: the exact bounds of Clopper and Pearson (1934),
-//! one-sided. They hold for requests that fail independently of each other, which they do not: see `episodes`.
+//! The exact one-sided confidence bound of Clopper and Pearson (1934) for a failure rate.
+//!
+//! It assumes independent failures. `episodes` accounts for clustered ones.
 
-/// The highest failure rate at which so few failures would still be seen in more than one of 20 runs (with a confidence
-/// of
-/// 0.95).
+/// Returns the upper confidence bound of the failure rate.
 pub(crate) fn highest_rate(failures: u64, requests: u64, confidence: f64) -> f64 {
     if failures >= requests {
         return 1.0;
@@ -11,10 +10,10 @@ pub(crate) fn highest_rate(failures: u64, requests: u64, confidence: f64) -> f64
     rate_where(failures, requests, 1.0 - confidence)
 }
 
-/// The rate at which this probability is left for at most so many failures. The more fail, the less it is: bisection.
+/// Finds by bisection the rate at which at most `failures` occur with this probability.
 fn rate_where(failures: u64, requests: u64, probability: f64) -> f64 {
     let (mut low, mut high) = (0.0, 1.0);
-    // Halved as often as a double has digits.
+    // More halvings than a double has bits of precision.
     for _ in 0..60 {
         let rate = f64::midpoint(low, high);
         if at_most(failures, requests, rate) > probability {
@@ -26,8 +25,7 @@ fn rate_where(failures: u64, requests: u64, probability: f64) -> f64 {
     high
 }
 
-/// The probability of at most so many failures: a sum of binomial terms, each made from the one before, in logarithms
-/// because the first ones may be too small for a double.
+/// The binomial distribution function. It works in logarithms, because the first terms may underflow.
 fn at_most(failures: u64, requests: u64, rate: f64) -> f64 {
     let requests = requests as f64;
     let odds = rate.ln() - (-rate).ln_1p();

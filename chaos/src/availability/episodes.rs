@@ -1,5 +1,5 @@
-//! Faults, and what each of them cost. Failures come in clusters: 20 of one bad minute say less about the next fault
-//! than 20 of 20 minutes. So what the run proves is also worked out over whole faults, and the worse figure counts.
+//! The cost of each fault. Failures come in clusters, so availability is also estimated by resampling whole
+//! faults, and the lower estimate counts.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,34 +11,31 @@ use crate::figures::Figures;
 use crate::random::Random;
 use crate::recording::{Bounds, Fault, FaultOutcome, PublishOutcome, Recording};
 
-/// So long without a bad request is a recovery.
+/// The cluster has recovered after this long without a bad request.
 const CALM_US: u64 = 5_000_000;
 
 const RESAMPLES: usize = 10_000;
 
-/// The random numbers of this file.
 const STREAM: u64 = 1;
 
-/// A fault that was there.
+/// A fault that was proved to be active.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Episode {
     pub(crate) class: String,
-    /// From here on requests could notice it.
+    /// The start of the injection.
     pub(crate) begun_us: u64,
-    /// From here on it was proved to be there.
+    /// The time of the proof.
     pub(crate) installed_us: u64,
-    /// From here on nothing of it was left.
     pub(crate) healed_us: u64,
 }
 
-/// What requests met of one episode.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Tally {
     pub(crate) valid: u64,
     pub(crate) bad: u64,
 }
 
-/// All faults of a kind, together.
+/// Totals of all faults of one kind.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Class {
     pub(crate) name: String,
@@ -50,7 +47,7 @@ pub(crate) struct Class {
 }
 
 impl Class {
-    /// Which of these bounds the publishers met.
+    /// Describes each bound that the write gap exceeds.
     pub(crate) fn excesses(&self, bounds: &Bounds) -> Vec<String> {
         let Self { name, write_gap, .. } = self;
         let figures = [("p50", write_gap.p50_ms, bounds.p50_ms), ("p99", write_gap.p99_ms, bounds.p99_ms)];
@@ -64,7 +61,7 @@ impl Class {
     }
 }
 
-/// What a kind of fault did to one plane.
+/// The effect of one kind of fault on one plane.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Effect {
     pub(crate) bad: u64,
@@ -74,7 +71,7 @@ pub(crate) struct Effect {
     pub(crate) not_recovered: usize,
 }
 
-/// The faults that were proved to be there, in their order.
+/// Returns the proved faults in order of time.
 pub(crate) fn of(faults: &[Fault]) -> Vec<Episode> {
     let installed = faults.iter().filter(|fault| matches!(fault.outcome, FaultOutcome::Installed { .. }));
     let episode = |fault: &Fault| {
@@ -87,7 +84,7 @@ pub(crate) fn of(faults: &[Fault]) -> Vec<Episode> {
     episodes
 }
 
-/// First what ended before any fault, then for each the requests that ended after it began and before the next one did.
+/// Counts requests by the episode in which they ended. Index 0 holds the time before the first fault.
 pub(crate) fn tally(requests: &[Request], episodes: &[Episode]) -> Vec<Tally> {
     let mut tallies = vec![Tally::default(); episodes.len() + 1];
     for request in requests {
@@ -98,9 +95,8 @@ pub(crate) fn tally(requests: &[Request], episodes: &[Episode]) -> Vec<Tally> {
     tallies
 }
 
-/// Availability that 95 of 100 runs would reach if faults like these came in other numbers: the run is put together
-/// anew from its own episodes, again and again (Efron's bootstrap, 1979). What came before the first fault stays as it
-/// is.
+/// Returns the lower confidence bound of availability by Efron's bootstrap (1979) over episodes. The time
+/// before the first fault is not resampled.
 pub(crate) fn proved(tallies: &[Tally], seed: u64) -> Option<f64> {
     let (calm, episodes) = tallies.split_first()?;
     if episodes.len() < 2 {
@@ -122,7 +118,6 @@ pub(crate) fn proved(tallies: &[Tally], seed: u64) -> Option<f64> {
     Some(shares[((1.0 - CONFIDENCE) * RESAMPLES as f64) as usize])
 }
 
-/// The table by kind of fault.
 pub(crate) fn classes(
     recording: &Recording,
     episodes: &[Episode],
@@ -132,7 +127,7 @@ pub(crate) fn classes(
     let end_us = recording.end.map_or(0, |end| end.at_us);
     let is_acknowledged = |outcome: &_| matches!(outcome, PublishOutcome::Acknowledged { .. });
     let acknowledged = recording.publishes.iter().filter(|publish| is_acknowledged(&publish.outcome));
-    // A silence that nothing ended lasts until the last publish was given up.
+    // A gap that no acknowledgement ends lasts until the last publish timed out.
     let last_us = recording.publishes.iter().map(|publish| publish.ended_us).max();
     let mut acknowledged_us: Vec<u64> = acknowledged.map(|publish| publish.ended_us).chain(last_us).collect();
     acknowledged_us.sort_unstable();
@@ -163,14 +158,14 @@ pub(crate) fn classes(
     classes.into_iter().map(class).collect()
 }
 
-/// The longest time between two acknowledgements, of which a part lies within the episode.
+/// Returns the longest gap between two acknowledgements that overlaps the episode.
 fn write_gap(acknowledged_us: &[u64], episode: &Episode) -> Option<Duration> {
     let gaps = acknowledged_us.windows(2).map(|pair| (pair[0], pair[1]));
     let within = gaps.filter(|(from, until)| *until > episode.begun_us && *from < episode.healed_us);
     within.map(|(from, until)| Duration::from_micros(until - from)).max()
 }
 
-/// From a moment to the beginning of the first calm after it. `requests` in the order in which they were intended.
+/// Returns the time from `from_us` to the first calm period. `requests` are sorted by scheduled time.
 fn recovery_us(requests: &[Request], from_us: u64, end_us: u64) -> Option<u64> {
     let mut calm_us = from_us;
     let first = requests.partition_point(|request| request.intended_us < from_us);
@@ -213,7 +208,7 @@ mod tests {
         assert_eq!(classes[0].write_gap, Figures::of([Duration::from_secs(8)]));
     }
 
-    /// One each 100 ms for 60 s; those of these times are bad.
+    /// One request every 100 ms for 60 s, bad within the given ranges.
     fn requests(bad_ms: &[(u64, u64)]) -> Vec<Request> {
         (0..600)
             .map(|number| number * 100)

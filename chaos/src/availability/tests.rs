@@ -91,7 +91,7 @@ fn failures_that_come_together_count_by_episode() {
             healed_us: number * 10_000,
         })
         .collect();
-    // All 20 of one of 20 faults.
+    // All 20 failures fall into one of the 20 faults.
     let request =
         |number| Request { intended_us: number, ended_us: number, good: !(50_000..50_020).contains(&number) };
     let requests = valid_ones((0..200_000).map(request));

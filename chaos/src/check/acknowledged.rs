@@ -1,4 +1,4 @@
-//! What everybody could know to be committed at a moment.
+//! An index of acknowledged versions by time.
 
 use std::collections::HashMap;
 
@@ -7,7 +7,6 @@ use crate::recording::{Publish, PublishOutcome};
 /// The newest acknowledged version of each environment, over time.
 pub(super) struct Acknowledged(HashMap<u32, Vec<Newest>>);
 
-/// From this moment on at least this version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Newest {
     pub(super) at_us: u64,
@@ -35,8 +34,7 @@ impl Acknowledged {
         Self(environments)
     }
 
-    /// The newest version that was acknowledged before a moment, if it is above `version`: what an answer lacks that
-    /// was complete up to then.
+    /// Returns the newest version acknowledged before `before_us`, if it is above `version`.
     pub(super) fn lacking(&self, environment: u32, version: u64, before_us: u64) -> Option<Newest> {
         let newest = self.0.get(&environment)?;
         let count = newest.partition_point(|newest| newest.at_us < before_us);

@@ -1,9 +1,8 @@
-//! Whoever limits how old an answer may be gets no older one: `max_staleness` of a reader, and the bound of the run for
-//! everybody.
+//! No response is staler than the reader's `max_staleness` or the scenario's bound.
 //!
-//! A node proves the demand after the read was sent. So the answer holds all that was committed longer than the bound
-//! before that, and with it all that had been acknowledged by then. An answer that says itself that it is older than
-//! allowed is a breach too, where it cannot have aged so much on its way.
+//! A node checks the bound after the read was sent, so the response must hold every publish acknowledged more
+//! than the bound before that. A response also violates it by reporting a staleness above the bound plus its
+//! own latency.
 
 use super::acknowledged::{Acknowledged, Newest};
 use super::{Finding, environment_name, seconds};
@@ -69,7 +68,7 @@ mod tests {
             (within(50, read(1, 1, 151..210)), 1),
             (within(1_000_000, read(1, 1, 400..410)), 0),
             (read(1, 1, 400..410), 0),
-            // It says so itself.
+            // The response reports its own staleness.
             (within(50, stale(61, read(1, 2, 200..210))), 0),
             (within(50, stale(62, read(1, 2, 200..210))), 1),
             (stale(9_000, read(1, 2, 200..210)), 0),

@@ -1,5 +1,4 @@
-//! Histories for the tests of the checks, in milliseconds. Version *n* has the document `[n; 32]` unless a case says
-//! otherwise.
+//! Builds test histories, with times in milliseconds. By default version *n* has the digest `[n; 32]`.
 
 use std::ops::Range;
 
@@ -22,7 +21,7 @@ pub(crate) struct Case {
 }
 
 impl Case {
-    /// How often the promise is found broken in it.
+    /// Asserts the number of violations.
     #[track_caller]
     pub(crate) fn check(self, judge: impl Fn(&Recording) -> Finding, broken: usize) {
         let recording = self.recording();
@@ -69,7 +68,7 @@ pub(crate) fn linearizable(version: u64, ms: Range<u64>) -> Read {
     Read { demand: Demand::Linearizable, ..read(1, version, ms) }
 }
 
-/// The same answer, with a claim.
+/// Adds a reported staleness to a read.
 pub(crate) fn stale(claimed_ms: u64, read: Read) -> Read {
     let ReadOutcome::Good { version, digest, node, .. } = read.outcome else { return read };
     Read { outcome: ReadOutcome::Good { version, digest, node, staleness_ms: Some(claimed_ms) }, ..read }
@@ -80,7 +79,6 @@ pub(crate) fn acknowledged(version: u64, ms: Range<u64>) -> Publish {
     Publish { outcome: PublishOutcome::Acknowledged { version, digest }, ..unknown(version, ms) }
 }
 
-/// Nobody told what became of it.
 pub(crate) fn unknown(version: u64, ms: Range<u64>) -> Publish {
     Publish {
         client: 100,
@@ -107,7 +105,7 @@ pub(crate) fn lost(client: u32, at_ms: u64) -> WatchLink {
     WatchLink { connected: false, ..connected(client, at_ms) }
 }
 
-/// Installed and healed at once at its two ends.
+/// A fault whose injection and healing take no time.
 pub(crate) fn fault(regions: &[u16], ms: Range<u64>) -> Fault {
     let change = |at_ms| Some(Change { dispatched_us: at_ms * 1_000, acknowledged_us: at_ms * 1_000 });
     Fault {

@@ -1,16 +1,15 @@
-//! What the clients were told of their publishes, against what the nodes hold afterwards (I1, I5 and I9 of
-//! docs/INVARIANTS.md).
+//! Compares the outcomes of publishes with the releases that nodes hold afterwards (invariants I1, I5, I9).
 //!
-//! Environments are independent of each other, and are judged one by one. Of each, on every node:
+//! For each environment, on every node:
 //!
-//! - versions rise by one from 1, and no two nodes hold different documents as one version;
-//! - an acknowledged publish is there, as the version and with the document that was acknowledged;
-//! - a publish is there at most once, whatever its outcome, and a refused one not at all;
-//! - nothing is there that nobody sent;
-//! - a compare-and-set that succeeded followed the version it named;
-//! - a publish that began after another was acknowledged has the higher version.
+//! - versions rise by one from 1, and all nodes agree on the document of a version;
+//! - an acknowledged publish is present with its acknowledged version and document;
+//! - a publish is present at most once, and a refused one never;
+//! - every release was sent by a client;
+//! - a successful compare-and-set follows the version that it named;
+//! - a publish sent after another was acknowledged has the higher version.
 //!
-//! With unique documents and dense versions these together are linearizability of what was acknowledged.
+//! With unique documents and dense versions, these imply that acknowledged publishes are linearizable.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -22,103 +21,31 @@ use crate::verdict::Check;
 #[cfg(test)]
 mod tests;
 
-/// The history of one environment as one node tells it: digest by version.
+/// One node's history of one environment: digest by version.
 pub type Releases = BTreeMap<u64, Digest>;
 
-/// A promise that was broken.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Breach {
-    /// An acknowledged release is gone.
     #[error("{node} lost version {version}, which was acknowledged for {}", short(digest))]
-    Lost {
-        /// Who lacks it.
-        node: String,
-        /// Which.
-        version: u64,
-        /// What it held.
-        digest: Digest,
-    },
-    /// One version was given to two documents.
+    Lost { node: String, version: u64, digest: Digest },
     #[error("version {version} is {} and, for {told_by}, {}", short(one), short(other))]
-    Reused {
-        /// Which.
-        version: u64,
-        /// One document.
-        one: Digest,
-        /// The other.
-        other: Digest,
-        /// Who says so.
-        told_by: String,
-    },
-    /// A version is missing below a newer one.
+    Reused { version: u64, one: Digest, other: Digest, told_by: String },
     #[error("{node} has a gap: no version {version}")]
-    Gap {
-        /// Where.
-        node: String,
-        /// Which.
-        version: u64,
-    },
-    /// One publish became two releases.
+    Gap { node: String, version: u64 },
     #[error("{node} holds {} twice, as versions {first} and {second}", short(digest))]
-    Twice {
-        /// Where.
-        node: String,
-        /// Which.
-        digest: Digest,
-        /// Once here.
-        first: u64,
-        /// And here.
-        second: u64,
-    },
-    /// A publish that was said not to be done was done.
+    Twice { node: String, digest: Digest, first: u64, second: u64 },
     #[error("{node} holds {} as version {version}, which was refused", short(digest))]
-    RefusedButDone {
-        /// Where.
-        node: String,
-        /// Which.
-        digest: Digest,
-        /// As what.
-        version: u64,
-    },
-    /// A release that nobody published.
+    RefusedButDone { node: String, digest: Digest, version: u64 },
     #[error("{node} holds {} as version {version}, which nobody sent", short(digest))]
-    Foreign {
-        /// Where.
-        node: String,
-        /// Which.
-        digest: Digest,
-        /// As what.
-        version: u64,
-    },
-    /// The acknowledgement named another document than the one that was sent.
+    Foreign { node: String, digest: Digest, version: u64 },
     #[error("version {version} was acknowledged with {} for {}", short(told), short(sent))]
-    WrongDocument {
-        /// Which.
-        version: u64,
-        /// What was sent.
-        sent: Digest,
-        /// What was acknowledged.
-        told: Digest,
-    },
-    /// A compare-and-set succeeded against the version it named.
+    WrongDocument { version: u64, sent: Digest, told: Digest },
     #[error("version {version} was acknowledged for a publish that had to follow version {expected}")]
-    CompareAndSet {
-        /// What it became.
-        version: u64,
-        /// What it was to follow.
-        expected: u64,
-    },
-    /// A later publish got a lower version.
+    CompareAndSet { version: u64, expected: u64 },
     #[error("version {version} was sent after version {above} had been acknowledged")]
-    Order {
-        /// The later one.
-        version: u64,
-        /// The earlier one.
-        above: u64,
-    },
+    Order { version: u64, above: u64 },
 }
 
-/// Judges all environments of a recording.
 pub(super) fn check(recording: &Recording) -> [Finding; 4] {
     let mut publishes: BTreeMap<u32, Vec<&Publish>> = BTreeMap::new();
     for publish in &recording.publishes {
@@ -153,7 +80,7 @@ pub(super) fn check(recording: &Recording) -> [Finding; 4] {
     findings
 }
 
-/// The breaches, sorted by the promise they break.
+/// Groups violations by guarantee.
 pub(crate) fn promises(breaches: &[(u32, Breach)]) -> [Check; 4] {
     let of = |promise, is: fn(&Breach) -> bool| {
         let told = breaches.iter().filter(|(_, breach)| is(breach));
@@ -175,9 +102,7 @@ pub(crate) fn promises(breaches: &[(u32, Breach)]) -> [Check; 4] {
     ]
 }
 
-/// Judges one environment.
-///
-/// `publishes` are all that were sent to it, none in flight any more; `nodes` what each node holds of it, whole.
+/// Checks one environment. `publishes` must be complete and finished, and `nodes` must have full histories.
 pub fn environment(publishes: &[&Publish], nodes: &[(String, Releases)]) -> Vec<Breach> {
     let mut breaches = acknowledgements(publishes);
     for (node, releases) in nodes {
@@ -188,7 +113,7 @@ pub fn environment(publishes: &[&Publish], nodes: &[(String, Releases)]) -> Vec<
     breaches
 }
 
-/// What the acknowledgements say against each other.
+/// Checks the acknowledgements against each other.
 fn acknowledgements(publishes: &[&Publish]) -> Vec<Breach> {
     let mut breaches = Vec::new();
     let mut acked: BTreeMap<u64, &Publish> = BTreeMap::new();
@@ -205,7 +130,7 @@ fn acknowledgements(publishes: &[&Publish]) -> Vec<Breach> {
             breaches.push(Breach::Reused { version, one: other.digest, other: publish.digest, told_by });
         }
     }
-    // From low to high: whoever was sent last among the lower versions must not have waited for a higher one.
+    // No lower version may have been sent after a higher one was acknowledged.
     let mut last_sent: Option<(u64, &Publish)> = None;
     for (version, publish) in acked {
         if let Some((lower, _)) = last_sent.filter(|(_, before)| before.sent_us > publish.ended_us) {
@@ -261,8 +186,7 @@ fn presence(node: &str, releases: &Releases, publishes: &[&Publish]) -> Vec<Brea
     breaches
 }
 
-/// No two nodes hold different documents as one version. That one holds more than another is not judged here: what
-/// must be there is known from the acknowledgements.
+/// Nodes must agree on the document of each version. [`presence`] finds missing versions.
 fn agreement(nodes: &[(String, Releases)]) -> Vec<Breach> {
     let mut breaches = Vec::new();
     let Some(((_, first), others)) = nodes.split_first() else { return breaches };

@@ -1,9 +1,7 @@
-//! A node never claims to be fresher than it is (I13 of docs/INVARIANTS.md).
+//! A node never claims to be fresher than it is (invariant I13).
 //!
-//! An answer with a staleness of *s* milliseconds claims: whatever was committed more than *s* before I was made is in
-//! me. It was made after the read was sent. So it must hold every publish that had been *acknowledged* more than *s*
-//! before the read was *sent*; of anything later it claims nothing that can be held against it. Staleness is told in
-//! whole milliseconds, rounded down: one more is allowed.
+//! A response with staleness *s* must hold every publish acknowledged more than *s* before the read was sent.
+//! One more millisecond is allowed, because nodes round staleness down.
 
 use super::acknowledged::Acknowledged;
 use super::{Finding, environment_name, seconds};
@@ -41,13 +39,13 @@ mod tests {
         let publishes = || vec![acknowledged(1, 0..10), acknowledged(2, 90..100)];
         for (read, broken) in [
             (stale(0, read(1, 2, 200..210)), 0),
-            // Old and honest: version 2 came 99 ms before this was sent.
+            // Version 2 was acknowledged 99 ms before this read.
             (stale(99, read(1, 1, 199..210)), 0),
             (stale(98, read(1, 1, 199..210)), 0),
             (stale(97, read(1, 1, 199..210)), 1),
-            // Acknowledged while the read was under way: nobody could know.
+            // The publish is concurrent with the read.
             (stale(0, read(1, 1, 95..210)), 0),
-            // Claims nothing.
+            // The response reports no staleness.
             (read(1, 1, 900..910), 0),
         ] {
             Case { publishes: publishes(), reads: vec![read], ..Case::default() }.check(super::check, broken);

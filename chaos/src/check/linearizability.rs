@@ -1,9 +1,8 @@
-//! Publishes and linearizable reads of an environment have one order in which each has its effect at one moment between
-//! its call and its answer (Herlihy and Wing, 1990).
+//! Publishes and linearizable reads of an environment are linearizable (Herlihy and Wing, 1990).
 //!
-//! An environment is a register whose value is its newest release. A publish that was acknowledged took effect within
-//! its time, one whose outcome is unknown at any time after it was sent, or never. If anybody saw the document of an
-//! unknown publish, then it did take effect, before that moment, and as the version that was seen.
+//! An environment is a register that holds its newest release. A publish with an unknown outcome may take
+//! effect at any time after it was sent, or never. If a client saw its document, it took effect before that
+//! moment, with the version seen.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -14,7 +13,6 @@ use search::{Answer, Effect, Operation, Value};
 
 mod search;
 
-/// Judges all environments.
 pub(super) fn check(recording: &Recording) -> Finding {
     let mut environments: BTreeMap<u32, Vec<Operation>> = BTreeMap::new();
     let sightings = Sightings::of(recording);
@@ -66,7 +64,7 @@ fn linearizable(read: &Read) -> Option<Operation> {
     })
 }
 
-/// When a document was first seen by anybody, and as which version.
+/// The version of each observed document, and when a client first saw it.
 struct Sightings(HashMap<Digest, (u64, Option<u64>)>);
 
 impl Sightings {
@@ -90,7 +88,7 @@ impl Sightings {
         Self(seen)
     }
 
-    /// `None` for what certainly had no effect.
+    /// Returns `None` for a publish that certainly had no effect.
     fn operation(&self, publish: &Publish) -> Option<Operation> {
         let (version, returned_us) = match publish.outcome {
             PublishOutcome::Acknowledged { version, .. } => (Some(version), Some(publish.ended_us)),

@@ -1,7 +1,5 @@
-//! A client never reads a lower version than it has read, whichever node answers: monotonic reads (Terry and others,
-//! 1994; I4 of docs/INVARIANTS.md).
-//!
-//! Two reads are compared only if one had ended before the other was sent.
+//! Monotonic reads (Terry et al., 1994; invariant I4): a client never goes back to a lower version, whichever
+//! node answers. Concurrent reads are not compared.
 
 use std::collections::HashMap;
 
@@ -22,7 +20,7 @@ pub(super) fn check(recording: &Recording) -> Finding {
     Finding::new("no client reads a lower version than before, across failover", judged, breaches)
 }
 
-/// Reads of one client in one environment that went back, with when they were sent.
+/// Returns the send time and a description of each read that went back.
 fn backwards(mut reads: Vec<(&Read, u64)>) -> Vec<(u64, String)> {
     let mut ended = reads.clone();
     ended.sort_unstable_by_key(|(read, _)| read.ended_us);
@@ -54,14 +52,14 @@ mod tests {
     fn a_client_that_goes_back_is_seen() {
         for (reads, broken) in [
             (vec![read(1, 5, 10..20), read(1, 5, 30..40), read(1, 7, 50..60)], 0),
-            // Another client may be at an older one, and so may another environment.
+            // Clients and environments are independent.
             (vec![read(1, 5, 10..20), read(2, 4, 30..40)], 0),
             (vec![read(1, 5, 10..20), crate::recording::Read { environment: 9, ..read(1, 4, 30..40) }], 0),
-            // Under way at the same time: either may have been first.
+            // Concurrent reads have no order.
             (vec![read(1, 5, 10..30), read(1, 4, 20..40)], 0),
             (vec![read(1, 5, 10..30), read(1, 4, 30..40)], 0),
             (vec![read(1, 5, 10..20), read(1, 4, 30..40)], 1),
-            // Whatever order they were recorded in, and however long ago it was.
+            // The order of recording does not matter.
             (vec![read(1, 4, 90..95), read(1, 3, 10..15), read(1, 9, 20..30), read(1, 9, 40..50)], 1),
         ] {
             Case { reads, ..Case::default() }.check(super::check, broken);

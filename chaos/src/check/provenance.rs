@@ -1,5 +1,4 @@
-//! Whatever is served was published: no document from nowhere, none that was refused, none under another version than
-//! it was given, and none from the future.
+//! Every served document was published before, was not refused, and has the version that it was given.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;

@@ -1,4 +1,4 @@
-//! Every node comes back after every fault, and none ends by itself but for a disk that fails it.
+//! Every node recovers from every fault, and exits by itself only when its disk fails.
 
 use super::{Finding, seconds};
 use crate::recording::{FaultOutcome, Recording};

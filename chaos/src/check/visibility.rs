@@ -1,8 +1,7 @@
-//! What was acknowledged reaches every connected watch within the bound of the run.
+//! An acknowledged publish reaches every connected watch within the scenario's bound.
 //!
-//! The time runs from the acknowledgement, and anew from the end of whatever excuses the watch: that it had no node, or
-//! that a fault made its region lag. A watch that was given a newer version has got it. What is due after the end of
-//! the run is not judged.
+//! The bound restarts after a disconnect, and after a fault that makes the watch's region lag. A newer
+//! version counts as a delivery. Deadlines after the end of the run are ignored.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -66,12 +65,12 @@ pub(super) fn check(recording: &Recording) -> Finding {
 #[derive(Default)]
 struct Watch<'a> {
     links: Vec<&'a WatchLink>,
-    /// When, and which version.
+    /// Time and version of each delivery.
     given: Vec<(u64, u64)>,
 }
 
 impl Watch<'_> {
-    /// When nothing could be asked of it: from, until. In the order of their beginnings.
+    /// Returns the intervals in which no delivery is expected, sorted by start.
     fn excuses(&mut self, faults: &[Fault]) -> Vec<(u64, u64)> {
         self.links.sort_by_key(|link| link.at_us);
         let mut excuses = Vec::new();
@@ -101,7 +100,7 @@ impl Watch<'_> {
     }
 }
 
-/// When something must have come that could come from `from_us` on.
+/// Returns the deadline of a delivery. It restarts after each excused interval that overlaps it.
 pub(super) fn due(from_us: u64, bound_us: u64, excuses: &[(u64, u64)]) -> u64 {
     let mut due_us = from_us.saturating_add(bound_us);
     for &(begins_us, ends_us) in excuses {

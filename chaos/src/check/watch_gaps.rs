@@ -1,5 +1,4 @@
-//! A watch that loses its node has another one soon. Its client reaches all regions but those that are lost, so the one
-//! excuse is that no node is left.
+//! A watch that loses its node reconnects soon, unless all nodes are down.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,15 +8,14 @@ use super::{Finding, seconds};
 use crate::figures::Figures;
 use crate::recording::{Fault, Recording, WatchLink};
 
-/// When all nodes are back, so are their watches, over so long: each waited longer from try to try, at most this long, so
-/// that they do not come at once.
+/// The client's longest back-off, which spreads reconnects after a total outage.
 const RETURN_SPREAD_US: u64 = 5_000_000;
 
 /// A time without a node.
 struct Gap {
     client: u32,
     from_us: u64,
-    /// `None`: to the end of the run.
+    /// `None` if the watch never reconnected.
     until_us: Option<u64>,
 }
 
@@ -43,7 +41,7 @@ pub(super) fn check(recording: &Recording) -> Finding {
     Finding::new(PROMISE, gaps.len(), breaches.collect())
 }
 
-/// For how long watches were without a node that had one before, and had one again.
+/// Returns the durations of the gaps that ended.
 pub(crate) fn figures(recording: &Recording) -> Figures {
     let gaps = gaps(recording).into_iter();
     Figures::of(gaps.filter_map(|gap| Some(Duration::from_micros(gap.until_us? - gap.from_us))))
@@ -84,7 +82,7 @@ mod tests {
             (vec![connected(1, 0), lost(1, 1_000), connected(1, 3_001)], vec![], 1),
             (vec![connected(1, 0), lost(1, 1_000), connected(2, 1_001)], vec![], 1),
             (vec![connected(1, 0), lost(1, 9_000)], vec![], 0),
-            // A lost region is no excuse, and the loss of all nodes is one, with time to come back.
+            // Only a total outage extends the bound.
             (vec![lost(1, 1_000), connected(1, 6_000)], vec![fault(&[0], 900..2_000)], 1),
             (vec![lost(1, 1_000), connected(1, 9_000)], vec![outage(900..2_000)], 0),
             (vec![lost(1, 1_000), connected(1, 9_001)], vec![outage(900..2_000)], 1),

@@ -1,7 +1,5 @@
-//! Watches are ordered and unique, as etcd's robustness tests name it: a watch is never given a version that is not
-//! above all it was given, across all the nodes that it was connected to. It may skip versions; that it gets the newest
-//! is
-//! `visibility`.
+//! Watches are ordered and unique, in the terms of etcd's robustness tests: versions strictly rise, also
+//! across reconnects. A watch may skip versions; `visibility` checks that it gets the newest.
 
 use std::collections::HashMap;
 
@@ -10,7 +8,7 @@ use crate::recording::{Delivery, Recording};
 
 pub(super) fn check(recording: &Recording) -> Finding {
     let mut deliveries: Vec<&Delivery> = recording.deliveries.iter().collect();
-    // Stable: what came in the same microsecond stays in the order in which it was recorded.
+    // A stable sort keeps the recorded order within a microsecond.
     deliveries.sort_by_key(|delivery| delivery.at_us);
     let mut newest: HashMap<(u32, u32), u64> = HashMap::new();
     let mut breaches = Vec::new();

@@ -1,4 +1,4 @@
-//! Writes down, once a second, what the readers of a region have sent.
+//! Records the request counters of a region's readers once a second.
 
 use std::time::Duration;
 

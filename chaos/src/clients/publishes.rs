@@ -17,7 +17,7 @@ use crate::recording::{Publish, PublishOutcome};
 
 const DOCUMENT_BYTES: usize = 1_024;
 
-/// Every so many publishes name the version that they must follow.
+/// One in this many publishes is a compare-and-set.
 const COMPARES: usize = 5;
 
 pub(super) struct Publisher {
@@ -31,7 +31,7 @@ impl Publisher {
         Self { group, client, random: Mutex::new(random) }
     }
 
-    /// Publishes until the end; all regions together so often in a second. Those under way are bounded by their deadline.
+    /// `per_s` is the rate of all regions together. The deadline bounds the publishes in flight.
     pub(super) async fn run(self, per_s: u32) {
         let publisher = Arc::new(self);
         let mut publishes = JoinSet::new();
@@ -53,7 +53,7 @@ impl Publisher {
         while publishes.join_next().await.is_some() {}
     }
 
-    /// One publish, over all attempts of the client.
+    /// Records one publish, including the client's retries.
     pub(super) async fn publish(&self, environment: u32, intended_us: u64, expect_version: Option<u64>) {
         let request_id = uuid::Uuid::new_v4().to_string();
         let document = {

@@ -1,4 +1,4 @@
-//! Readers of one region: each reads one environment, and never goes back.
+//! The readers of one region. Each reads one environment.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,17 +13,16 @@ use super::Group;
 use super::{PROJECT, environment_name};
 use crate::recording::{Demand, Read, ReadOutcome};
 
-/// Reads on their way. More than fit into their deadline at any rate that a run has: what finds no place has failed.
+/// Exceeds rate times deadline for every scenario. A read beyond it counts as failed.
 const IN_FLIGHT: usize = 5_000;
 
-/// After the first publishes, until each region serves them.
+/// Bounds the wait for the first releases to reach each region.
 const SPREAD_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Client numbers begin here; those of publishers and watches are lower. Linearizable readers have the upper half.
+/// The first client ids of readers. Publishers and watches have lower ones.
 const FIRST: u32 = 1_000;
 const FIRST_LINEARIZABLE: u32 = 5_000;
 
-/// One reader, and what its answers must prove.
 #[derive(Clone)]
 pub(super) struct Seat {
     client: u32,
@@ -32,7 +31,7 @@ pub(super) struct Seat {
     reader: Reader,
 }
 
-/// A reader of each environment with each demand. Each has read once: from then on it expects to be served.
+/// Creates a reader for each environment and consistency level, and waits for its first read.
 pub(super) async fn prepare(
     group: Group,
     client: Client,
@@ -66,7 +65,7 @@ pub(super) async fn prepare(
     Ok(seats)
 }
 
-/// Reads with one after the other, at fixed times; all regions together so often in a second.
+/// Uses the readers in turn. `per_s` is the rate of all regions together.
 pub(super) async fn run(group: Group, seats: Vec<Seat>, per_s: u32) {
     let places = Arc::new(Semaphore::new(IN_FLIGHT));
     let mut reads = JoinSet::new();

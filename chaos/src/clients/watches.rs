@@ -10,10 +10,10 @@ use super::{PROJECT, environment_name};
 use crate::document;
 use crate::recording::{Delivery, WatchLink};
 
-/// Client numbers begin here; that of the publisher is lower.
+/// The publisher has client id 0.
 const FIRST: u32 = 1;
 
-/// A definite answer that a watch does not expect: whoever gets it asks again.
+/// The pause after an error that the client library does not retry.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 pub(super) async fn run(mut group: Group, client: Client, number: u32) {

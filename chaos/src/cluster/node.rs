@@ -1,6 +1,4 @@
-//! One node: a process of the release binary that is started, stopped, killed and started again.
-//!
-//! Guarantees: the process does not outlive this one; what it prints is kept in its log.
+//! One node process. It never outlives the harness, and its output goes to a log file.
 
 use std::ffi::OsString;
 use std::fs::{self, OpenOptions};
@@ -17,34 +15,31 @@ use tokio::time::{Instant, sleep, timeout};
 use super::config::GRPC_PORT;
 use crate::network::Place;
 
-/// A node that has not become healthy after so long never will: debug builds on busy machines take seconds.
+/// Debug builds on a busy machine take seconds.
 const HEALTHY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A node that is asked to stop hands over, ends its streams and finishes requests: all bounded, together by less.
+/// Exceeds the sum of the timeouts of a graceful shutdown.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How much of a log is shown when its node died.
 const LOG_TAIL_CHARACTERS: usize = 1_500;
 
-/// What stays the same over the lives of a node, and its present life.
 pub(crate) struct Node {
     pub(crate) id: u64,
     pub(crate) name: String,
     pub(crate) grpc: Endpoint,
-    /// A program that starts the daemon in its own place, with its arguments; empty where none is needed.
+    /// The command prefix that enters the node's network namespace.
     launcher: Vec<OsString>,
-    /// Variables of the next life.
+    /// Applies from the next start, as does `binary`.
     pub(crate) environment: Vec<(OsString, OsString)>,
-    /// The daemon of the next life.
     pub(crate) binary: PathBuf,
     config: PathBuf,
     log: PathBuf,
     child: Option<Child>,
 }
 
-/// A node ended by itself, or did not end well when it was asked to.
+/// A node crashed, or failed to stop cleanly.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{node} {how}; its log ends with:\n{last_words}")]
 pub(crate) struct Ended {
@@ -54,7 +49,7 @@ pub(crate) struct Ended {
 }
 
 impl Node {
-    /// A node that is down, with this text for a configuration. Its files go to `files`.
+    /// Writes the configuration into `files`, without starting the node.
     pub(crate) fn new(
         id: u64,
         place: &Place,
@@ -65,7 +60,7 @@ impl Node {
         let name = place.name.clone();
         let config = files.join(format!("{name}.toml"));
         let log = files.join(format!("{name}.log"));
-        // Empty: an earlier run may have left one here.
+        // Truncates the log of an earlier run.
         for (path, text) in [(&config, text), (&log, "")] {
             fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))?;
         }
@@ -82,12 +77,11 @@ impl Node {
         })
     }
 
-    /// The process of its present life.
     pub(crate) fn pid(&self) -> Option<u32> {
         self.child.as_ref().and_then(Child::id)
     }
 
-    /// Ends it with SIGKILL, and returns when it is gone. Does nothing to a node that is down.
+    /// Sends SIGKILL and waits for the exit, unless the node is down.
     pub(crate) async fn kill(&mut self) -> anyhow::Result<()> {
         if let Some(mut child) = self.child.take() {
             child.kill().await.with_context(|| format!("cannot kill {}", self.name))?;
@@ -95,7 +89,7 @@ impl Node {
         Ok(())
     }
 
-    /// Ends it with SIGTERM, and returns when it is gone. Fails if it does not end well.
+    /// Sends SIGTERM and waits for a clean exit.
     pub(crate) async fn stop(&mut self) -> anyhow::Result<()> {
         let Some(mut child) = self.child.take() else { return Ok(()) };
         let pid = child.id().and_then(|pid| Pid::from_raw(i32::try_from(pid).ok()?));
@@ -111,14 +105,13 @@ impl Node {
         Ok(())
     }
 
-    /// Starts its next life.
     pub(crate) fn start(&mut self) -> anyhow::Result<()> {
         let log = OpenOptions::new().create(true).append(true).open(&self.log);
         let log = log.with_context(|| format!("cannot write {}", self.log.display()))?;
         let mut words = self.launcher.iter().map(OsString::as_os_str).chain([self.binary.as_os_str()]);
         let mut command = Command::new(words.next().expect("the daemon is one of them"));
         command.args(words).arg("serve").arg("--config").arg(&self.config).arg("--until-stdin-closes");
-        // Variables of whoever runs this would override the configuration.
+        // The caller's variables would override the configuration.
         for (name, _) in
             std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"MERIDIAN_"))
         {
@@ -137,18 +130,18 @@ impl Node {
         Ok(())
     }
 
-    /// Waits until it says of itself that it is healthy, asked through a client of it alone.
+    /// `client` must have only this node as its endpoint.
     pub(crate) async fn until_healthy(&mut self, client: &Client) -> anyhow::Result<()> {
         self.until_past(client, 0).await.map(drop)
     }
 
-    /// The same, and until it has written something since: a node finds out that it cannot when it tries.
+    /// Waits for a further applied entry, because a node notices a bad disk only when it writes.
     pub(crate) async fn until_it_writes(&mut self, client: &Client) -> anyhow::Result<()> {
         let index = self.until_past(client, 0).await?;
         self.until_past(client, index).await.map(drop)
     }
 
-    /// Waits until it is healthy and has applied more than this. The answer is how far it is.
+    /// Waits until the node is healthy and has applied more than `index`. Returns the applied index.
     async fn until_past(&mut self, client: &Client, index: u64) -> anyhow::Result<u64> {
         let deadline = Instant::now() + HEALTHY_TIMEOUT;
         let mut problem = "it did not answer".to_owned();
@@ -170,7 +163,7 @@ impl Node {
         bail!("{} was not healthy after {HEALTHY_TIMEOUT:?}: {problem}\n{}", self.name, self.log_tail())
     }
 
-    /// How it ended, if it did so by itself since its start. From then on it is down, as if it had been killed.
+    /// Returns the exit status if the node exited by itself, and marks it as down.
     pub(crate) fn ended(&mut self) -> anyhow::Result<Option<ExitStatus>> {
         let status = match &mut self.child {
             Some(child) => child.try_wait()?,
@@ -182,7 +175,7 @@ impl Node {
         Ok(status)
     }
 
-    /// Fails if it ended and nobody killed it.
+    /// Fails if the node exited by itself.
     pub(crate) fn check_alive(&mut self) -> anyhow::Result<()> {
         match self.ended()? {
             Some(status) => Err(self.has_ended(format!("ended by itself ({status})")).into()),

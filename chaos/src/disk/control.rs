@@ -1,5 +1,4 @@
-//! The control: shows that a cut loses what was not synced, and only that. Without it a run that loses nothing proves
-//! nothing.
+//! The control experiment for power cuts: unsynced data must be lost, and synced data must survive.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -13,7 +12,7 @@ use super::Disk;
 const RECORDS: usize = 500;
 const RECORD: &[u8] = b"acknowledged\n";
 
-/// What the cut left, in records.
+/// Counts of records.
 #[derive(Debug, Serialize)]
 pub(crate) struct Control {
     written: usize,
@@ -21,7 +20,7 @@ pub(crate) struct Control {
     kept_with_sync: usize,
 }
 
-/// Writes, cuts, mounts again and counts. Fails if what was never synced is still there, or what was synced is not.
+/// Writes, cuts the power, remounts and counts.
 pub(crate) async fn run(mut disk: Disk) -> anyhow::Result<Control> {
     let synced = disk.mount_point().join("synced");
     let unsynced = disk.mount_point().join("unsynced");

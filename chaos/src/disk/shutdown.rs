@@ -1,5 +1,4 @@
-//! The one system call that stops a file system as a power cut would. The only unsafe code of the crate: no safe
-//! wrapper of it exists.
+//! The ioctl that stops a file system as a power cut would. It has no safe wrapper.
 
 use std::fs::File;
 use std::io;
@@ -12,8 +11,8 @@ const SHUTDOWN: Opcode = opcode::read::<u32>(b'X', 125);
 /// `EXT4_GOING_FLAGS_NOLOGFLUSH`: the journal is not flushed before.
 const NO_LOG_FLUSH: u32 = 2;
 
-/// From now on every operation on the file system of this file fails with EIO, and nothing more reaches its device,
-/// neither data nor journal. Whoever calls this has made sure that it is the right one.
+/// Makes every further operation on the file system fail with EIO, without flushing data or journal. The
+/// caller must verify that it is the right file system.
 pub(super) fn without_flush(root: &File) -> io::Result<()> {
     #[allow(unsafe_code)]
     // SAFETY: the kernel reads one u32 through the pointer and writes nothing to it (fs/ext4/ioctl.c,

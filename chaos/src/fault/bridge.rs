@@ -1,5 +1,5 @@
-//! Two sides that hear nothing of each other, and one node between them that hears both, and is heard. With five nodes both
-//! sides have a majority, if they count the bridge.
+//! Partitions the nodes into two sides that both reach one bridge node. With the bridge, each side of five
+//! nodes has a majority.
 
 use super::cut::Cut;
 use crate::rig::{Rig, both_ways};

@@ -1,4 +1,4 @@
-//! The kinds of faults, whom they are for, and what they need.
+//! The kinds of faults, with their valid targets and prerequisites.
 
 use std::fmt;
 
@@ -14,15 +14,15 @@ pub(crate) enum Class {
     Kill,
     /// SIGSTOP, and SIGCONT.
     Pause,
-    /// All nodes of a region fall silent.
+    /// A region is partitioned from all other nodes and from all clients.
     RegionLoss,
-    /// A node hears nothing from the others, and they hear it.
+    /// A node can send to its peers, but not receive.
     OneWayCut,
-    /// Two sides that hear nothing of each other, and a node that hears both.
+    /// A partition whose sides both reach one node.
     Bridge,
-    /// The links of a node come and go.
+    /// A node's links go down and up repeatedly.
     Flapping,
-    /// The links of a node get long and narrow.
+    /// A node's links get more delay and less bandwidth.
     SlowLink,
     /// The links of a node lose packets.
     Loss,
@@ -30,43 +30,38 @@ pub(crate) enum Class {
     Swizzle,
     /// SIGTERM, and a restart.
     Stop,
-    /// The same, of one node after the other.
+    /// Stops and restarts each node in turn.
     RollingRestart,
-    /// The same, and the nodes come back as the build under test.
+    /// A rolling restart into the build under test.
     Upgrade,
-    /// The same, and they come back as the build before it.
+    /// A rolling restart into the previous build.
     Downgrade,
-    /// Nothing reaches the disk any more, and the node is gone.
+    /// The node dies and loses unsynced writes.
     PowerLoss,
-    /// There is no room on the disk.
     FullDisk,
     /// A node gets a small share of a processor.
     CpuSqueeze,
     /// A node gets no more memory, until the kernel kills it for that.
     MemorySqueeze,
-    /// A node may open nothing more.
+    /// A node runs out of file descriptors.
     Descriptors,
-    /// Strangers ask a node for more than it serves.
+    /// A flood of requests with unknown keys.
     ClientFlood,
     /// The wall clock of a node is wrong by an hour.
     ClockJump,
-    /// Syncs of a node take long.
     SlowSync,
-    /// Syncs of a node fail.
     FailedSync,
-    /// Bytes of a node's catalog change while it is down.
+    /// Bits flip in the newest snapshot and the counters of a stopped node.
     FlippedBytes,
 }
 
-/// Whom a fault is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Target {
     /// The node that leads when the fault begins, or its region.
     Leader,
-    /// Any other one, by chance, or its region.
+    /// A random follower, or its region.
     Follower,
-    /// Every node.
     All,
 }
 
@@ -97,7 +92,6 @@ impl Class {
         Self::FlippedBytes,
     ];
 
-    /// Whether it makes sense.
     pub(crate) fn takes(self, target: Target) -> bool {
         match self {
             Self::Kill | Self::PowerLoss => true,
@@ -122,8 +116,7 @@ impl Class {
         }
     }
 
-    /// Whether other faults can come and go while it lasts: it is there without anybody's doing, the nodes that it keeps
-    /// from working are known, and the others form a cluster.
+    /// Whether it can enclose other faults: it persists unattended, and the unaffected nodes form a cluster.
     pub(crate) fn takes_company(self) -> bool {
         match self {
             Self::Kill
@@ -157,7 +150,7 @@ impl Class {
         matches!(self, Self::Upgrade | Self::Downgrade)
     }
 
-    /// What the machine must be able to do for it, beside running nodes in namespaces.
+    /// The prerequisite besides network namespaces.
     pub(crate) fn needs(self) -> Option<Facility> {
         match self {
             Self::Kill

@@ -1,8 +1,7 @@
-//! The wall clock of a node jumps ahead by an hour, and back. Its stopwatches run on.
+//! Moves a node's wall clock an hour ahead and back. The monotonic clock is unaffected.
 //!
-//! The node is restarted before, with a library that shows it another time, and after, without it. What tells its time is the
-//! date of an answer, which stands still after a jump back until the old time comes again: so the second restart is what
-//! shows that the clock is right.
+//! The node restarts with libfaketime before, and without it after. The proof reads the HTTP `Date` header,
+//! which stays frozen after a backward jump, so only the second restart shows a correct clock.
 
 use std::fs;
 use std::path::PathBuf;
@@ -19,12 +18,12 @@ use crate::rig::Rig;
 
 const JUMP: Duration = Duration::from_secs(3_600);
 
-/// Between two looks at clocks, and for what HTTP rounds.
+/// Covers polling, and the rounding of HTTP dates.
 const TOLERANCE: Duration = Duration::from_secs(5);
 
 pub(super) struct ClockJump {
     node: usize,
-    /// Holds how far the clock is off.
+    /// The file from which libfaketime reads the offset.
     offset: PathBuf,
 }
 
@@ -34,12 +33,12 @@ impl ClockJump {
     }
 
     fn set(&self, offset: &str) -> anyhow::Result<()> {
-        // Replaced at once: a node may look at any moment.
+        // An atomic rename, because the node may read the file at any time.
         let next = self.offset.with_extension("next");
         fs::write(&next, offset).and_then(|()| fs::rename(&next, &self.offset)).context("cannot set a clock")
     }
 
-    /// How far the node's clock is ahead, by its own word; once that is as wanted, or after a while.
+    /// Polls how far the node's clock is ahead, until `is_wanted` accepts it or time runs out.
     async fn until(&self, rig: &Rig, is_wanted: impl Fn(Duration) -> bool) -> anyhow::Result<Duration> {
         let address = rig.address(self.node, ADMIN_PORT);
         let deadline = Instant::now() + TOLERANCE;
@@ -62,7 +61,6 @@ impl Fault for ClockJump {
             ("LD_PRELOAD".into(), facility::faketime()?.into()),
             ("FAKETIME_TIMESTAMP_FILE".into(), self.offset.clone().into()),
             ("FAKETIME_NO_CACHE".into(), "1".into()),
-            // A stopwatch is no clock.
             ("FAKETIME_DONT_FAKE_MONOTONIC".into(), "1".into()),
         ];
         node.stop().await?;

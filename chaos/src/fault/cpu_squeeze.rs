@@ -1,4 +1,4 @@
-//! A node gets a small share of one processor: it works, and everything takes long.
+//! Throttles a node to a small share of one processor.
 
 use std::time::Duration;
 
@@ -9,10 +9,9 @@ use super::Fault;
 use crate::control_group::{ControlGroup, Share};
 use crate::rig::Rig;
 
-/// From the share that most nodes feel to one that every node does: on an idle machine they need less than 5 %.
+/// Tried in turn, because on an idle machine a node needs less than 5 %.
 const PERCENTS: [u32; 4] = [5, 3, 2, 1];
 
-/// Until a node has used up its share, if it needs more.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 pub(super) struct CpuSqueeze {

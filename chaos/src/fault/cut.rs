@@ -1,4 +1,4 @@
-//! Ways on which nothing passes. What several kinds of faults are made of.
+//! Drops all packets on some routes. Several faults build on this.
 
 use std::time::Duration;
 
@@ -8,17 +8,15 @@ use super::Fault;
 use crate::network::{Quality, Way};
 use crate::rig::Rig;
 
-/// Datagrams that try a way.
 const TRIALS: u32 = 3;
 
-/// Far more than any way takes.
+/// Far longer than the delay of any route.
 const PATIENCE: Duration = Duration::from_millis(600);
 
 pub(super) struct Cut {
     ways: Vec<Way>,
-    /// What they were like.
     before: Vec<(Way, Quality)>,
-    /// Packets that had met earlier cuts of these ways.
+    /// Packets that earlier cuts dropped on these routes.
     met_before: u64,
 }
 
@@ -27,7 +25,7 @@ impl Cut {
         Self { ways, before: Vec::new(), met_before: 0 }
     }
 
-    /// Packets that met it so far.
+    /// Returns the number of packets that this cut has dropped.
     pub(super) fn met(&self, rig: &Rig) -> u64 {
         rig.network.counts(self.ways.iter().copied()).cut - self.met_before
     }
@@ -72,7 +70,6 @@ impl Fault for Cut {
     }
 }
 
-/// Fails if nothing gets through.
 pub(super) async fn prove_open(rig: &Rig, way: Way) -> anyhow::Result<()> {
     let heard = rig.network.probe(way, TRIALS, PATIENCE).await?;
     ensure!(heard.arrived > 0, "nothing gets through a way that was healed");

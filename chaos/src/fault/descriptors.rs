@@ -1,4 +1,4 @@
-//! A node may open no more files and connections than it has open: it can accept nobody, and goes on with those it has.
+//! Exhausts a node's file descriptors: it cannot accept connections, and keeps serving the open ones.
 
 use std::fs;
 use std::time::Duration;
@@ -12,10 +12,9 @@ use super::Fault;
 use crate::cluster::config::{ADMIN_PORT, GRPC_PORT};
 use crate::rig::Rig;
 
-/// Descriptors that are left at first, and that [`STRANGERS`] use up.
+/// The idle connections use up these descriptors.
 const LEFT: u64 = 8;
 
-/// Connections that ask for nothing.
 const STRANGERS: usize = 24;
 
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -32,7 +31,7 @@ impl Descriptors {
         Self { node, limit: 0, before: None, strangers: Vec::new() }
     }
 
-    /// The answer is the limit before.
+    /// Returns the previous limit.
     fn set(&self, rig: &Rig, limit: Rlimit) -> anyhow::Result<Rlimit> {
         let pid = i32::try_from(rig.pid(self.node)?).ok().and_then(Pid::from_raw);
         prlimit(pid, Resource::Nofile, limit).context("cannot limit open files")
@@ -47,7 +46,7 @@ impl Descriptors {
 impl Fault for Descriptors {
     async fn install(&mut self, rig: &mut Rig) -> anyhow::Result<()> {
         self.limit = self.open(rig)? + LEFT;
-        // The node has its upper limit from here. Whoever lowers that may not be allowed to raise it again.
+        // Keeps the inherited hard limit, because raising it again may not be permitted.
         let limit = Rlimit { current: Some(self.limit), ..getrlimit(Resource::Nofile) };
         self.before = Some(self.set(rig, limit)?);
         let address = rig.address(self.node, GRPC_PORT);

@@ -1,5 +1,4 @@
-//! The links between a node and the others come and go, several times a second: too short to be given up, too long to work
-//! with.
+//! Cuts and restores a node's peer links in phases that disrupt traffic but are too short to time out.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Strangers flood a node with requests under keys that nobody has, from an address of their own.
+//! Floods a node with unknown keys from a separate address.
 
 use std::time::Duration;
 
@@ -11,12 +11,11 @@ use super::Fault;
 use crate::cluster::config::GRPC_PORT;
 use crate::rig::Rig;
 
-/// Ten times what the clients of a run ask for, of one node.
+/// Ten times the regular load, against one node.
 const PER_SECOND: u32 = 2_000;
 
 const IN_FLIGHT: usize = 500;
 
-/// Until the first refusals are counted.
 const PATIENCE: Duration = Duration::from_secs(3);
 
 pub(super) struct ClientFlood {
@@ -29,7 +28,7 @@ impl ClientFlood {
         Self { node, flood: None }
     }
 
-    /// How many requests the node has refused since this was last asked.
+    /// Returns the refusals since the previous call.
     async fn refused(&self) -> anyhow::Result<u64> {
         let flood = self.flood.as_ref().context("there is no flood")?;
         Ok(flood.lap().await?.refused.count)
@@ -47,7 +46,7 @@ impl Fault for ClientFlood {
             in_flight: IN_FLIGHT,
             duration: Duration::MAX,
         };
-        // Its thread is where it is started.
+        // The load's thread inherits the network namespace.
         let strangers = rig.network.place(rig.strangers);
         self.flood = Some(strangers.inside(|| flood.start().context("cannot start a flood"))?);
         Ok(())

@@ -1,4 +1,4 @@
-//! A node's disk is full. The node may end for it; then it is started again when there is room.
+//! Fills a node's disk. The node may exit, and is then restarted after the space is freed.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -27,7 +27,7 @@ impl FullDisk {
     }
 }
 
-/// Takes all the room there is: most of it at once, the rest by writing.
+/// Allocates most of the free space at once, and writes the rest.
 fn fill(file: &mut File) -> io::Result<()> {
     let room = fstatvfs(&*file)?;
     let most = (room.f_bfree * room.f_frsize).saturating_sub(64 << 20);
@@ -56,7 +56,7 @@ impl Fault for FullDisk {
     async fn prove(&mut self, rig: &mut Rig) -> anyhow::Result<String> {
         let path = rig.disks[self.node].mount_point().join("one-more");
         let written = fs::write(&path, [0; 64 << 10]);
-        // It may not even have been made.
+        // The file may not exist.
         let _ = fs::remove_file(&path);
         match written {
             Err(error) if is_full(&error) => Ok(format!("writing to the disk: {error}")),
@@ -66,7 +66,6 @@ impl Fault for FullDisk {
 
     async fn heal(&mut self, rig: &mut Rig) -> anyhow::Result<()> {
         fs::remove_file(self.ballast(rig)).context("cannot remove the ballast")?;
-        // A node may end for want of room, and is started again by whoever looks after it.
         rig.recover(self.node).await
     }
 

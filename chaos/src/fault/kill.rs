@@ -1,4 +1,4 @@
-//! `kill -9`: a process is gone from one moment to the next, and is started again on what it left.
+//! Sends SIGKILL, then restarts the node on its data directory.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! The links between a node and the others lose packets by chance: a tenth, at which TCP crawls.
+//! Drops a tenth of the packets on a node's peer links, which slows TCP to a crawl.
 
 use std::time::Duration;
 
@@ -11,16 +11,15 @@ use crate::rig::Rig;
 
 const SHARE: f64 = 0.1;
 
-/// Enough that none is lost by a chance of 1 in a billion.
+/// The chance that all of these arrive is 1 in a billion.
 const TRIALS: u32 = 200;
 
 const PATIENCE: Duration = Duration::from_millis(600);
 
 pub(super) struct Loss {
     ways: Vec<Way>,
-    /// What they were like.
     before: Vec<(Way, Quality)>,
-    /// What had become of packets until then.
+    /// The counters before the fault.
     counted: Counts,
 }
 

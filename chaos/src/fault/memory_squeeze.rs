@@ -1,5 +1,4 @@
-//! A node gets no more memory than it has, and works on until it needs some: then the kernel kills it, in the middle of
-//! whatever it was doing. It is started again, as a service manager would, with all the memory there is.
+//! Caps a node's memory at its current use until the OOM killer ends it, then restarts it without the cap.
 
 use std::time::Duration;
 
@@ -10,7 +9,7 @@ use super::Fault;
 use crate::control_group::{ControlGroup, Share};
 use crate::rig::Rig;
 
-/// Not even a buffer for what comes over the network.
+/// Less than a network buffer.
 const MORE_BYTES: u32 = 64 << 10;
 
 /// A node under load asks the kernel for memory several times a second.

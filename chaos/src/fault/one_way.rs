@@ -1,5 +1,4 @@
-//! A node that hears nothing from the other nodes, while they hear all it says: it misses the leader, or leads and misses
-//! every answer. Clients hear it and are heard.
+//! Drops all peer traffic to a node. Its outgoing traffic and its clients are unaffected.
 
 use super::cut::Cut;
 use crate::rig::{Rig, place_of};

@@ -1,4 +1,4 @@
-//! SIGSTOP: a process that stands still, with all its connections open, and then goes on as if nothing had happened.
+//! Suspends a node with SIGSTOP, with its connections open, and resumes it.
 
 use anyhow::ensure;
 

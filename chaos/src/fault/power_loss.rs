@@ -1,5 +1,4 @@
-//! The power of nodes is gone: nothing reaches their disks any more, and what was not synced before is lost. They start
-//! again on what is left.
+//! Cuts the power of nodes: unsynced writes are lost, and the nodes restart on the remaining data.
 
 use anyhow::ensure;
 
@@ -20,7 +19,7 @@ impl PowerLoss {
 
 impl Fault for PowerLoss {
     async fn install(&mut self, rig: &mut Rig) -> anyhow::Result<()> {
-        // See `Disk::cut_all`, which proves of each that nothing can be written any more.
+        // `Disk::cut_all` needs suspended writers.
         for node in &self.nodes {
             standstill::begin(rig.pid(*node)?).await?;
         }

@@ -1,9 +1,8 @@
-//! A region is lost: its nodes hear nobody outside of it, and nobody hears them, clients of the same region neither.
+//! Partitions a region's nodes from all other nodes and from all clients, including local ones.
 
 use super::cut::Cut;
 use crate::rig::{Rig, place_of};
 
-/// `lost`: the nodes of a region.
 pub(super) fn of(rig: &Rig, lost: &[usize]) -> Cut {
     let mut ways = rig.ways_around(lost);
     for (clients, node) in

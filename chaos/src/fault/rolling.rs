@@ -1,5 +1,4 @@
-//! Nodes are asked to stop, and started again, one after the other: as the same build, or as another one. An upgrade is done
-//! like this, and the way back from it.
+//! A rolling restart, optionally into another build.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,7 +10,7 @@ use crate::rig::Rig;
 
 pub(super) struct Rolling {
     nodes: Vec<usize>,
-    /// What the nodes come back as; `None`: as what they are.
+    /// `None` keeps the current build.
     binary: Option<PathBuf>,
     pids: Vec<u32>,
 }
@@ -32,7 +31,6 @@ impl Fault for Rolling {
         if let Some(binary) = &self.binary {
             rig.nodes.iter_mut().for_each(|node| node.binary.clone_from(binary));
         }
-        // Fails unless it ends by itself, in time, and well.
         rig.nodes[self.nodes[0]].stop().await
     }
 

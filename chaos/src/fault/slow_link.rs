@@ -1,4 +1,4 @@
-//! The links between a node and the others get long and narrow.
+//! Adds delay and a bandwidth limit to a node's peer links.
 
 use std::time::Duration;
 
@@ -9,13 +9,13 @@ use super::Fault;
 use crate::network::{Quality, Way};
 use crate::rig::Rig;
 
-/// Beside what the way takes anyhow: 400 ms more for a round trip.
+/// Added in each direction.
 const DELAY: Duration = Duration::from_millis(200);
 
-/// 512 kbit/s on each way.
+/// 512 kbit/s in each direction.
 const BYTES_PER_S: u32 = 64_000;
 
-/// What shows it: more than links vary by themselves.
+/// Exceeds the jitter of a link.
 const NOTICED: Duration = DELAY.checked_div(2).expect("two is not zero");
 
 const TRIALS: u32 = 5;
@@ -24,9 +24,8 @@ const PATIENCE: Duration = Duration::from_secs(2);
 
 pub(super) struct SlowLink {
     ways: Vec<Way>,
-    /// What they were like.
     before: Vec<(Way, Quality)>,
-    /// What the first of them took.
+    /// The delay of the first route before the fault.
     took: Duration,
 }
 
@@ -68,7 +67,7 @@ impl Fault for SlowLink {
         Ok(())
     }
 
-    /// What was on the narrow link at its end arrives first: nothing overtakes it.
+    /// Polls, because probes queue behind the packets that are still on the slow link.
     async fn prove_healed(&mut self, rig: &mut Rig) -> anyhow::Result<()> {
         let deadline = Instant::now() + PATIENCE;
         loop {

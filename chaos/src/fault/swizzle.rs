@@ -1,5 +1,4 @@
-//! Half of all links between nodes are cut, one by one, and healed one by one in another order: every step is another
-//! network, and some of them have no majority.
+//! Cuts half of the peer links one by one, and heals them in another order. Some steps leave no majority.
 
 use std::time::Duration;
 
@@ -13,7 +12,6 @@ use crate::rig::{Rig, both_ways};
 const STEP: Duration = Duration::from_millis(300);
 
 pub(super) struct Swizzle {
-    /// One for each link, in the order in which they are made.
     cuts: Vec<Cut>,
 }
 

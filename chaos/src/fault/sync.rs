@@ -1,6 +1,5 @@
-//! Syncs to the disk take long, or fail: strace attaches to the node and changes what the kernel answers.
-//!
-//! A node whose sync failed must not count on what it wrote. It may end; then it is started again.
+//! Makes a node's syncs slow or fail, by strace's fault injection. After a failed sync the node may exit, and
+//! is then restarted.
 
 use std::fs;
 use std::path::PathBuf;
@@ -18,19 +17,16 @@ use crate::rig::Rig;
 /// A node syncs several times a second while there are publishes, and at least once for the tick.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// What becomes of a sync.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Harm {
-    /// It takes 300 ms more.
     Slow,
-    /// It fails with an I/O error.
     Fail,
 }
 
 pub(super) struct Syncs {
     node: usize,
     harm: Harm,
-    /// What was done to which call.
+    /// The output of strace.
     log: PathBuf,
     strace: Option<Child>,
 }
@@ -40,7 +36,7 @@ impl Syncs {
         Self { node, harm, log: rig.files.join(format!("{}.syncs", rig.nodes[node].name)), strace: None }
     }
 
-    /// How many syncs were harmed so far.
+    /// Counts the injections so far.
     fn harmed(&self) -> usize {
         let text = fs::read_to_string(&self.log).unwrap_or_default();
         text.lines().filter(|line| line.contains("(DELAYED)") || line.contains("(INJECTED)")).count()
@@ -82,7 +78,7 @@ impl Fault for Syncs {
 
     async fn heal(&mut self, rig: &mut Rig) -> anyhow::Result<()> {
         if let Some(mut strace) = self.strace.take() {
-            // Asked to end, it lets go of the node first. It has ended by itself if the node has.
+            // SIGTERM makes strace detach. It has already exited if the node has.
             if let Some(pid) = strace.id().and_then(|pid| Pid::from_raw(i32::try_from(pid).ok()?)) {
                 let _ = kill_process(pid, Signal::TERM);
             }

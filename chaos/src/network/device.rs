@@ -1,19 +1,19 @@
-//! The network device of a place: a TUN device, whose packets this process reads and writes.
+//! The TUN device of a host.
 
 use std::net::Ipv4Addr;
 
 use anyhow::Context as _;
 use tokio_tun::Tun;
 
-/// As on most networks between regions.
+/// The usual MTU between regions.
 pub(super) const PACKET_BYTES: u16 = 1_500;
 
-/// An address of a range that nobody outside of the namespaces can see.
+/// The range is visible only inside the namespaces.
 pub(super) fn address(host: u8) -> Ipv4Addr {
     Ipv4Addr::new(10, 77, 0, host)
 }
 
-/// The host that a packet is for: the last byte of its destination. `None` for what is no IPv4 to one of ours.
+/// Returns the last byte of the destination address, if the packet is IPv4 for this network.
 pub(super) fn destination(packet: &[u8]) -> Option<u8> {
     let is_ipv4 = packet.first()? >> 4 == 4;
     match packet.get(16..20)? {
@@ -22,7 +22,7 @@ pub(super) fn destination(packet: &[u8]) -> Option<u8> {
     }
 }
 
-/// Makes the device of the namespace that this thread is in, and gives it this address.
+/// Creates the device in the calling thread's namespace.
 pub(super) fn open(address: Ipv4Addr) -> anyhow::Result<Tun> {
     let tun = Tun::builder()
         .name("wan0")

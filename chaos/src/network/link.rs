@@ -1,48 +1,40 @@
-//! One way through the network: when a packet arrives at its other end, or that it does not. Pure: time and chance are
-//! handed in.
+//! Decides when a packet arrives, or that it is dropped. Pure: the caller supplies time and randomness.
 
 use std::time::{Duration, Instant};
 
 use crate::random::Random;
 
-/// A packet that would wait longer than this for its turn on a narrow link is dropped: routers hold about so much.
+/// The queue of a link with a bandwidth limit, about as deep as a router's.
 const LONGEST_QUEUE: Duration = Duration::from_millis(500);
 
-/// What a way is like.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Quality {
-    /// What each packet takes.
     pub(crate) delay: Duration,
-    /// What a packet takes beside that, at most. Packets do not overtake each other.
+    /// The maximum extra delay. Packets stay in order.
     pub(crate) jitter: Duration,
-    /// The share of packets that are lost by chance, from 0 to 1.
+    /// The probability of a loss, from 0 to 1.
     pub(crate) loss: f64,
-    /// What passes in a second; `None` for all there is.
     pub(crate) bytes_per_s: Option<u32>,
-    /// Nothing passes.
     pub(crate) is_cut: bool,
 }
 
-/// Packets, by what became of them.
+/// Packet counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
     pub(crate) passed: u64,
-    /// They met a cut.
     pub(crate) cut: u64,
-    /// By chance.
+    /// Dropped at random.
     pub(crate) lost: u64,
-    /// The link was too narrow for what was sent.
+    /// Dropped because the queue was full.
     pub(crate) crowded: u64,
 }
 
-/// A way, its chance, and what is on it.
 pub(super) struct Link {
     pub(super) quality: Quality,
     pub(super) counts: Counts,
     random: Random,
-    /// When the last packet has left the narrow part.
+    /// When the queue becomes empty.
     free_at: Option<Instant>,
-    /// When the last packet arrives.
     last_arrival: Option<Instant>,
 }
 
@@ -51,10 +43,10 @@ impl Link {
         Self { quality, counts: Counts::default(), random, free_at: None, last_arrival: None }
     }
 
-    /// When a packet of this size arrives that is sent now; `None` if it does not.
+    /// Returns the arrival time, or `None` for a dropped packet.
     pub(super) fn send(&mut self, now: Instant, bytes: usize) -> Option<Instant> {
         let Quality { delay, jitter, loss, bytes_per_s, is_cut } = self.quality;
-        // Drawn for each packet, so that the fate of the nth does not depend on what was cut before it.
+        // Drawn for every packet, so that cuts do not shift the random sequence.
         let (luck, late) = (self.random.share(), self.random.share());
         if is_cut {
             self.counts.cut += 1;

@@ -1,4 +1,4 @@
-//! Tries a way with numbered datagrams: what arrives, and after how long. One way at a time, which no ping can do.
+//! Measures loss and delay of a route with numbered datagrams. Unlike ping, it tests a single direction.
 
 use std::net::{Ipv4Addr, UdpSocket};
 use std::time::Duration;
@@ -8,18 +8,17 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{Network, Way};
 
-/// Of the service that discards what it hears.
+/// The discard service.
 const PORT: u16 = 9;
 
-/// Between two datagrams: a burst would meet one moment only.
+/// Spreads the datagrams, because a burst would sample only one moment.
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// What came of a trial.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Heard {
     pub(crate) sent: u32,
     pub(crate) arrived: u32,
-    /// What the slower half of them took at least; zero if none arrived.
+    /// Zero if no datagram arrived.
     pub(crate) median: Duration,
 }
 
@@ -30,7 +29,7 @@ pub(super) fn bind(address: Ipv4Addr) -> anyhow::Result<UdpSocket> {
 }
 
 impl Network {
-    /// Sends so many datagrams over a way, and waits so long for the last of them. One trial of a way at a time.
+    /// Probes to the same host must not overlap.
     pub(crate) async fn probe(
         &self,
         (from, to): Way,
@@ -40,7 +39,7 @@ impl Network {
         let (sender, receiver) = (&self.probes[from], &self.probes[to]);
         let address = self.places[to].at(PORT);
         let began = Instant::now();
-        // Tells these datagrams from late ones of earlier trials.
+        // Separates these datagrams from late ones of earlier probes.
         let trial = uuid::Uuid::new_v4();
         let send = async {
             let mut sent = Vec::new();

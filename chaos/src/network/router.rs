@@ -1,7 +1,4 @@
-//! Carries packets between the devices, each as its way wants it.
-//!
-//! On a thread of its own, so that nothing else of a run delays a packet. A task for each device reads, and one for
-//! each way holds what is under way there; both are bounded by what a link may hold.
+//! Forwards packets between the TUN devices, on its own thread so that other work does not delay them.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -19,10 +16,9 @@ use super::link::{Counts, Link, Quality};
 use super::{OPERATOR, Way, device};
 use crate::random::Random;
 
-/// Packets under way on one link. At 1,500 bytes and 100 ms that is 60 MB/s, more than a run sends; the rest is dropped.
+/// At 1,500 bytes and 100 ms this allows 60 MB/s per link, more than a run sends.
 const UNDER_WAY: usize = 4_096;
 
-/// What every link is like.
 pub(super) struct Links {
     places: usize,
     links: Vec<Mutex<Link>>,
@@ -33,7 +29,7 @@ impl Links {
         let ways = (0..places).flat_map(|from| (0..places).map(move |to| (from, to)));
         let is_free = |(from, to)| from == OPERATOR || to == OPERATOR || from == to;
         let qualities = ways.map(|way| if is_free(way) { Quality::default() } else { quality(way) });
-        // A stream for each way: what is sent on one changes nothing for another.
+        // Each route has its own random stream, so that traffic on one does not affect another.
         let links = (1..)
             .zip(qualities)
             .map(|(stream, quality)| Mutex::new(Link::new(quality, Random::new(seed, stream))));
@@ -59,7 +55,7 @@ impl Links {
     }
 
     pub(super) fn restore(&self, before: Vec<(Way, Quality)>) {
-        // The last change first: a way may be there twice.
+        // In reverse, because a route may be listed twice.
         before.into_iter().rev().for_each(|(way, quality)| self.link(way).quality = quality);
     }
 
@@ -76,9 +72,9 @@ impl Links {
     }
 }
 
-/// The router at work. Ends when dropped.
+/// Dropping this stops the router.
 pub(super) struct Router {
-    /// Where its devices have to be made.
+    /// Devices must be created within this runtime.
     pub(super) runtime: Handle,
     devices: mpsc::Sender<Vec<Tun>>,
 }
@@ -105,13 +101,13 @@ impl Router {
         Ok(Self { runtime: handle, devices })
     }
 
-    /// Begins to carry packets between the devices of all places, by index.
+    /// Starts forwarding. `devices` are in the order of the hosts.
     pub(super) fn connect(&self, devices: Vec<Tun>) -> anyhow::Result<()> {
         self.devices.try_send(devices).context("the router has ended")
     }
 }
 
-/// Reads what a place sends, and hands it to the ways that it takes.
+/// Reads a host's packets and queues them on their routes.
 async fn read(from: usize, devices: Arc<[Tun]>, links: Arc<Links>) {
     let mut ways = JoinSet::new();
     let under_way: Vec<_> = (0..devices.len())
@@ -131,19 +127,19 @@ async fn read(from: usize, devices: Arc<[Tun]>, links: Arc<Links>) {
         let Some(way) = under_way.get(to) else { continue };
         let arrival = links.link((from, to)).send(Instant::now(), bytes);
         if let Some(arrival) = arrival {
-            // Full: dropped, as by any router.
+            // A full queue drops the packet.
             let _ = way.try_send((arrival, Bytes::copy_from_slice(packet)));
         }
     }
 }
 
-/// Hands packets over when their time has come.
+/// Delivers each packet at its arrival time.
 async fn deliver(to: usize, devices: Arc<[Tun]>, mut packets: mpsc::Receiver<(Instant, Bytes)>) {
     while let Some((arrival, packet)) = packets.recv().await {
         if arrival > Instant::now() {
             sleep_until(arrival.into()).await;
         }
-        // What a device does not take is lost, as on a wire.
+        // A failed write is a lost packet.
         let _ = devices[to].send(&packet).await;
     }
 }

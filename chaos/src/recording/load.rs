@@ -1,4 +1,4 @@
-//! Reads a recording back, and turns away what cannot have been written by a run.
+//! Reads a recording from its file.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
@@ -8,34 +8,23 @@ use anyhow::{Context as _, bail, ensure};
 
 use super::{Attempts, Breakdown, Delivery, End, Event, FILE, Fault, Held, Publish, Read, Run, WatchLink};
 
-/// A whole run, sorted by kind. Within a kind the events are in the order in which they were recorded, which is about
-/// the order in which they ended.
+/// The events of a run by kind, each kind in recorded order.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Recording {
-    /// What was run.
     pub run: Run,
-    /// All reads.
     pub reads: Vec<Read>,
-    /// All publishes.
     pub publishes: Vec<Publish>,
-    /// All that watches were given.
     pub deliveries: Vec<Delivery>,
-    /// When they were connected.
     pub watch_links: Vec<WatchLink>,
-    /// What readers had sent, from time to time.
     pub attempts: Vec<Attempts>,
-    /// All faults.
     pub faults: Vec<Fault>,
-    /// What the nodes held at the end.
     pub held: Vec<Held>,
-    /// What ended the run before its time, if anything did.
     pub breakdowns: Vec<Breakdown>,
-    /// `None` of a run that broke off.
+    /// `None` if the run was aborted.
     pub end: Option<End>,
 }
 
 impl Recording {
-    /// Reads the recording in a directory.
     pub fn load(dir: &Path) -> anyhow::Result<Self> {
         let path = dir.join(FILE);
         let unreadable = || format!("cannot read {}", path.display());
@@ -54,12 +43,10 @@ impl Recording {
         Ok(recording)
     }
 
-    /// Whether every event is there.
     pub fn is_whole(&self) -> bool {
         self.end.is_some_and(|end| end.dropped == 0)
     }
 
-    /// Puts an event among those of its kind, after the ones that are there.
     pub fn add(&mut self, event: Event) {
         match event {
             Event::Run(run) => self.run = *run,

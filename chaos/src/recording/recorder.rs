@@ -1,5 +1,4 @@
-//! Writes events beside the load: whoever records never waits. What finds no room is dropped and counted, and the run
-//! has no verdict then.
+//! Writes events without blocking the clients. A full queue drops events, which makes the run inconclusive.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write as _};
@@ -14,10 +13,10 @@ use tokio::time::Instant;
 
 use super::{End, Event, FILE, Run};
 
-/// Events that wait for the disk: 10 seconds of 6,000 a second, in about 10 MB.
+/// Ten seconds at 6,000 events a second, in about 10 MB.
 const WAITING: usize = 60_000;
 
-/// Takes events from anywhere. Cheap to clone.
+/// Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Recorder {
     started: Instant,
@@ -32,7 +31,7 @@ pub struct Writing {
     task: JoinHandle<io::Result<()>>,
 }
 
-/// Makes the file in `dir` and begins the time of the run.
+/// Creates the file in `dir` and starts the clock of the run.
 pub fn start(dir: &Path, run: Run) -> anyhow::Result<(Recorder, Writing)> {
     let path = dir.join(FILE);
     let file = File::create(&path).with_context(|| format!("cannot make {}", path.display()))?;
@@ -46,12 +45,11 @@ pub fn start(dir: &Path, run: Run) -> anyhow::Result<(Recorder, Writing)> {
 }
 
 impl Recorder {
-    /// Since the start of the run.
     pub fn now_us(&self) -> u64 {
         self.at_us(Instant::now())
     }
 
-    /// The same of another moment, e.g. the one that a request was planned for; 0 before the start.
+    /// Returns 0 for a moment before the start.
     pub fn at_us(&self, moment: Instant) -> u64 {
         let elapsed = moment.saturating_duration_since(self.started);
         u64::try_from(elapsed.as_micros()).expect("no run lasts half a million years")
@@ -69,19 +67,18 @@ impl Recorder {
 }
 
 impl Writing {
-    /// Writes what waits, and the last line. To be called when nobody records any more; says how many events were
-    /// dropped.
+    /// Flushes the queue and writes the last line, after all clients have stopped. Returns the dropped count.
     pub async fn end(self) -> anyhow::Result<u64> {
         let Self { recorder, task } = self;
         let dropped = recorder.dropped.load(Ordering::Relaxed);
-        // If the task has ended early, it says why.
+        // If the task has ended early, awaiting it returns the error.
         let _ = recorder.events.send(Event::End(End { at_us: recorder.now_us(), dropped })).await;
         task.await.context("the writer of the history panicked")?.context("cannot write the history")?;
         Ok(dropped)
     }
 }
 
-/// Until the last event, or until nobody is left who could send it: a run that broke off.
+/// Writes until the end event, or until all senders are dropped.
 fn write_all(mut file: BufWriter<File>, mut events: mpsc::Receiver<Event>) -> io::Result<()> {
     while let Some(event) = events.blocking_recv() {
         write(&mut file, &event)?;

@@ -1,13 +1,12 @@
-//! What a run did not do: without it, there is no verdict. A fault that was never there is survived by everybody.
+//! Finds the gaps that make a run inconclusive: missing faults, missing events, or a late load.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::recording::{FaultOutcome, Recording};
 
-/// A request that was sent later than this after its time was late: more than a busy machine takes to wake a task.
+/// Longer than a busy machine takes to wake a task.
 const LATE_US: u64 = 50_000;
 
-/// More late requests than this, and the load was not the one that was planned.
 const LATE_PER_CENT: usize = 1;
 
 pub(super) fn shortfalls(recording: &Recording) -> Vec<String> {
@@ -39,7 +38,7 @@ pub(super) fn shortfalls(recording: &Recording) -> Vec<String> {
     shortfalls
 }
 
-/// Kinds of faults of which too few were proved to be there, with what was said of the others.
+/// Describes each class with too few proved faults.
 fn missing_faults(recording: &Recording) -> Vec<String> {
     #[derive(Default)]
     struct Kind<'a> {

@@ -1,5 +1,4 @@
-//! The report as one page that needs nothing else: no script, no font, no network. The answer comes first, then what it
-//! rests on.
+//! The report as a self-contained page, with the verdict first.
 
 use std::fmt::Write as _;
 use std::time::{Duration, UNIX_EPOCH};
@@ -105,7 +104,7 @@ fn answer(report: &Report) -> (&'static str, String) {
     }
 }
 
-/// What stands against a pass.
+/// Lists the reasons against a pass.
 fn reasons(report: &Report) -> String {
     let broken = report.findings.iter().filter(|finding| !finding.check.kept);
     let broken = broken.map(|finding| {
@@ -137,7 +136,7 @@ fn facts(report: &Report) -> String {
     format!("<dl class=\"facts\">\n{}</dl>", items.concat())
 }
 
-/// `more`: what is to be said of this one only.
+/// `more` is extra HTML for this plane.
 fn plane(name: &str, which: &str, plane: &Plane, more: &str) -> String {
     let Plane { valid, bad, refused, in_outages, availability, proved, required, latency, .. } = plane;
     let share = availability.map_or_else(|| "none".to_owned(), percent);
@@ -170,7 +169,6 @@ fn plane(name: &str, which: &str, plane: &Plane, more: &str) -> String {
     )
 }
 
-/// What the client did so that its callers noticed so little.
 fn attempts(report: &Report) -> String {
     let Some(Attempts { answered, steady, in_faults }) = report.attempts else { return String::new() };
     let rates = [(steady, ""), (in_faults, " during faults")];
@@ -323,7 +321,7 @@ fn time(ms: f64) -> String {
     }
 }
 
-/// 360,000.
+/// Adds thousands separators.
 fn count(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::new();

@@ -1,4 +1,4 @@
-//! Whole runs, made up: one in which all goes well, and the same with one thing wrong.
+//! Synthetic runs: a passing one, and variants with one defect each.
 
 #![allow(clippy::unwrap_used)]
 use std::io::Write as _;
@@ -14,7 +14,6 @@ use crate::recording::{
 const MS: u64 = 1_000;
 const END_MS: u64 = 120_000;
 
-/// What goes wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mishap {
     Nothing,
@@ -24,14 +23,13 @@ enum Mishap {
     Forgotten,
     /// Reads fail for two seconds after one fault.
     Outage,
-    /// A fault that has to be there is not.
+    /// A required fault is not proved.
     NoFault,
     /// The load is too small to show anything.
     Idle,
 }
 
-/// Publishes every half second and 100 reads a second, while faults come and go. A publish is held up by a fault that
-/// takes the leader, and no read ever waits.
+/// Two publishes and 100 reads a second. Faults delay publishes, but not reads.
 fn events(mishap: Mishap) -> Vec<Event> {
     let mut random = Random::new(7, 9);
     let mut events = vec![Event::Run(Box::new(Run {

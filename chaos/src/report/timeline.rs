@@ -1,5 +1,4 @@
-//! The course of a run as one picture: what was served, what failed, how long it took, and which fault there was.
-//! Colours come from the page.
+//! Draws failures, latency and faults over time as an SVG. The page's style sheet sets the colours.
 
 use std::fmt::Write as _;
 
@@ -7,10 +6,9 @@ use super::html::escape;
 use crate::availability::Request;
 use crate::recording::{Fault, FaultOutcome};
 
-/// Columns. A run is cut into so many times.
 const COLUMNS: usize = 240;
 
-/// The drawing, in its own units.
+/// Layout, in SVG units.
 const LEFT: f64 = 76.0;
 const RIGHT: f64 = 980.0;
 const TOP: f64 = 26.0;
@@ -21,18 +19,17 @@ const GAP: f64 = 30.0;
 /// Lowest and highest latency that is drawn; others lie on the edge.
 const LATENCY_MS: (f64, f64) = (1.0, 10_000.0);
 
-/// Columns reach into each other, or light would fall through.
+/// Avoids hairline gaps between columns.
 const OVERLAP: f64 = 0.3;
 
-/// Room that a letter of a label takes.
+/// The width of a character in a label.
 const LETTER: f64 = 6.6;
 
-/// What happened in one column.
 #[derive(Clone, Debug, Default)]
 struct Column {
     good: usize,
     bad: usize,
-    /// Of good requests.
+    /// Latencies of good requests.
     took_ms: Vec<f64>,
 }
 
@@ -45,7 +42,7 @@ pub(super) fn svg(faults: &[Fault], reads: &[Request], publishes: &[Request], en
         r#"<svg viewBox="0 0 1000 {:.0}" role="img" aria-label="Course of the run: failures and latency of reads and publishes, with the faults behind them">"#,
         bottom + 22.0
     );
-    // Names stand beside their bands where there is room for all of them.
+    // Bands are labelled only if all labels fit.
     let longest = faults.iter().map(|fault| fault.class.len()).max().unwrap_or(0) as f64 * LETTER;
     let are_named = longest * (faults.len() as f64) < RIGHT - LEFT;
     for fault in faults {
@@ -59,7 +56,7 @@ pub(super) fn svg(faults: &[Fault], reads: &[Request], publishes: &[Request], en
     svg + "</svg>"
 }
 
-/// A fault, behind everything.
+/// Draws a fault as a background band.
 fn band(svg: &mut String, fault: &Fault, x: impl Fn(u64) -> f64, is_named: bool, bottom: f64) {
     let (class, shown) = match &fault.outcome {
         FaultOutcome::Installed { proof } => ("fault", proof),
@@ -78,14 +75,14 @@ fn band(svg: &mut String, fault: &Fault, x: impl Fn(u64) -> f64, is_named: bool,
         escape(shown),
         bottom - 4.0,
     );
-    // One that lasted around it has the name.
+    // The enclosing fault has the label.
     if is_named && fault.amid.is_none() {
         let _ = write!(svg, r#"<text x="{:.1}" y="17">{}</text>"#, from + 4.0, escape(&fault.class));
     }
     svg.push_str("</g>");
 }
 
-/// Failures as bars that cannot be overlooked, latency below them.
+/// Draws failures as bars, with latency below.
 fn plane(svg: &mut String, name: &str, columns: &[Column], top: f64) {
     let width = (RIGHT - LEFT) / COLUMNS as f64;
     let floor = top + FAILED_HEIGHT;
@@ -102,7 +99,7 @@ fn plane(svg: &mut String, name: &str, columns: &[Column], top: f64) {
             let _ = write!(served, "M{x:.1} {:.1}h{:.1}", floor + 2.0, width + OVERLAP);
         }
         if bad > 0 {
-            // One failure among thousands is a third of the height.
+            // Even a single failure gets a third of the height.
             let height = FAILED_HEIGHT * (1.0 + 2.0 * bad as f64 / (good + bad) as f64) / 3.0;
             let _ = write!(
                 svg,
@@ -117,7 +114,7 @@ fn plane(svg: &mut String, name: &str, columns: &[Column], top: f64) {
     latency(svg, columns, floor + 8.0);
 }
 
-/// Half of the good requests were faster than the line, almost all within the area.
+/// Draws the median as a line, and an area up to p99.
 fn latency(svg: &mut String, columns: &[Column], top: f64) {
     let (lowest, highest) = LATENCY_MS;
     let height = LATENCY_HEIGHT - 8.0;
@@ -166,7 +163,7 @@ fn columns(requests: &[Request], end_us: u64) -> Vec<Column> {
     columns
 }
 
-/// Round times below, ten at most.
+/// Draws the time axis with about ten round ticks.
 fn times(svg: &mut String, end_us: u64, x: impl Fn(u64) -> f64, y: f64) {
     let steps_s = [1, 2, 5, 10, 20, 30, 60, 120, 300, 600, 1_200, 1_800, 3_600, 7_200, 14_400];
     let end_s = end_us / 1_000_000;

@@ -1,4 +1,4 @@
-//! Known-bad histories: a checker that has never said no proves nothing.
+//! Bad histories that the checker must reject.
 
 #![allow(clippy::unwrap_used)]
 use super::*;
@@ -7,7 +7,7 @@ const A: Digest = [0xa; 32];
 const B: Digest = [0xb; 32];
 const C: Digest = [0xc; 32];
 
-/// Sent at `sent`, told one second later.
+/// A publish that takes one second.
 fn publish(digest: Digest, sent: u64, outcome: PublishOutcome) -> Publish {
     let (sent_us, ended_us) = (sent * 1_000_000, (sent + 1) * 1_000_000);
     let (client, environment, expect_version) = (0, 0, None);
@@ -81,7 +81,7 @@ fn a_version_acknowledged_twice_is_seen() {
 
 #[test]
 fn a_version_that_changed_its_document_is_seen() {
-    // As after a power loss that takes a release whose number is then given to the next one.
+    // A power loss drops a release, and the next publish gets its version.
     let publishes = [acked(A, 0, 1), publish(B, 2, unknown())];
     let reused = Breach::Reused { version: 1, one: A, other: B, told_by: n1() };
     check(&publishes, &[node("n1", &[(1, B)])], &[reused]);

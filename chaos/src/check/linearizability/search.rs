@@ -1,9 +1,8 @@
-//! The search for an order: Wing and Gong's algorithm (1993) with Lowe's memory of configurations that were already
-//! tried (2017), for a register of versions.
+//! Wing and Gong's search for a linearization (1993) with Lowe's cache of visited configurations (2017).
 //!
-//! Three facts about the register keep it small. A read changes nothing, so one that fits is taken at once. A version
-//! is given once, so whose version is known has one place in the order. And what was never seen can only have filled a
-//! version of which nobody knows the document.
+//! Three facts keep the search small. A matching read is taken at once, because it changes no state. A
+//! publish with a known version has only one position. An unobserved publish can only fill a version whose
+//! document is unknown.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -11,26 +10,23 @@ use std::fmt;
 use super::short;
 use crate::document::Digest;
 
-/// Configurations that are looked at: seconds of work. A history of one environment needs about as many as it has
-/// publishes, unless many publishes are in doubt and nobody knows what became of them.
+/// Bounds the search to seconds. A history needs about one step per publish, unless many outcomes are
+/// unknown.
 pub(super) const STEPS: usize = 100_000;
 
-/// A call with a possible effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Operation {
     pub(super) called_us: u64,
-    /// By when it had its effect; `None`: at any time since.
+    /// `None` if the effect may come at any later time.
     pub(super) returned_us: Option<u64>,
     pub(super) effect: Effect,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Effect {
-    /// It saw this as the newest release.
     Read(Value),
-    /// It made a release.
     Publish {
-        /// `None`: nobody knows which, or whether it did.
+        /// `None` if the outcome is unknown and no client saw the document.
         version: Option<u64>,
         digest: Digest,
         expect_version: Option<u64>,
@@ -47,28 +43,27 @@ pub(super) struct Value {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Answer {
     Linearizable,
-    /// No order explains everything. The longest one that was found ends where this operation had to come next.
+    /// No linearization exists. The longest prefix ends before this operation.
     Stuck {
         at: Operation,
         newest: Value,
     },
-    /// Too much was in doubt.
+    /// The search ran out of steps.
     Undecided,
 }
 
-/// A part of an order: which operations are in it, and what it leads to.
+/// A prefix of a linearization, and the resulting register value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Configuration {
-    /// All certain operations before this one are in it.
+    /// The prefix has all certain operations before this index.
     first_left: usize,
-    /// Those after it that are in it too, sorted: they were under way together with that one.
+    /// Later certain operations in the prefix, sorted.
     ahead: Vec<usize>,
-    /// Doubtful ones that are in it.
+    /// Publishes of unknown outcome in the prefix.
     doubtful: Vec<usize>,
     newest: Value,
 }
 
-/// Looks for an order.
 pub(super) fn search(operations: &[Operation]) -> Answer {
     let is_doubtful =
         |operation: &&Operation| matches!(operation.effect, Effect::Publish { version: None, .. });
@@ -95,8 +90,7 @@ pub(super) fn search(operations: &[Operation]) -> Answer {
         if !tried.insert(configuration.clone()) {
             continue;
         }
-        // How far an order comes is told by what has to be next in it. The first one that comes so far shows why: what
-        // is added to it later only hides the contradiction.
+        // Keeps the first prefix that gets furthest, because later additions only hide the contradiction.
         let at = *history.certain[history.due(&configuration).expect("not everything is in it")];
         let newest = configuration.newest;
         if stuck.is_none_or(|(before, _): (Operation, Value)| at.must_be_done_us() > before.must_be_done_us())
@@ -110,22 +104,22 @@ pub(super) fn search(operations: &[Operation]) -> Answer {
 }
 
 struct History<'a> {
-    /// In the order of their calls.
+    /// Sorted by call time.
     certain: Vec<&'a Operation>,
     doubtful: Vec<&'a Operation>,
-    /// Versions whose document somebody knows.
+    /// Versions whose document is known.
     known: HashSet<u64>,
 }
 
 impl History<'_> {
-    /// Whatever is left and may come next: was called before anything else that is left returned.
+    /// Returns the remaining operations that were called before any remaining one returned.
     fn next<'a>(&'a self, configuration: &'a Configuration) -> impl Iterator<Item = usize> + 'a {
         let until = self.due(configuration).and_then(|index| self.certain[index].returned_us);
         self.left(configuration)
             .take_while(move |index| until.is_none_or(|until| self.certain[*index].called_us <= until))
     }
 
-    /// The one that returned first of those that are left.
+    /// Returns the remaining operation that returned first.
     fn due(&self, configuration: &Configuration) -> Option<usize> {
         let mut due: Option<usize> = None;
         for index in self.left(configuration) {
@@ -144,7 +138,7 @@ impl History<'_> {
         all.filter(|index| configuration.ahead.binary_search(index).is_err())
     }
 
-    /// Takes in all reads that fit. One may make room for the next.
+    /// Appends all matching reads. Each may enable further ones.
     fn take_reads(&self, configuration: &mut Configuration) {
         loop {
             let newest = Effect::Read(configuration.newest);
@@ -157,7 +151,7 @@ impl History<'_> {
         }
     }
 
-    /// Every publish that may come next, the certain one last: it is tried first.
+    /// Pushes each publish that may come next. The certain one goes last, so that it is tried first.
     fn publish_next(&self, configuration: &Configuration, open: &mut Vec<Configuration>) {
         let follows = |effect: Effect| {
             let Effect::Publish { version, digest, expect_version } = effect else { return None };

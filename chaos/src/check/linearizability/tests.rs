@@ -13,7 +13,7 @@ fn good_histories_are_not_accused() {
         vec![linearizable(1, 12..15), linearizable(2, 31..40)],
         0,
     );
-    // Under way at the same time: in either order, and seen before it was acknowledged.
+    // Concurrent publishes may apply in either order, and be read before their acknowledgement.
     check(
         vec![acknowledged(2, 0..90), acknowledged(1, 10..80)],
         vec![linearizable(1, 20..30), linearizable(2, 40..50)],
@@ -24,7 +24,7 @@ fn good_histories_are_not_accused() {
         vec![linearizable(1, 30..60), linearizable(2, 25..40)],
         0,
     );
-    // Who demands nothing may see the past.
+    // A plain read may be stale.
     check(vec![acknowledged(1, 0..10), acknowledged(2, 20..30)], vec![read(1, 1, 40..50)], 0);
 }
 
@@ -42,7 +42,7 @@ fn what_stayed_unknown_may_have_happened_at_any_time_or_never() {
         vec![linearizable(1, 40..50), linearizable(2, 60..70)],
         0,
     );
-    // Nobody saw version 2, and one of two made it.
+    // No client saw version 2, which one of two publishes made.
     check(
         vec![acknowledged(1, 0..10), unknown(8, 20..30), unknown(9, 20..30), acknowledged(3, 40..50)],
         vec![],
@@ -78,7 +78,7 @@ fn what_a_watch_or_a_plain_read_saw_had_happened() {
 fn a_stale_read_is_seen() {
     // As from a leader that was paused past its lease.
     check(vec![acknowledged(1, 0..10), acknowledged(2, 20..30)], vec![linearizable(1, 31..40)], 1);
-    // Two readers who do not agree on the order.
+    // Two readers disagree on the order.
     check(
         vec![acknowledged(1, 0..10), acknowledged(2, 20..90)],
         vec![linearizable(2, 30..40), linearizable(1, 50..60)],
@@ -125,7 +125,7 @@ fn a_long_history_takes_few_steps() {
         digest[..8].copy_from_slice(&version.to_be_bytes());
         Value { version, digest }
     };
-    // Each publish takes 20, begins 10 after the one before, and is read by 20 readers of whom each takes 15.
+    // Publishes start every 10 us and take 20 us. Each is read 20 times.
     let mut operations = Vec::new();
     for version in 1..=2_000 {
         let Value { digest, .. } = value(version);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::figures::Figures;
+use crate::percentiles::Figures;
 use crate::recording::{Demand, Fault, PlaneRequirements, PublishOutcome, ReadOutcome, Recording};
 use episodes::Episode;
 

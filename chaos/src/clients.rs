@@ -14,9 +14,9 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
+use crate::cluster::Rig;
 use crate::random::Random;
 use crate::recording::{Demand, Recorder};
-use crate::rig::Rig;
 use crate::scenario::Scenario;
 
 mod attempts;

@@ -1,6 +1,259 @@
-//! Node processes and their configuration.
+//! The cluster under test: nodes with their own hosts and disks, and the operator's clients.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context as _, bail};
+use futures::future::{join_all, try_join_all};
+use meridian_client::{Client, Endpoint, Options};
+use tokio::time::{Instant, sleep};
+
+use crate::cluster::config::Founder;
+use crate::disk::Disk;
+use crate::fault::Target;
+use crate::network::{Network, Way};
+use crate::random::Random;
+use crate::scenario::Scenario;
 
 pub(crate) mod config;
 mod node;
 
 pub(crate) use node::{Ended, Node};
+
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(20);
+const STATUS_DEADLINE: Duration = Duration::from_secs(2);
+
+/// Longer than an election with all voters up.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(20);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+pub(crate) struct Rig {
+    pub(crate) nodes: Vec<Node>,
+    /// The region of each node.
+    pub(crate) region_of: Vec<usize>,
+    /// The disk of each node; empty where this machine cannot make any.
+    pub(crate) disks: Vec<Disk>,
+    pub(crate) network: Network,
+    /// The host of each region's clients.
+    pub(crate) client_places: Vec<usize>,
+    /// Floods have their own host, because nodes limit by address.
+    pub(crate) strangers: usize,
+    pub(crate) random: Random,
+    /// Nodes affected by an enclosing fault. Nested faults neither target them nor wait for them.
+    pub(crate) harmed: Vec<usize>,
+    /// The scratch directory, which is deleted after the run.
+    pub(crate) files: PathBuf,
+    operator_token: String,
+    /// One client per node, on the operator's host.
+    clients: Vec<Client>,
+}
+
+pub(crate) struct Parts<'a> {
+    pub(crate) scenario: &'a Scenario,
+    pub(crate) binary: &'a Path,
+    /// The directory for configurations and logs.
+    pub(crate) report: &'a Path,
+    /// The scratch directory.
+    pub(crate) files: &'a Path,
+    pub(crate) seed: u64,
+    pub(crate) with_disks: bool,
+}
+
+impl Rig {
+    /// Creates the network and the disks, and waits for all nodes to be healthy.
+    pub(crate) async fn start(parts: Parts<'_>) -> anyhow::Result<Self> {
+        let Parts { scenario, binary, report, files, seed, with_disks } = parts;
+        let regions = &scenario.regions;
+        let region_of: Vec<usize> = regions
+            .iter()
+            .enumerate()
+            .flat_map(|(index, region)| std::iter::repeat_n(index, region.nodes))
+            .collect();
+        let mut numbers = vec![0; regions.len()];
+        let mut names: Vec<String> = region_of
+            .iter()
+            .map(|region| {
+                numbers[*region] += 1;
+                format!("{}-{}", regions[*region].name, numbers[*region])
+            })
+            .collect();
+        let nodes = names.len();
+        names.extend(regions.iter().map(|region| format!("{}-clients", region.name)));
+        names.push("strangers".to_owned());
+        // The region of each host except the operator's.
+        let places: Vec<usize> = region_of.iter().copied().chain(0..regions.len()).chain([0]).collect();
+        let quality = |(from, to): Way| scenario.quality(places[from - 1], places[to - 1]);
+        let network = Network::create(&names, quality, files, seed)?;
+
+        let mut disks = Vec::new();
+        let mut founders = Vec::with_capacity(nodes);
+        for (index, name) in names[..nodes].iter().enumerate() {
+            let data_dir = files.join(name);
+            std::fs::create_dir(&data_dir).with_context(|| format!("cannot make {}", data_dir.display()))?;
+            if with_disks {
+                disks.push(Disk::create(&files.join(format!("{name}.img")), &data_dir)?);
+            }
+            let (region, ip) =
+                (regions[region_of[index]].name.clone(), network.place(place_of(index)).address);
+            founders.push(Founder { id: index as u64 + 1, region, ip });
+        }
+        let operator_token = format!("operator-{}", uuid::Uuid::new_v4().simple());
+        let mut started = Vec::with_capacity(nodes);
+        for (index, name) in names[..nodes].iter().enumerate() {
+            let profile = scenario.profile.as_deref();
+            let text = founders[index].config(&founders, &files.join(name), &operator_token, profile);
+            let mut node =
+                Node::new(founders[index].id, network.place(place_of(index)), binary, report, &text)?;
+            node.start()?;
+            started.push(node);
+        }
+        let clients = started.iter().map(|node| {
+            let token = Some(operator_token.as_str().into());
+            Client::new(Options { token, deadline: STATUS_DEADLINE, ..Options::new([node.grpc.clone()]) })
+        });
+        let clients = clients.collect::<Result<_, _>>()?;
+        let mut rig = Self {
+            nodes: started,
+            region_of,
+            disks,
+            network,
+            client_places: (1 + nodes..=nodes + regions.len()).collect(),
+            strangers: nodes + regions.len() + 1,
+            random: Random::new(seed, 0),
+            harmed: Vec::new(),
+            files: files.to_owned(),
+            operator_token,
+            clients,
+        };
+        rig.until_healthy().await?;
+        Ok(rig)
+    }
+
+    /// Returns the options for a client in a region.
+    pub(crate) fn options(&self, region: &str, regions: &[String]) -> anyhow::Result<Options> {
+        let endpoints = self.nodes.iter().zip(&self.region_of);
+        let endpoints = endpoints.map(|(node, of)| format!("{}={}", regions[*of], node.grpc).parse());
+        let endpoints: Vec<Endpoint> = endpoints.collect::<Result<_, _>>()?;
+        let token = Some(self.operator_token.as_str().into());
+        Ok(Options { token, region: Some(region.to_owned()), ..Options::new(endpoints) })
+    }
+
+    pub(crate) fn clients(&self) -> impl Iterator<Item = (&str, &Client)> {
+        self.nodes.iter().map(|node| &*node.name).zip(&self.clients)
+    }
+
+    pub(crate) async fn until_healthy(&mut self) -> anyhow::Result<()> {
+        for index in 0..self.nodes.len() {
+            if !self.harmed.contains(&index) {
+                self.nodes[index].until_healthy(&self.clients[index]).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if a node exited unexpectedly.
+    pub(crate) fn check_alive(&mut self) -> anyhow::Result<()> {
+        let nodes = self.nodes.iter_mut().enumerate();
+        nodes.filter(|(index, _)| !self.harmed.contains(index)).try_for_each(|(_, node)| node.check_alive())
+    }
+
+    /// Waits for a leader. Of several nodes that claim to lead, the highest term wins.
+    async fn leader(&self, may_lead: impl Fn(usize) -> bool) -> anyhow::Result<usize> {
+        let deadline = Instant::now() + LEADER_TIMEOUT;
+        while Instant::now() < deadline {
+            // In parallel, because a suspended node does not respond.
+            let told = join_all(self.clients.iter().map(Client::cluster_status)).await;
+            let leaders = told.into_iter().enumerate().filter_map(|(index, status)| {
+                let own = status.ok()?.nodes.into_iter().find(|node| node.id == self.nodes[index].id)?;
+                own.is_leader.then_some((own.term, index))
+            });
+            if let Some((_, index)) = leaders.max().filter(|(_, index)| may_lead(*index)) {
+                return Ok(index);
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        bail!("nobody led for {LEADER_TIMEOUT:?}")
+    }
+
+    /// Chooses the nodes for a fault, avoiding the ones that an enclosing fault affects.
+    pub(crate) async fn victims(&mut self, target: Target) -> anyhow::Result<Vec<usize>> {
+        let is_sound = |node: usize| !self.harmed.contains(&node);
+        Ok(match target {
+            Target::Leader => vec![self.leader(is_sound).await?],
+            Target::Follower => {
+                let leader = self.leader(|_| true).await?;
+                let followers = (0..self.nodes.len()).filter(|node| *node != leader && is_sound(*node));
+                let followers: Vec<usize> = followers.collect();
+                vec![followers[self.random.below(followers.len())]]
+            }
+            Target::All => (0..self.nodes.len()).collect(),
+        })
+    }
+
+    /// Kills these nodes, all at once.
+    pub(crate) async fn kill(&mut self, nodes: &[usize]) -> anyhow::Result<()> {
+        let victims = self.nodes.iter_mut().enumerate().filter(|(index, _)| nodes.contains(index));
+        try_join_all(victims.map(|(_, node)| node.kill())).await?;
+        Ok(())
+    }
+
+    /// Starts the given nodes if they are down. Fails if any node exited unexpectedly.
+    pub(crate) fn revive(&mut self, nodes: &[usize]) -> anyhow::Result<()> {
+        self.check_alive()?;
+        let down = nodes.iter().filter(|node| self.nodes[**node].pid().is_none());
+        down.copied().collect::<Vec<_>>().into_iter().try_for_each(|node| self.nodes[node].start())
+    }
+
+    /// After a fault that may end a node, waits until the node writes again, or restarts it.
+    pub(crate) async fn recover(&mut self, node: usize) -> anyhow::Result<()> {
+        let (node, client) = (&mut self.nodes[node], &self.clients[node]);
+        node.ended()?;
+        if node.pid().is_some() {
+            match node.until_it_writes(client).await {
+                Err(error) if error.is::<Ended>() => {}
+                other => return other,
+            }
+        }
+        node.start()
+    }
+
+    pub(crate) fn pid(&self, node: usize) -> anyhow::Result<u32> {
+        self.nodes[node].pid().with_context(|| format!("{} has no process", self.nodes[node].name))
+    }
+
+    pub(crate) fn address(&self, node: usize, port: u16) -> SocketAddr {
+        self.network.place(place_of(node)).at(port)
+    }
+
+    /// Makes a node write a snapshot, by asking it for a backup.
+    pub(crate) async fn snapshot(&self, node: usize) -> anyhow::Result<()> {
+        let (token, endpoint) = (Some(self.operator_token.as_str().into()), self.nodes[node].grpc.clone());
+        let client = Client::new(Options { token, deadline: SNAPSHOT_TIMEOUT, ..Options::new([endpoint]) })?;
+        client.backup().await.map(drop).context("the node did not write a snapshot")
+    }
+
+    pub(crate) fn names(&self, nodes: &[usize]) -> String {
+        nodes.iter().map(|node| &*self.nodes[*node].name).collect::<Vec<_>>().join(", ")
+    }
+
+    pub(crate) fn neighbours(&self, node: usize) -> Vec<usize> {
+        (0..self.nodes.len()).filter(|other| self.region_of[*other] == self.region_of[node]).collect()
+    }
+
+    /// Returns all routes between these nodes and the others, in both directions.
+    pub(crate) fn ways_around(&self, nodes: &[usize]) -> Vec<Way> {
+        let others = (0..self.nodes.len()).filter(|other| !nodes.contains(other));
+        others.flat_map(|other| nodes.iter().flat_map(move |node| both_ways(*node, other))).collect()
+    }
+}
+
+pub(crate) fn place_of(node: usize) -> usize {
+    node + 1
+}
+
+pub(crate) fn both_ways(one: usize, other: usize) -> [Way; 2] {
+    let (one, other) = (place_of(one), place_of(other));
+    [(one, other), (other, one)]
+}

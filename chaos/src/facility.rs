@@ -10,7 +10,7 @@ use serde::Serialize;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::{Instant, sleep};
 
-use crate::control_group::{ControlGroup, Share};
+use crate::cgroup::{ControlGroup, Share};
 use crate::disk::{Disk, control};
 use crate::network::{Network, Quality};
 use crate::tool;

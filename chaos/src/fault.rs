@@ -10,10 +10,10 @@ use anyhow::Context as _;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::cluster::Ended;
+use crate::cluster::Rig;
 use crate::facility::Facilities;
 use crate::output::note;
 use crate::recording::{self, Change, FaultOutcome, Recorder};
-use crate::rig::Rig;
 use crate::scenario::Planned;
 
 mod bridge;

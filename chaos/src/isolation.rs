@@ -17,7 +17,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::{control_group, tool};
+use crate::{cgroup, tool};
 
 /// Time to flush the recording.
 const GRACE: Duration = Duration::from_secs(10);
@@ -89,7 +89,7 @@ pub(crate) async fn enter(parent: &Path) -> anyhow::Result<u8> {
         Some(ended) => ended,
         None => end(&mut inner).await,
     };
-    control_group::remove_all(files.path())?;
+    cgroup::remove_all(files.path())?;
     files.close().context("cannot remove the files of the run")?;
     let code = ended.context("cannot wait for the run")?.code();
     code.and_then(|code| u8::try_from(code).ok()).context("the run was killed")

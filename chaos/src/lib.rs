@@ -6,26 +6,25 @@
 
 mod admin;
 mod availability;
+mod cgroup;
 pub mod check;
 mod clients;
 mod cluster;
-mod control_group;
 mod disk;
 pub mod doctor;
 mod document;
 mod facility;
 mod fault;
-mod figures;
 mod isolation;
 mod network;
 mod output;
+mod percentiles;
 mod random;
 pub mod recording;
 pub mod report;
-mod rig;
 pub mod run;
 mod scenario;
-mod standstill;
+mod suspend;
 mod tool;
 mod verdict;
 

@@ -11,8 +11,8 @@ use crate::availability::attempts::{self, Attempts};
 use crate::availability::episodes::{self, Class};
 use crate::availability::{self, Answer, Plane, Requests, percent};
 use crate::check::{self, Finding, watch_gaps};
-use crate::figures::Figures;
 use crate::output::Output;
+use crate::percentiles::Figures;
 use crate::recording::{Fault, PlaneRequirements, Recording};
 use crate::verdict::{self, Check, Verdict};
 

@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::check::durability::Releases;
 use crate::clients::{Clients, PROJECT, environment_name};
+use crate::cluster::{Parts, Rig};
 use crate::document;
 use crate::facility::{Facilities, Facility};
 use crate::fault::{Builds, Surgeon};
@@ -20,7 +21,6 @@ use crate::isolation::{self, Isolation};
 use crate::output::{Output, note};
 use crate::recording::{self, Breakdown, Held, HeldRelease, Run};
 use crate::report;
-use crate::rig::{Parts, Rig};
 use crate::scenario::{Planned, Scenario};
 use crate::{Verdict, tool};
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::{CONFIDENCE, Request, share};
-use crate::figures::Figures;
+use crate::percentiles::Figures;
 use crate::random::Random;
 use crate::recording::{Bounds, Fault, FaultOutcome, PublishOutcome, Recording};
 

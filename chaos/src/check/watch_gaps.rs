@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::visibility::due;
 use super::{Finding, seconds};
-use crate::figures::Figures;
+use crate::percentiles::Figures;
 use crate::recording::{Fault, Recording, WatchLink};
 
 /// The client's longest back-off, which spreads reconnects after a total outage.

@@ -2,7 +2,7 @@
 //! nodes has a majority.
 
 use super::cut::Cut;
-use crate::rig::{Rig, both_ways};
+use crate::cluster::{Rig, both_ways};
 
 pub(super) fn over(rig: &Rig, bridge: usize) -> Cut {
     let others: Vec<usize> = (0..rig.nodes.len()).filter(|node| *node != bridge).collect();

@@ -12,9 +12,9 @@ use tokio::time::{Instant, sleep};
 
 use super::Fault;
 use crate::admin;
+use crate::cluster::Rig;
 use crate::cluster::config::ADMIN_PORT;
 use crate::facility;
-use crate::rig::Rig;
 
 const JUMP: Duration = Duration::from_secs(3_600);
 

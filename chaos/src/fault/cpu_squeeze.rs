@@ -6,8 +6,8 @@ use anyhow::{Context as _, bail};
 use tokio::time::{Instant, sleep};
 
 use super::Fault;
-use crate::control_group::{ControlGroup, Share};
-use crate::rig::Rig;
+use crate::cgroup::{ControlGroup, Share};
+use crate::cluster::Rig;
 
 /// Tried in turn, because on an idle machine a node needs less than 5 %.
 const PERCENTS: [u32; 4] = [5, 3, 2, 1];

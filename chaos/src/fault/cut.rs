@@ -5,8 +5,8 @@ use std::time::Duration;
 use anyhow::ensure;
 
 use super::Fault;
+use crate::cluster::Rig;
 use crate::network::{Quality, Way};
-use crate::rig::Rig;
 
 const TRIALS: u32 = 3;
 

@@ -9,8 +9,8 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
 
 use super::Fault;
+use crate::cluster::Rig;
 use crate::cluster::config::{ADMIN_PORT, GRPC_PORT};
-use crate::rig::Rig;
 
 /// The idle connections use up these descriptors.
 const LEFT: u64 = 8;

@@ -7,8 +7,8 @@ use tokio::time::{Instant, interval};
 
 use super::Fault;
 use super::cut::{Cut, prove_open};
+use crate::cluster::Rig;
 use crate::network::Way;
-use crate::rig::Rig;
 
 const PHASE: Duration = Duration::from_millis(200);
 

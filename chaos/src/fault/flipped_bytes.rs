@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, ensure};
 
 use super::Fault;
+use crate::cluster::Rig;
 use crate::document::{Digest, digest};
-use crate::rig::Rig;
 
 /// One byte of each block changes, because a single byte might hit only obsolete data.
 const BLOCK_BYTES: usize = 512;

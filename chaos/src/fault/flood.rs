@@ -8,8 +8,8 @@ use meridian_load::flood::{Flood, Running, Schedule};
 use tokio::time::{Instant, sleep};
 
 use super::Fault;
+use crate::cluster::Rig;
 use crate::cluster::config::GRPC_PORT;
-use crate::rig::Rig;
 
 /// Ten times the regular load, against one node.
 const PER_SECOND: u32 = 2_000;

@@ -9,7 +9,7 @@ use rustix::fs::{FallocateFlags, fallocate, fstatvfs};
 use rustix::io::Errno;
 
 use super::Fault;
-use crate::rig::Rig;
+use crate::cluster::Rig;
 
 const BALLAST: &str = "ballast";
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::ensure;
 
 use super::Fault;
-use crate::rig::Rig;
+use crate::cluster::Rig;
 
 pub(super) struct Kill {
     nodes: Vec<usize>,

@@ -6,8 +6,8 @@ use anyhow::ensure;
 
 use super::Fault;
 use super::cut::prove_open;
+use crate::cluster::Rig;
 use crate::network::{Counts, Quality, Way};
-use crate::rig::Rig;
 
 const SHARE: f64 = 0.1;
 

@@ -6,8 +6,8 @@ use anyhow::{Context as _, ensure};
 use tokio::time::{Instant, sleep};
 
 use super::Fault;
-use crate::control_group::{ControlGroup, Share};
-use crate::rig::Rig;
+use crate::cgroup::{ControlGroup, Share};
+use crate::cluster::Rig;
 
 /// Less than a network buffer.
 const MORE_BYTES: u32 = 64 << 10;

@@ -3,8 +3,8 @@
 use anyhow::ensure;
 
 use super::Fault;
-use crate::rig::Rig;
-use crate::standstill;
+use crate::cluster::Rig;
+use crate::suspend;
 
 pub(super) struct Pause {
     node: usize,
@@ -18,22 +18,22 @@ impl Pause {
 
 impl Fault for Pause {
     async fn install(&mut self, rig: &mut Rig) -> anyhow::Result<()> {
-        standstill::begin(rig.pid(self.node)?).await
+        suspend::begin(rig.pid(self.node)?).await
     }
 
     async fn prove(&mut self, rig: &mut Rig) -> anyhow::Result<String> {
         let pid = rig.pid(self.node)?;
-        ensure!(standstill::is_still(pid)?, "process {pid} runs");
+        ensure!(suspend::is_still(pid)?, "process {pid} runs");
         Ok(format!("no thread of process {pid} runs"))
     }
 
     async fn heal(&mut self, rig: &mut Rig) -> anyhow::Result<()> {
-        standstill::end(rig.pid(self.node)?)
+        suspend::end(rig.pid(self.node)?)
     }
 
     async fn prove_healed(&mut self, rig: &mut Rig) -> anyhow::Result<()> {
         let pid = rig.pid(self.node)?;
-        ensure!(!standstill::is_still(pid)?, "process {pid} is still stopped");
+        ensure!(!suspend::is_still(pid)?, "process {pid} is still stopped");
         Ok(())
     }
 }

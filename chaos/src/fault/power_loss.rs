@@ -3,9 +3,9 @@
 use anyhow::ensure;
 
 use super::Fault;
+use crate::cluster::Rig;
 use crate::disk::Disk;
-use crate::rig::Rig;
-use crate::standstill;
+use crate::suspend;
 
 pub(super) struct PowerLoss {
     nodes: Vec<usize>,
@@ -21,7 +21,7 @@ impl Fault for PowerLoss {
     async fn install(&mut self, rig: &mut Rig) -> anyhow::Result<()> {
         // `Disk::cut_all` needs suspended writers.
         for node in &self.nodes {
-            standstill::begin(rig.pid(*node)?).await?;
+            suspend::begin(rig.pid(*node)?).await?;
         }
         Disk::cut_all(self.nodes.iter().map(|node| &rig.disks[*node]))?;
         rig.kill(&self.nodes).await

@@ -1,7 +1,7 @@
 //! Partitions a region's nodes from all other nodes and from all clients, including local ones.
 
 use super::cut::Cut;
-use crate::rig::{Rig, place_of};
+use crate::cluster::{Rig, place_of};
 
 pub(super) fn of(rig: &Rig, lost: &[usize]) -> Cut {
     let mut ways = rig.ways_around(lost);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 
 use super::Fault;
-use crate::rig::Rig;
+use crate::cluster::Rig;
 
 pub(super) struct Rolling {
     nodes: Vec<usize>,

@@ -6,8 +6,8 @@ use anyhow::ensure;
 use tokio::time::Instant;
 
 use super::Fault;
+use crate::cluster::Rig;
 use crate::network::{Quality, Way};
-use crate::rig::Rig;
 
 /// Added in each direction.
 const DELAY: Duration = Duration::from_millis(200);

@@ -7,7 +7,7 @@ use tokio::time::sleep;
 
 use super::Fault;
 use super::cut::Cut;
-use crate::rig::{Rig, both_ways};
+use crate::cluster::{Rig, both_ways};
 
 const STEP: Duration = Duration::from_millis(300);
 

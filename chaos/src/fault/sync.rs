@@ -12,7 +12,7 @@ use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep};
 
 use super::Fault;
-use crate::rig::Rig;
+use crate::cluster::Rig;
 
 /// A node syncs several times a second while there are publishes, and at least once for the tick.
 const PATIENCE: Duration = Duration::from_secs(5);

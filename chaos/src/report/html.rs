@@ -6,7 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use super::Report;
 use crate::availability::attempts::Attempts;
 use crate::availability::{Plane, percent};
-use crate::figures::Figures;
+use crate::percentiles::Figures;
 use crate::recording::FaultOutcome;
 use crate::verdict::Verdict;
 

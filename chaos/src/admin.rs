@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Requests `/livez` and returns the node's clock, to the second. Any status but 200 is an error.
 pub(crate) async fn live_at(address: SocketAddr) -> anyhow::Result<SystemTime> {
@@ -20,8 +20,8 @@ pub(crate) async fn live_at(address: SocketAddr) -> anyhow::Result<SystemTime> {
         stream.read_to_end(&mut answer).await?;
         std::io::Result::Ok(String::from_utf8_lossy(&answer).into_owned())
     };
-    let answer = timeout(PATIENCE, ask).await;
-    let answer = answer.with_context(|| format!("{address} did not answer within {PATIENCE:?}"))?;
+    let answer = timeout(REQUEST_TIMEOUT, ask).await;
+    let answer = answer.with_context(|| format!("{address} did not answer within {REQUEST_TIMEOUT:?}"))?;
     let answer = answer.with_context(|| format!("cannot ask {address}"))?;
     let status = answer.lines().next().unwrap_or_default();
     ensure!(status.starts_with("HTTP/1.1 200"), "{address} answers {status:?}");

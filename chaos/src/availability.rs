@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::percentiles::Figures;
+use crate::percentiles::Percentiles;
 use crate::recording::{Demand, Fault, PlaneRequirements, PublishOutcome, ReadOutcome, Recording};
 use episodes::Episode;
 
@@ -15,10 +15,10 @@ pub(crate) mod attempts;
 pub(crate) mod confidence;
 pub(crate) mod episodes;
 
-const READ_PATIENCE_US: u64 = 1_000_000;
+const READ_DEADLINE_US: u64 = 1_000_000;
 
 /// Leaves time for an election and a retry.
-const LEADER_PATIENCE_US: u64 = 5_000_000;
+const LEADER_DEADLINE_US: u64 = 5_000_000;
 
 pub(crate) const CONFIDENCE: f64 = 0.95;
 
@@ -55,7 +55,7 @@ pub(crate) struct Plane {
     pub(crate) proved: f64,
     pub(crate) required: Option<f64>,
     /// Covers good requests, from their scheduled time.
-    pub(crate) latency: Figures,
+    pub(crate) latency: Percentiles,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,15 +69,15 @@ pub(crate) enum Answer {
 
 /// Reads that any node can answer.
 pub(crate) fn reads(recording: &Recording) -> Requests {
-    reads_of(recording, |demand| demand != Demand::Linearizable, READ_PATIENCE_US)
+    reads_of(recording, |demand| demand != Demand::Linearizable, READ_DEADLINE_US)
 }
 
 /// Reads that need the leader.
 pub(crate) fn linearizable_reads(recording: &Recording) -> Requests {
-    reads_of(recording, |demand| demand == Demand::Linearizable, LEADER_PATIENCE_US)
+    reads_of(recording, |demand| demand == Demand::Linearizable, LEADER_DEADLINE_US)
 }
 
-fn reads_of(recording: &Recording, is_meant: impl Fn(Demand) -> bool, patience_us: u64) -> Requests {
+fn reads_of(recording: &Recording, is_meant: impl Fn(Demand) -> bool, deadline_us: u64) -> Requests {
     let outcomes = recording.reads.iter().filter(|read| is_meant(read.demand)).map(|read| {
         let answered = match read.outcome {
             ReadOutcome::Good { .. } => Some(true),
@@ -86,7 +86,7 @@ fn reads_of(recording: &Recording, is_meant: impl Fn(Demand) -> bool, patience_u
         };
         (read.intended_us, read.ended_us, answered)
     });
-    Requests::of(outcomes, &recording.faults, patience_us)
+    Requests::of(outcomes, &recording.faults, deadline_us)
 }
 
 pub(crate) fn publishes(recording: &Recording) -> Requests {
@@ -98,7 +98,7 @@ pub(crate) fn publishes(recording: &Recording) -> Requests {
         };
         (publish.intended_us, publish.ended_us, answered)
     });
-    Requests::of(outcomes, &recording.faults, LEADER_PATIENCE_US)
+    Requests::of(outcomes, &recording.faults, LEADER_DEADLINE_US)
 }
 
 impl Requests {
@@ -106,7 +106,7 @@ impl Requests {
     fn of(
         outcomes: impl Iterator<Item = (u64, u64, Option<bool>)>,
         faults: &[Fault],
-        patience_us: u64,
+        deadline_us: u64,
     ) -> Self {
         let outages: Vec<(u64, u64)> = faults.iter().filter_map(Fault::outage_us).collect();
         let mut requests = Self::default();
@@ -115,7 +115,7 @@ impl Requests {
                 // Successes are excluded too, because excluding only failures would bias the result.
                 requests.in_outages += 1;
             } else if let Some(answered) = answered {
-                let good = answered && ended_us - intended_us <= patience_us;
+                let good = answered && ended_us - intended_us <= deadline_us;
                 requests.valid.push(Request { intended_us, ended_us, good });
             } else {
                 requests.refused += 1;
@@ -136,7 +136,7 @@ impl Plane {
         let &Requests { valid: ref requests, refused, in_outages } = requests;
         let valid = requests.len() as u64;
         let good = requests.iter().filter(|request| request.good);
-        let latency = Figures::of(
+        let latency = Percentiles::of(
             good.clone().map(|request| Duration::from_micros(request.ended_us - request.intended_us)),
         );
         let bad = valid - good.count() as u64;

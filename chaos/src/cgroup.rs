@@ -13,7 +13,7 @@ pub(crate) enum Share {
     Memory { bytes: u32 },
 }
 
-pub(crate) struct ControlGroup {
+pub(crate) struct Cgroup {
     dir: PathBuf,
     controller: &'static str,
 }
@@ -42,7 +42,7 @@ fn home(controller: &str) -> anyhow::Result<PathBuf> {
     Ok(root.join(own.with_context(|| format!("this process is in no {controller} group"))?))
 }
 
-impl ControlGroup {
+impl Cgroup {
     /// Names the group after the directory `run`.
     pub(crate) fn create(run: &Path, share: Share) -> anyhow::Result<Self> {
         let controller = match share {

@@ -57,12 +57,12 @@ pub(crate) fn recording(recording: &Recording) -> Vec<Finding> {
 /// Describes each violated guarantee.
 pub fn broken(history: &Recording) -> Vec<String> {
     let broken = recording(history).into_iter().filter(|finding| !finding.check.kept);
-    broken.map(|Finding { check, .. }| format!("{}: {}", check.promise, check.told.join("; "))).collect()
+    broken.map(|Finding { check, .. }| format!("{}: {}", check.promise, check.examples.join("; "))).collect()
 }
 
 impl Finding {
-    fn new(promise: &'static str, judged: usize, breaches: Vec<String>) -> Self {
-        Self { check: Check::new(promise, breaches), judged, undecided: Vec::new() }
+    fn new(promise: &'static str, judged: usize, violations: Vec<String>) -> Self {
+        Self { check: Check::new(promise, violations), judged, undecided: Vec::new() }
     }
 }
 
@@ -81,7 +81,7 @@ mod tests {
     use crate::recording::End;
 
     #[test]
-    fn nobody_is_accused_of_what_is_missing_in_the_history() {
+    fn incomplete_history_raises_no_false_alarm() {
         // The publish of version 2 is missing from the history, and the client reads backwards.
         let reads = vec![read(1, 2, 20..30), read(1, 1, 40..50)];
         let whole = Case { publishes: vec![acknowledged(1, 0..10)], reads, ..Case::default() }.recording();

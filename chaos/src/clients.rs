@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
-use crate::cluster::Rig;
+use crate::cluster::Cluster;
 use crate::random::Random;
 use crate::recording::{Demand, Recorder};
 use crate::scenario::Scenario;
@@ -28,10 +28,10 @@ use publishes::Publisher;
 
 pub(crate) const PROJECT: &str = "chaos";
 
-const ENVIRONMENTS: u32 = 3;
+const MIN_ENVIRONMENTS: u32 = 3;
 
 /// Stays below the 1,000 releases that nodes keep per environment, because the checks need them all.
-const PUBLISHES_EACH: u64 = 900;
+const MAX_PUBLISHES_PER_ENVIRONMENT: u64 = 900;
 
 const READ_DEADLINE: Duration = Duration::from_secs(1);
 
@@ -90,7 +90,7 @@ impl Group {
 impl Clients {
     /// Creates the environments and starts all clients. Returns after each reader's first read.
     pub(crate) async fn start(
-        rig: &Rig,
+        cluster: &Cluster,
         scenario: &Scenario,
         duration: Duration,
         seed: u64,
@@ -100,22 +100,23 @@ impl Clients {
         let regions = u16::try_from(names.len())?;
         let load = &scenario.load;
         let publishes = u64::from(load.publishes_per_s) * duration.as_secs();
-        let environments = ENVIRONMENTS.max(u32::try_from(publishes / PUBLISHES_EACH + 1)?);
+        let environments =
+            MIN_ENVIRONMENTS.max(u32::try_from(publishes / MAX_PUBLISHES_PER_ENVIRONMENT + 1)?);
         let (stop, stopped) = watch::channel(false);
         let mut clients = Self { regions: Vec::new(), tasks: Vec::new(), stop, environments };
 
         let newest = (0..environments).map(|_| AtomicU64::new(0)).collect();
         let recorder = recorder.clone();
-        let everybody = Group { region: 0, regions, recorder, environments, newest, stop: stopped };
+        let shared = Group { region: 0, regions, recorder, environments, newest, stop: stopped };
 
-        let client = Client::new(rig.options(&names[0], &names)?)?;
-        prepare(client, &everybody, seed).await?;
+        let client = Client::new(cluster.options(&names[0], &names)?)?;
+        prepare(client, &shared, seed).await?;
         for (region, name) in (0..).zip(&names) {
-            let runtime = rig.network.place(rig.client_places[usize::from(region)]).runtime()?;
+            let runtime = cluster.network.host(cluster.client_hosts[usize::from(region)]).runtime()?;
             let handle = runtime.handle().clone();
             clients.regions.push(runtime);
-            let group = Group { region, ..everybody.clone() };
-            let options = rig.options(name, &names)?;
+            let group = Group { region, ..shared.clone() };
+            let options = cluster.options(name, &names)?;
             let of = |deadline| Client::new(Options { deadline, ..options.clone() });
             let (reader, writer) = (of(READ_DEADLINE)?, of(PUBLISH_DEADLINE)?);
             // Linearizable reads wait for a leader, as publishes do.
@@ -125,9 +126,9 @@ impl Clients {
                 (strict, LINEARIZABLE, load.linearizable_reads_per_s),
             ];
             for (client, demands, per_s) in kinds.into_iter().filter(|(_, _, per_s)| *per_s > 0) {
-                let seats = handle.spawn(reads::prepare(group.clone(), client, demands)).await?;
-                let seats = seats.with_context(|| format!("the clients in {name} cannot read"))?;
-                clients.tasks.push(handle.spawn(reads::run(group.clone(), seats, per_s)));
+                let sessions = handle.spawn(reads::prepare(group.clone(), client, demands)).await?;
+                let sessions = sessions.with_context(|| format!("the clients in {name} cannot read"))?;
+                clients.tasks.push(handle.spawn(reads::run(group.clone(), sessions, per_s)));
             }
             clients.tasks.push(handle.spawn(attempts::run(group.clone(), reader.clone())));
             let publisher = Publisher::new(group.clone(), writer, Random::new(seed, u64::from(region) + 1));

@@ -12,14 +12,14 @@ use tokio::time::{Instant, sleep};
 use crate::cluster::config::Founder;
 use crate::disk::Disk;
 use crate::fault::Target;
-use crate::network::{Network, Way};
+use crate::network::{Network, Route};
 use crate::random::Random;
 use crate::scenario::Scenario;
 
 pub(crate) mod config;
 mod node;
 
-pub(crate) use node::{Ended, Node};
+pub(crate) use node::{Node, NodeExitError};
 
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(20);
 const STATUS_DEADLINE: Duration = Duration::from_secs(2);
@@ -29,7 +29,7 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(20);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-pub(crate) struct Rig {
+pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Node>,
     /// The region of each node.
     pub(crate) region_of: Vec<usize>,
@@ -37,12 +37,12 @@ pub(crate) struct Rig {
     pub(crate) disks: Vec<Disk>,
     pub(crate) network: Network,
     /// The host of each region's clients.
-    pub(crate) client_places: Vec<usize>,
+    pub(crate) client_hosts: Vec<usize>,
     /// Floods have their own host, because nodes limit by address.
-    pub(crate) strangers: usize,
+    pub(crate) flood_host: usize,
     pub(crate) random: Random,
     /// Nodes affected by an enclosing fault. Nested faults neither target them nor wait for them.
-    pub(crate) harmed: Vec<usize>,
+    pub(crate) affected: Vec<usize>,
     /// The scratch directory, which is deleted after the run.
     pub(crate) files: PathBuf,
     operator_token: String,
@@ -50,7 +50,7 @@ pub(crate) struct Rig {
     clients: Vec<Client>,
 }
 
-pub(crate) struct Parts<'a> {
+pub(crate) struct ClusterOptions<'a> {
     pub(crate) scenario: &'a Scenario,
     pub(crate) binary: &'a Path,
     /// The directory for configurations and logs.
@@ -61,10 +61,10 @@ pub(crate) struct Parts<'a> {
     pub(crate) with_disks: bool,
 }
 
-impl Rig {
+impl Cluster {
     /// Creates the network and the disks, and waits for all nodes to be healthy.
-    pub(crate) async fn start(parts: Parts<'_>) -> anyhow::Result<Self> {
-        let Parts { scenario, binary, report, files, seed, with_disks } = parts;
+    pub(crate) async fn start(parts: ClusterOptions<'_>) -> anyhow::Result<Self> {
+        let ClusterOptions { scenario, binary, report, files, seed, with_disks } = parts;
         let regions = &scenario.regions;
         let region_of: Vec<usize> = regions
             .iter()
@@ -81,10 +81,10 @@ impl Rig {
             .collect();
         let nodes = names.len();
         names.extend(regions.iter().map(|region| format!("{}-clients", region.name)));
-        names.push("strangers".to_owned());
+        names.push("flood".to_owned());
         // The region of each host except the operator's.
-        let places: Vec<usize> = region_of.iter().copied().chain(0..regions.len()).chain([0]).collect();
-        let quality = |(from, to): Way| scenario.quality(places[from - 1], places[to - 1]);
+        let hosts: Vec<usize> = region_of.iter().copied().chain(0..regions.len()).chain([0]).collect();
+        let quality = |(from, to): Route| scenario.quality(hosts[from - 1], hosts[to - 1]);
         let network = Network::create(&names, quality, files, seed)?;
 
         let mut disks = Vec::new();
@@ -95,8 +95,7 @@ impl Rig {
             if with_disks {
                 disks.push(Disk::create(&files.join(format!("{name}.img")), &data_dir)?);
             }
-            let (region, ip) =
-                (regions[region_of[index]].name.clone(), network.place(place_of(index)).address);
+            let (region, ip) = (regions[region_of[index]].name.clone(), network.host(host_of(index)).address);
             founders.push(Founder { id: index as u64 + 1, region, ip });
         }
         let operator_token = format!("operator-{}", uuid::Uuid::new_v4().simple());
@@ -105,7 +104,7 @@ impl Rig {
             let profile = scenario.profile.as_deref();
             let text = founders[index].config(&founders, &files.join(name), &operator_token, profile);
             let mut node =
-                Node::new(founders[index].id, network.place(place_of(index)), binary, report, &text)?;
+                Node::new(founders[index].id, network.host(host_of(index)), binary, report, &text)?;
             node.start()?;
             started.push(node);
         }
@@ -114,21 +113,21 @@ impl Rig {
             Client::new(Options { token, deadline: STATUS_DEADLINE, ..Options::new([node.grpc.clone()]) })
         });
         let clients = clients.collect::<Result<_, _>>()?;
-        let mut rig = Self {
+        let mut cluster = Self {
             nodes: started,
             region_of,
             disks,
             network,
-            client_places: (1 + nodes..=nodes + regions.len()).collect(),
-            strangers: nodes + regions.len() + 1,
+            client_hosts: (1 + nodes..=nodes + regions.len()).collect(),
+            flood_host: nodes + regions.len() + 1,
             random: Random::new(seed, 0),
-            harmed: Vec::new(),
+            affected: Vec::new(),
             files: files.to_owned(),
             operator_token,
             clients,
         };
-        rig.until_healthy().await?;
-        Ok(rig)
+        cluster.until_healthy().await?;
+        Ok(cluster)
     }
 
     /// Returns the options for a client in a region.
@@ -146,7 +145,7 @@ impl Rig {
 
     pub(crate) async fn until_healthy(&mut self) -> anyhow::Result<()> {
         for index in 0..self.nodes.len() {
-            if !self.harmed.contains(&index) {
+            if !self.affected.contains(&index) {
                 self.nodes[index].until_healthy(&self.clients[index]).await?;
             }
         }
@@ -156,7 +155,7 @@ impl Rig {
     /// Fails if a node exited unexpectedly.
     pub(crate) fn check_alive(&mut self) -> anyhow::Result<()> {
         let nodes = self.nodes.iter_mut().enumerate();
-        nodes.filter(|(index, _)| !self.harmed.contains(index)).try_for_each(|(_, node)| node.check_alive())
+        nodes.filter(|(index, _)| !self.affected.contains(index)).try_for_each(|(_, node)| node.check_alive())
     }
 
     /// Waits for a leader. Of several nodes that claim to lead, the highest term wins.
@@ -164,8 +163,8 @@ impl Rig {
         let deadline = Instant::now() + LEADER_TIMEOUT;
         while Instant::now() < deadline {
             // In parallel, because a suspended node does not respond.
-            let told = join_all(self.clients.iter().map(Client::cluster_status)).await;
-            let leaders = told.into_iter().enumerate().filter_map(|(index, status)| {
+            let reported = join_all(self.clients.iter().map(Client::cluster_status)).await;
+            let leaders = reported.into_iter().enumerate().filter_map(|(index, status)| {
                 let own = status.ok()?.nodes.into_iter().find(|node| node.id == self.nodes[index].id)?;
                 own.is_leader.then_some((own.term, index))
             });
@@ -174,12 +173,12 @@ impl Rig {
             }
             sleep(POLL_INTERVAL).await;
         }
-        bail!("nobody led for {LEADER_TIMEOUT:?}")
+        bail!("there was no leader for {LEADER_TIMEOUT:?}")
     }
 
     /// Chooses the nodes for a fault, avoiding the ones that an enclosing fault affects.
     pub(crate) async fn victims(&mut self, target: Target) -> anyhow::Result<Vec<usize>> {
-        let is_sound = |node: usize| !self.harmed.contains(&node);
+        let is_sound = |node: usize| !self.affected.contains(&node);
         Ok(match target {
             Target::Leader => vec![self.leader(is_sound).await?],
             Target::Follower => {
@@ -212,7 +211,7 @@ impl Rig {
         node.ended()?;
         if node.pid().is_some() {
             match node.until_it_writes(client).await {
-                Err(error) if error.is::<Ended>() => {}
+                Err(error) if error.is::<NodeExitError>() => {}
                 other => return other,
             }
         }
@@ -224,7 +223,7 @@ impl Rig {
     }
 
     pub(crate) fn address(&self, node: usize, port: u16) -> SocketAddr {
-        self.network.place(place_of(node)).at(port)
+        self.network.host(host_of(node)).at(port)
     }
 
     /// Makes a node write a snapshot, by asking it for a backup.
@@ -238,22 +237,22 @@ impl Rig {
         nodes.iter().map(|node| &*self.nodes[*node].name).collect::<Vec<_>>().join(", ")
     }
 
-    pub(crate) fn neighbours(&self, node: usize) -> Vec<usize> {
+    pub(crate) fn nodes_in_region_of(&self, node: usize) -> Vec<usize> {
         (0..self.nodes.len()).filter(|other| self.region_of[*other] == self.region_of[node]).collect()
     }
 
     /// Returns all routes between these nodes and the others, in both directions.
-    pub(crate) fn ways_around(&self, nodes: &[usize]) -> Vec<Way> {
+    pub(crate) fn routes_around(&self, nodes: &[usize]) -> Vec<Route> {
         let others = (0..self.nodes.len()).filter(|other| !nodes.contains(other));
-        others.flat_map(|other| nodes.iter().flat_map(move |node| both_ways(*node, other))).collect()
+        others.flat_map(|other| nodes.iter().flat_map(move |node| both_routes(*node, other))).collect()
     }
 }
 
-pub(crate) fn place_of(node: usize) -> usize {
+pub(crate) fn host_of(node: usize) -> usize {
     node + 1
 }
 
-pub(crate) fn both_ways(one: usize, other: usize) -> [Way; 2] {
-    let (one, other) = (place_of(one), place_of(other));
+pub(crate) fn both_routes(one: usize, other: usize) -> [Route; 2] {
+    let (one, other) = (host_of(one), host_of(other));
     [(one, other), (other, one)]
 }

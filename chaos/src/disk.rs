@@ -37,7 +37,7 @@ impl Disk {
         tool::run("mkfs.ext4", |mkfs| mkfs.args(["-q", "-F"]).arg(image))?;
         let mut disk =
             Self { image: image.to_owned(), mount_point: mount_point.to_owned(), is_mounted: false };
-        disk.mount_now()?;
+        disk.mount()?;
         Ok(disk)
     }
 
@@ -46,11 +46,7 @@ impl Disk {
     }
 
     /// Mounts it again; ext4 replays its journal.
-    pub(crate) async fn mount(&mut self) -> anyhow::Result<()> {
-        self.mount_now()
-    }
-
-    fn mount_now(&mut self) -> anyhow::Result<()> {
+    pub(crate) fn mount(&mut self) -> anyhow::Result<()> {
         tool::run("mount", |mount| {
             mount.args(["-t", "ext4", "-o", "loop"]).args([&self.image, &self.mount_point])
         })?;
@@ -86,7 +82,7 @@ impl Disk {
     }
 
     /// Fails unless a write and a sync succeed.
-    pub(crate) fn prove_sound(&self) -> anyhow::Result<()> {
+    pub(crate) fn prove_writable(&self) -> anyhow::Result<()> {
         let path = self.mount_point.join("written");
         let written =
             File::create(&path).and_then(|mut file| file.write_all(b"x").and_then(|()| file.sync_all()));

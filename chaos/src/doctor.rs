@@ -31,7 +31,7 @@ struct Row {
     facility: Facility,
     works: bool,
     /// The observation, or the reason for the failure.
-    told: String,
+    reported: String,
 }
 
 #[derive(Debug, Serialize)]
@@ -43,7 +43,7 @@ struct Possible {
 
 /// Returns the exit code, which is 0 even if faults are unsupported.
 pub async fn run(args: Args) -> anyhow::Result<u8> {
-    let facilities = match (args.isolation.files(), isolation::obstacle()) {
+    let facilities = match (args.isolation.files(), isolation::skip_reason()) {
         (Some(files), _) => Facilities::find(Facility::ALL, files).await,
         (None, Some(why)) => Facilities::none(&why),
         (None, None) => return isolation::enter(&std::env::temp_dir()).await,
@@ -51,11 +51,11 @@ pub async fn run(args: Args) -> anyhow::Result<u8> {
     let rows = facilities.iter().map(|(facility, found)| Row {
         facility,
         works: found.is_ok(),
-        told: found.clone().unwrap_or_else(|why| why),
+        reported: found.clone().unwrap_or_else(|why| why),
     });
     let faults = Class::ALL.into_iter().map(|class| {
         let needs = [Facility::Network].into_iter().chain(class.needs());
-        let why_not = needs.into_iter().find_map(|facility| facilities.obstacle(facility));
+        let why_not = needs.into_iter().find_map(|facility| facilities.skip_reason(facility));
         Possible { class, possible: why_not.is_none(), why_not }
     });
     let report = Report { facilities: rows.collect(), faults: faults.collect() };
@@ -66,9 +66,9 @@ pub async fn run(args: Args) -> anyhow::Result<u8> {
 impl Report {
     fn text(&self) -> String {
         let mut text = String::new();
-        for Row { facility, works, told } in &self.facilities {
+        for Row { facility, works, reported } in &self.facilities {
             let works = if *works { "yes" } else { "NO" };
-            let _ = writeln!(text, "{:<26}{works:<5}{told}", facility.name());
+            let _ = writeln!(text, "{:<26}{works:<5}{reported}", facility.name());
         }
         text.push('\n');
         for Possible { class, why_not, .. } in &self.faults {

@@ -10,7 +10,7 @@ use serde::Serialize;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::{Instant, sleep};
 
-use crate::cgroup::{ControlGroup, Share};
+use crate::cgroup::{Cgroup, Share};
 use crate::disk::{Disk, control};
 use crate::network::{Network, Quality};
 use crate::tool;
@@ -62,7 +62,7 @@ impl Facilities {
                 Facility::Disk => disk(files).await,
                 Facility::Cpu => cpu(files).await,
                 Facility::Memory => memory(files).await,
-                Facility::Clock => clock(files),
+                Facility::Clock => clock(),
                 Facility::Trace => trace(files),
             };
             found.insert(facility, seen.map_err(|error| format!("{error:#}")));
@@ -75,7 +75,7 @@ impl Facilities {
     }
 
     /// Returns the reason why a facility is unusable.
-    pub(crate) fn obstacle(&self, facility: Facility) -> Option<String> {
+    pub(crate) fn skip_reason(&self, facility: Facility) -> Option<String> {
         match self.0.get(&facility) {
             Some(Ok(_)) => None,
             Some(Err(why)) => Some(why.clone()),
@@ -91,18 +91,19 @@ impl Facilities {
 /// Checks a delay and a one-way cut between two hosts.
 async fn network(files: &Path) -> anyhow::Result<String> {
     const DELAY: Duration = Duration::from_millis(20);
-    const PATIENCE: Duration = Duration::from_millis(200);
+    const PROOF_TIMEOUT: Duration = Duration::from_millis(200);
     let names = ["here", "there"].map(str::to_owned);
     let network = Network::create(&names, |_| Quality { delay: DELAY, ..Quality::default() }, files, 0)?;
     let (there, back) = ((1, 2), (2, 1));
-    let heard = network.probe(there, 20, PATIENCE).await?;
-    ensure!(heard.arrived == heard.sent, "{} of {} datagrams arrived", heard.arrived, heard.sent);
-    ensure!(heard.median >= DELAY, "a way of {DELAY:?} took {:?}", heard.median);
-    network.change([there], |way| way.is_cut = true);
-    let (cut, open) = (network.probe(there, 5, PATIENCE).await?, network.probe(back, 5, PATIENCE).await?);
+    let probed = network.probe(there, 20, PROOF_TIMEOUT).await?;
+    ensure!(probed.arrived == probed.sent, "{} of {} datagrams arrived", probed.arrived, probed.sent);
+    ensure!(probed.median >= DELAY, "a route of {DELAY:?} took {:?}", probed.median);
+    network.change([there], |route| route.is_cut = true);
+    let (cut, open) =
+        (network.probe(there, 5, PROOF_TIMEOUT).await?, network.probe(back, 5, PROOF_TIMEOUT).await?);
     ensure!(cut.arrived == 0 && open.arrived == open.sent, "a cut in one direction cuts both, or none");
-    let took_ms = heard.median.as_secs_f64() * 1e3;
-    Ok(format!("a way of 20 ms takes {took_ms:.1} ms; a cut stops one direction and leaves the other"))
+    let took_ms = probed.median.as_secs_f64() * 1e3;
+    Ok(format!("a route of 20 ms takes {took_ms:.1} ms; a cut stops one direction and leaves the other"))
 }
 
 async fn disk(files: &Path) -> anyhow::Result<String> {
@@ -115,7 +116,7 @@ async fn disk(files: &Path) -> anyhow::Result<String> {
 /// Checks that a busy process is throttled.
 async fn cpu(files: &Path) -> anyhow::Result<String> {
     const PERCENT: u32 = 10;
-    let group = ControlGroup::create(files, Share::Cpu { percent: PERCENT })?;
+    let group = Cgroup::create(files, Share::Cpu { percent: PERCENT })?;
     let mut busy = tokio::process::Command::new("sh");
     let mut busy = busy.args(["-c", "while :; do :; done"]).kill_on_drop(true).spawn()?;
     group.add(busy.id().context("a process that was just started has a number")?)?;
@@ -132,7 +133,7 @@ async fn cpu(files: &Path) -> anyhow::Result<String> {
 
 /// Checks that a process is killed at its memory limit.
 async fn memory(files: &Path) -> anyhow::Result<String> {
-    let group = ControlGroup::create(files, Share::Memory { bytes: 16 << 20 })?;
+    let group = Cgroup::create(files, Share::Memory { bytes: 16 << 20 })?;
     // Waits for stdin, so that it allocates only after joining the group.
     let script = "read go && exec dd if=/dev/zero of=/dev/null bs=64M count=1";
     let mut greedy = tokio::process::Command::new("sh");
@@ -155,7 +156,7 @@ pub(crate) fn faketime() -> anyhow::Result<PathBuf> {
 }
 
 /// Checks that libfaketime shifts the output of `date`.
-fn clock(_: &Path) -> anyhow::Result<String> {
+fn clock() -> anyhow::Result<String> {
     let library = faketime()?;
     let seconds = |command: &mut Command| -> anyhow::Result<i64> {
         let output = command.arg("+%s").output().context("cannot run date")?;
@@ -164,7 +165,7 @@ fn clock(_: &Path) -> anyhow::Result<String> {
     let now = seconds(&mut Command::new("date"))?;
     let faked = seconds(Command::new("date").env("LD_PRELOAD", library).env("FAKETIME", "+1h"))?;
     ensure!((3_590..3_610).contains(&(faked - now)), "an hour more became {} s", faked - now);
-    Ok("a process that is told an hour more tells it".to_owned())
+    Ok("a process sees its clock an hour ahead".to_owned())
 }
 
 /// Checks that strace can make a sync fail.
@@ -177,9 +178,9 @@ fn trace(files: &Path) -> anyhow::Result<String> {
         .env("LC_ALL", "C")
         .output()
         .context("cannot run strace")?;
-    let told = String::from_utf8_lossy(&output.stderr);
-    if output.status.success() || !told.contains("Input/output error") {
-        bail!("a sync that was to fail did not: {}", told.trim());
+    let reported = String::from_utf8_lossy(&output.stderr);
+    if output.status.success() || !reported.contains("Input/output error") {
+        bail!("a sync that was to fail did not: {}", reported.trim());
     }
     Ok("a sync fails on demand".to_owned())
 }

@@ -9,14 +9,13 @@ use std::time::Duration;
 use anyhow::Context as _;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::cluster::Ended;
-use crate::cluster::Rig;
+use crate::cluster::Cluster;
+use crate::cluster::NodeExitError;
 use crate::facility::Facilities;
 use crate::output::note;
 use crate::recording::{self, Change, FaultOutcome, Recorder};
 use crate::scenario::Planned;
 
-mod bridge;
 mod class;
 mod clock_jump;
 mod cpu_squeeze;
@@ -29,10 +28,9 @@ mod full_disk;
 mod kill;
 mod loss;
 mod memory_squeeze;
-mod one_way;
+mod partition;
 mod pause;
 mod power_loss;
-mod region_loss;
 mod rolling;
 mod slow_link;
 mod swizzle;
@@ -40,31 +38,31 @@ mod sync;
 
 pub(crate) use class::{Class, Target};
 use rolling::Rolling;
-use sync::Harm;
+use sync::SyncFault;
 
 /// The methods are called in the order of their declaration.
 trait Fault {
-    async fn install(&mut self, rig: &mut Rig) -> anyhow::Result<()>;
+    async fn install(&mut self, cluster: &mut Cluster) -> anyhow::Result<()>;
 
     /// Returns evidence for the report that the fault is active.
-    async fn prove(&mut self, rig: &mut Rig) -> anyhow::Result<String>;
+    async fn prove(&mut self, cluster: &mut Cluster) -> anyhow::Result<String>;
 
     /// Keeps the fault active. Fails if it lapsed.
-    async fn last(&mut self, _rig: &mut Rig, time: Duration) -> anyhow::Result<()> {
+    async fn last(&mut self, _rig: &mut Cluster, time: Duration) -> anyhow::Result<()> {
         sleep(time).await;
         Ok(())
     }
 
     /// Undoes the fault, also after a partial installation.
-    async fn heal(&mut self, rig: &mut Rig) -> anyhow::Result<()>;
+    async fn heal(&mut self, cluster: &mut Cluster) -> anyhow::Result<()>;
 
     /// Verifies that the fault is gone. The caller then waits for all nodes to be healthy.
-    async fn prove_healed(&mut self, rig: &mut Rig) -> anyhow::Result<()>;
+    async fn prove_healed(&mut self, cluster: &mut Cluster) -> anyhow::Result<()>;
 }
 
 /// Injects faults and records them.
-pub(crate) struct Surgeon<'a> {
-    pub(crate) rig: &'a mut Rig,
+pub(crate) struct Injector<'a> {
+    pub(crate) cluster: &'a mut Cluster,
     pub(crate) facilities: &'a Facilities,
     pub(crate) builds: &'a Builds,
     pub(crate) recorder: &'a Recorder,
@@ -75,17 +73,17 @@ pub(crate) struct Builds {
     pub(crate) previous: Option<PathBuf>,
 }
 
-struct Carried {
+struct Injection {
     install: Change,
     heal: Change,
     proof: anyhow::Result<String>,
     healed: anyhow::Result<()>,
 }
 
-impl Surgeon<'_> {
+impl Injector<'_> {
     /// Injects a fault, and retries once if its proof fails. An error ends the run: the cluster did not
     /// recover, or the fault could not be healed.
-    pub(crate) async fn carry_out(&mut self, planned: &Planned, amid: Option<Class>) -> anyhow::Result<()> {
+    pub(crate) async fn inject(&mut self, planned: &Planned, amid: Option<Class>) -> anyhow::Result<()> {
         if matches!(self.attempt(planned, amid, false).await?, FaultOutcome::Indeterminate { .. }) {
             self.attempt(planned, amid, true).await?;
         }
@@ -112,59 +110,63 @@ impl Surgeon<'_> {
             outcome: FaultOutcome::Skipped { why: String::new() },
         };
         let mut healed = Ok(());
-        if let Some(why) = self.obstacle(class) {
+        if let Some(why) = self.skip_reason(class) {
             fault.outcome = FaultOutcome::Skipped { why };
         } else {
-            let victims = self.rig.victims(target).await?;
+            let victims = self.cluster.victims(target).await?;
             let is_alone = amid.is_none() && planned.meanwhile.is_empty();
-            fault.regions = lagging(self.rig, class, target, &victims, is_alone);
-            fault.target = format!("{target} ({})", self.rig.names(&victims));
+            fault.regions = lagging(self.cluster, class, target, &victims, is_alone);
+            fault.target = format!("{target} ({})", self.cluster.names(&victims));
             fault.is_outage =
-                matches!(class, Class::Kill | Class::PowerLoss) && victims.len() == self.rig.nodes.len();
-            let carried = self.one(planned, victims).await;
-            (fault.install, fault.heal) = (Some(carried.install), Some(carried.heal));
-            fault.outcome = match carried.proof {
+                matches!(class, Class::Kill | Class::PowerLoss) && victims.len() == self.cluster.nodes.len();
+            let injection = self.one(planned, victims).await;
+            (fault.install, fault.heal) = (Some(injection.install), Some(injection.heal));
+            fault.outcome = match injection.proof {
                 Ok(proof) => FaultOutcome::Installed { proof },
                 Err(error) => FaultOutcome::Indeterminate { why: format!("{error:#}") },
             };
-            healed = carried.healed.with_context(|| format!("after {class} of {}", fault.target));
+            healed = injection.healed.with_context(|| format!("after {class} of {}", fault.target));
         }
         let outcome = fault.outcome.clone();
         fault.required = is_last || !matches!(outcome, FaultOutcome::Indeterminate { .. });
-        let told = match &outcome {
+        let reported = match &outcome {
             FaultOutcome::Installed { proof } => format!("installed: {proof}"),
             FaultOutcome::Skipped { why } => format!("SKIPPED: {why}"),
             FaultOutcome::Indeterminate { why } => format!("NOT PROVED: {why}"),
         };
-        note(&format!("{began_s:>5} s  {} of {target}  {told}", fault.kind()));
+        note(&format!("{began_s:>5} s  {} of {target}  {reported}", fault.kind()));
         self.recorder.record(fault);
         healed.map(|()| outcome)
     }
 
     /// Returns the reason for skipping a fault.
-    fn obstacle(&self, class: Class) -> Option<String> {
+    fn skip_reason(&self, class: Class) -> Option<String> {
         if class.needs_previous() && self.builds.previous.is_none() {
             return Some("no earlier build was named".to_owned());
         }
-        class.needs().and_then(|facility| self.facilities.obstacle(facility))
+        class.needs().and_then(|facility| self.facilities.skip_reason(facility))
     }
 
-    async fn one(&mut self, planned: &Planned, victims: Vec<usize>) -> Carried {
+    async fn one(&mut self, planned: &Planned, victims: Vec<usize>) -> Injection {
         let node = victims[0];
         match planned.class {
             Class::Kill => self.steps(kill::Kill::new(victims.clone()), planned, victims).await,
-            Class::Pause => self.steps(pause::Pause::new(node), planned, victims).await,
+            Class::Pause => self.steps(pause::Pause { node }, planned, victims).await,
             Class::RegionLoss => {
-                let lost = self.rig.neighbours(node);
-                self.steps(region_loss::of(self.rig, &lost), planned, lost).await
+                let lost = self.cluster.nodes_in_region_of(node);
+                self.steps(partition::region_loss(self.cluster, &lost), planned, lost).await
             }
-            Class::OneWayCut => self.steps(one_way::to(self.rig, node), planned, victims).await,
-            Class::Bridge => self.steps(bridge::over(self.rig, node), planned, victims).await,
-            Class::Flapping => self.steps(flapping::Flapping::new(self.rig, node), planned, victims).await,
-            Class::SlowLink => self.steps(slow_link::SlowLink::new(self.rig, node), planned, victims).await,
-            Class::Loss => self.steps(loss::Loss::new(self.rig, node), planned, victims).await,
+            Class::OneWayCut => self.steps(partition::one_way(self.cluster, node), planned, victims).await,
+            Class::Bridge => self.steps(partition::bridge(self.cluster, node), planned, victims).await,
+            Class::Flapping => {
+                self.steps(flapping::Flapping::new(self.cluster, node), planned, victims).await
+            }
+            Class::SlowLink => {
+                self.steps(slow_link::SlowLink::new(self.cluster, node), planned, victims).await
+            }
+            Class::Loss => self.steps(loss::Loss::new(self.cluster, node), planned, victims).await,
             Class::Swizzle => {
-                let swizzle = swizzle::Swizzle::new(self.rig);
+                let swizzle = swizzle::Swizzle::new(self.cluster);
                 self.steps(swizzle, planned, victims).await
             }
             Class::Stop | Class::RollingRestart => {
@@ -178,9 +180,9 @@ impl Surgeon<'_> {
                 self.steps(Rolling::to(previous, victims.clone()), planned, victims).await
             }
             Class::PowerLoss => {
-                self.steps(power_loss::PowerLoss::new(victims.clone()), planned, victims).await
+                self.steps(power_loss::PowerLoss { nodes: victims.clone() }, planned, victims).await
             }
-            Class::FullDisk => self.steps(full_disk::FullDisk::new(node), planned, victims).await,
+            Class::FullDisk => self.steps(full_disk::FullDisk { node }, planned, victims).await,
             Class::CpuSqueeze => self.steps(cpu_squeeze::CpuSqueeze::new(node), planned, victims).await,
             Class::MemorySqueeze => {
                 self.steps(memory_squeeze::MemorySqueeze::new(node), planned, victims).await
@@ -188,34 +190,36 @@ impl Surgeon<'_> {
             Class::Descriptors => self.steps(descriptors::Descriptors::new(node), planned, victims).await,
             Class::ClientFlood => self.steps(flood::ClientFlood::new(node), planned, victims).await,
             Class::ClockJump => {
-                self.steps(clock_jump::ClockJump::new(self.rig, node), planned, victims).await
+                self.steps(clock_jump::ClockJump::new(self.cluster, node), planned, victims).await
             }
             Class::SlowSync => {
-                self.steps(sync::Syncs::new(self.rig, node, Harm::Slow), planned, victims).await
+                self.steps(sync::FaultySyncs::new(self.cluster, node, SyncFault::Slow), planned, victims)
+                    .await
             }
             Class::FailedSync => {
-                self.steps(sync::Syncs::new(self.rig, node, Harm::Fail), planned, victims).await
+                self.steps(sync::FaultySyncs::new(self.cluster, node, SyncFault::Fail), planned, victims)
+                    .await
             }
             Class::FlippedBytes => self.steps(flipped_bytes::FlippedBytes::new(node), planned, victims).await,
         }
     }
 
     /// `harmed` lists the nodes that are not expected to work during the fault.
-    async fn steps(&mut self, mut fault: impl Fault, planned: &Planned, harmed: Vec<usize>) -> Carried {
+    async fn steps(&mut self, mut fault: impl Fault, planned: &Planned, affected: Vec<usize>) -> Injection {
         let dispatched_us = self.recorder.now_us();
-        let mut proof = match fault.install(self.rig).await {
-            Ok(()) => fault.prove(self.rig).await,
+        let mut proof = match fault.install(self.cluster).await {
+            Ok(()) => fault.prove(self.cluster).await,
             Err(error) => Err(error),
         };
         let install = Change { dispatched_us, acknowledged_us: self.recorder.now_us() };
-        let mut company = Ok(());
+        let mut nested = Ok(());
         if proof.is_ok() {
             let lasted = if planned.meanwhile.is_empty() {
-                fault.last(self.rig, Duration::from_secs(planned.for_s)).await
+                fault.last(self.cluster, Duration::from_secs(planned.for_s)).await
             } else {
-                company = self.meanwhile(planned, harmed).await;
+                nested = self.meanwhile(planned, affected).await;
                 // The fault must have outlasted the nested ones.
-                fault.prove(self.rig).await.map(drop)
+                fault.prove(self.cluster).await.map(drop)
             };
             if let Err(error) = lasted {
                 proof = Err(error);
@@ -223,34 +227,34 @@ impl Surgeon<'_> {
         }
         let dispatched_us = self.recorder.now_us();
         let healed = async {
-            fault.heal(self.rig).await?;
-            fault.prove_healed(self.rig).await?;
-            self.rig.until_healthy().await
+            fault.heal(self.cluster).await?;
+            fault.prove_healed(self.cluster).await?;
+            self.cluster.until_healthy().await
         };
         let mut healed = healed.await;
         let heal = Change { dispatched_us, acknowledged_us: self.recorder.now_us() };
         // An unexpected exit is a finding, not just a failed proof.
         if let Err(error) = &proof
-            && let Some(ended) = error.downcast_ref::<Ended>()
+            && let Some(ended) = error.downcast_ref::<NodeExitError>()
         {
             healed = Err(ended.clone().into());
         }
-        Carried { install, heal, proof, healed: company.and(healed) }
+        Injection { install, heal, proof, healed: nested.and(healed) }
     }
 
     /// Injects the nested faults.
-    async fn meanwhile(&mut self, lasting: &Planned, harmed: Vec<usize>) -> anyhow::Result<()> {
+    async fn meanwhile(&mut self, lasting: &Planned, affected: Vec<usize>) -> anyhow::Result<()> {
         let began = Instant::now();
-        self.rig.harmed = harmed;
+        self.cluster.affected = affected;
         let mut done = Ok(());
         for planned in &lasting.meanwhile {
             sleep_until(began + Duration::from_secs(planned.at_s)).await;
-            done = Box::pin(self.carry_out(planned, Some(lasting.class))).await;
+            done = Box::pin(self.inject(planned, Some(lasting.class))).await;
             if done.is_err() {
                 break;
             }
         }
-        self.rig.harmed.clear();
+        self.cluster.affected.clear();
         done?;
         sleep_until(began + Duration::from_secs(lasting.for_s)).await;
         Ok(())
@@ -258,12 +262,12 @@ impl Surgeon<'_> {
 }
 
 /// Returns the regions that may lag during a fault: all of them if it can affect the leader.
-fn lagging(rig: &Rig, class: Class, target: Target, victims: &[usize], is_alone: bool) -> Vec<u16> {
+fn lagging(cluster: &Cluster, class: Class, target: Target, victims: &[usize], is_alone: bool) -> Vec<u16> {
     let mut regions: Vec<usize> = match target {
         Target::Follower if class != Class::Bridge && is_alone => {
-            victims.iter().map(|node| rig.region_of[*node]).collect()
+            victims.iter().map(|node| cluster.region_of[*node]).collect()
         }
-        Target::Follower | Target::Leader | Target::All => rig.region_of.clone(),
+        Target::Follower | Target::Leader | Target::All => cluster.region_of.clone(),
     };
     regions.dedup();
     regions.into_iter().map(|region| u16::try_from(region).expect("regions are few")).collect()

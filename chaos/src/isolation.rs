@@ -20,7 +20,7 @@ use tokio::time::timeout;
 use crate::{cgroup, tool};
 
 /// Time to flush the recording.
-const GRACE: Duration = Duration::from_secs(10);
+const GRACE_PERIOD: Duration = Duration::from_secs(10);
 
 /// The arguments of `unshare`, whose child dies with it.
 const NAMESPACES: [&str; 9] =
@@ -44,7 +44,7 @@ impl Isolation {
 }
 
 /// Returns the reason why this machine cannot isolate a run.
-pub(crate) fn obstacle() -> Option<String> {
+pub(crate) fn skip_reason() -> Option<String> {
     if !rustix::process::geteuid().is_root() {
         return Some("namespaces need root".to_owned());
     }
@@ -97,7 +97,7 @@ pub(crate) async fn enter(parent: &Path) -> anyhow::Result<u8> {
 
 /// Waits for the grace period, then kills the inner program.
 async fn end(inner: &mut Child) -> io::Result<ExitStatus> {
-    if let Ok(ended) = timeout(GRACE, inner.wait()).await {
+    if let Ok(ended) = timeout(GRACE_PERIOD, inner.wait()).await {
         return ended;
     }
     inner.kill().await?;
@@ -106,16 +106,16 @@ async fn end(inner: &mut Child) -> io::Result<ExitStatus> {
 
 /// Returns when stdin closes. Aborts the process if it outlives the grace period.
 pub(crate) async fn asked_to_end() {
-    let (asked, heard) = oneshot::channel();
+    let (asked, probed) = oneshot::channel();
     let watch = std::thread::Builder::new().name("end".to_owned()).spawn(move || {
         // A read error counts as closed.
         let _ = io::copy(&mut io::stdin(), &mut io::sink());
         let _ = asked.send(());
-        std::thread::park_timeout(GRACE);
+        std::thread::park_timeout(GRACE_PERIOD);
         std::process::abort();
     });
     if watch.is_ok() {
         // The thread sends before it ends.
-        let _ = heard.await;
+        let _ = probed.await;
     }
 }

@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use meridian_chaos::{doctor, report, run};
+use meridian_chaos::{Verdict, doctor, report, run};
 use tokio::runtime::Runtime;
 
 /// Injects faults into real Meridian processes and checks their guarantees
@@ -12,8 +12,7 @@ use tokio::runtime::Runtime;
 #[command(
     name = "meridian-chaos",
     version,
-    after_help = "Exit codes: 0 every promise was kept, or SKIPPED was printed; 1 a promise was broken; 2 no verdict: the \
-                  run did not do what it was to do."
+    after_help = "Exit codes: 0 pass; 1 a guarantee was violated; 2 inconclusive or skipped."
 )]
 struct Cli {
     #[command(subcommand)]
@@ -28,7 +27,6 @@ enum Command {
 }
 
 /// There is no verdict.
-const INCONCLUSIVE: u8 = 2;
 
 fn main() -> ExitCode {
     let command = Cli::parse().command;
@@ -43,7 +41,7 @@ fn main() -> ExitCode {
     });
     let code = ended.unwrap_or_else(|error: anyhow::Error| {
         let _ = writeln!(std::io::stderr(), "error: {error:#}");
-        INCONCLUSIVE
+        Verdict::Inconclusive.exit_code()
     });
     code.into()
 }

@@ -32,14 +32,14 @@ use router::{Links, Router};
 pub(crate) const OPERATOR: usize = 0;
 
 pub(crate) struct Network {
-    places: Vec<Place>,
+    hosts: Vec<Host>,
     links: Arc<Links>,
     /// One socket per host.
     probes: Vec<UdpSocket>,
     _router: Router,
 }
 
-pub(crate) struct Place {
+pub(crate) struct Host {
     pub(crate) name: String,
     pub(crate) address: Ipv4Addr,
     /// The file that holds its namespace; `None` for this process's own.
@@ -47,18 +47,18 @@ pub(crate) struct Place {
 }
 
 /// The indexes of the source and the destination host.
-pub(crate) type Way = (usize, usize);
+pub(crate) type Route = (usize, usize);
 
 impl Network {
     /// Creates the operator's host and one host per name. Namespaces are bind-mounted in `files`.
     pub(crate) fn create(
         names: &[String],
-        quality: impl Fn(Way) -> Quality,
+        quality: impl Fn(Route) -> Quality,
         files: &Path,
         seed: u64,
     ) -> anyhow::Result<Self> {
         tool::run("ip", |ip| ip.args(["link", "set", "lo", "up"]))?;
-        let mut places = vec![Place::new(OPERATOR, "operator".to_owned(), None)];
+        let mut hosts = vec![Host::new(OPERATOR, "operator".to_owned(), None)];
         for name in names {
             let namespace = files.join(format!("{name}.net"));
             File::create(&namespace).with_context(|| format!("cannot make {}", namespace.display()))?;
@@ -66,50 +66,50 @@ impl Network {
             let mut option = std::ffi::OsString::from("--net=");
             option.push(&namespace);
             tool::run("unshare", |unshare| unshare.arg(option).args(["ip", "link", "set", "lo", "up"]))?;
-            places.push(Place::new(places.len(), name.clone(), Some(namespace)));
+            hosts.push(Host::new(hosts.len(), name.clone(), Some(namespace)));
         }
-        let links = Arc::new(Links::new(places.len(), quality, seed));
+        let links = Arc::new(Links::new(hosts.len(), quality, seed));
         let router = Router::start(links.clone())?;
-        let mut devices = Vec::with_capacity(places.len());
-        let mut probes = Vec::with_capacity(places.len());
-        for place in &places {
-            let address = place.address;
-            let made = place.inside(|| {
+        let mut devices = Vec::with_capacity(hosts.len());
+        let mut probes = Vec::with_capacity(hosts.len());
+        for host in &hosts {
+            let address = host.address;
+            let made = host.inside(|| {
                 let _entered = router.runtime.enter();
                 Ok((device::open(address)?, probe::bind(address)?))
             });
-            let (device, probe) = made.with_context(|| format!("cannot connect {}", place.name))?;
+            let (device, probe) = made.with_context(|| format!("cannot connect {}", host.name))?;
             devices.push(device);
             probes.push(UdpSocket::from_std(probe)?);
         }
         router.connect(devices)?;
-        Ok(Self { places, links, probes, _router: router })
+        Ok(Self { hosts, links, probes, _router: router })
     }
 
-    pub(crate) fn place(&self, index: usize) -> &Place {
-        &self.places[index]
+    pub(crate) fn host(&self, index: usize) -> &Host {
+        &self.hosts[index]
     }
 
     /// Returns the previous qualities, for [`Self::restore`].
     pub(crate) fn change(
         &self,
-        ways: impl IntoIterator<Item = Way>,
+        routes: impl IntoIterator<Item = Route>,
         change: impl Fn(&mut Quality),
-    ) -> Vec<(Way, Quality)> {
-        self.links.change(ways, change)
+    ) -> Vec<(Route, Quality)> {
+        self.links.change(routes, change)
     }
 
     /// Undoes a change. Changes to the same route must be undone in reverse order.
-    pub(crate) fn restore(&self, before: Vec<(Way, Quality)>) {
+    pub(crate) fn restore(&self, before: Vec<(Route, Quality)>) {
         self.links.restore(before);
     }
 
-    pub(crate) fn counts(&self, ways: impl IntoIterator<Item = Way>) -> Counts {
-        self.links.counts(ways)
+    pub(crate) fn counts(&self, routes: impl IntoIterator<Item = Route>) -> Counts {
+        self.links.counts(routes)
     }
 }
 
-impl Place {
+impl Host {
     fn new(index: usize, name: String, namespace: Option<PathBuf>) -> Self {
         let host = u8::try_from(index + 1).expect("there are fewer places than addresses");
         Self { name, address: device::address(host), namespace }

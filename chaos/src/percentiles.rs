@@ -6,7 +6,7 @@ use serde::Serialize;
 
 /// Uses the nearest rank, so each value is a measured time.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
-pub(crate) struct Figures {
+pub(crate) struct Percentiles {
     pub(crate) count: usize,
     pub(crate) min_ms: f64,
     pub(crate) p50_ms: f64,
@@ -15,7 +15,7 @@ pub(crate) struct Figures {
     pub(crate) max_ms: f64,
 }
 
-impl Figures {
+impl Percentiles {
     /// All zero without samples.
     pub(crate) fn of(times: impl IntoIterator<Item = Duration>) -> Self {
         let mut times: Vec<_> = times.into_iter().collect();
@@ -40,13 +40,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_figure_is_a_time_that_was_measured() {
-        let of = |range: std::ops::RangeInclusive<u64>| Figures::of(range.map(Duration::from_millis));
+    fn percentiles_use_nearest_rank() {
+        let of = |range: std::ops::RangeInclusive<u64>| Percentiles::of(range.map(Duration::from_millis));
         let figures = of(1..=200);
         assert_eq!((figures.min_ms, figures.p50_ms, figures.p95_ms), (1.0, 100.0, 190.0));
         assert_eq!((figures.p99_ms, figures.max_ms), (198.0, 200.0));
         assert_eq!(of(1..=50).p99_ms, 50.0);
         assert_eq!(of(7..=7).p50_ms, 7.0);
-        assert_eq!(Figures::of([]), Figures::default());
+        assert_eq!(Percentiles::of([]), Percentiles::default());
     }
 }

@@ -12,7 +12,7 @@ use crate::availability::episodes::{self, Class};
 use crate::availability::{self, Answer, Plane, Requests, percent};
 use crate::check::{self, Finding, watch_gaps};
 use crate::output::Output;
-use crate::percentiles::Figures;
+use crate::percentiles::Percentiles;
 use crate::recording::{Fault, PlaneRequirements, Recording};
 use crate::verdict::{self, Check, Verdict};
 
@@ -47,7 +47,7 @@ pub(crate) struct Report {
     pub(crate) linearizable_reads: Option<Plane>,
     pub(crate) publishes: Plane,
     pub(crate) attempts: Option<Attempts>,
-    pub(crate) watch_gaps: Figures,
+    pub(crate) watch_gaps: Percentiles,
     pub(crate) findings: Vec<Finding>,
     /// Reasons why the run is inconclusive.
     pub(crate) shortfalls: Vec<String>,
@@ -64,7 +64,7 @@ pub fn run(args: &Args) -> anyhow::Result<Verdict> {
 /// Checks the recording in a directory and writes the report beside it.
 pub(crate) fn write(dir: &Path) -> anyhow::Result<Report> {
     let recording = Recording::load(dir)?;
-    let (report, page) = Report::of(&recording)?;
+    let (report, page) = Report::of(&recording);
     for (name, content) in [("report.json", serde_json::to_string_pretty(&report)?), ("report.html", page)] {
         let file = dir.join(name);
         std::fs::write(&file, content).with_context(|| format!("cannot write {}", file.display()))?;
@@ -74,7 +74,7 @@ pub(crate) fn write(dir: &Path) -> anyhow::Result<Report> {
 
 impl Report {
     /// Returns the report and its HTML page.
-    fn of(recording: &Recording) -> anyhow::Result<(Self, String)> {
+    fn of(recording: &Recording) -> (Self, String) {
         let run = &recording.run;
         let end_us = recording.end.map_or(run.duration_us, |end| end.at_us);
         let duration_s = end_us as f64 / 1e6;
@@ -146,7 +146,7 @@ impl Report {
         };
         let page =
             html::page(&report, &timeline::svg(&recording.faults, &reads.valid, &publishes.valid, end_us));
-        Ok((report, page))
+        (report, page)
     }
 
     pub(crate) fn text(&self) -> String {

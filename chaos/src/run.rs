@@ -13,10 +13,10 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::check::durability::Releases;
 use crate::clients::{Clients, PROJECT, environment_name};
-use crate::cluster::{Parts, Rig};
+use crate::cluster::{Cluster, ClusterOptions};
 use crate::document;
 use crate::facility::{Facilities, Facility};
-use crate::fault::{Builds, Surgeon};
+use crate::fault::{Builds, Injector};
 use crate::isolation::{self, Isolation};
 use crate::output::{Output, note};
 use crate::recording::{self, Breakdown, Held, HeldRelease, Run};
@@ -28,7 +28,7 @@ use crate::{Verdict, tool};
 const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The whole history that a node keeps of an environment, in one page.
-const PAGE: u32 = 1_000;
+const MAX_RELEASES: u32 = 1_000;
 
 /// Inject a scenario's faults into a cluster under load (needs root and TUN devices)
 #[derive(Clone, Debug, clap::Args)]
@@ -96,20 +96,20 @@ pub async fn run(args: Args) -> anyhow::Result<u8> {
         return args.skip(&dir, "the scenario needs an earlier build: name it with --previous");
     }
     let Some(files) = args.isolation.files() else {
-        return match isolation::obstacle() {
+        return match isolation::skip_reason() {
             Some(why) => args.skip(&dir, &why),
             None => isolation::enter(&dir).await,
         };
     };
     tokio::select! {
-        ended = hurt(&args, &scenario, &dir, files) => ended,
+        ended = execute(&args, &scenario, &dir, files) => ended,
         () = isolation::asked_to_end() => {
             bail!("the run was interrupted; what it saw until then is in {}", dir.display())
         }
     }
 }
 
-async fn hurt(args: &Args, scenario: &Scenario, dir: &Path, files: &Path) -> anyhow::Result<u8> {
+async fn execute(args: &Args, scenario: &Scenario, dir: &Path, files: &Path) -> anyhow::Result<u8> {
     let builds = args.builds()?;
     // A short seed is easier to type.
     let seed = args.seed.unwrap_or_else(|| uuid::Uuid::new_v4().as_u64_pair().0 >> 40);
@@ -131,25 +131,25 @@ async fn hurt(args: &Args, scenario: &Scenario, dir: &Path, files: &Path) -> any
             note(&format!("SKIPPED: all that needs {}: {why}", facility.name()));
         }
     }
-    let with_disks = facilities.obstacle(Facility::Disk).is_none();
+    let with_disks = facilities.skip_reason(Facility::Disk).is_none();
     let first = builds.previous.as_ref().filter(|_| scenario.from_previous).unwrap_or(&builds.tested);
-    let parts = Parts { scenario, binary: first, report: dir, files, seed, with_disks };
-    let mut rig = Rig::start(parts).await.context("the cluster did not come up")?;
-    note(&format!("{} nodes are healthy", rig.nodes.len()));
+    let parts = ClusterOptions { scenario, binary: first, report: dir, files, seed, with_disks };
+    let mut cluster = Cluster::start(parts).await.context("the cluster did not come up")?;
+    note(&format!("{} nodes are healthy", cluster.nodes.len()));
 
     let (recorder, writing) = recording::start(dir, first_line(scenario, &builds, seed, duration, &plan)?)?;
-    let clients = Clients::start(&rig, scenario, duration, seed, &recorder).await?;
+    let clients = Clients::start(&cluster, scenario, duration, seed, &recorder).await?;
     let began = Instant::now();
-    let mut surgeon =
-        Surgeon { rig: &mut rig, facilities: &facilities, builds: &builds, recorder: &recorder };
-    let mut hurt = hurt_as_planned(&plan, began, &mut surgeon).await;
-    if hurt.is_ok() {
+    let mut injector =
+        Injector { cluster: &mut cluster, facilities: &facilities, builds: &builds, recorder: &recorder };
+    let mut result = inject_plan(&plan, began, &mut injector).await;
+    if result.is_ok() {
         sleep_until(began + duration).await;
-        hurt = rig.check_alive();
+        result = cluster.check_alive();
     }
     let environments = clients.stop().await?;
-    match hurt {
-        Ok(()) => holdings(&rig, environments).await?.into_iter().for_each(|held| recorder.record(held)),
+    match result {
+        Ok(()) => holdings(&cluster, environments).await?.into_iter().for_each(|held| recorder.record(held)),
         Err(error) => recorder.record(Breakdown { at_us: recorder.now_us(), why: format!("{error:#}") }),
     }
     writing.end().await?;
@@ -160,11 +160,11 @@ async fn hurt(args: &Args, scenario: &Scenario, dir: &Path, files: &Path) -> any
 }
 
 /// Injects each fault at its time, or as soon as the previous one is healed.
-async fn hurt_as_planned(plan: &[Planned], began: Instant, surgeon: &mut Surgeon<'_>) -> anyhow::Result<()> {
+async fn inject_plan(plan: &[Planned], began: Instant, injector: &mut Injector<'_>) -> anyhow::Result<()> {
     for planned in plan {
         sleep_until(began + Duration::from_secs(planned.at_s)).await;
-        surgeon.rig.check_alive()?;
-        surgeon.carry_out(planned, None).await?;
+        injector.cluster.check_alive()?;
+        injector.inject(planned, None).await?;
     }
     Ok(())
 }
@@ -203,14 +203,14 @@ fn version(binary: &Path) -> anyhow::Result<String> {
 }
 
 /// Returns each node's releases, once all nodes agree or the timeout has passed.
-async fn holdings(rig: &Rig, environments: u32) -> anyhow::Result<Vec<Held>> {
+async fn holdings(cluster: &Cluster, environments: u32) -> anyhow::Result<Vec<Held>> {
     let deadline = Instant::now() + AGREEMENT_TIMEOUT;
     loop {
         let mut held = Vec::new();
         let mut agree = true;
         for environment in 0..environments {
             let mut first = None;
-            for (node, client) in rig.clients() {
+            for (node, client) in cluster.clients() {
                 let releases = releases(client, environment).await;
                 let releases = releases.with_context(|| format!("cannot read the history of {node}"))?;
                 agree &= *first.get_or_insert_with(|| releases.clone()) == releases;
@@ -231,7 +231,7 @@ async fn releases(client: &Client, environment: u32) -> anyhow::Result<Releases>
     let message = ListReleasesRequest {
         project: PROJECT.to_owned(),
         environment: environment.clone(),
-        limit: PAGE,
+        limit: MAX_RELEASES,
         before_version: 0,
     };
     let page = match client.releases(message).await {
@@ -240,7 +240,8 @@ async fn releases(client: &Client, environment: u32) -> anyhow::Result<Releases>
         Err(error) => return Err(error.into()),
     };
     ensure!(page.next_before_version == 0, "{environment} holds more releases than were sent");
-    let digest = |text: &str| document::parse_digest(text).with_context(|| format!("{text:?} is no digest"));
+    let digest =
+        |text: &str| document::parse_digest(text).with_context(|| format!("{text:?} is not a digest"));
     page.releases.into_iter().map(|release| Ok((release.version, digest(&release.digest)?))).collect()
 }
 

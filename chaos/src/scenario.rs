@@ -12,13 +12,13 @@ use crate::network::Quality;
 use crate::recording::Requirements;
 
 /// All nodes share one machine.
-const NODES: usize = 9;
+const MAX_NODES: usize = 9;
 
 /// Per region. Higher client ids belong to readers.
-const WATCHES: u32 = 900;
+const MAX_WATCHES: u32 = 900;
 
 /// Bounds the size of the history.
-const LONGEST: Duration = Duration::from_secs(24 * 60 * 60);
+const MAX_DURATION: Duration = Duration::from_secs(24 * 60 * 60);
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -94,9 +94,9 @@ pub(crate) struct Planned {
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{place}: {problem}")]
-pub(crate) struct Invalid {
-    place: String,
+#[error("{field_path}: {problem}")]
+pub(crate) struct ScenarioError {
+    field_path: String,
     problem: String,
 }
 
@@ -110,7 +110,7 @@ impl Scenario {
         let text =
             std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
         let mut scenario =
-            Self::parse(&text).with_context(|| format!("{} is no scenario", path.display()))?;
+            Self::parse(&text).with_context(|| format!("{} is not a valid scenario", path.display()))?;
         scenario.name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
         Ok(scenario)
     }
@@ -122,8 +122,10 @@ impl Scenario {
         Ok(scenario)
     }
 
-    fn check(&self) -> Result<(), Invalid> {
-        let refuse = |place: String, problem: &str| Err(Invalid { place, problem: problem.to_owned() });
+    fn check(&self) -> Result<(), ScenarioError> {
+        let refuse = |field_path: String, problem: &str| {
+            Err(ScenarioError { field_path, problem: problem.to_owned() })
+        };
         let mut regions = BTreeSet::new();
         for (index, region) in self.regions.iter().enumerate() {
             let is_name = |name: &str| {
@@ -139,8 +141,8 @@ impl Scenario {
                 return refuse(format!("regions[{index}].nodes"), "a region has at least one node");
             }
         }
-        if !(3..=NODES).contains(&self.nodes()) {
-            return refuse("regions".to_owned(), "a cluster that is hurt needs 3 to 9 nodes");
+        if !(3..=MAX_NODES).contains(&self.nodes()) {
+            return refuse("regions".to_owned(), "a scenario needs 3 to 9 nodes");
         }
         for (index, link) in self.links.iter().enumerate() {
             if link.between[0] == link.between[1]
@@ -159,9 +161,9 @@ impl Scenario {
             }
         }
         if self.load.reads_per_s == 0 || self.load.publishes_per_s == 0 {
-            return refuse("load".to_owned(), "without reads and publishes nobody notices a fault");
+            return refuse("load".to_owned(), "without reads and publishes a fault has no visible effect");
         }
-        if self.load.watches > WATCHES {
+        if self.load.watches > MAX_WATCHES {
             return refuse("load.watches".to_owned(), "a region has at most 900");
         }
         let free_from = check_faults(&self.faults, "faults", None)?;
@@ -189,7 +191,7 @@ impl Scenario {
 
     /// Defaults to one round.
     pub(crate) fn duration(&self, asked_s: Option<u64>) -> Duration {
-        Duration::from_secs(asked_s.unwrap_or(self.round_s)).min(LONGEST)
+        Duration::from_secs(asked_s.unwrap_or(self.round_s)).min(MAX_DURATION)
     }
 
     /// Repeats the rounds, omitting faults that would end after the run.
@@ -220,11 +222,11 @@ impl Scenario {
 }
 
 /// Validates a sequence of faults, optionally nested in `amid`. Returns the end time of the last one.
-fn check_faults(faults: &[Planned], place: &str, amid: Option<&Planned>) -> Result<u64, Invalid> {
+fn check_faults(faults: &[Planned], field_path: &str, amid: Option<&Planned>) -> Result<u64, ScenarioError> {
     let mut free_from = 0;
     for (index, fault) in faults.iter().enumerate() {
         let refuse = |field: &str, problem: String| {
-            Err(Invalid { place: format!("{place}[{index}].{field}"), problem })
+            Err(ScenarioError { field_path: format!("{field_path}[{index}].{field}"), problem })
         };
         let &Planned { at_s, for_s, class, target, ref meanwhile } = fault;
         if !class.takes(target) {
@@ -245,10 +247,10 @@ fn check_faults(faults: &[Planned], place: &str, amid: Option<&Planned>) -> Resu
                 );
             }
         } else if !meanwhile.is_empty() {
-            if !class.takes_company() || target == Target::All {
+            if !class.allows_nesting() || target == Target::All {
                 return refuse("meanwhile", format!("nothing else can be done during {class} of {target}"));
             }
-            if check_faults(meanwhile, &format!("{place}[{index}].meanwhile"), Some(fault))? > for_s {
+            if check_faults(meanwhile, &format!("{field_path}[{index}].meanwhile"), Some(fault))? > for_s {
                 return refuse("for_s", "the faults in its `meanwhile` take longer".to_owned());
             }
         }
@@ -261,7 +263,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    const SOUND: &str = r#"
+    const VALID: &str = r#"
 about = "two regions"
 round_s = 30
 regions = [{ name = "east", nodes = 2 }, { name = "west", nodes = 1 }]
@@ -281,16 +283,16 @@ faults = [
     }
 
     #[test]
-    fn faults_that_come_together_are_all_required() {
+    fn nested_faults_are_required() {
         let other = amid("kill", r#"at_s = 1, for_s = 2, class = "kill", target = "follower""#);
-        let scenario = Scenario::parse(&SOUND.replace(FIRST, &other)).unwrap();
+        let scenario = Scenario::parse(&VALID.replace(FIRST, &other)).unwrap();
         let requires = scenario.requirements(&scenario.plan(Duration::from_secs(30)));
         assert_eq!(requires.faults["kill"], 2);
     }
 
     #[test]
-    fn a_plan_repeats_its_rounds_and_leaves_out_what_finds_no_time() {
-        let scenario = Scenario::parse(SOUND).unwrap();
+    fn plan_repeats_rounds_and_omits_unfinished_faults() {
+        let scenario = Scenario::parse(VALID).unwrap();
         let starts = |seconds| {
             let plan = scenario.plan(Duration::from_secs(seconds));
             plan.iter().map(|fault| fault.at_s).collect::<Vec<_>>()
@@ -303,20 +305,20 @@ faults = [
     }
 
     #[test]
-    fn ways_are_alike_in_both_directions() {
-        let scenario = Scenario::parse(SOUND).unwrap();
+    fn links_are_symmetric() {
+        let scenario = Scenario::parse(VALID).unwrap();
         assert_eq!(scenario.quality(0, 1), scenario.quality(1, 0));
         assert_eq!(scenario.quality(0, 1).delay, Duration::from_millis(40));
         assert_eq!(scenario.quality(0, 0), Quality::default());
     }
 
     #[test]
-    fn what_is_wrong_is_told_with_its_place() {
-        for (from, to, told) in [
+    fn invalid_scenario_error_names_field() {
+        for (from, to, reported) in [
             ("about", "abuot", "line 2, column 1"),
             ("\"kill\"", "\"kil\"", "line 8"),
             ("nodes = 2", "nodes = 0", "regions[0].nodes: a region has"),
-            ("nodes = 2", "nodes = 1", "regions: a cluster that is hurt"),
+            ("nodes = 2", "nodes = 1", "regions: a scenario needs"),
             ("\"west\", nodes", "\"east\", nodes", "regions[1].name: another region"),
             ("\"west\", \"east\"", "\"west\", \"moon\"", "links[0].between: name two"),
             ("watches = 1", "watches = 901", "load.watches: a region has"),
@@ -340,13 +342,13 @@ faults = [
             ("round_s = 30", "round_s = 20", "round_s: the last fault"),
             ("reads_per_s = 10", "reads_per_s = 0", "load: without reads"),
         ] {
-            let error = Scenario::parse(&SOUND.replace(from, to)).unwrap_err().to_string();
-            assert!(error.contains(told), "{error:?} lacks {told:?}");
+            let error = Scenario::parse(&VALID.replace(from, to)).unwrap_err().to_string();
+            assert!(error.contains(reported), "{error:?} lacks {reported:?}");
         }
     }
 
     #[test]
-    fn the_scenarios_of_this_tree_are_sound() {
+    fn bundled_scenarios_are_valid() {
         let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/scenarios")).unwrap();
         let mut count = 0;
         for file in files {

@@ -7,14 +7,14 @@ use anyhow::{Context as _, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::{Instant, sleep};
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Sends SIGSTOP and waits until no thread runs. A system call in progress may still complete in the kernel,
 /// but the process does not see its result.
 pub(crate) async fn begin(pid: u32) -> anyhow::Result<()> {
     signal(pid, Signal::STOP)?;
-    let deadline = Instant::now() + PATIENCE;
-    while !is_still(pid)? {
+    let deadline = Instant::now() + STOP_TIMEOUT;
+    while !is_suspended(pid)? {
         ensure!(Instant::now() < deadline, "process {pid} does not stop");
         sleep(Duration::from_millis(1)).await;
     }
@@ -26,7 +26,7 @@ pub(crate) fn end(pid: u32) -> anyhow::Result<()> {
 }
 
 /// A thread that waits for the disk counts as stopped, because it stops when that wait ends.
-pub(crate) fn is_still(pid: u32) -> anyhow::Result<bool> {
+pub(crate) fn is_suspended(pid: u32) -> anyhow::Result<bool> {
     let mut states = Vec::new();
     for thread in fs::read_dir(format!("/proc/{pid}/task"))? {
         // A thread may have exited since the listing.
@@ -50,16 +50,16 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_busy_process_stands_still_and_goes_on() {
+    async fn busy_process_suspends_and_resumes() {
         let mut busy = tokio::process::Command::new("sh");
         let busy = busy.args(["-c", "while :; do :; done"]).kill_on_drop(true).spawn().unwrap();
         let pid = busy.id().unwrap();
-        assert!(!is_still(pid).unwrap());
+        assert!(!is_suspended(pid).unwrap());
         begin(pid).await.unwrap();
-        assert!(is_still(pid).unwrap());
+        assert!(is_suspended(pid).unwrap());
         end(pid).unwrap();
-        let deadline = Instant::now() + PATIENCE;
-        while is_still(pid).unwrap() {
+        let deadline = Instant::now() + STOP_TIMEOUT;
+        while is_suspended(pid).unwrap() {
             assert!(Instant::now() < deadline);
             sleep(Duration::from_millis(1)).await;
         }

@@ -5,15 +5,15 @@ use std::fmt::{self, Write as _};
 use serde::Serialize;
 
 /// Further violations are only counted.
-const TOLD: usize = 20;
+const MAX_EXAMPLES: usize = 20;
 
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Check {
     pub(crate) promise: &'static str,
     pub(crate) kept: bool,
-    pub(crate) breaches: usize,
+    pub(crate) violations: usize,
     /// Descriptions of the first violations.
-    pub(crate) told: Vec<String>,
+    pub(crate) examples: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -26,16 +26,19 @@ pub enum Verdict {
 }
 
 impl Check {
-    pub(crate) fn new(promise: &'static str, breaches: impl IntoIterator<Item = impl fmt::Display>) -> Self {
-        let mut told = Vec::new();
+    pub(crate) fn new(
+        promise: &'static str,
+        violations: impl IntoIterator<Item = impl fmt::Display>,
+    ) -> Self {
+        let mut examples = Vec::new();
         let mut count = 0;
-        for breach in breaches {
+        for violation in violations {
             count += 1;
-            if told.len() < TOLD {
-                told.push(breach.to_string());
+            if examples.len() < MAX_EXAMPLES {
+                examples.push(violation.to_string());
             }
         }
-        Self { promise, kept: count == 0, breaches: count, told }
+        Self { promise, kept: count == 0, violations: count, examples }
     }
 }
 
@@ -72,11 +75,11 @@ pub(crate) fn text(verdict: Verdict, checks: &[Check], shortfalls: &[String]) ->
     for check in checks {
         let answer = if check.kept { "kept  " } else { "BROKEN" };
         let _ = writeln!(text, "  {answer}  {}", check.promise);
-        for breach in &check.told {
-            let _ = writeln!(text, "            {}", breach.replace('\n', "\n            "));
+        for violation in &check.examples {
+            let _ = writeln!(text, "            {}", violation.replace('\n', "\n            "));
         }
-        if check.breaches > check.told.len() {
-            let _ = writeln!(text, "            and {} more", check.breaches - check.told.len());
+        if check.violations > check.examples.len() {
+            let _ = writeln!(text, "            and {} more", check.violations - check.examples.len());
         }
     }
     for shortfall in shortfalls {
@@ -91,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_run_that_did_too_little_never_passes() {
+    fn run_with_shortfall_never_passes() {
         let kept = Check::new("kept", [""; 0]);
         let broken = Check::new("broken", ["because"]);
         let short = ["1 of 2 kills".to_owned()];

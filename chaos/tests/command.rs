@@ -4,7 +4,7 @@
 use std::process::Command;
 
 #[test]
-fn a_run_without_a_recording_has_no_verdict() {
+fn check_without_recording_is_inconclusive() {
     let nothing = tempfile::tempdir().unwrap();
     let mut check = Command::new(env!("CARGO_BIN_EXE_meridian-chaos"));
     let ran = check.arg("check").arg(nothing.path()).output().unwrap();

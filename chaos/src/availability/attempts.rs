@@ -7,14 +7,14 @@ use serde::Serialize;
 use crate::recording::{self, Recording};
 
 /// Requests allowed per read.
-const MOST_STEADY: f64 = 1.1;
-const MOST_IN_FAULTS: f64 = 2.0;
+const MAX_STEADY_RATIO: f64 = 1.1;
+const MAX_FAULT_RATIO: f64 = 2.0;
 
 /// A ratio of fewer reads is noise.
-const LEAST: u64 = 1_000;
+const MIN_READS: u64 = 1_000;
 
 /// Requests in flight are still affected for this long after a fault is healed.
-const AFTER_US: u64 = 1_000_000;
+const FAULT_TAIL_US: u64 = 1_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub(crate) struct Attempts {
@@ -35,40 +35,40 @@ struct Sum {
 
 /// Returns `None` if the recording has no attempt counters.
 pub(crate) fn of(recording: &Recording) -> Option<Attempts> {
-    let is_hurt = |from_us: u64, until_us: u64| {
+    let is_faulty = |from_us: u64, until_us: u64| {
         recording.faults.iter().any(|fault| {
             let (Some(install), Some(heal)) = (fault.install, fault.heal) else { return false };
-            install.dispatched_us <= until_us && heal.acknowledged_us + AFTER_US >= from_us
+            install.dispatched_us <= until_us && heal.acknowledged_us + FAULT_TAIL_US >= from_us
         })
     };
     let mut last: HashMap<u16, recording::Attempts> = HashMap::new();
-    let [mut steady, mut hurt] = [Sum::default(); 2];
+    let [mut steady, mut faulty] = [Sum::default(); 2];
     for now in &recording.attempts {
         let Some(before) = last.insert(now.region, *now) else { continue };
-        let sum = if is_hurt(before.at_us, now.at_us) { &mut hurt } else { &mut steady };
+        let sum = if is_faulty(before.at_us, now.at_us) { &mut faulty } else { &mut steady };
         sum.reads += now.reads.saturating_sub(before.reads);
         sum.attempts += now.attempts.saturating_sub(before.attempts);
         sum.answered += now.answered.saturating_sub(before.answered);
     }
-    let attempts = steady.attempts + hurt.attempts;
+    let attempts = steady.attempts + faulty.attempts;
     (attempts > 0).then(|| Attempts {
-        answered: (steady.answered + hurt.answered) as f64 / attempts as f64,
+        answered: (steady.answered + faulty.answered) as f64 / attempts as f64,
         steady: steady.for_each_read(),
-        in_faults: hurt.for_each_read(),
+        in_faults: faulty.for_each_read(),
     })
 }
 
 impl Sum {
     fn for_each_read(self) -> Option<f64> {
-        (self.reads >= LEAST).then(|| self.attempts as f64 / self.reads as f64)
+        (self.reads >= MIN_READS).then(|| self.attempts as f64 / self.reads as f64)
     }
 }
 
 impl Attempts {
     pub(crate) fn excesses(&self) -> impl Iterator<Item = String> {
         let bounds = [
-            (self.steady, MOST_STEADY, "while there was no fault"),
-            (self.in_faults, MOST_IN_FAULTS, "during faults"),
+            (self.steady, MAX_STEADY_RATIO, "while there was no fault"),
+            (self.in_faults, MAX_FAULT_RATIO, "during faults"),
         ];
         let above = bounds
             .into_iter()
@@ -85,7 +85,7 @@ mod tests {
     use crate::check::cases::{Case, fault};
 
     #[test]
-    fn requests_in_faults_are_told_from_others() {
+    fn attempts_are_split_by_fault_time() {
         // The fault lasts from 3 s to 4 s, and counts until 5 s.
         let at = |region, at_s: u64, reads, attempts, answered| recording::Attempts {
             region,
@@ -109,8 +109,8 @@ mod tests {
         let attempts = of(&recording).unwrap_or_else(|| panic!("nothing was counted"));
         assert_eq!((attempts.steady, attempts.in_faults), (Some(1.1), Some(2.5)));
         assert!((attempts.answered - 3_000.0 / 4_700.0).abs() < 1e-9);
-        let told: Vec<String> = attempts.excesses().collect();
-        assert_eq!(told, ["2.50 requests for each read during faults, where 2 are allowed"]);
+        let reported: Vec<String> = attempts.excesses().collect();
+        assert_eq!(reported, ["2.50 requests for each read during faults, where 2 are allowed"]);
         assert_eq!(of(&Recording::default()), None);
     }
 }

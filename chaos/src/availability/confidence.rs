@@ -45,7 +45,7 @@ mod tests {
 
     /// The fewest requests that prove a failure rate of at most 1 in 10,000.
     #[test]
-    fn the_bound_is_exact() {
+    fn bound_matches_exact_sample_sizes() {
         for (failures, with_95, with_99) in [
             (0, 29_956, 46_050),
             (1, 47_437, 66_381),
@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_proved_by_nothing() {
+    fn bound_without_successes_is_one() {
         assert_eq!((highest_rate(0, 0, 0.95), highest_rate(7, 7, 0.95)), (1.0, 1.0));
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::{CONFIDENCE, Request, share};
-use crate::percentiles::Figures;
+use crate::percentiles::Percentiles;
 use crate::random::Random;
 use crate::recording::{Bounds, Fault, FaultOutcome, PublishOutcome, Recording};
 
@@ -16,7 +16,7 @@ const CALM_US: u64 = 5_000_000;
 
 const RESAMPLES: usize = 10_000;
 
-const STREAM: u64 = 1;
+const RANDOM_STREAM: u64 = 1;
 
 /// A fault that was proved to be active.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,7 +43,7 @@ pub(crate) struct Class {
     pub(crate) reads: Effect,
     pub(crate) publishes: Effect,
     /// The longest time between two acknowledged publishes, from the beginning of the fault to its end.
-    pub(crate) write_gap: Figures,
+    pub(crate) write_gap: Percentiles,
 }
 
 impl Class {
@@ -66,7 +66,7 @@ impl Class {
 pub(crate) struct Effect {
     pub(crate) bad: u64,
     /// From the proof of the fault to the first 5 seconds without a bad request.
-    pub(crate) recovery: Figures,
+    pub(crate) recovery: Percentiles,
     /// Episodes without such 5 seconds before the run ended.
     pub(crate) not_recovered: usize,
 }
@@ -102,7 +102,7 @@ pub(crate) fn proved(tallies: &[Tally], seed: u64) -> Option<f64> {
     if episodes.len() < 2 {
         return None;
     }
-    let mut random = Random::new(seed, STREAM);
+    let mut random = Random::new(seed, RANDOM_STREAM);
     let mut shares: Vec<f64> = (0..RESAMPLES)
         .map(|_| {
             let mut sum = *calm;
@@ -142,7 +142,7 @@ pub(crate) fn classes(
             let recoveries = indexes.iter().filter_map(|index| {
                 recovery_us(requests, episodes[*index].installed_us, end_us).map(Duration::from_micros)
             });
-            let recovery = Figures::of(recoveries);
+            let recovery = Percentiles::of(recoveries);
             let not_recovered = indexes.len() - recovery.count;
             Effect { bad, recovery, not_recovered }
         };
@@ -152,7 +152,7 @@ pub(crate) fn classes(
             installed: indexes.len(),
             reads: effect(reads, &read_tallies),
             publishes: effect(publishes, &publish_tallies),
-            write_gap: Figures::of(gaps),
+            write_gap: Percentiles::of(gaps),
         }
     };
     classes.into_iter().map(class).collect()
@@ -194,18 +194,18 @@ mod tests {
     }
 
     #[test]
-    fn a_write_gap_is_the_longest_silence_around_a_fault() {
+    fn write_gap_is_longest_overlapping_gap() {
         let acknowledged_us = [8_000, 9_900, 10_800, 11_900, 15_000].map(|ms| ms * 1_000);
         let gap_ms = |at_ms| write_gap(&acknowledged_us, &episode(at_ms)).map(|gap| gap.as_millis());
         assert_eq!([gap_ms(10_000), gap_ms(8_500), gap_ms(15_000)], [Some(1_100), Some(1_900), None]);
     }
 
     #[test]
-    fn a_write_gap_that_no_publish_ended_lasts_until_the_last_one_was_given_up() {
+    fn write_gap_without_acknowledgement_ends_at_last_publish() {
         let publishes = vec![acknowledged(1, 900..1_000), unknown(2, 2_000..9_000)];
         let recording = Case { publishes, ..Case::default() }.recording();
         let classes = classes(&recording, &[episode(2_000)], &[], &[]);
-        assert_eq!(classes[0].write_gap, Figures::of([Duration::from_secs(8)]));
+        assert_eq!(classes[0].write_gap, Percentiles::of([Duration::from_secs(8)]));
     }
 
     /// One request every 100 ms for 60 s, bad within the given ranges.

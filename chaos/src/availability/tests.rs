@@ -3,7 +3,7 @@ use crate::check::cases::{Case, acknowledged, fault, linearizable, read, unknown
 use crate::recording::{Fault, Publish, Read};
 
 #[test]
-fn only_what_was_answered_in_time_is_good() {
+fn request_is_good_only_within_deadline() {
     let failed = || ReadOutcome::Failed { reason: "no node could answer".to_owned() };
     let refused = || ReadOutcome::Refused { reason: "past its quota".to_owned() };
     let late = Read { intended_us: 0, ..read(1, 1, 900..1_001) };
@@ -33,7 +33,7 @@ fn counts(requests: &Requests) -> (usize, usize, u64, u64) {
 }
 
 #[test]
-fn linearizable_reads_have_a_plane_of_their_own_and_more_time() {
+fn linearizable_reads_have_own_plane_and_deadline() {
     let reads = vec![read(1, 1, 0..1_001), linearizable(1, 0..5_000), linearizable(1, 0..5_001)];
     let recording = Case { reads, ..Case::default() }.recording();
     assert_eq!(counts(&super::reads(&recording)), (1, 0, 0, 0));
@@ -41,8 +41,9 @@ fn linearizable_reads_have_a_plane_of_their_own_and_more_time() {
 }
 
 #[test]
-fn nobody_is_expected_to_answer_while_no_node_is_left() {
-    let failed = |ms| Read { outcome: ReadOutcome::Failed { reason: "nobody".to_owned() }, ..read(1, 1, ms) };
+fn requests_in_total_outage_are_excluded() {
+    let failed =
+        |ms| Read { outcome: ReadOutcome::Failed { reason: "unavailable".to_owned() }, ..read(1, 1, ms) };
     let reads = || {
         vec![
             failed(900..999),
@@ -64,7 +65,7 @@ fn valid_ones(requests: impl Iterator<Item = Request>) -> Requests {
 }
 
 #[test]
-fn a_figure_is_reached_missed_or_open() {
+fn target_is_reached_missed_or_open() {
     let answer = |bad: u64, valid: u64, availability, min_requests| {
         let request = |number| Request { intended_us: number, ended_us: number, good: number >= bad };
         let required = PlaneRequirements { min_requests, availability };
@@ -82,7 +83,7 @@ fn a_figure_is_reached_missed_or_open() {
 }
 
 #[test]
-fn failures_that_come_together_count_by_episode() {
+fn clustered_failures_use_episode_bound() {
     let episodes: Vec<Episode> = (0..20)
         .map(|number| Episode {
             class: "kill".to_owned(),

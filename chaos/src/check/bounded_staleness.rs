@@ -10,7 +10,7 @@ use crate::recording::{Demand, Read, ReadOutcome, Recording};
 
 pub(super) fn check(recording: &Recording) -> Finding {
     let acknowledged = Acknowledged::of(&recording.publishes);
-    let (mut judged, mut breaches) = (0, Vec::new());
+    let (mut judged, mut violations) = (0, Vec::new());
     for read in &recording.reads {
         let ReadOutcome::Good { version, staleness_ms, .. } = read.outcome else { continue };
         let demanded_ms = match read.demand {
@@ -24,11 +24,11 @@ pub(super) fn check(recording: &Recording) -> Finding {
         judged += 1;
         let complete_us = read.sent_us.saturating_sub(bound_ms.saturating_mul(1_000));
         if let Some(newer) = acknowledged.lacking(read.environment, version, complete_us) {
-            breaches.push(lacks(read, version, bound_ms, newer));
+            violations.push(lacks(read, version, bound_ms, newer));
         } else if let (Some(demanded_ms), Some(staleness_ms)) = (demanded_ms, staleness_ms)
             && staleness_ms > demanded_ms.saturating_add((read.ended_us - read.sent_us) / 1_000 + 1)
         {
-            breaches.push(format!(
+            violations.push(format!(
                 "{}: client {} allowed {demanded_ms} ms, and was answered with {staleness_ms} ms at {}",
                 environment_name(read.environment),
                 read.client,
@@ -36,7 +36,7 @@ pub(super) fn check(recording: &Recording) -> Finding {
             ));
         }
     }
-    Finding::new("no answer is older than allowed", judged, breaches)
+    Finding::new("no answer is older than allowed", judged, violations)
 }
 
 fn lacks(read: &Read, version: u64, bound_ms: u64, newer: Newest) -> String {
@@ -57,7 +57,7 @@ mod tests {
     use crate::recording::{Demand, Read, Requirements, Run};
 
     #[test]
-    fn an_answer_older_than_allowed_is_seen() {
+    fn read_beyond_max_staleness_is_violation() {
         let within = |bound_ms, read| Read { demand: Demand::MaxStalenessMs(bound_ms), ..read };
         let publishes = || vec![acknowledged(1, 0..10), acknowledged(2, 90..100)];
         for (read, broken) in [
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_can_bound_everybody() {
+    fn scenario_bound_applies_to_plain_reads() {
         for (max_staleness_ms, broken) in [(None, 0), (Some(500), 0), (Some(200), 1)] {
             let requires = Requirements { max_staleness_ms, ..Requirements::default() };
             let run = Run { requires, ..Run::default() };

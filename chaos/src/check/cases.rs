@@ -26,24 +26,13 @@ impl Case {
     pub(crate) fn check(self, judge: impl Fn(&Recording) -> Finding, broken: usize) {
         let recording = self.recording();
         let Finding { check, .. } = judge(&recording);
-        assert_eq!(check.breaches, broken, "{:?} in {recording:#?}", check.told);
+        assert_eq!(check.violations, broken, "{:?} in {recording:#?}", check.examples);
     }
 
     pub(crate) fn recording(self) -> Recording {
         let Self { run, publishes, reads, deliveries, watch_links, faults } = self;
         let end = Some(End { at_us: 10_000_000, dropped: 0 });
-        Recording {
-            run,
-            publishes,
-            reads,
-            deliveries,
-            watch_links,
-            attempts: Vec::new(),
-            faults,
-            held: Vec::new(),
-            breakdowns: Vec::new(),
-            end,
-        }
+        Recording { run, publishes, reads, deliveries, watch_links, faults, end, ..Recording::default() }
     }
 }
 

@@ -25,21 +25,21 @@ mod tests;
 pub type Releases = BTreeMap<u64, Digest>;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Breach {
+pub enum Violation {
     #[error("{node} lost version {version}, which was acknowledged for {}", short(digest))]
     Lost { node: String, version: u64, digest: Digest },
-    #[error("version {version} is {} and, for {told_by}, {}", short(one), short(other))]
-    Reused { version: u64, one: Digest, other: Digest, told_by: String },
+    #[error("version {version} is {} and, for {source_name}, {}", short(one), short(other))]
+    Reused { version: u64, one: Digest, other: Digest, source_name: String },
     #[error("{node} has a gap: no version {version}")]
     Gap { node: String, version: u64 },
     #[error("{node} holds {} twice, as versions {first} and {second}", short(digest))]
     Twice { node: String, digest: Digest, first: u64, second: u64 },
     #[error("{node} holds {} as version {version}, which was refused", short(digest))]
     RefusedButDone { node: String, digest: Digest, version: u64 },
-    #[error("{node} holds {} as version {version}, which nobody sent", short(digest))]
+    #[error("{node} holds {} as version {version}, which no client sent", short(digest))]
     Foreign { node: String, digest: Digest, version: u64 },
-    #[error("version {version} was acknowledged with {} for {}", short(told), short(sent))]
-    WrongDocument { version: u64, sent: Digest, told: Digest },
+    #[error("version {version} was acknowledged with {} for {}", short(reported), short(sent))]
+    WrongDocument { version: u64, sent: Digest, reported: Digest },
     #[error("version {version} was acknowledged for a publish that had to follow version {expected}")]
     CompareAndSet { version: u64, expected: u64 },
     #[error("version {version} was sent after version {above} had been acknowledged")]
@@ -62,140 +62,156 @@ pub(super) fn check(recording: &Recording) -> [Finding; 4] {
     if nodes.is_empty() && !publishes.is_empty() {
         undecided.push("no node was asked what it holds".to_owned());
     }
-    let mut breaches = Vec::new();
+    let mut violations = Vec::new();
     for (&number, publishes) in &publishes {
-        let mut told = Vec::new();
+        let mut reported = Vec::new();
         for &node in &nodes {
             match held.remove(&(number, node)) {
-                Some(releases) => told.push((node.to_owned(), releases)),
+                Some(releases) => reported.push((node.to_owned(), releases)),
                 None => undecided
                     .push(format!("{node} was not asked what it holds of {}", environment_name(number))),
             }
         }
-        breaches.extend(environment(publishes, &told).into_iter().map(|breach| (number, breach)));
+        violations.extend(environment(publishes, &reported).into_iter().map(|violation| (number, violation)));
     }
     let judged = recording.publishes.len();
-    let mut findings = promises(&breaches).map(|check| Finding { check, judged, undecided: Vec::new() });
+    let mut findings = promises(&violations).map(|check| Finding { check, judged, undecided: Vec::new() });
     findings[0].undecided = undecided;
     findings
 }
 
 /// Groups violations by guarantee.
-pub(crate) fn promises(breaches: &[(u32, Breach)]) -> [Check; 4] {
-    let of = |promise, is: fn(&Breach) -> bool| {
-        let told = breaches.iter().filter(|(_, breach)| is(breach));
-        Check::new(promise, told.map(|(number, breach)| format!("{}: {breach}", environment_name(*number))))
+pub(crate) fn promises(violations: &[(u32, Violation)]) -> [Check; 4] {
+    let of = |promise, is: fn(&Violation) -> bool| {
+        let reported = violations.iter().filter(|(_, violation)| is(violation));
+        Check::new(
+            promise,
+            reported.map(|(number, violation)| format!("{}: {violation}", environment_name(*number))),
+        )
     };
     [
-        of("no acknowledged publish is lost, on any node", |breach| {
-            matches!(breach, Breach::Lost { .. } | Breach::WrongDocument { .. })
+        of("no acknowledged publish is lost, on any node", |violation| {
+            matches!(violation, Violation::Lost { .. } | Violation::WrongDocument { .. })
         }),
-        of("no version is reused, and versions are dense", |breach| {
-            matches!(breach, Breach::Reused { .. } | Breach::Gap { .. })
+        of("no version is reused, and versions are dense", |violation| {
+            matches!(violation, Violation::Reused { .. } | Violation::Gap { .. })
         }),
-        of("each publish is there at most once, refused and foreign ones never", |breach| {
-            matches!(breach, Breach::Twice { .. } | Breach::RefusedButDone { .. } | Breach::Foreign { .. })
+        of("each publish is there at most once, refused and foreign ones never", |violation| {
+            matches!(
+                violation,
+                Violation::Twice { .. } | Violation::RefusedButDone { .. } | Violation::Foreign { .. }
+            )
         }),
-        of("publishes are linearizable, compare-and-set holds", |breach| {
-            matches!(breach, Breach::CompareAndSet { .. } | Breach::Order { .. })
+        of("publishes are linearizable, compare-and-set holds", |violation| {
+            matches!(violation, Violation::CompareAndSet { .. } | Violation::Order { .. })
         }),
     ]
 }
 
 /// Checks one environment. `publishes` must be complete and finished, and `nodes` must have full histories.
-pub fn environment(publishes: &[&Publish], nodes: &[(String, Releases)]) -> Vec<Breach> {
-    let mut breaches = acknowledgements(publishes);
+pub fn environment(publishes: &[&Publish], nodes: &[(String, Releases)]) -> Vec<Violation> {
+    let mut violations = acknowledgements(publishes);
     for (node, releases) in nodes {
-        breaches.extend(shape(node, releases));
-        breaches.extend(presence(node, releases, publishes));
+        violations.extend(shape(node, releases));
+        violations.extend(presence(node, releases, publishes));
     }
-    breaches.extend(agreement(nodes));
-    breaches
+    violations.extend(agreement(nodes));
+    violations
 }
 
 /// Checks the acknowledgements against each other.
-fn acknowledgements(publishes: &[&Publish]) -> Vec<Breach> {
-    let mut breaches = Vec::new();
+fn acknowledgements(publishes: &[&Publish]) -> Vec<Violation> {
+    let mut violations = Vec::new();
     let mut acked: BTreeMap<u64, &Publish> = BTreeMap::new();
     for publish in publishes {
         let PublishOutcome::Acknowledged { version, digest } = publish.outcome else { continue };
         if digest != publish.digest {
-            breaches.push(Breach::WrongDocument { version, sent: publish.digest, told: digest });
+            violations.push(Violation::WrongDocument { version, sent: publish.digest, reported: digest });
         }
         if let Some(expected) = publish.expect_version.filter(|expected| expected + 1 != version) {
-            breaches.push(Breach::CompareAndSet { version, expected });
+            violations.push(Violation::CompareAndSet { version, expected });
         }
         if let Some(other) = acked.insert(version, publish) {
-            let told_by = "another client".to_owned();
-            breaches.push(Breach::Reused { version, one: other.digest, other: publish.digest, told_by });
+            let source_name = "another client".to_owned();
+            violations.push(Violation::Reused {
+                version,
+                one: other.digest,
+                other: publish.digest,
+                source_name,
+            });
         }
     }
     // No lower version may have been sent after a higher one was acknowledged.
     let mut last_sent: Option<(u64, &Publish)> = None;
     for (version, publish) in acked {
         if let Some((lower, _)) = last_sent.filter(|(_, before)| before.sent_us > publish.ended_us) {
-            breaches.push(Breach::Order { version: lower, above: version });
+            violations.push(Violation::Order { version: lower, above: version });
         }
         if last_sent.is_none_or(|(_, before)| publish.sent_us > before.sent_us) {
             last_sent = Some((version, publish));
         }
     }
-    breaches
+    violations
 }
 
 /// Versions are dense, documents unique.
-fn shape(node: &str, releases: &Releases) -> Vec<Breach> {
-    let mut breaches = Vec::new();
+fn shape(node: &str, releases: &Releases) -> Vec<Violation> {
+    let mut violations = Vec::new();
     let mut first_seen: HashMap<Digest, u64> = HashMap::new();
     for (expected, (&version, &digest)) in (1..).zip(releases) {
-        if version != expected && breaches.is_empty() {
-            breaches.push(Breach::Gap { node: node.to_owned(), version: expected });
+        if version != expected && violations.is_empty() {
+            violations.push(Violation::Gap { node: node.to_owned(), version: expected });
         }
         if let Some(first) = first_seen.insert(digest, version) {
-            breaches.push(Breach::Twice { node: node.to_owned(), digest, first, second: version });
+            violations.push(Violation::Twice { node: node.to_owned(), digest, first, second: version });
         }
     }
-    breaches
+    violations
 }
 
 /// Acknowledged publishes are there, refused and foreign ones are not.
-fn presence(node: &str, releases: &Releases, publishes: &[&Publish]) -> Vec<Breach> {
+fn presence(node: &str, releases: &Releases, publishes: &[&Publish]) -> Vec<Violation> {
     let node = || node.to_owned();
-    let mut breaches = Vec::new();
+    let mut violations = Vec::new();
     let mut sent: HashMap<Digest, &PublishOutcome> = HashMap::with_capacity(publishes.len());
     for publish in publishes {
         sent.insert(publish.digest, &publish.outcome);
         let PublishOutcome::Acknowledged { version, .. } = publish.outcome else { continue };
         match releases.get(&version) {
-            None => breaches.push(Breach::Lost { node: node(), version, digest: publish.digest }),
+            None => violations.push(Violation::Lost { node: node(), version, digest: publish.digest }),
             Some(&other) if other != publish.digest => {
-                breaches.push(Breach::Reused { version, one: publish.digest, other, told_by: node() });
+                violations.push(Violation::Reused {
+                    version,
+                    one: publish.digest,
+                    other,
+                    source_name: node(),
+                });
             }
             Some(_) => {}
         }
     }
     for (&version, &digest) in releases {
         match sent.get(&digest) {
-            None => breaches.push(Breach::Foreign { node: node(), digest, version }),
+            None => violations.push(Violation::Foreign { node: node(), digest, version }),
             Some(PublishOutcome::Refused { .. } | PublishOutcome::Failed { .. }) => {
-                breaches.push(Breach::RefusedButDone { node: node(), digest, version });
+                violations.push(Violation::RefusedButDone { node: node(), digest, version });
             }
             Some(PublishOutcome::Acknowledged { .. } | PublishOutcome::Unknown { .. }) => {}
         }
     }
-    breaches
+    violations
 }
 
 /// Nodes must agree on the document of each version. [`presence`] finds missing versions.
-fn agreement(nodes: &[(String, Releases)]) -> Vec<Breach> {
-    let mut breaches = Vec::new();
-    let Some(((_, first), others)) = nodes.split_first() else { return breaches };
+fn agreement(nodes: &[(String, Releases)]) -> Vec<Violation> {
+    let mut violations = Vec::new();
+    let Some(((_, first), others)) = nodes.split_first() else { return violations };
     for (node, releases) in others {
         for (&version, &other) in releases {
             if let Some(&one) = first.get(&version).filter(|one| **one != other) {
-                breaches.push(Breach::Reused { version, one, other, told_by: node.clone() });
+                violations.push(Violation::Reused { version, one, other, source_name: node.clone() });
             }
         }
     }
-    breaches
+    violations
 }

@@ -9,7 +9,7 @@ use crate::recording::{ReadOutcome, Recording};
 
 pub(super) fn check(recording: &Recording) -> Finding {
     let acknowledged = Acknowledged::of(&recording.publishes);
-    let (mut judged, mut breaches) = (0, Vec::new());
+    let (mut judged, mut violations) = (0, Vec::new());
     for read in &recording.reads {
         let ReadOutcome::Good { version, node, staleness_ms: Some(staleness_ms), .. } = read.outcome else {
             continue;
@@ -17,7 +17,7 @@ pub(super) fn check(recording: &Recording) -> Finding {
         judged += 1;
         let complete_us = read.sent_us.saturating_sub((staleness_ms + 1).saturating_mul(1_000));
         if let Some(newer) = acknowledged.lacking(read.environment, version, complete_us) {
-            breaches.push(format!(
+            violations.push(format!(
                 "{}: node {node} claimed to lack at most {staleness_ms} ms at {}, with version {version}; version {} had been \
                  acknowledged at {}",
                 environment_name(read.environment),
@@ -27,7 +27,7 @@ pub(super) fn check(recording: &Recording) -> Finding {
             ));
         }
     }
-    Finding::new("no answer claims to be fresher than it is", judged, breaches)
+    Finding::new("no answer claims to be fresher than it is", judged, violations)
 }
 
 #[cfg(test)]
@@ -35,7 +35,7 @@ mod tests {
     use super::super::cases::{Case, acknowledged, read, stale};
 
     #[test]
-    fn a_false_claim_is_seen() {
+    fn understated_staleness_is_violation() {
         let publishes = || vec![acknowledged(1, 0..10), acknowledged(2, 90..100)];
         for (read, broken) in [
             (stale(0, read(1, 2, 200..210)), 0),

@@ -22,22 +22,25 @@ pub(super) fn check(recording: &Recording) -> Finding {
     for read in &recording.reads {
         environments.entry(read.environment).or_default().extend(linearizable(read));
     }
-    let (mut breaches, mut undecided) = (Vec::new(), Vec::new());
+    let (mut violations, mut undecided) = (Vec::new(), Vec::new());
     for (number, operations) in &environments {
         match search::search(operations) {
             Answer::Linearizable => {}
             Answer::Undecided => undecided.push(format!(
                 "the search for an order of {} gave up after {} steps",
                 environment_name(*number),
-                search::STEPS
+                search::MAX_STEPS
             )),
             Answer::Stuck { at, newest } => {
-                breaches.push(format!("{}: {}", environment_name(*number), stuck(at, newest)));
+                violations.push(format!("{}: {}", environment_name(*number), stuck(at, newest)));
             }
         }
     }
     let judged = environments.values().map(Vec::len).sum();
-    Finding { undecided, ..Finding::new("publishes and linearizable reads have one order", judged, breaches) }
+    Finding {
+        undecided,
+        ..Finding::new("publishes and linearizable reads have one order", judged, violations)
+    }
 }
 
 fn stuck(Operation { called_us, returned_us, effect }: Operation, newest: Value) -> String {

@@ -14,10 +14,10 @@ pub(super) fn check(recording: &Recording) -> Finding {
         }
     }
     let judged = memories.values().map(Vec::len).sum();
-    let mut breaches: Vec<_> = memories.into_values().flat_map(backwards).collect();
-    breaches.sort_unstable_by_key(|(at_us, _)| *at_us);
-    let breaches = breaches.into_iter().map(|(_, told)| told).collect();
-    Finding::new("no client reads a lower version than before, across failover", judged, breaches)
+    let mut violations: Vec<_> = memories.into_values().flat_map(backwards).collect();
+    violations.sort_unstable_by_key(|(at_us, _)| *at_us);
+    let violations = violations.into_iter().map(|(_, reported)| reported).collect();
+    Finding::new("no client reads a lower version than before, across failover", judged, violations)
 }
 
 /// Returns the send time and a description of each read that went back.
@@ -27,7 +27,7 @@ fn backwards(mut reads: Vec<(&Read, u64)>) -> Vec<(u64, String)> {
     reads.sort_unstable_by_key(|(read, _)| read.sent_us);
     let mut ended = ended.into_iter().peekable();
     let mut highest = 0;
-    let mut breaches = Vec::new();
+    let mut violations = Vec::new();
     for (read, version) in reads {
         while let Some((_, before)) = ended.next_if(|(before, _)| before.ended_us < read.sent_us) {
             highest = highest.max(before);
@@ -35,13 +35,13 @@ fn backwards(mut reads: Vec<(&Read, u64)>) -> Vec<(u64, String)> {
         if version < highest {
             let (client, environment) = (read.client, environment_name(read.environment));
             let at = seconds(read.sent_us);
-            breaches.push((
+            violations.push((
                 read.sent_us,
                 format!("{environment}: client {client} read version {version} at {at}, after {highest}"),
             ));
         }
     }
-    breaches
+    violations
 }
 
 #[cfg(test)]
@@ -49,7 +49,7 @@ mod tests {
     use super::super::cases::{Case, read};
 
     #[test]
-    fn a_client_that_goes_back_is_seen() {
+    fn read_of_lower_version_is_violation() {
         for (reads, broken) in [
             (vec![read(1, 5, 10..20), read(1, 5, 30..40), read(1, 7, 50..60)], 0),
             // Clients and environments are independent.

@@ -26,11 +26,11 @@ pub(super) fn check(recording: &Recording) -> Finding {
     let deliveries =
         deliveries.map(|seen| (seen.environment, seen.version, seen.digest, seen.at_us, seen.client));
 
-    let (mut judged, mut breaches) = (0, Vec::new());
+    let (mut judged, mut violations) = (0, Vec::new());
     for (environment, version, digest, at_us, client) in reads.chain(deliveries) {
         judged += 1;
         let why = match publishes.get(&(environment, digest)) {
-            None => Some("which nobody published there".to_owned()),
+            None => Some("which no client published there".to_owned()),
             Some(publish) if publish.sent_us > at_us => Some("which was published later".to_owned()),
             Some(publish) => match publish.outcome {
                 PublishOutcome::Refused { .. } | PublishOutcome::Failed { .. } => {
@@ -49,7 +49,7 @@ pub(super) fn check(recording: &Recording) -> Finding {
             }
         });
         if let Some(why) = why {
-            breaches.push(format!(
+            violations.push(format!(
                 "{}: client {client} got {} as version {version} at {}, {why}",
                 environment_name(environment),
                 short(&digest),
@@ -57,7 +57,7 @@ pub(super) fn check(recording: &Recording) -> Finding {
             ));
         }
     }
-    Finding::new("everything that is served was published, as that version", judged, breaches)
+    Finding::new("everything that is served was published, as that version", judged, violations)
 }
 
 #[cfg(test)]
@@ -66,7 +66,7 @@ mod tests {
     use crate::recording::{Publish, PublishOutcome, Read, ReadOutcome};
 
     #[test]
-    fn what_nobody_published_is_seen() {
+    fn unpublished_document_is_violation() {
         let swapped = |version, document| Read {
             outcome: ReadOutcome::Good { version, digest: [document; 32], node: 1, staleness_ms: None },
             ..read(1, 1, 100..110)

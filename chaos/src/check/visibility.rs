@@ -32,7 +32,7 @@ pub(super) fn check(recording: &Recording) -> Finding {
         }
     }
 
-    let (mut judged, mut breaches) = (0, Vec::new());
+    let (mut judged, mut violations) = (0, Vec::new());
     for ((environment, client), mut watch) in watches {
         watch.given.sort_unstable();
         let excuses = watch.excuses(&recording.faults);
@@ -46,7 +46,7 @@ pub(super) fn check(recording: &Recording) -> Finding {
             if given_us.is_some_and(|at_us| at_us <= due_us) {
                 continue;
             }
-            breaches.push(format!(
+            violations.push(format!(
                 "{}: version {version} was acknowledged at {}, was due at watch {client} by {}, and came {}",
                 environment_name(environment),
                 seconds(acknowledged_us),
@@ -55,7 +55,7 @@ pub(super) fn check(recording: &Recording) -> Finding {
             ));
         }
     }
-    let mut finding = Finding::new(PROMISE, judged, breaches);
+    let mut finding = Finding::new(PROMISE, judged, violations);
     if judged == 0 {
         finding.undecided.push("no watch was there to show when a release becomes visible".to_owned());
     }
@@ -117,7 +117,7 @@ mod tests {
     use crate::recording::{Requirements, Run};
 
     #[test]
-    fn a_release_that_comes_late_or_never_is_seen() {
+    fn late_or_missing_delivery_is_violation() {
         // Version 1 is acknowledged at 1,000 ms and due within 200 ms. The run ends at 10,000 ms.
         for (links, given, faults, broken) in [
             (vec![connected(1, 0)], vec![delivery(1, 1, 1_200)], vec![], 0),

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use super::visibility::due;
 use super::{Finding, seconds};
-use crate::percentiles::Figures;
+use crate::percentiles::Percentiles;
 use crate::recording::{Fault, Recording, WatchLink};
 
 /// The client's longest back-off, which spreads reconnects after a total outage.
-const RETURN_SPREAD_US: u64 = 5_000_000;
+const MAX_BACKOFF_US: u64 = 5_000_000;
 
 /// A time without a node.
 struct Gap {
@@ -26,25 +26,25 @@ pub(super) fn check(recording: &Recording) -> Finding {
     };
     let end_us = recording.end.map_or(0, |end| end.at_us);
     let outages = recording.faults.iter().filter_map(Fault::outage_us);
-    let outages: Vec<_> = outages.map(|(from_us, until_us)| (from_us, until_us + RETURN_SPREAD_US)).collect();
+    let outages: Vec<_> = outages.map(|(from_us, until_us)| (from_us, until_us + MAX_BACKOFF_US)).collect();
     let gaps = gaps(recording);
     let late = gaps.iter().filter(|gap| {
         gap.until_us.unwrap_or(end_us) > due(gap.from_us, within_ms.saturating_mul(1_000), &outages)
     });
-    let breaches = late.map(|&Gap { client, from_us, until_us }| {
+    let violations = late.map(|&Gap { client, from_us, until_us }| {
         let until = until_us.map_or_else(|| "the end".to_owned(), seconds);
         format!(
             "watch {client} had no node from {} to {until}, where {within_ms} ms are allowed",
             seconds(from_us)
         )
     });
-    Finding::new(PROMISE, gaps.len(), breaches.collect())
+    Finding::new(PROMISE, gaps.len(), violations.collect())
 }
 
 /// Returns the durations of the gaps that ended.
-pub(crate) fn figures(recording: &Recording) -> Figures {
+pub(crate) fn figures(recording: &Recording) -> Percentiles {
     let gaps = gaps(recording).into_iter();
-    Figures::of(gaps.filter_map(|gap| Some(Duration::from_micros(gap.until_us? - gap.from_us))))
+    Percentiles::of(gaps.filter_map(|gap| Some(Duration::from_micros(gap.until_us? - gap.from_us))))
 }
 
 fn gaps(recording: &Recording) -> Vec<Gap> {
@@ -74,7 +74,7 @@ mod tests {
     use crate::recording::{Fault, Requirements, Run};
 
     #[test]
-    fn a_watch_that_is_long_without_a_node_is_seen() {
+    fn long_disconnect_is_violation() {
         // The run ends at 10,000 ms.
         let outage = |ms| Fault { is_outage: true, ..fault(&[0], ms) };
         for (links, faults, broken) in [

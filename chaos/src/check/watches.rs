@@ -11,12 +11,12 @@ pub(super) fn check(recording: &Recording) -> Finding {
     // A stable sort keeps the recorded order within a microsecond.
     deliveries.sort_by_key(|delivery| delivery.at_us);
     let mut newest: HashMap<(u32, u32), u64> = HashMap::new();
-    let mut breaches = Vec::new();
+    let mut violations = Vec::new();
     for Delivery { client, environment, version, at_us, .. } in deliveries {
         let newest = newest.entry((*client, *environment)).or_default();
         if version <= newest {
             let what = if version == newest { "again".to_owned() } else { format!("after {newest}") };
-            breaches.push(format!(
+            violations.push(format!(
                 "{}: watch {client} was given version {version} {what} at {}",
                 environment_name(*environment),
                 seconds(*at_us),
@@ -24,7 +24,11 @@ pub(super) fn check(recording: &Recording) -> Finding {
         }
         *newest = (*newest).max(*version);
     }
-    Finding::new("watches get each version once at most, and in order", recording.deliveries.len(), breaches)
+    Finding::new(
+        "watches get each version once at most, and in order",
+        recording.deliveries.len(),
+        violations,
+    )
 }
 
 #[cfg(test)]
@@ -32,7 +36,7 @@ mod tests {
     use super::super::cases::{Case, delivery};
 
     #[test]
-    fn a_version_that_comes_late_or_twice_is_seen() {
+    fn reordered_or_repeated_delivery_is_violation() {
         for (deliveries, broken) in [
             (vec![delivery(1, 1, 10), delivery(1, 2, 20), delivery(1, 9, 30)], 0),
             (vec![delivery(1, 2, 10), delivery(2, 1, 20), delivery(2, 2, 30)], 0),

@@ -18,7 +18,7 @@ use crate::recording::{Publish, PublishOutcome};
 const DOCUMENT_BYTES: usize = 1_024;
 
 /// One in this many publishes is a compare-and-set.
-const COMPARES: usize = 5;
+const COMPARE_AND_SET_PERIOD: usize = 5;
 
 pub(super) struct Publisher {
     group: Group,
@@ -45,7 +45,8 @@ impl Publisher {
             let publisher = publisher.clone();
             publishes.spawn(async move {
                 let newest = publisher.group.newest[environment as usize].load(Ordering::Relaxed);
-                let expect_version = (number % COMPARES == COMPARES - 1).then_some(newest);
+                let expect_version =
+                    (number % COMPARE_AND_SET_PERIOD == COMPARE_AND_SET_PERIOD - 1).then_some(newest);
                 let intended_us = publisher.group.recorder.at_us(intended);
                 publisher.publish(environment, intended_us, expect_version).await;
             });

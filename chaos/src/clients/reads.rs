@@ -14,17 +14,17 @@ use super::{PROJECT, environment_name};
 use crate::recording::{Demand, Read, ReadOutcome};
 
 /// Exceeds rate times deadline for every scenario. A read beyond it counts as failed.
-const IN_FLIGHT: usize = 5_000;
+const MAX_IN_FLIGHT: usize = 5_000;
 
 /// Bounds the wait for the first releases to reach each region.
 const SPREAD_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The first client ids of readers. Publishers and watches have lower ones.
-const FIRST: u32 = 1_000;
+const FIRST_CLIENT_ID: u32 = 1_000;
 const FIRST_LINEARIZABLE: u32 = 5_000;
 
 #[derive(Clone)]
-pub(super) struct Seat {
+pub(super) struct Session {
     client: u32,
     environment: u32,
     demand: Demand,
@@ -36,12 +36,12 @@ pub(super) async fn prepare(
     group: Group,
     client: Client,
     demands: &'static [Demand],
-) -> Result<Vec<Seat>, Error> {
-    let mut seats = Vec::new();
+) -> Result<Vec<Session>, Error> {
+    let mut sessions = Vec::new();
     for environment in 0..group.environments {
         for &demand in demands {
-            let first = if demand == Demand::Linearizable { FIRST_LINEARIZABLE } else { FIRST };
-            let number = group.client(first + u32::try_from(seats.len()).expect("readers are few"));
+            let first = if demand == Demand::Linearizable { FIRST_LINEARIZABLE } else { FIRST_CLIENT_ID };
+            let number = group.client(first + u32::try_from(sessions.len()).expect("readers are few"));
             let reader = client.reader(PROJECT, &environment_name(environment));
             let reader = match demand {
                 Demand::Any => reader,
@@ -59,33 +59,33 @@ pub(super) async fn prepare(
                 }
                 sleep(Duration::from_millis(50)).await;
             }
-            seats.push(Seat { client: number, environment, demand, reader });
+            sessions.push(Session { client: number, environment, demand, reader });
         }
     }
-    Ok(seats)
+    Ok(sessions)
 }
 
 /// Uses the readers in turn. `per_s` is the rate of all regions together.
-pub(super) async fn run(group: Group, seats: Vec<Seat>, per_s: u32) {
-    let places = Arc::new(Semaphore::new(IN_FLIGHT));
+pub(super) async fn run(group: Group, sessions: Vec<Session>, per_s: u32) {
+    let permits = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
     let mut reads = JoinSet::new();
     let mut times = group.times(per_s);
-    for seat in seats.into_iter().cycle() {
+    for session in sessions.into_iter().cycle() {
         let intended = times.tick().await;
         if group.is_over() {
             break;
         }
         while reads.try_join_next().is_some() {}
-        let place = places.clone().try_acquire_owned();
+        let permit = permits.clone().try_acquire_owned();
         let group = group.clone();
         reads.spawn(async move {
             let recorder = &group.recorder;
             let (intended_us, sent_us) = (recorder.at_us(intended), recorder.now_us());
-            let outcome = match place {
-                Ok(_place) => ReadOutcome::of(seat.reader.read().await.as_deref()),
-                Err(_) => ReadOutcome::Failed { reason: format!("{IN_FLIGHT} reads are unanswered") },
+            let outcome = match permit {
+                Ok(_permit) => ReadOutcome::of(session.reader.read().await.as_deref()),
+                Err(_) => ReadOutcome::Failed { reason: format!("{MAX_IN_FLIGHT} reads are unanswered") },
             };
-            let Seat { client, environment, demand, .. } = seat;
+            let Session { client, environment, demand, .. } = session;
             let (region, ended_us) = (group.region, recorder.now_us());
             recorder.record(Read {
                 client,

@@ -11,7 +11,7 @@ use crate::document;
 use crate::recording::{Delivery, WatchLink};
 
 /// The publisher has client id 0.
-const FIRST: u32 = 1;
+const FIRST_CLIENT_ID: u32 = 1;
 
 /// The pause after an error that the client library does not retry.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -21,7 +21,7 @@ pub(super) async fn run(mut group: Group, client: Client, number: u32) {
     let region = group.region;
     let recorder = group.recorder.clone();
     let mut watch = client.watch(PROJECT, &environment_name(environment), 0);
-    let client = group.client(FIRST + number);
+    let client = group.client(FIRST_CLIENT_ID + number);
     let mut is_connected = false;
     loop {
         let event = tokio::select! {

@@ -13,7 +13,7 @@ use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::config::GRPC_PORT;
-use crate::network::Place;
+use crate::network::Host;
 
 /// Debug builds on a busy machine take seconds.
 const HEALTHY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -41,23 +41,17 @@ pub(crate) struct Node {
 
 /// A node crashed, or failed to stop cleanly.
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("{node} {how}; its log ends with:\n{last_words}")]
-pub(crate) struct Ended {
+#[error("{node} {how}; its log ends with:\n{log_tail}")]
+pub(crate) struct NodeExitError {
     node: String,
     how: String,
-    last_words: String,
+    log_tail: String,
 }
 
 impl Node {
     /// Writes the configuration into `files`, without starting the node.
-    pub(crate) fn new(
-        id: u64,
-        place: &Place,
-        binary: &Path,
-        files: &Path,
-        text: &str,
-    ) -> anyhow::Result<Self> {
-        let name = place.name.clone();
+    pub(crate) fn new(id: u64, host: &Host, binary: &Path, files: &Path, text: &str) -> anyhow::Result<Self> {
+        let name = host.name.clone();
         let config = files.join(format!("{name}.toml"));
         let log = files.join(format!("{name}.log"));
         // Truncates the log of an earlier run.
@@ -66,8 +60,8 @@ impl Node {
         }
         Ok(Self {
             id,
-            grpc: format!("http://{}", place.at(GRPC_PORT)).parse()?,
-            launcher: place.launcher(),
+            grpc: format!("http://{}", host.at(GRPC_PORT)).parse()?,
+            launcher: host.launcher(),
             environment: Vec::new(),
             binary: binary.to_owned(),
             config,
@@ -96,11 +90,11 @@ impl Node {
         let pid = pid.with_context(|| format!("{} has ended", self.name))?;
         kill_process(pid, Signal::TERM).with_context(|| format!("cannot stop {}", self.name))?;
         let Ok(status) = timeout(STOP_TIMEOUT, child.wait()).await else {
-            return Err(self.has_ended(format!("did not stop within {STOP_TIMEOUT:?}")).into());
+            return Err(self.exit_error(format!("did not stop within {STOP_TIMEOUT:?}")).into());
         };
         let status = status?;
         if !status.success() {
-            return Err(self.has_ended(format!("stopped with {status}")).into());
+            return Err(self.exit_error(format!("stopped with {status}")).into());
         }
         Ok(())
     }
@@ -178,13 +172,13 @@ impl Node {
     /// Fails if the node exited by itself.
     pub(crate) fn check_alive(&mut self) -> anyhow::Result<()> {
         match self.ended()? {
-            Some(status) => Err(self.has_ended(format!("ended by itself ({status})")).into()),
+            Some(status) => Err(self.exit_error(format!("ended by itself ({status})")).into()),
             None => Ok(()),
         }
     }
 
-    fn has_ended(&self, how: String) -> Ended {
-        Ended { node: self.name.clone(), how, last_words: self.log_tail() }
+    fn exit_error(&self, how: String) -> NodeExitError {
+        NodeExitError { node: self.name.clone(), how, log_tail: self.log_tail() }
     }
 
     fn log_tail(&self) -> String {

@@ -30,7 +30,7 @@ pub(crate) async fn run(mut disk: Disk) -> anyhow::Result<Control> {
 
     Disk::cut_all([&disk])?;
     disk.unmount().await?;
-    disk.mount().await?;
+    disk.mount()?;
     let control =
         Control { written: RECORDS, kept_without_sync: count(&unsynced)?, kept_with_sync: count(&synced)? };
     disk.unmount().await?;

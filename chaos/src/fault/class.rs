@@ -117,7 +117,7 @@ impl Class {
     }
 
     /// Whether it can enclose other faults: it persists unattended, and the unaffected nodes form a cluster.
-    pub(crate) fn takes_company(self) -> bool {
+    pub(crate) fn allows_nesting(self) -> bool {
         match self {
             Self::Kill
             | Self::Pause

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Fault;
 use crate::admin;
-use crate::cluster::Rig;
+use crate::cluster::Cluster;
 use crate::cluster::config::ADMIN_PORT;
 use crate::facility;
 
@@ -28,8 +28,8 @@ pub(super) struct ClockJump {
 }
 
 impl ClockJump {
-    pub(super) fn new(rig: &Rig, node: usize) -> Self {
-        Self { node, offset: rig.files.join(format!("{}.clock", rig.nodes[node].name)) }
+    pub(super) fn new(cluster: &Cluster, node: usize) -> Self {
+        Self { node, offset: cluster.files.join(format!("{}.clock", cluster.nodes[node].name)) }
     }
 
     fn set(&self, offset: &str) -> anyhow::Result<()> {
@@ -39,8 +39,12 @@ impl ClockJump {
     }
 
     /// Polls how far the node's clock is ahead, until `is_wanted` accepts it or time runs out.
-    async fn until(&self, rig: &Rig, is_wanted: impl Fn(Duration) -> bool) -> anyhow::Result<Duration> {
-        let address = rig.address(self.node, ADMIN_PORT);
+    async fn until(
+        &self,
+        cluster: &Cluster,
+        is_wanted: impl Fn(Duration) -> bool,
+    ) -> anyhow::Result<Duration> {
+        let address = cluster.address(self.node, ADMIN_PORT);
         let deadline = Instant::now() + TOLERANCE;
         loop {
             let date = admin::live_at(address).await?;
@@ -54,9 +58,9 @@ impl ClockJump {
 }
 
 impl Fault for ClockJump {
-    async fn install(&mut self, rig: &mut Rig) -> anyhow::Result<()> {
+    async fn install(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
         self.set("+0")?;
-        let node = &mut rig.nodes[self.node];
+        let node = &mut cluster.nodes[self.node];
         node.environment = vec![
             ("LD_PRELOAD".into(), facility::faketime()?.into()),
             ("FAKETIME_TIMESTAMP_FILE".into(), self.offset.clone().into()),
@@ -65,33 +69,33 @@ impl Fault for ClockJump {
         ];
         node.stop().await?;
         node.start()?;
-        rig.until_healthy().await?;
+        cluster.until_healthy().await?;
         self.set("+1h")
     }
 
-    async fn prove(&mut self, rig: &mut Rig) -> anyhow::Result<String> {
-        let ahead = self.until(rig, |ahead| ahead + TOLERANCE >= JUMP).await?;
+    async fn prove(&mut self, cluster: &mut Cluster) -> anyhow::Result<String> {
+        let ahead = self.until(cluster, |ahead| ahead + TOLERANCE >= JUMP).await?;
         ensure!(ahead + TOLERANCE >= JUMP, "the node's clock is ahead by {ahead:?} only");
         Ok(format!("the node says a time that is {} s ahead", ahead.as_secs()))
     }
 
-    async fn last(&mut self, _: &mut Rig, time: Duration) -> anyhow::Result<()> {
+    async fn last(&mut self, _: &mut Cluster, time: Duration) -> anyhow::Result<()> {
         sleep(time / 2).await;
         self.set("+0")?;
         sleep(time / 2).await;
         Ok(())
     }
 
-    async fn heal(&mut self, rig: &mut Rig) -> anyhow::Result<()> {
-        let node = &mut rig.nodes[self.node];
+    async fn heal(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
+        let node = &mut cluster.nodes[self.node];
         node.environment.clear();
         node.stop().await?;
         node.start()?;
-        rig.until_healthy().await
+        cluster.until_healthy().await
     }
 
-    async fn prove_healed(&mut self, rig: &mut Rig) -> anyhow::Result<()> {
-        let ahead = self.until(rig, |ahead| ahead <= TOLERANCE).await?;
+    async fn prove_healed(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
+        let ahead = self.until(cluster, |ahead| ahead <= TOLERANCE).await?;
         ensure!(ahead <= TOLERANCE, "the node's clock is still ahead by {ahead:?}");
         Ok(())
     }

@@ -5,73 +5,79 @@ use std::time::Duration;
 use anyhow::ensure;
 
 use super::Fault;
-use crate::cluster::Rig;
-use crate::network::{Quality, Way};
+use crate::cluster::Cluster;
+use crate::network::{Quality, Route};
 
-const TRIALS: u32 = 3;
+const PROBE_DATAGRAMS: u32 = 3;
 
 /// Far longer than the delay of any route.
-const PATIENCE: Duration = Duration::from_millis(600);
+const PROOF_TIMEOUT: Duration = Duration::from_millis(600);
 
 pub(super) struct Cut {
-    ways: Vec<Way>,
-    before: Vec<(Way, Quality)>,
+    routes: Vec<Route>,
+    before: Vec<(Route, Quality)>,
     /// Packets that earlier cuts dropped on these routes.
-    met_before: u64,
+    dropped_before: u64,
 }
 
 impl Cut {
-    pub(super) fn new(ways: Vec<Way>) -> Self {
-        Self { ways, before: Vec::new(), met_before: 0 }
+    pub(super) fn new(routes: Vec<Route>) -> Self {
+        Self { routes, before: Vec::new(), dropped_before: 0 }
     }
 
     /// Returns the number of packets that this cut has dropped.
-    pub(super) fn met(&self, rig: &Rig) -> u64 {
-        rig.network.counts(self.ways.iter().copied()).cut - self.met_before
+    pub(super) fn dropped(&self, cluster: &Cluster) -> u64 {
+        cluster.network.counts(self.routes.iter().copied()).cut - self.dropped_before
     }
 }
 
 impl Fault for Cut {
-    async fn install(&mut self, rig: &mut Rig) -> anyhow::Result<()> {
-        self.met_before = rig.network.counts(self.ways.iter().copied()).cut;
-        self.before = rig.network.change(self.ways.iter().copied(), |way| way.is_cut = true);
+    async fn install(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
+        self.dropped_before = cluster.network.counts(self.routes.iter().copied()).cut;
+        self.before = cluster.network.change(self.routes.iter().copied(), |route| route.is_cut = true);
         Ok(())
     }
 
-    async fn prove(&mut self, rig: &mut Rig) -> anyhow::Result<String> {
-        let way = self.ways[0];
-        let (from, to) = (rig.network.place(way.0).name.clone(), rig.network.place(way.1).name.clone());
-        let heard = rig.network.probe(way, TRIALS, PATIENCE).await?;
-        ensure!(heard.arrived == 0, "{} of {} datagrams got from {from} to {to}", heard.arrived, heard.sent);
-        let back = (way.1, way.0);
-        let and_back = if self.ways.contains(&back) {
+    async fn prove(&mut self, cluster: &mut Cluster) -> anyhow::Result<String> {
+        let route = self.routes[0];
+        let (from, to) =
+            (cluster.network.host(route.0).name.clone(), cluster.network.host(route.1).name.clone());
+        let probed = cluster.network.probe(route, PROBE_DATAGRAMS, PROOF_TIMEOUT).await?;
+        ensure!(
+            probed.arrived == 0,
+            "{} of {} datagrams got from {from} to {to}",
+            probed.arrived,
+            probed.sent
+        );
+        let back = (route.1, route.0);
+        let and_back = if self.routes.contains(&back) {
             String::new()
         } else {
-            let heard = rig.network.probe(back, TRIALS, PATIENCE).await?;
-            ensure!(heard.arrived > 0, "nothing gets back from {to} to {from} either");
-            format!(", {} of {} got back", heard.arrived, heard.sent)
+            let probed = cluster.network.probe(back, PROBE_DATAGRAMS, PROOF_TIMEOUT).await?;
+            ensure!(probed.arrived > 0, "nothing gets back from {to} to {from} either");
+            format!(", {} of {} got back", probed.arrived, probed.sent)
         };
-        let met = self.met(rig);
-        ensure!(met > u64::from(TRIALS), "nobody but the trial met the cut");
+        let dropped = self.dropped(cluster);
+        ensure!(dropped > u64::from(PROBE_DATAGRAMS), "the cut dropped only the probes");
         Ok(format!(
-            "0 of {} datagrams got from {from} to {to}{and_back}; {met} packets met the cut of {} ways",
-            heard.sent,
-            self.ways.len()
+            "0 of {} datagrams got from {from} to {to}{and_back}; {dropped} packets were dropped on {} routes",
+            probed.sent,
+            self.routes.len()
         ))
     }
 
-    async fn heal(&mut self, rig: &mut Rig) -> anyhow::Result<()> {
-        rig.network.restore(std::mem::take(&mut self.before));
+    async fn heal(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
+        cluster.network.restore(std::mem::take(&mut self.before));
         Ok(())
     }
 
-    async fn prove_healed(&mut self, rig: &mut Rig) -> anyhow::Result<()> {
-        prove_open(rig, self.ways[0]).await
+    async fn prove_healed(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
+        prove_open(cluster, self.routes[0]).await
     }
 }
 
-pub(super) async fn prove_open(rig: &Rig, way: Way) -> anyhow::Result<()> {
-    let heard = rig.network.probe(way, TRIALS, PATIENCE).await?;
-    ensure!(heard.arrived > 0, "nothing gets through a way that was healed");
+pub(super) async fn prove_open(cluster: &Cluster, route: Route) -> anyhow::Result<()> {
+    let probed = cluster.network.probe(route, PROBE_DATAGRAMS, PROOF_TIMEOUT).await?;
+    ensure!(probed.arrived > 0, "nothing gets through a route that was healed");
     Ok(())
 }

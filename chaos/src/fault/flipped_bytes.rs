@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, ensure};
 
 use super::Fault;
-use crate::cluster::Rig;
+use crate::cluster::Cluster;
 use crate::document::{Digest, digest};
 
 /// One byte of each block changes, because a single byte might hit only obsolete data.
@@ -43,11 +43,11 @@ fn snapshot_index(path: &Path) -> Option<u64> {
 }
 
 impl Fault for FlippedBytes {
-    async fn install(&mut self, rig: &mut Rig) -> anyhow::Result<()> {
+    async fn install(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
         // A short run has too few entries for a node to take a snapshot by itself.
-        rig.snapshot(self.node).await?;
-        rig.kill(&[self.node]).await?;
-        let data_dir = rig.files.join(&rig.nodes[self.node].name);
+        cluster.snapshot(self.node).await?;
+        cluster.kill(&[self.node]).await?;
+        let data_dir = cluster.files.join(&cluster.nodes[self.node].name);
         let snapshots = files(&data_dir).into_iter().filter_map(|path| Some((snapshot_index(&path)?, path)));
         let (_, newest) = snapshots.max().context("the node has no snapshot")?;
         self.snapshot = Some((newest.clone(), digest(&fs::read(&newest)?)));
@@ -57,7 +57,7 @@ impl Fault for FlippedBytes {
                 // Zeros are mostly unused space.
                 let used: Vec<usize> = (0..block.len()).filter(|offset| block[*offset] != 0).collect();
                 if !used.is_empty() {
-                    block[used[rig.random.below(used.len())]] ^= FLIPPED_BIT;
+                    block[used[cluster.random.below(used.len())]] ^= FLIPPED_BIT;
                     self.count += 1;
                 }
             }
@@ -67,17 +67,17 @@ impl Fault for FlippedBytes {
         Ok(())
     }
 
-    async fn prove(&mut self, _: &mut Rig) -> anyhow::Result<String> {
+    async fn prove(&mut self, _: &mut Cluster) -> anyhow::Result<String> {
         let (path, before) = self.snapshot.as_ref().context("no file was changed")?;
         ensure!(digest(&fs::read(path)?) != *before, "the snapshot is unchanged");
         Ok(format!("{} bytes of the newest snapshot and the counters changed", self.count))
     }
 
-    async fn heal(&mut self, rig: &mut Rig) -> anyhow::Result<()> {
-        rig.revive(&[self.node])
+    async fn heal(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
+        cluster.revive(&[self.node])
     }
 
-    async fn prove_healed(&mut self, _: &mut Rig) -> anyhow::Result<()> {
+    async fn prove_healed(&mut self, _: &mut Cluster) -> anyhow::Result<()> {
         Ok(())
     }
 }

@@ -8,15 +8,15 @@ use meridian_load::flood::{Flood, Running, Schedule};
 use tokio::time::{Instant, sleep};
 
 use super::Fault;
-use crate::cluster::Rig;
+use crate::cluster::Cluster;
 use crate::cluster::config::GRPC_PORT;
 
 /// Ten times the regular load, against one node.
 const PER_SECOND: u32 = 2_000;
 
-const IN_FLIGHT: usize = 500;
+const MAX_IN_FLIGHT: usize = 500;
 
-const PATIENCE: Duration = Duration::from_secs(3);
+const PROOF_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) struct ClientFlood {
     node: usize,
@@ -36,47 +36,47 @@ impl ClientFlood {
 }
 
 impl Fault for ClientFlood {
-    async fn install(&mut self, rig: &mut Rig) -> anyhow::Result<()> {
+    async fn install(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
         let requests = std::iter::repeat(Request::read("secret", 0)?).map(Request::with_invented_key);
         let flood = Flood {
-            targets: vec![rig.address(self.node, GRPC_PORT).into(); 4],
+            targets: vec![cluster.address(self.node, GRPC_PORT).into(); 4],
             method: Method::FETCH,
             requests: Box::new(requests),
             schedule: Schedule::PerSecond(PER_SECOND),
-            in_flight: IN_FLIGHT,
+            in_flight: MAX_IN_FLIGHT,
             duration: Duration::MAX,
         };
         // The load's thread inherits the network namespace.
-        let strangers = rig.network.place(rig.strangers);
-        self.flood = Some(strangers.inside(|| flood.start().context("cannot start a flood"))?);
+        let flood_host = cluster.network.host(cluster.flood_host);
+        self.flood = Some(flood_host.inside(|| flood.start().context("cannot start a flood"))?);
         Ok(())
     }
 
-    async fn prove(&mut self, _: &mut Rig) -> anyhow::Result<String> {
-        let deadline = Instant::now() + PATIENCE;
+    async fn prove(&mut self, _: &mut Cluster) -> anyhow::Result<String> {
+        let deadline = Instant::now() + PROOF_TIMEOUT;
         let mut refused = 0;
         while refused < u64::from(PER_SECOND) / 2 && Instant::now() < deadline {
             sleep(Duration::from_millis(100)).await;
             refused += self.refused().await?;
         }
-        ensure!(refused > 0, "the node has refused nobody");
+        ensure!(refused > 0, "the node has refused no request");
         Ok(format!("the node has refused {refused} requests already, of {PER_SECOND} a second"))
     }
 
-    async fn last(&mut self, _: &mut Rig, time: Duration) -> anyhow::Result<()> {
+    async fn last(&mut self, _: &mut Cluster, time: Duration) -> anyhow::Result<()> {
         sleep(time).await;
         ensure!(self.refused().await? > 0, "the flood dried up");
         Ok(())
     }
 
-    async fn heal(&mut self, _: &mut Rig) -> anyhow::Result<()> {
+    async fn heal(&mut self, _: &mut Cluster) -> anyhow::Result<()> {
         if let Some(flood) = &self.flood {
             flood.stop().await;
         }
         Ok(())
     }
 
-    async fn prove_healed(&mut self, _: &mut Rig) -> anyhow::Result<()> {
+    async fn prove_healed(&mut self, _: &mut Cluster) -> anyhow::Result<()> {
         if let Some(mut flood) = self.flood.take() {
             flood.report().await.context("the flood did not end well")?;
         }

@@ -9,21 +9,17 @@ use rustix::fs::{FallocateFlags, fallocate, fstatvfs};
 use rustix::io::Errno;
 
 use super::Fault;
-use crate::cluster::Rig;
+use crate::cluster::Cluster;
 
 const BALLAST: &str = "ballast";
 
 pub(super) struct FullDisk {
-    node: usize,
+    pub(super) node: usize,
 }
 
 impl FullDisk {
-    pub(super) fn new(node: usize) -> Self {
-        Self { node }
-    }
-
-    fn ballast(&self, rig: &Rig) -> PathBuf {
-        rig.disks[self.node].mount_point().join(BALLAST)
+    fn ballast(&self, cluster: &Cluster) -> PathBuf {
+        cluster.disks[self.node].mount_point().join(BALLAST)
     }
 }
 
@@ -44,8 +40,8 @@ fn is_full(error: &io::Error) -> bool {
 }
 
 impl Fault for FullDisk {
-    async fn install(&mut self, rig: &mut Rig) -> anyhow::Result<()> {
-        let mut file = File::create(self.ballast(rig)).context("cannot make the ballast")?;
+    async fn install(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
+        let mut file = File::create(self.ballast(cluster)).context("cannot make the ballast")?;
         match fill(&mut file) {
             Err(error) if is_full(&error) => Ok(()),
             Err(error) => Err(error).context("cannot fill the disk"),
@@ -53,8 +49,8 @@ impl Fault for FullDisk {
         }
     }
 
-    async fn prove(&mut self, rig: &mut Rig) -> anyhow::Result<String> {
-        let path = rig.disks[self.node].mount_point().join("one-more");
+    async fn prove(&mut self, cluster: &mut Cluster) -> anyhow::Result<String> {
+        let path = cluster.disks[self.node].mount_point().join("one-more");
         let written = fs::write(&path, [0; 64 << 10]);
         // The file may not exist.
         let _ = fs::remove_file(&path);
@@ -64,12 +60,12 @@ impl Fault for FullDisk {
         }
     }
 
-    async fn heal(&mut self, rig: &mut Rig) -> anyhow::Result<()> {
-        fs::remove_file(self.ballast(rig)).context("cannot remove the ballast")?;
-        rig.recover(self.node).await
+    async fn heal(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
+        fs::remove_file(self.ballast(cluster)).context("cannot remove the ballast")?;
+        cluster.recover(self.node).await
     }
 
-    async fn prove_healed(&mut self, rig: &mut Rig) -> anyhow::Result<()> {
-        rig.disks[self.node].prove_sound()
+    async fn prove_healed(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
+        cluster.disks[self.node].prove_writable()
     }
 }

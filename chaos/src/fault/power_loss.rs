@@ -3,47 +3,41 @@
 use anyhow::ensure;
 
 use super::Fault;
-use crate::cluster::Rig;
+use crate::cluster::Cluster;
 use crate::disk::Disk;
 use crate::suspend;
 
 pub(super) struct PowerLoss {
-    nodes: Vec<usize>,
-}
-
-impl PowerLoss {
-    pub(super) fn new(nodes: Vec<usize>) -> Self {
-        Self { nodes }
-    }
+    pub(super) nodes: Vec<usize>,
 }
 
 impl Fault for PowerLoss {
-    async fn install(&mut self, rig: &mut Rig) -> anyhow::Result<()> {
+    async fn install(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
         // `Disk::cut_all` needs suspended writers.
         for node in &self.nodes {
-            suspend::begin(rig.pid(*node)?).await?;
+            suspend::begin(cluster.pid(*node)?).await?;
         }
-        Disk::cut_all(self.nodes.iter().map(|node| &rig.disks[*node]))?;
-        rig.kill(&self.nodes).await
+        Disk::cut_all(self.nodes.iter().map(|node| &cluster.disks[*node]))?;
+        cluster.kill(&self.nodes).await
     }
 
-    async fn prove(&mut self, rig: &mut Rig) -> anyhow::Result<String> {
+    async fn prove(&mut self, cluster: &mut Cluster) -> anyhow::Result<String> {
         for node in &self.nodes {
-            ensure!(rig.nodes[*node].pid().is_none(), "{} has a process", rig.nodes[*node].name);
+            ensure!(cluster.nodes[*node].pid().is_none(), "{} has a process", cluster.nodes[*node].name);
         }
-        let (cut, all) = (self.nodes.len(), rig.disks.len());
+        let (cut, all) = (self.nodes.len(), cluster.disks.len());
         Ok(format!("writing gave an I/O error on {cut} of {all} disks, and no process is left there"))
     }
 
-    async fn heal(&mut self, rig: &mut Rig) -> anyhow::Result<()> {
+    async fn heal(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
         for node in &self.nodes {
-            rig.disks[*node].unmount().await?;
-            rig.disks[*node].mount().await?;
+            cluster.disks[*node].unmount().await?;
+            cluster.disks[*node].mount()?;
         }
-        rig.revive(&self.nodes)
+        cluster.revive(&self.nodes)
     }
 
-    async fn prove_healed(&mut self, rig: &mut Rig) -> anyhow::Result<()> {
-        self.nodes.iter().try_for_each(|node| rig.disks[*node].prove_sound())
+    async fn prove_healed(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
+        self.nodes.iter().try_for_each(|node| cluster.disks[*node].prove_writable())
     }
 }

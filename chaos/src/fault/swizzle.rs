@@ -7,7 +7,7 @@ use tokio::time::sleep;
 
 use super::Fault;
 use super::cut::Cut;
-use crate::cluster::{Rig, both_ways};
+use crate::cluster::{Cluster, both_routes};
 
 const STEP: Duration = Duration::from_millis(300);
 
@@ -16,46 +16,46 @@ pub(super) struct Swizzle {
 }
 
 impl Swizzle {
-    pub(super) fn new(rig: &mut Rig) -> Self {
-        let nodes = rig.nodes.len();
+    pub(super) fn new(cluster: &mut Cluster) -> Self {
+        let nodes = cluster.nodes.len();
         let mut links: Vec<_> =
-            (0..nodes).flat_map(|one| (one + 1..nodes).map(move |other| both_ways(one, other))).collect();
-        rig.random.shuffle(&mut links);
+            (0..nodes).flat_map(|one| (one + 1..nodes).map(move |other| both_routes(one, other))).collect();
+        cluster.random.shuffle(&mut links);
         links.truncate(links.len() / 2);
         Self { cuts: links.into_iter().map(|link| Cut::new(link.to_vec())).collect() }
     }
 }
 
 impl Fault for Swizzle {
-    async fn install(&mut self, rig: &mut Rig) -> anyhow::Result<()> {
+    async fn install(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
         for cut in &mut self.cuts {
             sleep(STEP).await;
-            cut.install(rig).await?;
+            cut.install(cluster).await?;
         }
         Ok(())
     }
 
-    async fn prove(&mut self, rig: &mut Rig) -> anyhow::Result<String> {
-        let met = self.cuts.iter().filter(|cut| cut.met(rig) > 0).count();
-        let last = self.cuts.last_mut().context("there are no links")?.prove(rig).await?;
+    async fn prove(&mut self, cluster: &mut Cluster) -> anyhow::Result<String> {
+        let dropped = self.cuts.iter().filter(|cut| cut.dropped(cluster) > 0).count();
+        let last = self.cuts.last_mut().context("there are no links")?.prove(cluster).await?;
         Ok(format!(
-            "{} links were cut one by one, and packets met {met} of the cuts; of the last one: {last}",
+            "{} links were cut one by one, and packets met {dropped} of the cuts; of the last one: {last}",
             self.cuts.len()
         ))
     }
 
-    async fn heal(&mut self, rig: &mut Rig) -> anyhow::Result<()> {
-        rig.random.shuffle(&mut self.cuts);
+    async fn heal(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
+        cluster.random.shuffle(&mut self.cuts);
         for cut in &mut self.cuts {
-            cut.heal(rig).await?;
+            cut.heal(cluster).await?;
             sleep(STEP).await;
         }
         Ok(())
     }
 
-    async fn prove_healed(&mut self, rig: &mut Rig) -> anyhow::Result<()> {
+    async fn prove_healed(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
         for cut in &mut self.cuts {
-            cut.prove_healed(rig).await?;
+            cut.prove_healed(cluster).await?;
         }
         Ok(())
     }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use crate::random::Random;
 
 /// The queue of a link with a bandwidth limit, about as deep as a router's.
-const LONGEST_QUEUE: Duration = Duration::from_millis(500);
+const MAX_QUEUE_DELAY: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Quality {
@@ -26,7 +26,7 @@ pub(crate) struct Counts {
     /// Dropped at random.
     pub(crate) lost: u64,
     /// Dropped because the queue was full.
-    pub(crate) crowded: u64,
+    pub(crate) overflowed: u64,
 }
 
 pub(super) struct Link {
@@ -59,8 +59,8 @@ impl Link {
         let mut left = now;
         if let Some(bytes_per_s) = bytes_per_s {
             let begins = self.free_at.map_or(now, |free_at| free_at.max(now));
-            if begins - now > LONGEST_QUEUE {
-                self.counts.crowded += 1;
+            if begins - now > MAX_QUEUE_DELAY {
+                self.counts.overflowed += 1;
                 return None;
             }
             left = begins + Duration::from_secs_f64(bytes as f64 / f64::from(bytes_per_s));
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_holds_until_it_is_healed() {
+    fn cut_link_drops_until_healed() {
         let now = Instant::now();
         let mut link = link(Quality { is_cut: true, ..Quality::default() });
         assert_eq!(link.send(now, 100), None);
@@ -116,13 +116,13 @@ mod tests {
     }
 
     #[test]
-    fn a_narrow_link_is_slow_and_drops_what_finds_no_room() {
+    fn limited_link_queues_then_drops() {
         let now = Instant::now();
         let mut link = link(Quality { bytes_per_s: Some(10_000), ..Quality::default() });
         let arrivals: Vec<_> = (0..20).filter_map(|_| link.send(now, 1_000)).collect();
         assert_eq!(arrivals[0] - now, Duration::from_millis(100));
         assert_eq!(arrivals.len(), 6);
-        assert_eq!(link.counts.crowded, 14);
+        assert_eq!(link.counts.overflowed, 14);
         assert!(link.send(now + Duration::from_secs(1), 1_000).is_some());
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{Network, Way};
+use super::{Network, Route};
 
 /// The discard service.
 const PORT: u16 = 9;
@@ -15,7 +15,7 @@ const PORT: u16 = 9;
 const PAUSE: Duration = Duration::from_millis(5);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Heard {
+pub(crate) struct ProbeResult {
     pub(crate) sent: u32,
     pub(crate) arrived: u32,
     /// Zero if no datagram arrived.
@@ -32,12 +32,12 @@ impl Network {
     /// Probes to the same host must not overlap.
     pub(crate) async fn probe(
         &self,
-        (from, to): Way,
+        (from, to): Route,
         datagrams: u32,
-        patience: Duration,
-    ) -> anyhow::Result<Heard> {
+        max_wait: Duration,
+    ) -> anyhow::Result<ProbeResult> {
         let (sender, receiver) = (&self.probes[from], &self.probes[to]);
-        let address = self.places[to].at(PORT);
+        let address = self.hosts[to].at(PORT);
         let began = Instant::now();
         // Separates these datagrams from late ones of earlier probes.
         let trial = uuid::Uuid::new_v4();
@@ -51,7 +51,7 @@ impl Network {
             }
             anyhow::Ok(sent)
         };
-        let deadline = began + PAUSE * datagrams + patience;
+        let deadline = began + PAUSE * datagrams + max_wait;
         let receive = async {
             let mut arrived = Vec::new();
             let mut datagram = [0; 64];
@@ -71,6 +71,6 @@ impl Network {
         let mut took: Vec<_> = took.collect();
         took.sort_unstable();
         let median = took.get(took.len() / 2).copied().unwrap_or_default();
-        Ok(Heard { sent: datagrams, arrived: u32::try_from(took.len())?, median })
+        Ok(ProbeResult { sent: datagrams, arrived: u32::try_from(took.len())?, median })
     }
 }

@@ -13,60 +13,60 @@ use tokio::time::sleep_until;
 use tokio_tun::Tun;
 
 use super::link::{Counts, Link, Quality};
-use super::{OPERATOR, Way, device};
+use super::{OPERATOR, Route, device};
 use crate::random::Random;
 
 /// At 1,500 bytes and 100 ms this allows 60 MB/s per link, more than a run sends.
-const UNDER_WAY: usize = 4_096;
+const MAX_QUEUED_PACKETS: usize = 4_096;
 
 pub(super) struct Links {
-    places: usize,
+    hosts: usize,
     links: Vec<Mutex<Link>>,
 }
 
 impl Links {
-    pub(super) fn new(places: usize, quality: impl Fn(Way) -> Quality, seed: u64) -> Self {
-        let ways = (0..places).flat_map(|from| (0..places).map(move |to| (from, to)));
+    pub(super) fn new(hosts: usize, quality: impl Fn(Route) -> Quality, seed: u64) -> Self {
+        let routes = (0..hosts).flat_map(|from| (0..hosts).map(move |to| (from, to)));
         let is_free = |(from, to)| from == OPERATOR || to == OPERATOR || from == to;
-        let qualities = ways.map(|way| if is_free(way) { Quality::default() } else { quality(way) });
+        let qualities = routes.map(|route| if is_free(route) { Quality::default() } else { quality(route) });
         // Each route has its own random stream, so that traffic on one does not affect another.
         let links = (1..)
             .zip(qualities)
             .map(|(stream, quality)| Mutex::new(Link::new(quality, Random::new(seed, stream))));
-        Self { places, links: links.collect() }
+        Self { hosts, links: links.collect() }
     }
 
-    fn link(&self, (from, to): Way) -> MutexGuard<'_, Link> {
-        self.links[from * self.places + to].lock()
+    fn link(&self, (from, to): Route) -> MutexGuard<'_, Link> {
+        self.links[from * self.hosts + to].lock()
     }
 
     pub(super) fn change(
         &self,
-        ways: impl IntoIterator<Item = Way>,
+        routes: impl IntoIterator<Item = Route>,
         change: impl Fn(&mut Quality),
-    ) -> Vec<(Way, Quality)> {
-        let changed = ways.into_iter().map(|way| {
-            let quality = &mut self.link(way).quality;
+    ) -> Vec<(Route, Quality)> {
+        let changed = routes.into_iter().map(|route| {
+            let quality = &mut self.link(route).quality;
             let before = *quality;
             change(quality);
-            (way, before)
+            (route, before)
         });
         changed.collect()
     }
 
-    pub(super) fn restore(&self, before: Vec<(Way, Quality)>) {
+    pub(super) fn restore(&self, before: Vec<(Route, Quality)>) {
         // In reverse, because a route may be listed twice.
-        before.into_iter().rev().for_each(|(way, quality)| self.link(way).quality = quality);
+        before.into_iter().rev().for_each(|(route, quality)| self.link(route).quality = quality);
     }
 
-    pub(super) fn counts(&self, ways: impl IntoIterator<Item = Way>) -> Counts {
-        ways.into_iter().fold(Counts::default(), |sum, way| {
-            let Counts { passed, cut, lost, crowded } = self.link(way).counts;
+    pub(super) fn counts(&self, routes: impl IntoIterator<Item = Route>) -> Counts {
+        routes.into_iter().fold(Counts::default(), |sum, route| {
+            let Counts { passed, cut, lost, overflowed } = self.link(route).counts;
             Counts {
                 passed: sum.passed + passed,
                 cut: sum.cut + cut,
                 lost: sum.lost + lost,
-                crowded: sum.crowded + crowded,
+                overflowed: sum.overflowed + overflowed,
             }
         })
     }
@@ -109,11 +109,11 @@ impl Router {
 
 /// Reads a host's packets and queues them on their routes.
 async fn read(from: usize, devices: Arc<[Tun]>, links: Arc<Links>) {
-    let mut ways = JoinSet::new();
-    let under_way: Vec<_> = (0..devices.len())
+    let mut routes = JoinSet::new();
+    let queues: Vec<_> = (0..devices.len())
         .map(|to| {
-            let (sender, packets) = mpsc::channel(UNDER_WAY);
-            ways.spawn(deliver(to, devices.clone(), packets));
+            let (sender, packets) = mpsc::channel(MAX_QUEUED_PACKETS);
+            routes.spawn(deliver(to, devices.clone(), packets));
             sender
         })
         .collect();
@@ -124,11 +124,11 @@ async fn read(from: usize, devices: Arc<[Tun]>, links: Arc<Links>) {
         let Some(to) = device::destination(packet).and_then(|host| usize::from(host).checked_sub(1)) else {
             continue;
         };
-        let Some(way) = under_way.get(to) else { continue };
+        let Some(route) = queues.get(to) else { continue };
         let arrival = links.link((from, to)).send(Instant::now(), bytes);
         if let Some(arrival) = arrival {
             // A full queue drops the packet.
-            let _ = way.try_send((arrival, Bytes::copy_from_slice(packet)));
+            let _ = route.try_send((arrival, Bytes::copy_from_slice(packet)));
         }
     }
 }

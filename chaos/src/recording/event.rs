@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::document::{self, Digest};
 
 /// The time allowed after a total outage for nodes to start and elect a leader, and for clients to reconnect.
-const RETURN_US: u64 = 15_000_000;
+const MAX_RECOVERY_US: u64 = 15_000_000;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -297,7 +297,7 @@ impl Fault {
     /// Returns the excused interval of a total outage. A slow recovery does not extend it.
     pub fn outage_us(&self) -> Option<(u64, u64)> {
         let (install, heal) = (self.install.filter(|_| self.is_outage)?, self.heal?);
-        Some((install.dispatched_us, heal.acknowledged_us.min(heal.dispatched_us + RETURN_US)))
+        Some((install.dispatched_us, heal.acknowledged_us.min(heal.dispatched_us + MAX_RECOVERY_US)))
     }
 }
 
@@ -327,7 +327,7 @@ impl PublishOutcome {
             }
             Err(error) => error,
         };
-        let told = error.to_string();
+        let reported = error.to_string();
         match error {
             Error::Refused { reason, .. } if reason == "version-conflict" => {
                 Self::Refused { reason: reason.clone() }
@@ -335,7 +335,7 @@ impl PublishOutcome {
             Error::Unknown { .. }
             | Error::MaybeDone { .. }
             | Error::Malformed { .. }
-            | Error::CutShort { .. } => Self::Unknown { reason: told },
+            | Error::CutShort { .. } => Self::Unknown { reason: reported },
             Error::Refused { .. }
             | Error::NotFound { .. }
             | Error::Invalid { .. }
@@ -346,7 +346,7 @@ impl PublishOutcome {
             | Error::Unavailable { .. }
             | Error::Stale { .. }
             | Error::Options(_)
-            | Error::Tls(_) => Self::Failed { reason: told },
+            | Error::Tls(_) => Self::Failed { reason: reported },
         }
     }
 }

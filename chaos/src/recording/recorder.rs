@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::{End, Event, FILE, Run};
 
 /// Ten seconds at 6,000 events a second, in about 10 MB.
-const WAITING: usize = 60_000;
+const MAX_QUEUED_EVENTS: usize = 60_000;
 
 /// Cheap to clone.
 #[derive(Clone, Debug)]
@@ -38,7 +38,7 @@ pub fn start(dir: &Path, run: Run) -> anyhow::Result<(Recorder, Writing)> {
     let mut file = BufWriter::new(file);
     write(&mut file, &Event::Run(Box::new(run)))
         .with_context(|| format!("cannot write to {}", path.display()))?;
-    let (events, waiting) = mpsc::channel(WAITING);
+    let (events, waiting) = mpsc::channel(MAX_QUEUED_EVENTS);
     let recorder = Recorder { started: Instant::now(), events, dropped: Arc::default() };
     let task = tokio::task::spawn_blocking(move || write_all(file, waiting));
     Ok((recorder.clone(), Writing { recorder, task }))

@@ -21,7 +21,7 @@ fn read(version: u64) -> Read {
 }
 
 #[tokio::test]
-async fn what_is_recorded_is_read_back() {
+async fn recording_round_trips() {
     let dir = tempfile::tempdir().unwrap();
     let (recorder, writing) = start(dir.path(), run()).unwrap();
     let change = |at| Some(Change { dispatched_us: at, acknowledged_us: at + 1 });
@@ -66,7 +66,7 @@ async fn what_is_recorded_is_read_back() {
 }
 
 #[tokio::test]
-async fn what_finds_no_room_is_counted() {
+async fn full_queue_counts_dropped_events() {
     let dir = tempfile::tempdir().unwrap();
     let (recorder, writing) = start(dir.path(), run()).unwrap();
     // Far more than any disk writes in the time that it takes to record them.
@@ -79,7 +79,7 @@ async fn what_finds_no_room_is_counted() {
 }
 
 #[test]
-fn what_no_run_writes_is_turned_away() {
+fn load_tolerates_only_torn_last_line() {
     let line = |event: Event| serde_json::to_string(&event).unwrap();
     let first = line(Event::Run(Box::new(run())));
     let good = line(read(1).into());

@@ -7,7 +7,7 @@ use crate::recording::{FaultOutcome, Recording};
 /// Longer than a busy machine takes to wake a task.
 const LATE_US: u64 = 50_000;
 
-const LATE_PER_CENT: usize = 1;
+const MAX_LATE_PERCENT: usize = 1;
 
 pub(super) fn shortfalls(recording: &Recording) -> Vec<String> {
     let mut shortfalls = Vec::new();
@@ -29,7 +29,7 @@ pub(super) fn shortfalls(recording: &Recording) -> Vec<String> {
     let publishes = recording.publishes.iter().map(|publish| publish.sent_us - publish.intended_us);
     let requests = recording.reads.len() + recording.publishes.len();
     let late = reads.chain(publishes).filter(|late_us| *late_us > LATE_US).count();
-    if late * 100 > requests * LATE_PER_CENT {
+    if late * 100 > requests * MAX_LATE_PERCENT {
         let ms = LATE_US / 1_000;
         shortfalls.push(format!(
             "{late} of {requests} requests were sent more than {ms} ms late: the machine is too busy"
@@ -84,8 +84,8 @@ mod tests {
     use crate::recording::{End, Fault, Read, Requirements, Run};
 
     #[test]
-    fn what_a_run_did_not_do_is_told() {
-        let told = |recording: &Recording, expected: &[&str]| {
+    fn shortfalls_name_each_coverage_gap() {
+        let reported = |recording: &Recording, expected: &[&str]| {
             let shortfalls = shortfalls(recording);
             assert_eq!(shortfalls.len(), expected.len(), "{shortfalls:?}");
             for (shortfall, expected) in shortfalls.iter().zip(expected) {
@@ -105,27 +105,27 @@ mod tests {
             outcome: FaultOutcome::Skipped { why: "no TUN device".to_owned() },
             ..there()
         };
-        told(&case(1, vec![there()]), &[]);
-        told(&case(1, vec![there(), skipped(false)]), &[]);
-        told(&case(2, vec![there()]), &["1 of 2 faults of the kind region-loss"]);
-        told(
+        reported(&case(1, vec![there()]), &[]);
+        reported(&case(1, vec![there(), skipped(false)]), &[]);
+        reported(&case(2, vec![there()]), &["1 of 2 faults of the kind region-loss"]);
+        reported(
             &case(0, vec![there(), skipped(true)]),
             &["1 of 2 faults of the kind region-loss were proved to be there: no TUN"],
         );
-        told(&case(1, vec![]), &["0 of 1"]);
-        told(&Recording { end: None, ..case(0, vec![]) }, &["broke off"]);
-        told(&Recording { end: Some(End { at_us: 1, dropped: 3 }), ..case(0, vec![]) }, &["3 events"]);
+        reported(&case(1, vec![]), &["0 of 1"]);
+        reported(&Recording { end: None, ..case(0, vec![]) }, &["broke off"]);
+        reported(&Recording { end: Some(End { at_us: 1, dropped: 3 }), ..case(0, vec![]) }, &["3 events"]);
 
         let requires = Requirements { min_deliveries: 1, ..Requirements::default() };
         let silent = Case { run: Run { requires, ..Run::default() }, ..Case::default() };
-        told(&silent.recording(), &["given 0 releases, of at least 1"]);
+        reported(&silent.recording(), &["given 0 releases, of at least 1"]);
 
         let late = |count| {
             let read =
                 |number| Read { intended_us: if number < count { 0 } else { 60_000 }, ..read(1, 1, 60..70) };
             Case { reads: (0..300).map(read).collect(), ..Case::default() }.recording()
         };
-        told(&late(3), &[]);
-        told(&late(4), &["4 of 300 requests"]);
+        reported(&late(3), &[]);
+        reported(&late(4), &["4 of 300 requests"]);
     }
 }

@@ -6,12 +6,12 @@ use std::time::{Duration, UNIX_EPOCH};
 use super::Report;
 use crate::availability::attempts::Attempts;
 use crate::availability::{Plane, percent};
-use crate::percentiles::Figures;
+use crate::percentiles::Percentiles;
 use crate::recording::FaultOutcome;
 use crate::verdict::Verdict;
 
 /// Faults that are listed; `report.json` has them all.
-const LISTED: usize = 500;
+const MAX_LISTED_FAULTS: usize = 500;
 
 pub(super) fn page(report: &Report, timeline: &str) -> String {
     let (class, sentence) = answer(report);
@@ -93,12 +93,12 @@ fn answer(report: &Report) -> (&'static str, String) {
     match report.verdict {
         Verdict::Pass => (
             "pass",
-            format!("All {tested} promises were kept, under everything the run was to do.{untested}"),
+            format!("All {tested} promises were kept, and the run covered its requirements.{untested}"),
         ),
         Verdict::Fail => ("fail", format!("{broken} of {tested} promises did not hold.{untested}")),
         Verdict::Inconclusive => (
             "inconclusive",
-            "No promise was seen broken, but the run did not do what it was to do. This is not a pass."
+            "No promise was seen broken, but the run did not cover its requirements. This is not a pass."
                 .to_owned(),
         ),
     }
@@ -108,7 +108,7 @@ fn answer(report: &Report) -> (&'static str, String) {
 fn reasons(report: &Report) -> String {
     let broken = report.findings.iter().filter(|finding| !finding.check.kept);
     let broken = broken.map(|finding| {
-        let first = finding.check.told.first().map(|told| format!(" ({told})")).unwrap_or_default();
+        let first = finding.check.examples.first().map(|first| format!(" ({first})")).unwrap_or_default();
         format!("Broken: {}{first}", finding.check.promise)
     });
     let short = report.shortfalls.iter().map(|shortfall| format!("Missing: {shortfall}"));
@@ -180,7 +180,7 @@ fn attempts(report: &Report) -> String {
     )
 }
 
-fn watches(gaps: &Figures) -> String {
+fn watches(gaps: &Percentiles) -> String {
     if gaps.count == 0 {
         return String::new();
     }
@@ -245,18 +245,18 @@ fn findings(report: &Report) -> String {
             escape(finding.check.promise),
             count(finding.judged as u64)
         );
-        let more = finding.check.breaches - finding.check.told.len();
+        let more = finding.check.violations - finding.check.examples.len();
         let more = (more > 0).then(|| format!("and {more} more"));
-        let told: String = finding
+        let examples: String = finding
             .check
-            .told
+            .examples
             .iter()
             .chain(&finding.undecided)
             .chain(&more)
-            .map(|told| format!("<li>{}</li>", escape(told)))
+            .map(|text| format!("<li>{}</li>", escape(text)))
             .collect();
-        if !told.is_empty() {
-            let _ = write!(items, "<ul>{told}</ul>");
+        if !examples.is_empty() {
+            let _ = write!(items, "<ul>{examples}</ul>");
         }
         items.push_str("</li>\n");
     }
@@ -268,7 +268,7 @@ fn faults(report: &Report) -> String {
         return String::new();
     }
     let mut rows = String::new();
-    for fault in report.faults.iter().take(LISTED) {
+    for fault in report.faults.iter().take(MAX_LISTED_FAULTS) {
         let at = fault
             .install
             .map_or_else(String::new, |install| format!("{:.1} s", install.dispatched_us as f64 / 1e6));
@@ -287,8 +287,8 @@ fn faults(report: &Report) -> String {
         );
     }
     let all = report.faults.len();
-    let more = if all > LISTED {
-        format!("<p class=\"note\">The first {LISTED}; report.json has all.</p>\n")
+    let more = if all > MAX_LISTED_FAULTS {
+        format!("<p class=\"note\">The first {MAX_LISTED_FAULTS}; report.json has all.</p>\n")
     } else {
         String::new()
     };
@@ -303,7 +303,7 @@ fn failed(count: u64) -> String {
     if count == 0 { "0".to_owned() } else { format!("<b class=\"short\">{}</b>", self::count(count)) }
 }
 
-fn recovery(figures: &Figures, not_recovered: usize) -> String {
+fn recovery(figures: &Percentiles, not_recovered: usize) -> String {
     match (figures.max_ms > 0.0, not_recovered) {
         (false, 0) => "at once".to_owned(),
         (true, 0) if figures.count == 1 => time(figures.max_ms),

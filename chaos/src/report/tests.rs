@@ -15,7 +15,7 @@ const MS: u64 = 1_000;
 const END_MS: u64 = 120_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mishap {
+enum Defect {
     Nothing,
     /// A linearizable read sees the past.
     Stale,
@@ -30,7 +30,7 @@ enum Mishap {
 }
 
 /// Two publishes and 100 reads a second. Faults delay publishes, but not reads.
-fn events(mishap: Mishap) -> Vec<Event> {
+fn events(defect: Defect) -> Vec<Event> {
     let mut random = Random::new(7, 9);
     let mut events = vec![Event::Run(Box::new(Run {
         scenario: "made-up".to_owned(),
@@ -55,7 +55,7 @@ fn events(mishap: Mishap) -> Vec<Event> {
     let starts_ms: Vec<u64> = (0..6).map(|number| 10_000 + number * 18_000).collect();
     for (number, (class, at_ms)) in kinds.into_iter().zip(&starts_ms).enumerate() {
         let change = |at_ms| Some(Change { dispatched_us: at_ms * MS, acknowledged_us: (at_ms + 40) * MS });
-        let outcome = if mishap == Mishap::NoFault && number == 2 {
+        let outcome = if defect == Defect::NoFault && number == 2 {
             FaultOutcome::Indeterminate { why: "the process was still there".to_owned() }
         } else {
             FaultOutcome::Installed { proof: format!("{} packets dropped", 100 + number) }
@@ -112,15 +112,15 @@ fn events(mishap: Mishap) -> Vec<Event> {
         }));
     }
 
-    let pause_ms = if mishap == Mishap::Idle { 200 } else { 10 };
+    let pause_ms = if defect == Defect::Idle { 200 } else { 10 };
     for (number, sent_ms) in (1_000..END_MS - 1_000).step_by(pause_ms).enumerate() {
         let mut version = acknowledged_ms.partition_point(|ms| *ms < sent_ms) as u64;
         let demand = if number % 5 == 0 { Demand::Linearizable } else { Demand::Any };
-        if mishap == Mishap::Stale && number == 5_000 {
+        if defect == Defect::Stale && number == 5_000 {
             version -= 1;
         }
         let took_us = if demand == Demand::Linearizable { 80_000 } else { 400 } + random.next() % 4 * MS;
-        let out = mishap == Mishap::Outage && (28_000..30_000).contains(&sent_ms);
+        let out = defect == Defect::Outage && (28_000..30_000).contains(&sent_ms);
         let outcome = if out {
             ReadOutcome::Failed { reason: "no node could answer".to_owned() }
         } else {
@@ -139,7 +139,7 @@ fn events(mishap: Mishap) -> Vec<Event> {
     }
 
     for node in ["node-1", "node-2", "node-3"] {
-        let forgotten = usize::from(mishap == Mishap::Forgotten && node == "node-3");
+        let forgotten = usize::from(defect == Defect::Forgotten && node == "node-3");
         let versions = 1..=(acknowledged_ms.len() - forgotten) as u64;
         let releases = versions.map(|version| HeldRelease { version, digest: document(version) }).collect();
         events.push(Event::Held(Held { node: node.to_owned(), environment: 0, releases }));
@@ -148,34 +148,34 @@ fn events(mishap: Mishap) -> Vec<Event> {
     events
 }
 
-fn record(dir: &Path, mishap: Mishap) {
+fn record(dir: &Path, defect: Defect) {
     let mut file = std::io::BufWriter::new(std::fs::File::create(dir.join(recording::FILE)).unwrap());
-    for event in events(mishap) {
+    for event in events(defect) {
         writeln!(file, "{}", serde_json::to_string(&event).unwrap()).unwrap();
     }
     file.flush().unwrap();
 }
 
 #[test]
-fn each_mishap_is_told() {
-    for (mishap, verdict, told) in [
-        (Mishap::Nothing, Verdict::Pass, "All 15 promises were kept"),
-        (Mishap::Stale, Verdict::Fail, "Broken: publishes and linearizable reads have one order"),
-        (Mishap::Forgotten, Verdict::Fail, "Broken: no acknowledged publish is lost, on any node"),
-        (Mishap::Outage, Verdict::Fail, "Broken: reads are as available as required"),
+fn report_names_each_defect() {
+    for (defect, verdict, reported) in [
+        (Defect::Nothing, Verdict::Pass, "All 15 promises were kept"),
+        (Defect::Stale, Verdict::Fail, "Broken: publishes and linearizable reads have one order"),
+        (Defect::Forgotten, Verdict::Fail, "Broken: no acknowledged publish is lost, on any node"),
+        (Defect::Outage, Verdict::Fail, "Broken: reads are as available as required"),
         (
-            Mishap::NoFault,
+            Defect::NoFault,
             Verdict::Inconclusive,
             "2 of 3 faults of the kind kill were proved to be there: the process",
         ),
-        (Mishap::Idle, Verdict::Inconclusive, "of at least 9000 reads were sent"),
+        (Defect::Idle, Verdict::Inconclusive, "of at least 9000 reads were sent"),
     ] {
         let dir = tempfile::tempdir().unwrap();
-        record(dir.path(), mishap);
+        record(dir.path(), defect);
         let report = write(dir.path()).unwrap();
-        assert_eq!(report.verdict, verdict, "{mishap:?}: {}", report.text());
+        assert_eq!(report.verdict, verdict, "{defect:?}: {}", report.text());
         let page = std::fs::read_to_string(dir.path().join("report.html")).unwrap();
-        assert!(page.contains(told), "{mishap:?}: {}", report.text());
+        assert!(page.contains(reported), "{defect:?}: {}", report.text());
         assert!(page.contains("meridian 0.1.0 &lt;test&gt;") && !page.contains("<test>"));
         let json = std::fs::read_to_string(dir.path().join("report.json")).unwrap();
         let json: serde_json::Value = serde_json::from_str(&json).unwrap();

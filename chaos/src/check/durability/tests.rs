@@ -31,7 +31,7 @@ fn node(name: &str, releases: &[(u64, Digest)]) -> (String, Releases) {
 }
 
 #[track_caller]
-fn check(publishes: &[Publish], nodes: &[(String, Releases)], expected: &[Breach]) {
+fn check(publishes: &[Publish], nodes: &[(String, Releases)], expected: &[Violation]) {
     assert_eq!(environment(&publishes.iter().collect::<Vec<_>>(), nodes), expected);
 }
 
@@ -40,7 +40,7 @@ fn n1() -> String {
 }
 
 #[test]
-fn a_good_history_is_not_accused() {
+fn valid_history_passes() {
     let publishes = [
         acked(A, 0, 1),
         publish(B, 1, unknown()),
@@ -60,89 +60,98 @@ fn concurrent_publishes_may_come_in_any_order() {
 }
 
 #[test]
-fn a_lost_acknowledgement_is_seen_on_the_node_that_lost_it() {
+fn lost_release_is_reported_for_its_node() {
     let publishes = [acked(A, 0, 1), acked(B, 2, 2)];
     let nodes = [node("n1", &[(1, A)]), node("n2", &[(1, A), (2, B)])];
-    check(&publishes, &nodes, &[Breach::Lost { node: n1(), version: 2, digest: B }]);
+    check(&publishes, &nodes, &[Violation::Lost { node: n1(), version: 2, digest: B }]);
 }
 
 #[test]
-fn everything_lost_is_seen() {
-    check(&[acked(A, 0, 1)], &[node("n1", &[])], &[Breach::Lost { node: n1(), version: 1, digest: A }]);
+fn empty_node_is_violation() {
+    check(&[acked(A, 0, 1)], &[node("n1", &[])], &[Violation::Lost { node: n1(), version: 1, digest: A }]);
 }
 
 #[test]
-fn a_version_acknowledged_twice_is_seen() {
+fn version_acknowledged_twice_is_violation() {
     let publishes = [acked(A, 0, 1), publish(B, 0, PublishOutcome::Acknowledged { version: 1, digest: B })];
-    let twice = |told_by: &str| Breach::Reused { version: 1, one: A, other: B, told_by: told_by.to_owned() };
-    let gone = Breach::Reused { version: 1, one: B, other: A, told_by: n1() };
+    let twice = |source_name: &str| Violation::Reused {
+        version: 1,
+        one: A,
+        other: B,
+        source_name: source_name.to_owned(),
+    };
+    let gone = Violation::Reused { version: 1, one: B, other: A, source_name: n1() };
     check(&publishes, &[node("n1", &[(1, A)])], &[twice("another client"), gone]);
 }
 
 #[test]
-fn a_version_that_changed_its_document_is_seen() {
+fn version_with_changed_document_is_violation() {
     // A power loss drops a release, and the next publish gets its version.
     let publishes = [acked(A, 0, 1), publish(B, 2, unknown())];
-    let reused = Breach::Reused { version: 1, one: A, other: B, told_by: n1() };
+    let reused = Violation::Reused { version: 1, one: A, other: B, source_name: n1() };
     check(&publishes, &[node("n1", &[(1, B)])], &[reused]);
 }
 
 #[test]
-fn a_gap_is_seen() {
+fn version_gap_is_violation() {
     let publishes = [publish(A, 0, unknown()), publish(C, 2, unknown())];
-    let gap = |version| Breach::Gap { node: n1(), version };
+    let gap = |version| Violation::Gap { node: n1(), version };
     check(&publishes, &[node("n1", &[(1, A), (3, C)])], &[gap(2)]);
     check(&publishes, &[node("n1", &[(2, A), (3, C)])], &[gap(1)]);
 }
 
 #[test]
-fn a_publish_that_was_done_twice_is_seen() {
+fn publish_applied_twice_is_violation() {
     let publishes = [publish(A, 0, unknown())];
-    let twice = Breach::Twice { node: n1(), digest: A, first: 1, second: 2 };
+    let twice = Violation::Twice { node: n1(), digest: A, first: 1, second: 2 };
     check(&publishes, &[node("n1", &[(1, A), (2, A)])], &[twice]);
 }
 
 #[test]
-fn a_refused_publish_that_was_done_is_seen() {
+fn refused_publish_applied_is_violation() {
     let publishes = [publish(A, 0, refused())];
-    let done = Breach::RefusedButDone { node: n1(), digest: A, version: 1 };
+    let done = Violation::RefusedButDone { node: n1(), digest: A, version: 1 };
     check(&publishes, &[node("n1", &[(1, A)])], &[done]);
 }
 
 #[test]
-fn a_release_that_nobody_sent_is_seen() {
-    check(&[], &[node("n1", &[(1, A)])], &[Breach::Foreign { node: n1(), digest: A, version: 1 }]);
+fn release_without_publish_is_violation() {
+    check(&[], &[node("n1", &[(1, A)])], &[Violation::Foreign { node: n1(), digest: A, version: 1 }]);
 }
 
 #[test]
-fn nodes_that_disagree_about_an_unknown_outcome_are_seen() {
+fn disagreement_on_unknown_outcome_is_violation() {
     let publishes = [publish(A, 0, unknown()), publish(B, 0, unknown())];
-    let differ = Breach::Reused { version: 1, one: A, other: B, told_by: "n2".to_owned() };
+    let differ = Violation::Reused { version: 1, one: A, other: B, source_name: "n2".to_owned() };
     check(&publishes, &[node("n1", &[(1, A)]), node("n2", &[(1, B)])], &[differ]);
 }
 
 #[test]
-fn an_acknowledgement_of_another_document_is_seen() {
+fn acknowledgement_with_wrong_digest_is_violation() {
     let publishes = [publish(A, 0, PublishOutcome::Acknowledged { version: 1, digest: B })];
-    check(&publishes, &[node("n1", &[(1, A)])], &[Breach::WrongDocument { version: 1, sent: A, told: B }]);
+    check(
+        &publishes,
+        &[node("n1", &[(1, A)])],
+        &[Violation::WrongDocument { version: 1, sent: A, reported: B }],
+    );
 }
 
 #[test]
-fn a_compare_and_set_that_ignored_its_condition_is_seen() {
+fn ignored_compare_and_set_is_violation() {
     let publishes = [acked(A, 0, 1), Publish { expect_version: Some(0), ..acked(B, 2, 2) }];
-    let ignored = Breach::CompareAndSet { version: 2, expected: 0 };
+    let ignored = Violation::CompareAndSet { version: 2, expected: 0 };
     check(&publishes, &[node("n1", &[(1, A), (2, B)])], &[ignored]);
 }
 
 #[test]
-fn a_later_publish_below_an_acknowledged_one_is_seen() {
+fn later_publish_with_lower_version_is_violation() {
     let publishes = [acked(A, 0, 2), acked(B, 5, 1)];
-    let order = Breach::Order { version: 1, above: 2 };
+    let order = Violation::Order { version: 1, above: 2 };
     check(&publishes, &[node("n1", &[(1, B), (2, A)])], &[order]);
 }
 
 #[test]
-fn a_recording_is_held_against_what_the_nodes_hold() {
+fn recording_is_compared_with_each_node() {
     use super::super::cases::{Case, acknowledged};
     use crate::recording::HeldRelease;
 
@@ -160,6 +169,6 @@ fn a_recording_is_held_against_what_the_nodes_hold() {
         let publishes = vec![acknowledged(1, 0..10), acknowledged(2, 20..30)];
         let recording = Recording { held, ..Case { publishes, ..Case::default() }.recording() };
         let [finding, ..] = super::check(&recording);
-        assert_eq!((finding.check.breaches, finding.undecided.len()), (lost, undecided), "{finding:?}");
+        assert_eq!((finding.check.violations, finding.undecided.len()), (lost, undecided), "{finding:?}");
     }
 }

@@ -12,7 +12,7 @@ use crate::document::Digest;
 
 /// Bounds the search to seconds. A history needs about one step per publish, unless many outcomes are
 /// unknown.
-pub(super) const STEPS: usize = 100_000;
+pub(super) const MAX_STEPS: usize = 100_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Operation {
@@ -84,7 +84,7 @@ pub(super) fn search(operations: &[Operation]) -> Answer {
         if configuration.first_left == history.certain.len() {
             return Answer::Linearizable;
         }
-        if tried.len() == STEPS {
+        if tried.len() == MAX_STEPS {
             return Answer::Undecided;
         }
         if !tried.insert(configuration.clone()) {

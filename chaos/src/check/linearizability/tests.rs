@@ -6,7 +6,7 @@ fn check(publishes: Vec<Publish>, reads: Vec<Read>, broken: usize) {
 }
 
 #[test]
-fn good_histories_are_not_accused() {
+fn linearizable_histories_pass() {
     check(vec![], vec![], 0);
     check(
         vec![acknowledged(1, 0..10), acknowledged(2, 20..30)],
@@ -29,7 +29,7 @@ fn good_histories_are_not_accused() {
 }
 
 #[test]
-fn what_stayed_unknown_may_have_happened_at_any_time_or_never() {
+fn unknown_publish_may_apply_later_or_never() {
     // Never.
     check(
         vec![acknowledged(1, 0..10), unknown(9, 20..30), acknowledged(2, 40..50)],
@@ -60,7 +60,7 @@ fn what_stayed_unknown_may_have_happened_at_any_time_or_never() {
 }
 
 #[test]
-fn what_a_watch_or_a_plain_read_saw_had_happened() {
+fn observed_publish_counts_as_applied() {
     let publishes = || vec![acknowledged(1, 0..10), unknown(2, 20..30)];
     let reads = || vec![linearizable(1, 60..70)];
     let seen = |at_ms| Case {
@@ -75,7 +75,7 @@ fn what_a_watch_or_a_plain_read_saw_had_happened() {
 }
 
 #[test]
-fn a_stale_read_is_seen() {
+fn stale_linearizable_read_is_violation() {
     // As from a leader that was paused past its lease.
     check(vec![acknowledged(1, 0..10), acknowledged(2, 20..30)], vec![linearizable(1, 31..40)], 1);
     // Two readers disagree on the order.
@@ -88,7 +88,7 @@ fn a_stale_read_is_seen() {
 }
 
 #[test]
-fn publishes_that_contradict_each_other_are_seen() {
+fn contradicting_publishes_are_violation() {
     let after = |expected, publish| Publish { expect_version: Some(expected), ..publish };
     // Acknowledged before a majority had it, lost with its leader, and its version given anew.
     let reused = PublishOutcome::Acknowledged { version: 2, digest: [9; 32] };
@@ -102,7 +102,7 @@ fn publishes_that_contradict_each_other_are_seen() {
 }
 
 #[test]
-fn environments_are_judged_apart() {
+fn environments_are_checked_separately() {
     let elsewhere = |publish| Publish { environment: 1, ..publish };
     check(vec![acknowledged(1, 0..10), elsewhere(acknowledged(1, 0..10))], vec![linearizable(1, 20..30)], 0);
     let broken = vec![acknowledged(2, 0..10), elsewhere(acknowledged(2, 0..10))];
@@ -110,7 +110,7 @@ fn environments_are_judged_apart() {
 }
 
 #[test]
-fn too_much_in_doubt_is_no_answer() {
+fn search_with_many_unknowns_is_undecided() {
     // 40 of unknown outcome could have filled 20 unseen versions, and the end shows that no choice is right.
     let doubtful = (100..140).map(|number| unknown(number, 0..10));
     let publishes = doubtful.chain([acknowledged(21, 20..30), acknowledged(21, 40..50)]).collect();
@@ -119,7 +119,7 @@ fn too_much_in_doubt_is_no_answer() {
 }
 
 #[test]
-fn a_long_history_takes_few_steps() {
+fn search_decides_long_history() {
     let value = |version: u64| {
         let mut digest = [0; 32];
         digest[..8].copy_from_slice(&version.to_be_bytes());

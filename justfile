@@ -43,7 +43,7 @@ scripts:
     done
     ruff format --check
     ruff check
-    python3 -m doctest chaos/bench/soak.py
+    python3 -m doctest chaos/bench/results.py chaos/bench/soak.py
     # Tests need no types.
     git ls-files '*.py' ':!node/tests' ':!node/packaging' | xargs mypy --strict --cache-dir target/mypy
     git ls-files .ci/run '*.sh' | xargs shellcheck --severity=warning

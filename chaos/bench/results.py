@@ -55,7 +55,20 @@ class Results:
         doubt: str = "",
         excuse: str = "",
     ) -> None:
-        """Judges the median of the rounds. A `doubt` makes any result inconclusive, an `excuse` only a miss."""
+        """Judges the median of the rounds. A `doubt` makes any result inconclusive, an `excuse` only a miss.
+
+        >>> import contextlib, io
+        >>> def exit_code(*rows):
+        ...     results = Results()
+        ...     with contextlib.redirect_stdout(io.StringIO()):
+        ...         for row in rows: results.row("rate", [0.9, 1.3, 1.1], **row)
+        ...     return results.exit_code()
+        >>> met, missed = {"at_least": 1}, {"at_most": 1}
+        >>> exit_code(met), exit_code(missed), exit_code(met | {"excuse": "late"}), exit_code(missed | {"excuse": "late"})
+        (0, 1, 0, 2)
+        >>> exit_code(met, met | {"doubt": "few"}), exit_code(missed, met | {"doubt": "few"})
+        (2, 1)
+        """
         values = list(rounds) if isinstance(rounds, Iterable) else [rounds]
         median = statistics.median(values)
         target = f">= {figure(at_least)}" if at_least > -math.inf else f"<= {figure(at_most)}" if at_most < math.inf else ""

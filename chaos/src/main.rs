@@ -26,8 +26,6 @@ enum Command {
     Check(report::Args),
 }
 
-/// There is no verdict.
-
 fn main() -> ExitCode {
     let command = Cli::parse().command;
     let ended = Runtime::new().map_err(Into::into).and_then(|runtime| {

@@ -16,8 +16,8 @@ const NO_LOG_FLUSH: u32 = 2;
 pub(super) fn without_flush(root: &File) -> io::Result<()> {
     #[allow(unsafe_code)]
     // SAFETY: the kernel reads one u32 through the pointer and writes nothing to it (fs/ext4/ioctl.c,
-    // ext4_ioctl_shutdown), though its number is declared as a read. `Setter` passes a pointer to its u32, which lives
-    // until the call returns.
+    // ext4_ioctl_shutdown), though its number is declared as a read. `Setter` passes a pointer to its
+    // u32, which lives until the call returns.
     unsafe {
         ioctl(root, Setter::<SHUTDOWN, u32>::new(NO_LOG_FLUSH))?;
     }

@@ -1,7 +1,5 @@
 //! Calls between members that do not go through the log: status, activity and drills.
 
 pub(crate) mod activity;
-pub mod drill;
 pub(crate) mod service_state;
-pub(crate) mod status;
 pub(crate) mod trace_sampling;

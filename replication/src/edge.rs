@@ -13,6 +13,10 @@
 //!
 //! Left to others: the way to whoever tells it.
 
+mod decoder;
+mod log;
+mod sender;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -24,23 +28,18 @@ use meridian_proto::relay::{Beginning, FollowRequest, FollowResponse};
 use parking_lot::Mutex;
 use tokio::time::{MissedTickBehavior, interval, timeout, timeout_at};
 
-use crate::cluster::status::{NotReady, Readiness};
 use crate::error::{ReadError, StartError};
 use crate::platform::offload;
 use crate::reads::barrier::{BarrierError, Barriers, Proof};
 use crate::reads::catalog::{Catalog, View};
 use crate::reads::freshness::{CATCH_UP_TIMEOUT, Freshness, QUESTION_INTERVAL, QUESTION_TIMEOUT};
 use crate::reads::leader_clock::{LeaderClock, Reading};
+use crate::reads::readiness::{NotReady, Readiness};
 use crate::reads::replica::Replica;
 
-mod intake;
-mod journal;
-pub(crate) mod recent;
-mod supply;
-
-use intake::Intake;
-use journal::Journal;
-pub use supply::{Scope, Supply, SupplyError};
+use decoder::Intake;
+use log::Journal;
+pub use sender::{Scope, Supply, SupplyError};
 
 /// How old the time on disk may be up to which the copy there is complete. Readers are told it after a restart.
 const MARK_INTERVAL: Duration = Duration::from_secs(10);

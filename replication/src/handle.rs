@@ -12,7 +12,6 @@ use openraft::errors::{ClientWriteError, ForwardToLeader, RaftError};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
-use crate::cluster::status::{NodeReport, NodeStatus, Readiness};
 use crate::error::{Fatal, Leader, ProposeError, ReadError};
 use crate::member::{Lifeline, MemberState, now_ms};
 use crate::membership::Member;
@@ -22,6 +21,7 @@ use crate::membership::leadership;
 use crate::metrics::StorageMetrics;
 use crate::platform::offload;
 use crate::reads::catalog::Catalog;
+use crate::reads::readiness::{NodeReport, NodeStatus, Readiness};
 use crate::storage;
 use crate::trace::Step;
 use crate::types::{EncodedCommand, Reply, TypeConfig};

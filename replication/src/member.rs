@@ -1,5 +1,7 @@
 //! A running member: what its parts share, and how it comes up and goes down.
 
+pub(crate) mod peer_service;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,20 +18,20 @@ use tokio::task::JoinSet;
 use tonic::transport::Server;
 
 use crate::cluster::activity::Witnessed;
-use crate::cluster::status::{NodeStatus, NotReady, Readiness};
+use crate::cluster::service_state;
 use crate::cluster::trace_sampling::Told;
-use crate::cluster::{drill, service_state};
 use crate::error::{Leader, StartError};
 use crate::fatal_signal::Alarm;
 use crate::handle::Handle;
+use crate::member::peer_service::Service;
 use crate::membership::{bootstrap, join, leadership, placement, promotion, repair};
-use crate::network::door::Door;
-use crate::network::passport::Home;
+use crate::network::acceptor::Door;
+use crate::network::drill;
+use crate::network::identity::Home;
 use crate::network::peer::Peers;
-use crate::network::round_trip::RoundTrips;
-use crate::network::service::Service;
+use crate::network::rtt::RoundTrips;
 use crate::network::{
-    CONNECTION_WINDOW_BYTES, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES, warm,
+    CONNECTION_WINDOW_BYTES, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES, keepalive,
 };
 use crate::options::{Founder, Join, Options, Timing};
 use crate::platform::{self, TcpListener, block_in_place};
@@ -38,6 +40,7 @@ use crate::reads::catalog::Catalog;
 use crate::reads::freshness;
 use crate::reads::freshness::Freshness;
 use crate::reads::leader_clock::LeaderClock;
+use crate::reads::readiness::{NodeStatus, NotReady, Readiness};
 use crate::state::disk::{Disk, refuse};
 use crate::state::machine::{Machine, SnapshotFiles};
 use crate::state::maintenance;
@@ -336,7 +339,7 @@ async fn live(
     tasks.spawn(maintenance::tick(state.clone()));
     tasks.spawn(maintenance::bound_the_log(state.clone()));
     tasks.spawn(maintenance::watch_raft(state.clone()));
-    tasks.spawn(warm::keep_warm(state.clone()));
+    tasks.spawn(keepalive::keep_warm(state.clone()));
     tasks.spawn(freshness::keep_proving(state.clone()));
     tasks.spawn(placement::keep(state.clone()));
     tasks.spawn(repair::keep(state.clone()));

@@ -4,9 +4,9 @@ use std::fmt;
 
 use crate::options::Founder;
 
-pub(crate) mod admission;
 pub(crate) mod bootstrap;
 pub(crate) mod change;
+pub(crate) mod enrollment;
 pub(crate) mod execute;
 pub(crate) mod join;
 pub(crate) mod leadership;

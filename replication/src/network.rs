@@ -6,19 +6,20 @@
 
 use std::time::Duration;
 
+pub(crate) mod acceptor;
 pub(crate) mod certificate;
 mod dial;
-pub(crate) mod door;
-pub(crate) mod meeting;
-pub(crate) mod passport;
+pub mod drill;
+pub(crate) mod identify;
+pub(crate) mod identity;
+pub(crate) mod keepalive;
+mod log_match_hint;
 pub(crate) mod peer;
 mod piggyback;
-pub(crate) mod round_trip;
-mod search;
-pub(crate) mod service;
+pub(crate) mod read_index;
+pub(crate) mod rtt;
 pub(crate) mod snapshot;
 pub(crate) mod tls;
-pub(crate) mod warm;
 
 /// One message between peers. Append batches are cut at 2 MB, but one entry may be larger: a document of up to
 /// 4,190,000 bytes that does not compress. Beyond this a peer is wrong.

@@ -2,7 +2,8 @@
 
 pub(crate) mod barrier;
 pub mod catalog;
+pub(crate) mod changelog;
 pub(crate) mod freshness;
 pub(crate) mod leader_clock;
-pub(crate) mod read_index;
+pub(crate) mod readiness;
 pub(crate) mod replica;

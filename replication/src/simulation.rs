@@ -8,8 +8,8 @@ use std::sync::{Arc, Weak};
 use openraft::async_runtime::watch::WatchReceiver as _;
 use parking_lot::Mutex;
 
-use crate::cluster::status::NodeStatus;
 use crate::member::MemberState;
+use crate::reads::readiness::NodeStatus;
 use crate::storage::log;
 
 /// By node id, the newest process of each.

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::change::{ChangeError, ListedMember, MembersChanged, MembershipChange};
 use super::roster::Roster;
 use super::rules::{self, Broken, Goal};
-use super::{Member, admission};
+use super::{Member, enrollment};
 use crate::member::{MemberState, now_ms};
 use crate::membership::leadership;
 use crate::types::{EncodedCommand, TypeConfig};
@@ -84,7 +84,7 @@ pub(crate) async fn change(
     let deadline = Instant::now() + within;
     let Asked { change, force, validate_only, by } = asked;
     if let MembershipChange::Add { peer_address } = &change {
-        return admission::add(state, peer_address, validate_only, by, deadline).await;
+        return enrollment::add(state, peer_address, validate_only, by, deadline).await;
     }
     let turn = begin(state, deadline).await?;
     let retired = |node| state.retired_at_ms(node).is_some();

@@ -18,8 +18,8 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use crate::error::Fatal;
 use crate::member::MemberState;
 use crate::membership::Member;
-use crate::membership::admission::{self, Refusal};
-use crate::network::meeting::{Unmet, meet};
+use crate::membership::enrollment::{self, Refusal};
+use crate::network::identify::{Unmet, meet};
 use crate::network::peer::member_of;
 use crate::options::Join;
 use crate::wire::Wire as _;
@@ -186,7 +186,7 @@ async fn ask_to_leave(state: &MemberState) -> Result<proto::LeaveResponse, Strin
 }
 
 async fn correct_own(state: &Arc<MemberState>) -> Outcome {
-    match admission::correct_own(state, own(state)).await {
+    match enrollment::correct_own(state, own(state)).await {
         Ok(()) => Outcome::In,
         Err(Refusal::Later(why)) => Outcome::Later(why),
         Err(Refusal::Final(why)) => Outcome::Never(Fatal::NotLetIn(why)),

@@ -27,14 +27,14 @@ use tonic::{Code, Status};
 
 use super::MAX_MESSAGE_BYTES;
 use super::dial::{BULK, CONTROL, Dialler, Expected, Shown};
-use super::passport::{Home, Stamp};
+use super::identity::{Home, Stamp};
+use super::log_match_hint::{Granted, Search};
 use super::piggyback::piggyback_commits;
-use super::search::{Granted, Search};
 use super::snapshot::{self, Sending};
 use super::tls::PeerTls;
-use crate::cluster::drill::{self, Drills};
 use crate::failpoint::planted;
 use crate::membership::Member;
+use crate::network::drill::{self, Drills};
 use crate::state::machine::SnapshotFile;
 use crate::types::{Snapshot, TypeConfig, Vote};
 use crate::wire::{Malformed, Wire};

@@ -253,7 +253,7 @@ mod tests {
     use std::iter::empty;
 
     use super::*;
-    use crate::network::passport::Home;
+    use crate::network::identity::Home;
     use crate::network::peer::Peers;
     use crate::state::rows::Located;
     use crate::storage::snapshot::Meta;

@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout_at};
 
 use crate::handle::Handle;
 use crate::member::MemberState;
-use crate::reads::read_index::{self, Certainty, Unanswered};
+use crate::network::read_index::{self, Certainty, Unanswered};
 
 /// Before asking again after a refusal: a node that was just elected answers soon.
 const PAUSE_AFTER_REFUSAL: Duration = Duration::from_millis(20);

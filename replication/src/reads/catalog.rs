@@ -3,6 +3,8 @@
 //! Applying commands publishes a new [`View`]; a reader takes the current one and goes. Nothing here waits, locks
 //! out a writer, or touches the disk (invariant I7).
 
+mod watchers;
+
 use std::collections::{BTreeSet, VecDeque};
 use std::hash::Hash;
 use std::mem;
@@ -20,14 +22,12 @@ use rpds::HashTrieMapSync;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::edge::recent::Recent;
 use crate::failpoint::planted;
+use crate::reads::changelog::Recent;
 use crate::trace::Cause;
 
-mod watched;
-
-pub use watched::Subscription;
-use watched::Watched;
+pub use watchers::Subscription;
+use watchers::Watched;
 
 /// The published state of this node.
 #[derive(Debug)]

@@ -14,7 +14,7 @@
 //! - the asking node sleeps after asking, or the answer is slow: the proof is as old as `t0` says, and is told so;
 //! - the leader sleeps before it looks at its lease: the lease has run out, and it says that it cannot tell;
 //! - the leader sleeps after it has looked: its answer is about `t0` and stays true, whoever leads when it arrives;
-//! - the log under the answer is replaced by a new leader's: see [`crate::reads::read_index`].
+//! - the log under the answer is replaced by a new leader's: see [`crate::network::read_index`].
 //!
 //! What it trusts: that no clock runs *faster* than another by much, that a machine's monotonic clock goes on while its
 //! processes are stopped (SIGSTOP) or starved, and that a voter takes longer to restart than an election timeout. A
@@ -31,7 +31,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 use crate::error::Fatal;
 use crate::handle::Handle;
 use crate::member::MemberState;
-use crate::reads::read_index::{self, Certainty};
+use crate::network::read_index::{self, Certainty};
 
 /// Between two questions: staleness is up to this, and the way to the leader, while all is well.
 pub(crate) const QUESTION_INTERVAL: Duration = Duration::from_millis(500);

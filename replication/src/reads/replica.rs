@@ -7,12 +7,12 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use meridian_model::{Document, Release};
 
-use crate::cluster::status::Readiness;
 use crate::error::ReadError;
 use crate::handle::Handle;
 use crate::reads::barrier::BarrierError;
 use crate::reads::catalog::Catalog;
 use crate::reads::leader_clock::Reading;
+use crate::reads::readiness::Readiness;
 
 /// A copy of the state that is kept up to date, and what is known about how well. Nothing waits but what returns a future.
 pub trait Replica: Debug + Send + Sync {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use meridian_model::Mutation;
 use meridian_proto::admin::{self, HoldDrillRequest, HoldDrillResponse};
-use meridian_replication::cluster::drill::{Drill, DrillStatus};
+use meridian_replication::network::drill::{Drill, DrillStatus};
 use tonic::{Code, Status};
 use uuid::Uuid;
 

@@ -12,8 +12,8 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::*;
-use crate::network::meeting::meet;
-use crate::network::passport::Home;
+use crate::network::identify::meet;
+use crate::network::identity::Home;
 use crate::network::peer::Peers;
 use crate::options::Admits;
 use crate::{Handle, Options};

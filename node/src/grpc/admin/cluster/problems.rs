@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use meridian_model::checksum::Checksum;
 use meridian_proto::admin::Diagnosis;
-use meridian_replication::cluster::drill::DrillStatus;
+use meridian_replication::network::drill::DrillStatus;
 use meridian_replication::{NodeReport, NodeStatus};
 
 use crate::observability::diagnosis::{Subject, ill_or, list};
@@ -204,7 +204,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use meridian_proto::admin::diagnosis::Severity;
     use meridian_replication::Member;
-    use meridian_replication::cluster::drill::Drill;
+    use meridian_replication::network::drill::Drill;
 
     use super::super::tests::answered;
     use super::*;

@@ -5,8 +5,8 @@ use tonic::metadata::{Ascii, MetadataKey, MetadataMap, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
-use super::door::Arrival;
-use crate::cluster::drill::Way;
+use super::acceptor::Arrival;
+use crate::network::drill::Way;
 use crate::trace::{self, TRACEPARENT};
 
 const CLUSTER: &str = "meridian-cluster-bin";

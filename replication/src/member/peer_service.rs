@@ -14,13 +14,13 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::passport::{Caller, Control};
-use super::{MAX_MESSAGE_BYTES, snapshot};
 use crate::error::Fatal;
 use crate::member::MemberState;
-use crate::membership::admission;
+use crate::membership::enrollment;
 use crate::membership::join;
-use crate::reads::read_index;
+use crate::network::identity::{Caller, Control};
+use crate::network::read_index;
+use crate::network::{MAX_MESSAGE_BYTES, snapshot};
 use crate::trace::Step;
 use crate::types::TypeConfig;
 use crate::wire::{Malformed, Wire};
@@ -263,7 +263,7 @@ impl PeerService for Service {
         if !caller.names_us {
             return Err(Status::failed_precondition("ask who this is first"));
         }
-        Ok(Response::new(admission::join(&self.state, caller, request.into_inner()).await))
+        Ok(Response::new(enrollment::join(&self.state, caller, request.into_inner()).await))
     }
 
     async fn leave(
@@ -271,7 +271,7 @@ impl PeerService for Service {
         request: Request<proto::LeaveRequest>,
     ) -> Result<Response<proto::LeaveResponse>, Status> {
         self.hear(&request)?;
-        Ok(Response::new(admission::leave(&self.state, caller(&request)?).await))
+        Ok(Response::new(enrollment::leave(&self.state, caller(&request)?).await))
     }
 
     async fn read_index(

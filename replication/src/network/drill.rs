@@ -17,9 +17,9 @@ use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tonic::{GrpcMethod, Status};
 
-use crate::cluster::status::NodeReport;
 use crate::handle::Handle;
 use crate::member::{MemberState, now_ms};
+use crate::reads::readiness::NodeReport;
 use crate::types::EncodedCommand;
 use crate::wire::{Malformed, Wire};
 

@@ -4,8 +4,8 @@ use meridian_model::state::Tally;
 
 use super::*;
 use crate::cluster::service_state::{Answers, ServiceState};
-use crate::cluster::status::{NodeStatus, NotReady, Readiness};
 use crate::membership::Member;
+use crate::reads::readiness::{NodeStatus, NotReady, Readiness};
 
 const LEASE: Duration = Duration::from_secs(5);
 

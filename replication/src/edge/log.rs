@@ -23,8 +23,8 @@ use meridian_model::state::Directory;
 use meridian_proto::relay::{Beginning, FollowResponse};
 use prost::Message as _;
 
-use super::intake::Intake;
-use super::supply::{Change, Keys, Scope};
+use super::decoder::Intake;
+use super::sender::{Change, Keys, Scope};
 use crate::reads::catalog::View;
 use crate::storage::{Error, files, identity};
 

@@ -6,9 +6,9 @@ use meridian_model::state::Tally;
 use meridian_proto::admin::Vitals;
 use meridian_proto::raft as proto;
 
-use crate::cluster::drill::DrillStatus;
 use crate::cluster::service_state::{Answers, ServiceState};
 use crate::membership::Member;
+use crate::network::drill::DrillStatus;
 use crate::wire::{Malformed, Wire};
 
 /// One node's view of itself, at one instant.

@@ -78,7 +78,7 @@ async fn ready(dir: &Path) -> Result<Handle> {
 
 async fn fill(handle: &Handle, environments: usize, releases: usize, document_bytes: usize) -> Result<()> {
     let project: meridian_model::Name = "filled".parse()?;
-    while handle.status().leader != Some(handle.node_id()) {
+    while handle.leader() != Some(handle.node_id()) {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     propose(handle, Mutation::CreateProject { project }).await?;

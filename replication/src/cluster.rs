@@ -1,5 +1,187 @@
-//! Calls between members that do not go through the log: status, activity and drills.
+//! The methods of [`Handle`] that involve other members.
+//!
+//! Status, service levels, activity and sampled traces are exchanged directly between nodes. They are
+//! neither replicated nor stored, and failed calls are not retried.
 
-pub(crate) mod activity;
-pub(crate) mod service_state;
-pub(crate) mod trace_sampling;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::join_all;
+use meridian_proto::admin::Vitals;
+use meridian_proto::admin::node::Service;
+use meridian_proto::raft as proto;
+use meridian_proto::raft::{
+    ActivityRequest, ActivityResponse, SampledRequest, ServiceLevelsRequest, ServiceLevelsResponse,
+};
+use tokio::time::{Instant, timeout};
+use tonic::Status;
+
+use crate::handle::Handle;
+use crate::member::{ActivityHandler, NodeStatus, SampledHandler};
+use crate::membership::change::ListedMember;
+use crate::network::peer::Client;
+use crate::time::{millis, now_ms};
+use crate::types::Member;
+
+mod drill;
+mod members;
+
+/// The time that each member has to respond.
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// One node as another one sees it.
+#[derive(Clone, Debug)]
+pub struct NodeReport {
+    /// Its id.
+    pub node_id: u64,
+    /// What the membership says of it.
+    pub member: Member,
+    /// Whether it has a vote.
+    pub voter: bool,
+    /// What it answered, or why it did not.
+    pub status: Result<NodeStatus, String>,
+    /// How far its clock is ahead of ours, give or take half a round trip. `None`: not known.
+    pub clock_ahead_ms: Option<i64>,
+}
+
+impl Handle {
+    /// Calls all members in parallel. `call` gets a member's id and a client, or `None` for this node.
+    async fn ask_every_member<T, F: Future<Output = Result<T, Status>>>(
+        &self,
+        call: impl Fn(u64, Option<Client>) -> F,
+    ) -> Vec<(ListedMember, Result<T, String>)> {
+        let calls = self.members().into_iter().map(|listed| {
+            let is_peer = listed.node_id != self.node_id();
+            let client = is_peer.then(|| self.state.peers.control(listed.node_id, &listed.member));
+            timeout(RESPONSE_TIMEOUT, call(listed.node_id, client)).map(|result| match result {
+                Ok(result) => (listed, result.map_err(|status| format!("unreachable: {}", status.message()))),
+                Err(_) => (listed, Err(format!("no answer within {RESPONSE_TIMEOUT:?}"))),
+            })
+        });
+        join_all(calls).await
+    }
+
+    /// Asks every member for its status.
+    pub async fn cluster(&self) -> Vec<NodeReport> {
+        let responses = self.ask_every_member(|_, client| async move {
+            let (began, clock_ms) = (Instant::now(), now_ms());
+            let status = match client {
+                Some(mut client) => client.status(proto::StatusRequest {}).await?.into_inner(),
+                None => self.status(),
+            };
+            Ok((clock_ahead_ms(&status, clock_ms, began.elapsed()), status))
+        });
+        let reports =
+            responses.await.into_iter().map(|(ListedMember { node_id, member, voter }, response)| {
+                let clock_ahead_ms = response.as_ref().ok().and_then(|(ahead_ms, _)| *ahead_ms);
+                let status = response.and_then(|(_, status)| validate(status));
+                NodeReport { node_id, member, voter, status, clock_ahead_ms }
+            });
+        reports.collect()
+    }
+
+    /// Asks every member for the service levels that its daemon reported last.
+    pub async fn service_levels(&self) -> Vec<(u64, Option<ServiceLevelsResponse>)> {
+        let responses = self.ask_every_member(|_, client| async move {
+            match client {
+                Some(mut client) => Ok(client.service_levels(ServiceLevelsRequest {}).await?.into_inner()),
+                None => Ok(self.state.daemon.service_levels.lock().clone()),
+            }
+        });
+        by_id(responses.await)
+    }
+
+    /// Sends every member the activity request that `request` builds for its id.
+    pub async fn activity(
+        &self,
+        request: impl Fn(u64) -> ActivityRequest,
+    ) -> Vec<(u64, Option<ActivityResponse>)> {
+        let request = &request;
+        let responses = self.ask_every_member(|node_id, client| async move {
+            match client {
+                Some(mut client) => Ok(client.activity(request(node_id)).await?.into_inner()),
+                None => Ok(self.state.daemon.activity(request(node_id)).await),
+            }
+        });
+        by_id(responses.await)
+    }
+
+    /// Tells the other members which requests this node sampled. A member that misses it samples a few more.
+    pub async fn broadcast_sampled(&self, request: &SampledRequest) {
+        let send = |_, client: Option<Client>| async move {
+            let Some(mut client) = client else { return Ok(()) };
+            client.sampled(request.clone()).await.map(drop)
+        };
+        self.ask_every_member(send).await;
+    }
+
+    /// Sets the handler of activity requests, once. It must do its work off Raft's thread.
+    pub fn on_activity(&self, handler: ActivityHandler) {
+        let _ = self.state.daemon.on_activity.set(handler);
+    }
+
+    /// Sets the handler of [`Self::broadcast_sampled`], once. It runs on Raft's thread and must not block.
+    pub fn on_sampled(&self, handler: SampledHandler) {
+        let _ = self.state.daemon.on_sampled.set(handler);
+    }
+
+    /// Sets the serving state and the number of open config streams in this node's status.
+    pub fn report_service(&self, service: Service, streams: u64) {
+        let mut status = self.state.daemon.status.lock();
+        (status.service, status.streams) = (service as u32, streams);
+    }
+
+    /// Sets the counts of good and failed reads in this node's status.
+    pub fn report_answers(&self, good: u64, failed: u64, window: Duration) {
+        let mut status = self.state.daemon.status.lock();
+        (status.answers_good, status.answers_failed) = (good, failed);
+        status.answers_window_ms = millis(window);
+    }
+
+    /// Sets the host facts in this node's status. Replication fills in the clock and the round-trip times.
+    pub fn report_vitals(&self, vitals: Vitals) {
+        self.state.daemon.status.lock().vitals = Some(vitals);
+    }
+
+    pub fn report_service_levels(&self, levels: ServiceLevelsResponse) {
+        *self.state.daemon.service_levels.lock() = levels;
+    }
+}
+
+fn by_id<T>(responses: Vec<(ListedMember, Result<T, String>)>) -> Vec<(u64, Option<T>)> {
+    responses.into_iter().map(|(listed, response)| (listed.node_id, response.ok())).collect()
+}
+
+/// Rejects a malformed status, whose digest would otherwise be reported as corrupt state.
+fn validate(status: NodeStatus) -> Result<NodeStatus, String> {
+    if status.state_digest.len() != 16 || status.drill.as_ref().is_some_and(|drill| drill.id.len() != 16) {
+        return Err("malformed message: the state digest or the drill id is not 16 bytes long".to_owned());
+    }
+    Ok(status)
+}
+
+/// The answer was given about halfway between the question, at `asked_ms` by our clock, and its arrival. If that took long,
+/// because this process stood still, halfway says nothing.
+fn clock_ahead_ms(status: &NodeStatus, asked_ms: u64, took: Duration) -> Option<i64> {
+    if took > RESPONSE_TIMEOUT {
+        return None;
+    }
+    let theirs = status.vitals.as_ref()?.clock_ms;
+    let ours = asked_ms.saturating_add(millis(took / 2));
+    (theirs > 0).then(|| theirs.wrapping_sub(ours).cast_signed())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn status_with_short_digest_or_drill_id_is_rejected() {
+        for (digest_bytes, id_bytes, valid) in [(16, 16, true), (15, 16, false), (16, 15, false)] {
+            let drill = Some(proto::Drill { id: vec![1; id_bytes].into(), ..Default::default() });
+            let status =
+                NodeStatus { state_digest: vec![1; digest_bytes].into(), drill, ..Default::default() };
+            assert_eq!(validate(status).is_ok(), valid);
+        }
+    }
+}

@@ -17,6 +17,7 @@ mod decoder;
 mod log;
 mod sender;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -26,46 +27,22 @@ use meridian_model::row::RowKey;
 use meridian_model::{Document, Name, Release};
 use meridian_proto::relay::{Beginning, FollowRequest, FollowResponse};
 use parking_lot::Mutex;
-use tokio::time::{MissedTickBehavior, interval, timeout, timeout_at};
 
 use crate::error::{ReadError, StartError};
 use crate::platform::offload;
-use crate::reads::barrier::{BarrierError, Barriers, Proof};
+use crate::reads::barrier::BarrierError;
 use crate::reads::catalog::{Catalog, View};
-use crate::reads::freshness::{CATCH_UP_TIMEOUT, Freshness, QUESTION_INTERVAL, QUESTION_TIMEOUT};
-use crate::reads::leader_clock::{LeaderClock, Reading};
+use crate::reads::freshness::{ProofSource, Prover};
+use crate::reads::leader_clock::Reading;
 use crate::reads::readiness::{NotReady, Readiness};
 use crate::reads::replica::Replica;
-
 use decoder::Intake;
 use log::Journal;
+
 pub use sender::{Scope, Supply, SupplyError};
 
 /// How old the time on disk may be up to which the copy there is complete. Readers are told it after a restart.
 const MARK_INTERVAL: Duration = Duration::from_secs(10);
-
-/// How whoever tells this relay is asked how complete their own copy is. Ends when the patience does.
-pub type Ask = Box<dyn Fn(Question) -> BoxFuture<'static, Result<Answer, BarrierError>> + Send + Sync>;
-
-/// See [`Ask`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Question {
-    /// The leader shall confirm it with a majority.
-    pub confirm: bool,
-    /// For the answer.
-    pub patience: Duration,
-}
-
-/// The copy of this revision lacks nothing that was committed earlier than `staleness` before the question.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Answer {
-    /// The revision.
-    pub revision: u64,
-    /// By the stopwatch of whoever answers.
-    pub staleness: Duration,
-    /// What the leader's clock shows, in Unix milliseconds; 0 where nobody knows.
-    pub leader_clock_ms: u64,
-}
 
 /// The copy, for readers. Cheap to clone; all clones are one.
 #[derive(Clone)]
@@ -74,10 +51,7 @@ pub struct Relay(Arc<Inner>);
 struct Inner {
     cluster_id: String,
     catalog: Arc<Catalog>,
-    freshness: Freshness,
-    barriers: Barriers,
-    leader_clock: LeaderClock,
-    ask: Ask,
+    prover: Prover,
     /// Why there is no copy yet, for people.
     waits_for: Mutex<String>,
 }
@@ -130,21 +104,24 @@ pub enum Taken {
 
 /// Opens the copy in this directory, which no other process may use, and serves what it holds; nothing, if it is new. Blocks
 /// while that is read.
-pub fn open(dir: &Path, cluster_id: &Name, region: &Name, ask: Ask) -> Result<(Relay, Receiver), StartError> {
+pub fn open(
+    dir: &Path,
+    cluster_id: &Name,
+    region: &Name,
+    proofs: ProofSource,
+) -> Result<(Relay, Receiver), StartError> {
     let beginning = Beginning { cluster_id: cluster_id.to_string(), region: region.to_string() };
     let scope = Scope { region: region.clone(), projects: Vec::new() };
     let opened = Journal::open(dir, beginning, scope);
     let (journal, view) = opened.map_err(|error| StartError::Storage(error.to_string()))?;
     let view = view.unwrap_or_default();
     let intake = Intake::beside(region.clone(), &view);
+    let catalog = Arc::new(Catalog::new(region.clone(), view));
     let relay = Relay(Arc::new(Inner {
         cluster_id: cluster_id.to_string(),
-        catalog: Arc::new(Catalog::new(region.clone(), view)),
-        freshness: Freshness::new(),
-        barriers: Barriers::default(),
-        leader_clock: LeaderClock::default(),
-        ask,
-        waits_for: Mutex::new("nobody was asked yet".to_owned()),
+        prover: Prover::new(catalog.clone(), proofs),
+        catalog,
+        waits_for: Mutex::new("no upstream was asked yet".to_owned()),
     }));
     let receiver = Receiver {
         relay: relay.clone(),
@@ -190,11 +167,12 @@ impl Receiver {
         let view = Arc::new(view);
         if !changed.is_empty() || self.marked_at.elapsed() >= MARK_INTERVAL {
             self.marked_at = Instant::now();
-            self.write(before.clone(), view.clone(), changed.clone()).await;
+            let base = sender::Base { directory: before.directory.clone(), changed: changed.clone() };
+            self.write(base, view.clone()).await;
         }
         let keys = changed.iter().filter_map(|key| RowKey::decode(key).ok());
         // Whoever loses a key is told by what was, whoever gets a release by what is.
-        let touched: std::collections::BTreeSet<_> = keys
+        let touched: BTreeSet<_> = keys
             .flat_map(|key| {
                 before.directory.readers_of(&key).into_iter().chain(view.directory.readers_of(&key))
             })
@@ -208,15 +186,10 @@ impl Receiver {
         Ok(Taken::Shown(revision))
     }
 
-    async fn write(
-        &mut self,
-        before: Arc<View>,
-        view: Arc<View>,
-        changed: std::collections::BTreeSet<Vec<u8>>,
-    ) {
+    async fn write(&mut self, base: sender::Base, view: Arc<View>) {
         let Some(mut journal) = self.journal.take() else { return };
         let written = offload(move || {
-            let written = journal.write(&before.directory, &view, &changed);
+            let written = journal.write(base, &view);
             (journal, written)
         });
         match written.await {
@@ -244,25 +217,7 @@ impl Relay {
 
     /// Proves freshness again and again, for ever.
     pub async fn keep_proving(&self) {
-        let mut interval = interval(QUESTION_INTERVAL);
-        interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            interval.tick().await;
-            let question = Question { confirm: false, patience: QUESTION_TIMEOUT };
-            let asked_at = Instant::now();
-            let Ok(answer) = self.ask(question, asked_at).await else { continue };
-            if timeout(CATCH_UP_TIMEOUT, self.0.catalog.reached(answer.revision)).await.is_ok() {
-                self.0.freshness.prove_until(asked_at, answer.staleness);
-            }
-        }
-    }
-
-    async fn ask(&self, question: Question, asked_at: Instant) -> Result<Answer, BarrierError> {
-        let answer = (self.0.ask)(question).await?;
-        if !question.confirm {
-            self.0.leader_clock.note(asked_at.into(), asked_at.elapsed(), answer.leader_clock_ms);
-        }
-        Ok(answer)
+        self.0.prover.run(|| Ok::<(), ()>(())).await;
     }
 }
 
@@ -285,11 +240,11 @@ impl Replica for Relay {
     }
 
     fn staleness(&self) -> Option<Duration> {
-        self.0.freshness.staleness()
+        self.0.prover.staleness()
     }
 
     fn leader_clock(&self) -> Option<Reading> {
-        self.0.leader_clock.newest()
+        self.0.prover.leader_clock.newest()
     }
 
     /// Older ones stay with the members.
@@ -298,20 +253,7 @@ impl Replica for Relay {
     }
 
     fn barrier(&self, timeout: Duration) -> BoxFuture<'_, Result<u64, BarrierError>> {
-        Box::pin(async move {
-            let deadline = Instant::now() + timeout;
-            let ask = async || {
-                let asked_at = Instant::now();
-                let patience = deadline.saturating_duration_since(asked_at);
-                let answer = self.ask(Question { confirm: true, patience }, asked_at).await?;
-                Ok(Proof { index: answer.revision, asked_at })
-            };
-            let proof = self.0.barriers.share(deadline, ask).await?;
-            let reached = timeout_at(deadline.into(), self.0.catalog.reached(proof.index)).await;
-            reached.map_err(|_| BarrierError::TimedOut)?;
-            self.0.freshness.prove(proof.asked_at);
-            Ok(self.0.catalog.revision())
-        })
+        Box::pin(self.0.prover.barrier(timeout))
     }
 }
 

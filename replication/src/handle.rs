@@ -1,31 +1,27 @@
 //! The only door to the replicated state.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use futures::future::join_all;
+use futures::future::BoxFuture;
 use meridian_model::{Command, Document, Mutation, Outcome, Release, RequestId, wire};
-use meridian_proto::raft as proto;
-use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, ForwardToLeader, RaftError};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 use crate::error::{Fatal, Leader, ProposeError, ReadError};
-use crate::member::{Lifeline, MemberState, now_ms};
-use crate::membership::Member;
-use crate::membership::change::ListedMember;
-use crate::membership::join;
-use crate::membership::leadership;
-use crate::metrics::StorageMetrics;
+use crate::member::{Lifeline, MemberState, NodeStatus, Running};
+use crate::metrics::{Flushes, StorageMetrics};
 use crate::platform::offload;
+use crate::reads::barrier::BarrierError;
 use crate::reads::catalog::Catalog;
-use crate::reads::readiness::{NodeReport, NodeStatus, Readiness};
+use crate::reads::leader_clock::Reading;
+use crate::reads::readiness::Readiness;
+use crate::reads::replica::Replica;
 use crate::storage;
+use crate::time::now_ms;
 use crate::trace::Step;
 use crate::types::{EncodedCommand, Reply, TypeConfig};
-use crate::wire::Wire as _;
 
 /// Proposals that may wait for the log at once. The log blocks Raft itself at 64 MB of unsynced writes.
 const PROPOSED_BYTES: usize = 32 << 20;
@@ -35,9 +31,6 @@ const PROPOSAL_BYTES_MIN: usize = 1 << 10;
 
 /// A proposal above this has the log to itself: two large entries in a row would hold up heartbeats.
 const LARGE_BYTES: usize = 256 << 10;
-
-/// For one node's answer about itself.
-pub(crate) const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A running member of the cluster. Cheap to clone; the member runs on threads of its own until [`Handle::stop`].
 #[derive(Clone)]
@@ -60,10 +53,8 @@ pub struct Committed {
 }
 
 impl Handle {
-    /// Called where Raft runs.
-    pub(crate) fn new(state: Arc<MemberState>, lifeline: Lifeline) -> Self {
+    pub(crate) fn new(Running { state, lifeline, runtime }: Running) -> Self {
         let proposed = Arc::new(Semaphore::new(PROPOSED_BYTES));
-        let runtime = tokio::runtime::Handle::current();
         Self { state, lifeline, proposed, large: Arc::new(Semaphore::new(1)), runtime }
     }
 
@@ -97,7 +88,7 @@ impl Handle {
             return Err(ProposeError::Stopping);
         }
         if !self.state.leads() {
-            return Err(ProposeError::NotLeader { leader: self.state.other_leader() });
+            return Err(ProposeError::NotLeader { leader: self.state.raft.other_leader() });
         }
         let command = Command { request_id: Some(request_id), actor, origin, time_ms: now_ms(), mutation };
         let step = Step::begin("propose");
@@ -168,6 +159,57 @@ impl Handle {
         ReadError::Damaged(why)
     }
 
+    /// See [`Replica::staleness`].
+    pub fn staleness(&self) -> Option<Duration> {
+        self.state.prover.staleness()
+    }
+
+    /// See [`Replica::leader_clock`].
+    pub fn leader_clock(&self) -> Option<Reading> {
+        self.state.prover.leader_clock.newest()
+    }
+
+    /// See [`Replica::barrier`]. Fails at once if no leader is known.
+    pub async fn barrier(&self, timeout: Duration) -> Result<u64, BarrierError> {
+        if self.state.is_stopping() {
+            return Err(BarrierError::Stopping);
+        }
+        self.state.prover.barrier(timeout).await
+    }
+
+    /// What was decided about a request, of all that was committed before this call, with the revision looked at.
+    /// `None`: not decided, or no longer remembered: the newest 131,072 requests are.
+    pub async fn outcome(
+        &self,
+        request: RequestId,
+        timeout: Duration,
+    ) -> Result<(Option<Outcome>, u64), BarrierError> {
+        let deadline = Instant::now() + timeout;
+        self.barrier(timeout).await?;
+        let decided = self.state.raft.with_state_machine(move |machine| {
+            let decided = machine.decided(request);
+            Box::pin(async move { decided })
+        });
+        match timeout_at(deadline.into(), decided).await {
+            Ok(Ok(decided)) => Ok(decided),
+            Ok(Err(_)) => Err(BarrierError::Stopping),
+            Err(_) => Err(BarrierError::TimedOut),
+        }
+    }
+
+    /// Returns the id of the known leader, which may be this node.
+    pub fn leader(&self) -> Option<u64> {
+        self.state.raft.with_metrics(|metrics| metrics.current_leader)
+    }
+
+    pub fn committed_index(&self) -> u64 {
+        self.state.raft.committed_index()
+    }
+
+    pub fn flushes(&self) -> Flushes {
+        self.state.flushes.look()
+    }
+
     /// Whether this node may serve.
     pub fn readiness(&self) -> Readiness {
         self.state.readiness()
@@ -176,49 +218,6 @@ impl Handle {
     /// This node's view of itself.
     pub fn status(&self) -> NodeStatus {
         self.state.status()
-    }
-
-    /// Everybody in the newest membership that this node has, by id. Empty before the first.
-    pub fn members(&self) -> Vec<ListedMember> {
-        let membership = {
-            let metrics = self.state.raft.metrics();
-            let metrics = metrics.borrow_watched();
-            metrics.membership_config.clone()
-        };
-        let voters: BTreeSet<u64> = membership.voter_ids().collect();
-        let nodes = membership.membership().nodes();
-        let listed = nodes.map(|(node_id, member)| ListedMember {
-            node_id: *node_id,
-            member: member.clone(),
-            voter: voters.contains(node_id),
-        });
-        listed.collect()
-    }
-
-    /// Every member, asked now and in parallel; whoever does not answer within half a second is reported so.
-    pub async fn cluster(&self) -> Vec<NodeReport> {
-        let members = self.members().into_iter();
-        let reports = members.map(|ListedMember { node_id, member, voter }| async move {
-            let (began, clock_ms) = (Instant::now(), now_ms());
-            let status = self.ask(node_id, &member).await;
-            let clock_ahead_ms = clock_ahead_ms(&status, clock_ms, began.elapsed());
-            NodeReport { node_id, member, voter, status, clock_ahead_ms }
-        });
-        join_all(reports).await
-    }
-
-    async fn ask(&self, node_id: u64, member: &Member) -> Result<NodeStatus, String> {
-        if node_id == self.state.home.node_id {
-            return Ok(self.state.status());
-        }
-        let mut client = self.state.peers.control(node_id, member);
-        match tokio::time::timeout(STATUS_TIMEOUT, client.status(proto::StatusRequest {})).await {
-            Ok(Ok(answer)) => {
-                NodeStatus::from_message(answer.into_inner()).map_err(|error| error.to_string())
-            }
-            Ok(Err(status)) => Err(format!("unreachable: {}", status.message())),
-            Err(_) => Err(format!("no answer within {STATUS_TIMEOUT:?}")),
-        }
     }
 
     /// Numbers about this node's disk, whose directories it walks: a few system calls. `None` while it cannot be asked.
@@ -251,18 +250,6 @@ impl Handle {
         self.state.alarm.wait().await
     }
 
-    /// Lets another voter lead, if this node does: writers hear of it and go there, and this node may finish what it has
-    /// begun. Bounded by about a second; tells in the log whether it worked.
-    pub async fn hand_over(&self) {
-        leadership::leave(&self.state).await;
-    }
-
-    /// Asks the leader to remove this node for good, which it does for a learner: neither id nor data directory is of use
-    /// afterwards. Bounded by about five seconds; tells in the log whether it worked.
-    pub async fn leave(&self) {
-        join::leave(&self.state).await;
-    }
-
     /// Hands leadership over if this node leads, stops Raft, and makes the catalog durable. After it returns the data
     /// directory is free. Bounded by about five seconds.
     pub async fn stop(&self) {
@@ -273,21 +260,40 @@ impl Handle {
     }
 }
 
+impl Replica for Handle {
+    fn catalog(&self) -> &Arc<Catalog> {
+        self.catalog()
+    }
+
+    fn node_id(&self) -> u64 {
+        self.node_id()
+    }
+
+    fn readiness(&self) -> Readiness {
+        self.readiness()
+    }
+
+    fn staleness(&self) -> Option<Duration> {
+        self.staleness()
+    }
+
+    fn leader_clock(&self) -> Option<Reading> {
+        self.leader_clock()
+    }
+
+    fn document<'a>(&'a self, release: &'a Release) -> BoxFuture<'a, Result<Option<Document>, ReadError>> {
+        Box::pin(self.document(release))
+    }
+
+    fn barrier(&self, timeout: Duration) -> BoxFuture<'_, Result<u64, BarrierError>> {
+        Box::pin(self.barrier(timeout))
+    }
+}
+
 impl std::fmt::Debug for Handle {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Handle of node {}", self.state.home.node_id)
     }
-}
-
-/// The answer was given about halfway between the question, at `asked_ms` by our clock, and its arrival. If that took long,
-/// because this process stood still, halfway says nothing.
-fn clock_ahead_ms(status: &Result<NodeStatus, String>, asked_ms: u64, took: Duration) -> Option<i64> {
-    if took > STATUS_TIMEOUT {
-        return None;
-    }
-    let theirs = status.as_ref().ok()?.vitals.as_ref()?.clock_ms;
-    let ours = asked_ms.saturating_add((took / 2).as_millis() as u64);
-    (theirs > 0).then(|| theirs.wrapping_sub(ours).cast_signed())
 }
 
 fn leader(to: ForwardToLeader<TypeConfig>) -> Option<Leader> {
@@ -302,13 +308,47 @@ mod tests {
     use super::*;
     use crate::options::Options;
 
+    fn start() -> (Handle, tempfile::TempDir) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        (crate::start(Options::lone(&listener, dir.path()), listener).unwrap(), dir)
+    }
+
+    /// A leader whose wall clock jumps tells everybody a wrong time; what is proved rests on none.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_clock_that_jumps_changes_nothing() {
+        const HOUR_MS: u64 = 3_600_000;
+        const FRESH: Duration = Duration::from_secs(2);
+        let (handle, _dir) = start();
+        tokio::time::timeout(Duration::from_secs(20), async {
+            while handle.staleness().is_none_or(|staleness| staleness > FRESH) {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        })
+        .await
+        .unwrap();
+        for time_ms in [now_ms() + HOUR_MS, now_ms() - HOUR_MS] {
+            let tick = Command::by_cluster("", Mutation::Tick, time_ms);
+            let written = handle.state.raft.client_write(EncodedCommand(wire::encode_command(&tick)));
+            let revision = written.await.unwrap().log_id.index;
+            let view = handle.catalog().view();
+            // Unless a tick of its own came right after.
+            if view.revision == revision {
+                assert_eq!(view.fresh_as_of_ms(), time_ms);
+            }
+            assert!(handle.staleness().unwrap() < FRESH);
+            handle.barrier(Duration::from_secs(5)).await.unwrap();
+            assert!(handle.staleness().unwrap() < FRESH);
+        }
+        handle.stop().await;
+        let when_stopped = handle.staleness().unwrap();
+        assert!(handle.staleness().unwrap() >= when_stopped);
+    }
+
     /// openraft asserts much; its core is a task, and a task that panics leaves the process alive.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_raft_that_panicked_stops_the_member() {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let temp = tempfile::tempdir().unwrap();
-        let options = Options::lone(&listener, temp.path());
-        let handle = crate::start(options, listener).unwrap();
+        let (handle, _dir) = start();
         handle.state.raft.external_request(|_| panic!("as an assertion of openraft would")).await.unwrap();
         let fatal = tokio::time::timeout(Duration::from_secs(10), handle.failed()).await.unwrap();
         assert!(matches!(fatal, Fatal::Raft(_)), "{fatal}");
@@ -316,10 +356,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_raft_that_hangs_has_no_pulse() {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let temp = tempfile::tempdir().unwrap();
-        let options = Options::lone(&listener, temp.path());
-        let handle = crate::start(options, listener).unwrap();
+        let (handle, _dir) = start();
         handle.pulse().await;
         let (lets_go, hangs) = std::sync::mpsc::channel::<()>();
         let hung = handle.runtime.spawn(async move { hangs.recv() });

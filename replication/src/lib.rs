@@ -6,7 +6,7 @@
 
 #![deny(unsafe_code)] // one exception, argued in `storage::fsync_shim`
 
-pub mod cluster;
+mod cluster;
 pub mod edge;
 mod error;
 pub mod failpoint;
@@ -17,36 +17,44 @@ mod handle;
 mod member;
 mod membership;
 mod metrics;
-pub mod network;
+mod network;
 pub mod offline;
 mod options;
 pub mod platform;
+mod raft;
 pub mod reads;
 #[cfg(feature = "simulation")]
 pub mod simulation;
 mod state;
 mod storage;
+mod time;
 mod trace;
 mod types;
-pub(crate) mod wire;
+mod wire;
 
-pub use cluster::activity::Witness;
-pub use cluster::service_state::{Answers, ServiceState};
-pub use error::{Fatal, Leader, ProposeError, ReadError, StartError, utc};
+pub use cluster::NodeReport;
+pub use error::{Fatal, Leader, ProposeError, ReadError, StartError};
 pub use handle::{Committed, Handle};
-pub use membership::Member;
+pub use member::NodeStatus;
 pub use membership::change::{ChangeError, ListedMember, MembersChanged, MembershipChange};
 pub use membership::leadership::TransferError;
-pub use metrics::{FLUSH_MICROS, Flushes, Follower, StorageMetrics};
+pub use membership::roster::{Lag, Progress};
+pub use meridian_proto::admin::node::Service as ServiceState;
+pub use metrics::{FLUSH_MICROS, Flushes, StorageMetrics};
+pub use network::acceptor::Admits;
+pub use network::drill::{Drill, DrillError};
 pub use network::tls::{PeerTls, TlsError, peer_name};
-pub use options::{Admits, Founder, Join, Options, Profile, Timing};
+pub use options::{Founder, Join, Options, Profile, Timing};
 pub use reads::barrier::BarrierError;
 pub use reads::catalog::Catalog;
+pub use reads::freshness::{Proof, ProofRequest, ProofSource};
 pub use reads::leader_clock::Reading as LeaderClockReading;
-pub use reads::readiness::{NodeReport, NodeStatus, NotReady, Readiness};
+pub use reads::readiness::{NotReady, Readiness};
 pub use reads::replica::Replica;
 pub use state::export::Export;
+pub use time::utc;
 pub use trace::Cause;
+pub use types::Member;
 
 /// Brings this node up: opens its data directory, rebuilds its catalog if it must, joins the others.
 ///
@@ -54,11 +62,13 @@ pub use trace::Cause;
 /// bound: a port in use is the caller's to report. Blocks while the log is replayed: about 3 s for 1 GB.
 #[cfg(not(feature = "simulation"))]
 pub fn start(options: Options, peer_listener: platform::Bound) -> Result<Handle, StartError> {
-    member::start(options, peer_listener)
+    member::start(options, peer_listener).map(Handle::new)
 }
 
 /// Brings this node up on the runtime of the caller: in a simulation there is no other.
 #[cfg(feature = "simulation")]
 pub async fn start(options: Options, peer_listener: platform::Bound) -> Result<Handle, StartError> {
-    member::start(options, peer_listener).await
+    let running = member::start(options, peer_listener).await?;
+    simulation::register(&running.state);
+    Ok(Handle::new(running))
 }

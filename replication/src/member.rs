@@ -1,67 +1,51 @@
 //! A running member: what its parts share, and how it comes up and goes down.
 
-pub(crate) mod peer_service;
-
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::sync::{Arc, OnceLock};
 
-use meridian_model::state::Tally;
-use meridian_proto::admin::Vitals;
+use futures::future::BoxFuture;
+use meridian_proto::admin::node::Service;
+use meridian_proto::raft as proto;
 use openraft::Config;
-use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::storage::RaftLogStorage as _;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
-use tonic::transport::Server;
 
-use crate::cluster::activity::Witnessed;
-use crate::cluster::service_state;
-use crate::cluster::trace_sampling::Told;
-use crate::error::{Leader, StartError};
+use crate::error::{Fatal, StartError};
 use crate::fatal_signal::Alarm;
-use crate::handle::Handle;
-use crate::member::peer_service::Service;
-use crate::membership::{bootstrap, join, leadership, placement, promotion, repair};
+use crate::membership::join::{self, LocalNode};
+use crate::membership::{Coordinator, bootstrap, leadership, placement, promotion, repair, undrain};
 use crate::network::acceptor::Door;
-use crate::network::drill;
 use crate::network::identity::Home;
 use crate::network::peer::Peers;
-use crate::network::rtt::RoundTrips;
-use crate::network::{
-    CONNECTION_WINDOW_BYTES, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES, keepalive,
-};
+use crate::network::{keepalive, read_index};
 use crate::options::{Founder, Join, Options, Timing};
-use crate::platform::{self, TcpListener, block_in_place};
-use crate::reads::barrier::Barriers;
+use crate::platform::{self, block_in_place};
+use crate::raft::{Raft, quorum_age};
 use crate::reads::catalog::Catalog;
-use crate::reads::freshness;
-use crate::reads::freshness::Freshness;
-use crate::reads::leader_clock::LeaderClock;
-use crate::reads::readiness::{NodeStatus, NotReady, Readiness};
+use crate::reads::freshness::Prover;
+use crate::reads::readiness::{NotReady, Readiness};
 use crate::state::disk::{Disk, refuse};
 use crate::state::machine::{Machine, SnapshotFiles};
 use crate::state::maintenance;
 use crate::state::projection::Projection;
 use crate::state::restart_floor::ServedBefore;
-use crate::storage;
 use crate::storage::identity::DataDir;
 use crate::storage::log::{FlushTimes, LogUsage};
-use crate::types::Raft;
+use crate::time::millis;
+use crate::types::Member;
+
+mod peer_service;
+
+pub(crate) use crate::time::now_ms;
 
 /// One thread for Raft alone; SDK traffic has others. Its tasks hand each entry on to one another: with a second thread
 /// each hand-over would wake the other one up, which costs a lone publish a tenth of a millisecond. What blocks (the
 /// disk, a snapshot) runs on threads that the runtime adds.
 #[cfg(not(feature = "simulation"))]
 const WORKER_THREADS: usize = 1;
-
-/// Calls that one peer may have open on one connection. A healthy one has three.
-const PEER_STREAMS_MAX: u32 = 64;
-
-/// Nodes that are being let in at once: the leader calls each of them back.
-const GUESTS_MAX: usize = 8;
 
 /// For what still runs after everything was told to end.
 #[cfg(not(feature = "simulation"))]
@@ -70,13 +54,8 @@ const SHUTDOWN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 /// What the parts of a member share.
 pub(crate) struct MemberState {
     pub(crate) home: Home,
-    /// Where this node stands and how others reach it, by its configuration.
-    pub(crate) own: Founder,
-    pub(crate) join: Join,
-    /// Held by whoever changes the members. See [`crate::membership::execute`].
-    pub(crate) changing: Arc<tokio::sync::Mutex<()>>,
-    /// See [`GUESTS_MAX`].
-    pub(crate) guests: Semaphore,
+    local: LocalNode,
+    pub(crate) coordinator: Arc<Coordinator>,
     /// One export at a time: each writes the whole state.
     pub(crate) exporting: Semaphore,
     /// One verification of the audit records at a time: each copies the catalog.
@@ -90,23 +69,46 @@ pub(crate) struct MemberState {
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) projection: Projection,
     /// Taken away when the member has stopped: that unlocks the directory.
-    data_dir: Mutex<Option<DataDir>>,
+    pub(crate) data_dir: Mutex<Option<DataDir>>,
     initialized: AtomicBool,
     /// Latched: this node has held everything that was committed, in this run or an earlier one.
     complete: AtomicBool,
     /// Latched: a membership is never taken away.
     has_membership: AtomicBool,
     served_before: ServedBefore,
-    waiting_for: Mutex<Vec<String>>,
-    stopping: AtomicBool,
-    software_version: String,
-    pub(crate) freshness: Freshness,
-    pub(crate) barriers: Barriers,
-    pub(crate) reported: service_state::Reported,
-    pub(crate) witnessed: Witnessed,
-    pub(crate) told: Told,
-    pub(crate) round_trips: RoundTrips,
-    pub(crate) leader_clock: LeaderClock,
+    pub(crate) prover: Prover,
+    pub(crate) daemon: Daemon,
+}
+
+/// A node's view of itself. `leader` is 0 if it knows none.
+pub type NodeStatus = proto::StatusResponse;
+
+pub(crate) type ActivityHandler =
+    Box<dyn Fn(proto::ActivityRequest) -> BoxFuture<'static, proto::ActivityResponse> + Send + Sync>;
+pub(crate) type SampledHandler = Box<dyn Fn(proto::SampledRequest) + Send + Sync>;
+
+/// Data and handlers that the daemon provides for peers. Replication only passes them on.
+#[derive(Default)]
+pub(crate) struct Daemon {
+    /// The status fields that only the daemon knows.
+    pub(crate) status: Mutex<NodeStatus>,
+    pub(crate) service_levels: Mutex<proto::ServiceLevelsResponse>,
+    pub(crate) on_activity: OnceLock<ActivityHandler>,
+    pub(crate) on_sampled: OnceLock<SampledHandler>,
+}
+
+impl Daemon {
+    fn new(software_version: String) -> Self {
+        let status = NodeStatus { software_version, service: Service::Serving as u32, ..Default::default() };
+        Self { status: Mutex::new(status), ..Self::default() }
+    }
+
+    pub(crate) async fn activity(&self, request: proto::ActivityRequest) -> proto::ActivityResponse {
+        match self.on_activity.get() {
+            Some(handler) => handler(request).await,
+            None => proto::ActivityResponse::default(),
+        }
+    }
 }
 
 impl MemberState {
@@ -115,40 +117,37 @@ impl MemberState {
         if self.has_membership.load(Ordering::Acquire) {
             return true;
         }
-        let metrics = self.raft.metrics();
-        let has = metrics.borrow_watched().membership_config.membership().nodes().next().is_some();
+        let has = self.raft.membership().nodes().next().is_some();
         self.has_membership.fetch_or(has, Ordering::AcqRel);
         has
     }
 
-    pub(crate) fn set_waiting_for(&self, founders: Vec<String>) {
-        *self.waiting_for.lock() = founders;
-    }
-
     /// Says on disk that this node has promised something to others, so that it never again starts without its log.
     /// Durable on return.
-    pub(crate) fn mark_initialized(&self) -> Result<(), storage::Error> {
+    pub(crate) fn mark_initialized(&self) -> Result<(), Fatal> {
         if self.initialized.load(Ordering::Acquire) {
             return Ok(());
         }
         block_in_place(|| match self.data_dir.lock().as_mut() {
             Some(data_dir) => data_dir.mark_initialized(),
             None => Ok(()),
-        })?;
+        })
+        .map_err(|error| Fatal::Storage(error.to_string()))?;
         self.initialized.store(true, Ordering::Release);
         Ok(())
     }
 
     /// Says on disk, once, that this node has held everything that was committed: from then on it serves what it has,
     /// also when it starts with nobody else there.
-    pub(crate) fn mark_complete(&self) -> Result<(), storage::Error> {
+    pub(crate) fn mark_complete(&self) -> Result<(), Fatal> {
         if self.complete.load(Ordering::Acquire) {
             return Ok(());
         }
         block_in_place(|| match self.data_dir.lock().as_ref() {
             Some(data_dir) => data_dir.mark_complete(),
             None => Ok(()),
-        })?;
+        })
+        .map_err(|error| Fatal::Storage(error.to_string()))?;
         self.complete.store(true, Ordering::Release);
         Ok(())
     }
@@ -157,38 +156,8 @@ impl MemberState {
         self.raft.is_leader()
     }
 
-    /// Newest entry that this node was told to be committed.
-    pub(crate) fn committed(&self) -> u64 {
-        let metrics = self.raft.metrics();
-        let committed = metrics.borrow_watched().cluster_committed;
-        committed.map_or(0, |log_id| log_id.index)
-    }
-
-    /// Who leads instead of this node, as far as it knows.
-    pub(crate) fn other_leader(&self) -> Option<Leader> {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let node_id = metrics.current_leader.filter(|leader| *leader != self.home.node_id)?;
-        let member = metrics.membership_config.membership().get_node(&node_id)?;
-        Some(Leader { node_id, grpc_address: member.grpc_address.clone() })
-    }
-
-    /// Where other nodes reach the leader, as far as this node knows; empty if it knows none.
-    pub(crate) fn leader_peer_address(&self) -> String {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let leader = metrics.current_leader;
-        let member = leader.and_then(|leader| metrics.membership_config.membership().get_node(&leader));
-        member.map(|member| member.peer_address.clone()).unwrap_or_default()
-    }
-
-    /// When a node left the cluster for good, Unix milliseconds, as far as this node has applied the log.
-    pub(crate) fn retired_at_ms(&self, node_id: u64) -> Option<u64> {
-        self.catalog.view().directory.fleet().retired_at_ms(node_id)
-    }
-
     pub(crate) fn is_stopping(&self) -> bool {
-        self.stopping.load(Ordering::Acquire)
+        self.raft.is_stopping()
     }
 
     pub(crate) fn readiness(&self) -> Readiness {
@@ -198,55 +167,54 @@ impl MemberState {
         } else if self.is_stopping() {
             NotReady::Stopping
         } else if !self.has_membership() {
-            NotReady::NoMembership { waiting_for: self.waiting_for.lock().clone() }
+            NotReady::NoMembership { waiting_for: self.local.waiting_for.lock().clone() }
         } else if let Some(target) = self.served_before.missing(applied) {
             NotReady::CatchingUp { applied, target }
         } else if !self.complete.load(Ordering::Acquire) {
             // It began with nothing: what it holds so far may be any part of the whole.
-            NotReady::CatchingUp { applied, target: self.committed().max(applied) }
+            NotReady::CatchingUp { applied, target: self.raft.committed_index().max(applied) }
         } else {
             return Readiness::Ready;
         })
     }
 
     pub(crate) fn status(&self) -> NodeStatus {
-        let readiness = self.readiness();
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
+        let (ready, problem) = match self.readiness() {
+            Readiness::Ready => (true, String::new()),
+            Readiness::NotReady(why) => (false, why.to_string()),
+        };
         let view = self.catalog.view();
-        let (tally_index, tally) = view.tallied.unwrap_or((0, Tally::default()));
-        let (service, streams) = self.reported.get();
-        NodeStatus {
+        let (state_index, tally) = view.tallied.unwrap_or_default();
+        let mut reported = self.daemon.status.lock().clone();
+        let vitals = reported.vitals.get_or_insert_default();
+        vitals.clock_ms = now_ms();
+        vitals.round_trips = self.peers.round_trips.shortest();
+        self.raft.with_metrics(|metrics| NodeStatus {
             node_id: self.home.node_id,
             term: metrics.current_term,
-            leader: metrics.current_leader,
+            leader: metrics.current_leader.unwrap_or(0),
             last_index: metrics.last_log_index.unwrap_or(0),
             applied_index: view.revision,
             fresh_as_of_ms: view.fresh_as_of_ms(),
-            readiness,
+            ready,
+            problem,
             pid: std::process::id(),
-            tally,
-            tally_index,
-            software_version: self.software_version.clone(),
-            staleness: self.freshness.staleness(),
-            service,
-            streams,
-            quorum_age: leadership::quorum_age(&metrics),
+            state_digest: tally.digest.to_vec().into(),
+            state_rows: tally.rows,
+            state_index,
+            staleness_ms: self.prover.staleness().map(millis),
+            quorum_age_ms: quorum_age(metrics).map(millis),
             drill: self.peers.drills.now(),
-            answers: self.reported.answers(),
-            vitals: Some(Vitals {
-                clock_ms: now_ms(),
-                round_trips: self.round_trips.shortest(),
-                ..self.reported.vitals()
-            }),
-        }
+            ..reported
+        })
     }
 }
 
-/// Unix milliseconds by this machine's clock.
-pub(crate) fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    since.as_millis().try_into().unwrap_or(u64::MAX)
+/// A started member.
+pub(crate) struct Running {
+    pub(crate) state: Arc<MemberState>,
+    pub(crate) lifeline: Lifeline,
+    pub(crate) runtime: tokio::runtime::Handle,
 }
 
 /// What ends a member, and what says that it has ended.
@@ -266,7 +234,7 @@ impl Lifeline {
 
 /// See [`crate::start`]. The member lives on a thread that owns its runtime, so that the caller's may be any.
 #[cfg(not(feature = "simulation"))]
-pub(crate) fn start(options: Options, listener: platform::Bound) -> Result<Handle, StartError> {
+pub(crate) fn start(options: Options, listener: platform::Bound) -> Result<Running, StartError> {
     let (started, wait) = std::sync::mpsc::channel();
     let thread = std::thread::Builder::new().name("raft".to_owned());
     let spawned = thread.spawn(move || {
@@ -291,7 +259,7 @@ pub(crate) fn start(options: Options, listener: platform::Bound) -> Result<Handl
 
 /// See [`crate::start`].
 #[cfg(feature = "simulation")]
-pub(crate) async fn start(options: Options, listener: platform::Bound) -> Result<Handle, StartError> {
+pub(crate) async fn start(options: Options, listener: platform::Bound) -> Result<Running, StartError> {
     let (started, wait) = tokio::sync::oneshot::channel();
     tokio::spawn(async move {
         let (lifeline, stopped) = Lifeline::new();
@@ -311,7 +279,7 @@ async fn live(
     options: Options,
     listener: platform::Bound,
     lifeline: Lifeline,
-    started: impl FnOnce(Result<Handle, StartError>) -> bool,
+    started: impl FnOnce(Result<Running, StartError>) -> bool,
 ) {
     let mut stop = lifeline.stop.subscribe();
     let founders = options.founders.clone();
@@ -328,29 +296,26 @@ async fn live(
             return;
         }
     };
-    #[cfg(feature = "simulation")]
-    if let Some(data_dir) = state.data_dir.lock().as_ref() {
-        crate::simulation::register(&state, data_dir.dirs().log);
-    }
     let mut tasks = JoinSet::new();
-    tasks.spawn(serve(state.clone(), door, listener));
-    tasks.spawn(belong(state.clone(), founders));
-    tasks.spawn(promotion::run(state.clone()));
+    let MemberState { raft, peers, catalog, coordinator, .. } = &*state;
+    tasks.spawn(peer_service::serve(state.clone(), door, listener));
+    tasks.spawn(stay_member(state.clone(), founders));
+    tasks.spawn(promotion::run(coordinator.clone()));
     tasks.spawn(maintenance::tick(state.clone()));
     tasks.spawn(maintenance::bound_the_log(state.clone()));
     tasks.spawn(maintenance::watch_raft(state.clone()));
-    tasks.spawn(keepalive::keep_warm(state.clone()));
-    tasks.spawn(freshness::keep_proving(state.clone()));
-    tasks.spawn(placement::keep(state.clone()));
-    tasks.spawn(repair::keep(state.clone()));
-    tasks.spawn(drill::clean_up(state.clone()));
-    if !started(Ok(Handle::new(state.clone(), lifeline))) {
+    tasks.spawn(keepalive::run(raft.clone(), peers.clone()));
+    tasks.spawn(prove_freshness(state.clone()));
+    tasks.spawn(placement::run(coordinator.clone()));
+    tasks.spawn(repair::run(coordinator.clone()));
+    tasks.spawn(undrain::run(raft.clone(), catalog.clone(), peers.drills.clone()));
+    if !started(Ok(Running { state: state.clone(), lifeline, runtime: tokio::runtime::Handle::current() })) {
         return;
     }
     // A handle that is dropped everywhere without `stop` stops the member too.
     let _ = stop.wait_for(|stop| *stop).await;
-    state.stopping.store(true, Ordering::Release);
-    leadership::leave(&state).await;
+    state.raft.begin_stop();
+    leadership::leave(coordinator).await;
     if let Err(error) = state.raft.shutdown().await {
         tracing::warn!(%error, "raft did not end in order");
     }
@@ -360,28 +325,23 @@ async fn live(
     drop(state.data_dir.lock().take());
 }
 
-/// Gets this node into the cluster, by founding it or by joining it, and sees to it that it is a member.
-async fn belong(state: Arc<MemberState>, founders: BTreeMap<u64, Founder>) {
-    if founders.contains_key(&state.home.node_id) {
-        bootstrap::run(state.clone(), founders).await;
+/// Founds or joins the cluster, and fails the node if the cluster rejects or removes it.
+async fn stay_member(state: Arc<MemberState>, founders: BTreeMap<u64, Founder>) {
+    if founders.contains_key(&state.local.id)
+        && let Err(fatal) = bootstrap::run(&state.local, founders, || state.mark_initialized()).await
+    {
+        return state.alarm.ring(fatal);
     }
-    join::run(state).await;
+    state.alarm.ring(join::run(&state.local, &state.prover).await);
+}
+
+async fn prove_freshness(state: Arc<MemberState>) {
+    state.alarm.ring(state.prover.run(|| state.mark_complete()).await);
 }
 
 /// Opens everything on disk, rebuilds what has to be, and starts Raft on it.
 async fn open(options: Options) -> Result<Arc<MemberState>, StartError> {
-    let Options {
-        cluster_id,
-        node_id,
-        own,
-        founders: _,
-        join,
-        data_dir,
-        timing,
-        software_version,
-        tls,
-        admits: _,
-    } = options;
+    let Options { cluster_id, node_id, own, join, data_dir, timing, software_version, tls, .. } = options;
     let config = config(&cluster_id, timing)?;
     let region =
         own.region.parse().map_err(|_| StartError::Founders(format!("{:?} is no region", own.region)))?;
@@ -398,16 +358,19 @@ async fn open(options: Options) -> Result<Arc<MemberState>, StartError> {
 
     let home = Home { cluster_id, node_id, incarnation: data_dir.incarnation() };
     let peers = Peers::new(home.clone(), tls);
-    let raft = Raft::new(node_id, config, peers.clone(), log, state_machine).await;
-    let raft = raft.map_err(|error| StartError::Storage(error.to_string()))?;
+    let raft = openraft::Raft::new(node_id, config, peers.clone(), log, state_machine).await;
+    let raft = Raft::new(node_id, raft.map_err(|error| StartError::Storage(error.to_string()))?);
+    let Join { wants_vote, forget_after_ms, .. } = join;
+    let member = Member { wants_vote, forget_after_ms, ..Member::founding(&own, home.incarnation) };
+    let coordinator =
+        Arc::new(Coordinator::new(raft.clone(), peers.clone(), catalog.clone(), usage.clone(), join));
+    let prover = Prover::new(catalog.clone(), read_index::proof_source(raft.clone(), peers.clone()));
     let initialized = AtomicBool::new(data_dir.initialized());
     let complete = AtomicBool::new(data_dir.was_complete());
     Ok(Arc::new(MemberState {
         home,
-        own,
-        join,
-        changing: Arc::default(),
-        guests: Semaphore::new(GUESTS_MAX),
+        local: LocalNode { id: node_id, member, cluster: coordinator.clone(), waiting_for: Mutex::default() },
+        coordinator,
         exporting: Semaphore::new(1),
         verifying: Arc::new(Semaphore::new(1)),
         raft,
@@ -423,16 +386,8 @@ async fn open(options: Options) -> Result<Arc<MemberState>, StartError> {
         complete,
         has_membership: AtomicBool::new(false),
         served_before: ServedBefore::new(committed.map(|id| id.index), last_index),
-        waiting_for: Mutex::default(),
-        stopping: AtomicBool::new(false),
-        software_version,
-        freshness: Freshness::new(),
-        barriers: Barriers::default(),
-        reported: service_state::Reported::default(),
-        witnessed: Witnessed::default(),
-        told: Told::default(),
-        round_trips: RoundTrips::default(),
-        leader_clock: LeaderClock::default(),
+        prover,
+        daemon: Daemon::new(software_version),
     }))
 }
 
@@ -460,18 +415,4 @@ fn config(cluster_id: &str, timing: Timing) -> Result<Arc<Config>, StartError> {
         ..Config::default()
     };
     Ok(Arc::new(config.validate().map_err(|error| StartError::Timing(error.to_string()))?))
-}
-
-async fn serve(state: Arc<MemberState>, door: Door, listener: TcpListener) {
-    let certified = door.tls.is_some();
-    let server = Server::builder()
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
-        .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
-        .max_concurrent_streams(PEER_STREAMS_MAX)
-        .add_service(Service::guarded(state.clone(), certified));
-    if let Err(error) = server.serve_with_incoming(door.incoming(listener)).await {
-        state.alarm.ring(crate::error::Fatal::Raft(format!("the peer listener failed: {error}")));
-    }
 }

@@ -1,8 +1,14 @@
 //! Who is in the cluster.
 
-use std::fmt;
+use std::sync::Arc;
 
-use crate::options::Founder;
+use tokio::sync::{Mutex, Semaphore};
+
+use crate::network::peer::Peers;
+use crate::options::Join;
+use crate::raft::Raft;
+use crate::reads::catalog::Catalog;
+use crate::storage::log::LogUsage;
 
 pub(crate) mod bootstrap;
 pub(crate) mod change;
@@ -15,44 +21,39 @@ pub(crate) mod promotion;
 pub(crate) mod repair;
 pub(crate) mod roster;
 pub(crate) mod rules;
+#[cfg(test)]
+mod testing;
+pub(crate) mod undrain;
 
-/// A node as the cluster's membership records it.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Member {
-    /// Where it stands.
-    pub region: String,
-    /// Failure domain within the region.
-    pub zone: String,
-    /// `host:port` of its peer listener.
-    pub peer_address: String,
-    /// `host:port` of its public gRPC listener.
-    pub grpc_address: String,
-    /// Made with its data directory. A node that lost its disk has another one, and may not vote under the old id.
-    pub incarnation: [u8; 16],
-    /// A learner that is to be promoted once it has caught up and the rules allow it.
-    pub wants_vote: bool,
-    /// A learner that is removed once it has been silent for so long, see `repair.rs`. `None`: never.
-    pub forget_after_ms: Option<u64>,
+pub(crate) use crate::types::Member;
+
+/// Bounds concurrent join requests, because the leader calls each joining node back.
+const MAX_CONCURRENT_JOINS: usize = 8;
+
+/// Observes and changes the membership. Shared by operator calls and the leader's background tasks.
+pub(crate) struct Coordinator {
+    raft: Raft,
+    peers: Peers,
+    catalog: Arc<Catalog>,
+    log: LogUsage,
+    join: Join,
+    /// Serializes membership changes, see [`execute`].
+    changing: Arc<Mutex<()>>,
+    join_slots: Semaphore,
 }
 
-impl Member {
-    /// A founder, once its incarnation is known.
-    pub(crate) fn founding(founder: &Founder, incarnation: [u8; 16]) -> Self {
-        let Founder { region, zone, peer_address, grpc_address } = founder.clone();
-        Self {
-            region,
-            zone,
-            peer_address,
-            grpc_address,
-            incarnation,
-            wants_vote: false,
-            forget_after_ms: None,
-        }
+impl Coordinator {
+    pub(crate) fn new(raft: Raft, peers: Peers, catalog: Arc<Catalog>, log: LogUsage, join: Join) -> Self {
+        let join_slots = Semaphore::new(MAX_CONCURRENT_JOINS);
+        Self { raft, peers, catalog, log, join, changing: Arc::default(), join_slots }
+    }
+
+    /// When a node left the cluster for good, Unix milliseconds, as far as this node has applied the log.
+    pub(crate) fn retired_at_ms(&self, node_id: u64) -> Option<u64> {
+        self.catalog.view().directory.fleet().retired_at_ms(node_id)
     }
 }
 
-impl fmt::Display for Member {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{} at {}", self.region, self.zone, self.peer_address)
-    }
+fn list_ids<'a>(nodes: impl IntoIterator<Item = &'a u64>) -> String {
+    nodes.into_iter().map(u64::to_string).collect::<Vec<_>>().join(", ")
 }

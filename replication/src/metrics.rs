@@ -2,9 +2,6 @@
 
 use std::time::Duration;
 
-use crate::handle::Handle;
-use crate::membership::roster::Roster;
-
 /// Upper bounds of the buckets of [`Flushes`], from a fast disk to one that costs elections.
 pub const FLUSH_MICROS: [u64; 10] =
     [200, 500, 1_000, 2_000, 5_000, 10_000, 25_000, 100_000, 500_000, 2_000_000];
@@ -16,53 +13,6 @@ pub struct Flushes {
     pub counts: [u64; FLUSH_MICROS.len() + 1],
     /// All together.
     pub sum: Duration,
-}
-
-/// Another member, as the leader sees it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Follower {
-    /// Its id.
-    pub node_id: u64,
-    /// Where it stands.
-    pub region: String,
-    /// Whether it has a vote.
-    pub voter: bool,
-    /// Whether it answered within the last two seconds.
-    pub answers: bool,
-    /// Entries that it lacks of the leader's log.
-    pub behind_entries: u64,
-    /// What these take.
-    pub behind_bytes: u64,
-}
-
-impl Handle {
-    /// Newest entry that this node was told to be committed.
-    pub fn committed_index(&self) -> u64 {
-        self.state.committed()
-    }
-
-    /// See [`Flushes`].
-    pub fn flushes(&self) -> Flushes {
-        self.state.flushes.look()
-    }
-
-    /// The other members as this node sees them, by id, if it leads; else none.
-    pub fn followers(&self) -> Vec<Follower> {
-        if !self.state.leads() {
-            return Vec::new();
-        }
-        let others =
-            Roster::of(&self.state).members.into_iter().filter(|(node_id, _)| *node_id != self.node_id());
-        let follower = others.map(|(node_id, seen)| Follower {
-            node_id,
-            region: seen.member.region,
-            voter: seen.voter,
-            answers: seen.answers,
-            behind_entries: seen.behind.entries,
-            behind_bytes: seen.behind.bytes,
-        });
-        follower.collect()
-    }
 }
 
 /// What this node keeps on disk, at one instant.

@@ -9,7 +9,7 @@ use std::time::Duration;
 pub(crate) mod acceptor;
 pub(crate) mod certificate;
 mod dial;
-pub mod drill;
+pub(crate) mod drill;
 pub(crate) mod identify;
 pub(crate) mod identity;
 pub(crate) mod keepalive;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
 
+use crate::network::acceptor::Admits;
 use crate::network::tls::PeerTls;
+use crate::types::Member;
 
 /// Everything [`crate::start`] needs. The daemon fills it from its configuration.
 #[derive(Clone, Debug)]
@@ -33,27 +33,6 @@ pub struct Options {
     pub tls: Option<PeerTls>,
     /// Whom the peer listener takes a connection from; `None`: from everybody.
     pub admits: Option<Admits>,
-}
-
-/// Decides by its address who may connect. Asked once for each connection, before anything is read from it.
-#[derive(Clone)]
-pub struct Admits(Arc<dyn Fn(IpAddr) -> bool + Send + Sync>);
-
-impl Admits {
-    /// `decide` runs on Raft's own thread: it must not block.
-    pub fn new(decide: impl Fn(IpAddr) -> bool + Send + Sync + 'static) -> Self {
-        Self(Arc::new(decide))
-    }
-
-    pub(crate) fn admits(&self, address: IpAddr) -> bool {
-        (self.0)(address)
-    }
-}
-
-impl fmt::Debug for Admits {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Admits(..)")
-    }
 }
 
 /// How nodes join a cluster that exists.
@@ -91,6 +70,22 @@ pub struct Founder {
     pub peer_address: String,
     /// `host:port` of its public gRPC listener, as clients reach it.
     pub grpc_address: String,
+}
+
+impl Member {
+    /// A founder, once its incarnation is known.
+    pub(crate) fn founding(founder: &Founder, incarnation: [u8; 16]) -> Self {
+        let Founder { region, zone, peer_address, grpc_address } = founder.clone();
+        Self {
+            region,
+            zone,
+            peer_address,
+            grpc_address,
+            incarnation,
+            wants_vote: false,
+            forget_after_ms: None,
+        }
+    }
 }
 
 /// Raft's clocks. A dead leader is noticed after `max` + a random time between `min` and `max`.

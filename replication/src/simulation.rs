@@ -5,11 +5,9 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
-use openraft::async_runtime::watch::WatchReceiver as _;
 use parking_lot::Mutex;
 
-use crate::member::MemberState;
-use crate::reads::readiness::NodeStatus;
+use crate::member::{MemberState, NodeStatus};
 use crate::storage::log;
 
 /// By node id, the newest process of each.
@@ -50,8 +48,10 @@ pub struct Written {
     pub fingerprint: u64,
 }
 
-pub(crate) fn register(state: &Arc<MemberState>, log: PathBuf) {
-    LOGS.lock().insert(state.home.node_id, log);
+pub(crate) fn register(state: &Arc<MemberState>) {
+    if let Some(data_dir) = state.data_dir.lock().as_ref() {
+        LOGS.lock().insert(state.home.node_id, data_dir.dirs().log);
+    }
     let mut running = RUNNING.lock();
     running.insert(state.home.node_id, Arc::downgrade(state));
 }
@@ -61,9 +61,8 @@ pub fn nodes() -> Vec<Seen> {
     let running = RUNNING.lock();
     let up = running.values().filter_map(Weak::upgrade);
     let seen = |state: Arc<MemberState>| {
-        let metrics = state.raft.metrics();
-        let voters = metrics.borrow_watched().membership_config.membership().get_joint_config().clone();
-        Seen { status: state.status(), leads: state.leads(), voters }
+        let voters = state.raft.membership().membership().get_joint_config().clone();
+        Seen { status: state.status(), leads: state.raft.is_leader(), voters }
     };
     up.map(seen).collect()
 }

@@ -4,13 +4,13 @@
 //! followed; the others carry none, and cost a look. This knows the interface of OpenTelemetry and no more: whether there is
 //! anybody to take the spans is for the daemon to say, and without that nothing happens here.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::SystemTime;
 
 use bytes::Bytes;
 use meridian_model::{EnvironmentRef, wire};
-use opentelemetry::propagation::{Extractor, Injector};
 use opentelemetry::trace::{Span as _, SpanBuilder, TraceContextExt as _};
 use opentelemetry::{Context, KeyValue, global};
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
@@ -101,32 +101,11 @@ pub(crate) fn outgoing() -> Option<MetadataValue<Ascii>> {
     write(&current()?).parse().ok()
 }
 
-#[derive(Default)]
-struct Carrier(String);
-
-impl Injector for Carrier {
-    /// What vendors add to a trace stays on the node that it came to.
-    fn set(&mut self, key: &str, value: String) {
-        if key == TRACEPARENT {
-            self.0 = value;
-        }
-    }
-}
-
-impl Extractor for Carrier {
-    fn get(&self, key: &str) -> Option<&str> {
-        (key == TRACEPARENT).then_some(&self.0)
-    }
-
-    fn keys(&self) -> Vec<&str> {
-        vec![TRACEPARENT]
-    }
-}
-
 fn write(context: &Context) -> String {
-    let mut carrier = Carrier::default();
+    let mut carrier = HashMap::new();
     global::get_text_map_propagator(|w3c| w3c.inject_context(context, &mut carrier));
-    carrier.0
+    // Vendor state (`tracestate`) is not passed on to other nodes.
+    carrier.remove(TRACEPARENT).unwrap_or_default()
 }
 
 /// `None` where nothing is followed, or nobody here would take its spans.
@@ -134,7 +113,7 @@ fn read(traceparent: String) -> Option<Context> {
     if traceparent.is_empty() {
         return None;
     }
-    let carrier = Carrier(traceparent);
+    let carrier = HashMap::from([(TRACEPARENT.to_owned(), traceparent)]);
     let context = global::get_text_map_propagator(|w3c| w3c.extract_with_context(&Context::new(), &carrier));
     let is_followed = context.span().span_context().is_sampled();
     is_followed.then_some(context)

@@ -6,8 +6,6 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use meridian_model::Outcome;
 
-use crate::membership::Member;
-
 openraft::declare_raft_types!(
     /// Commands travel encoded: they are encoded once, by the proposer, and decoded once per node, by `apply`.
     pub(crate) TypeConfig:
@@ -24,8 +22,32 @@ pub(crate) type Membership = openraft::Membership<u64, Member>;
 pub(crate) type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
 pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
 pub(crate) type Snapshot = openraft::alias::SnapshotOf<TypeConfig, crate::state::machine::SnapshotFile>;
-pub(crate) type Raft = openraft::Raft<TypeConfig, crate::state::machine::Machine>;
 pub(crate) type Vote = openraft::alias::VoteOf<TypeConfig>;
+
+/// A node as the cluster's membership records it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Member {
+    /// Where it stands.
+    pub region: String,
+    /// Failure domain within the region.
+    pub zone: String,
+    /// `host:port` of its peer listener.
+    pub peer_address: String,
+    /// `host:port` of its public gRPC listener.
+    pub grpc_address: String,
+    /// Made with its data directory. A node that lost its disk has another one, and may not vote under the old id.
+    pub incarnation: [u8; 16],
+    /// A learner that is to be promoted once it has caught up and the rules allow it.
+    pub wants_vote: bool,
+    /// A learner that is removed once it has been silent for so long, see `repair.rs`. `None`: never.
+    pub forget_after_ms: Option<u64>,
+}
+
+impl fmt::Display for Member {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{} at {}", self.region, self.zone, self.peer_address)
+    }
+}
 
 /// An encoded `Command` of `meridian.raft.v1`.
 #[derive(Clone, PartialEq, Eq)]

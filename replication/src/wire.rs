@@ -12,9 +12,8 @@ use openraft::raft::{
     TransferLeaderRequest, VoteRequest, VoteResponse,
 };
 
-use crate::membership::Member;
 use crate::types::{
-    EncodedCommand, Entry, EntryPayload, LeaderId, LogId, Membership, SnapshotMeta, StoredMembership,
+    EncodedCommand, Entry, EntryPayload, LeaderId, LogId, Member, Membership, SnapshotMeta, StoredMembership,
     TypeConfig, Vote,
 };
 

@@ -28,8 +28,8 @@ async fn staleness_grows_without_a_quorum_and_goes_when_it_is_back() {
     let leader = cluster.leader().await;
     let survivor = (1..=3).find(|id| *id != leader).unwrap();
     let other = (1..=3).find(|id| ![leader, survivor].contains(id)).unwrap();
-    assert!(cluster.up[&leader].status().quorum_age.unwrap() < FRESH);
-    assert_eq!(cluster.up[&survivor].status().quorum_age, None);
+    assert!(cluster.up[&leader].status().quorum_age_ms.map(Duration::from_millis).unwrap() < FRESH);
+    assert_eq!(cluster.up[&survivor].status().quorum_age_ms, None);
 
     cluster.stop(leader).await;
     cluster.stop(other).await;
@@ -43,7 +43,7 @@ async fn staleness_grows_without_a_quorum_and_goes_when_it_is_back() {
     })
     .await;
     let handle = &cluster.up[&survivor];
-    assert_eq!(handle.status().staleness.map(|staleness| staleness > FRESH), Some(true));
+    assert!(handle.status().staleness_ms.map(Duration::from_millis) > Some(FRESH));
     let barrier = handle.barrier(Duration::from_millis(300)).await;
     assert!(matches!(barrier, Err(BarrierError::TimedOut | BarrierError::NoLeader)), "{barrier:?}");
     cluster.served(survivor, &at, "1").await;
@@ -76,20 +76,6 @@ async fn after_a_barrier_a_follower_shows_what_was_committed_before() {
             assert!(revision >= committed && shown >= revision, "{committed} {revision} {shown}");
         }
     }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_revision_is_waited_for() {
-    let cluster = Cluster::started(1).await;
-    let at = web();
-    cluster.create(&at).await;
-    let handle = &cluster.up[&1];
-    let now = handle.catalog().view().revision;
-    assert!(handle.reached(now, Duration::ZERO).await);
-    let next = now + 1_000_000;
-    assert!(!handle.reached(next, Duration::from_millis(10)).await);
-    // Ticks alone bring it.
-    assert!(handle.reached(handle.catalog().view().revision + 1, DEADLINE).await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

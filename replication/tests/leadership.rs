@@ -22,7 +22,7 @@ async fn drain(cluster: &Cluster, nodes: &[u64], undrain: bool) {
 
 async fn led_by(cluster: &Cluster, node: u64) {
     eventually(&format!("node {node} leads"), async || {
-        let leaders: Vec<_> = cluster.up.values().map(|handle| handle.status().leader).collect();
+        let leaders: Vec<_> = cluster.up.values().map(|handle| handle.leader()).collect();
         leaders.iter().all(|leader| *leader == Some(node)).then_some(())
     })
     .await;
@@ -139,11 +139,9 @@ async fn the_others_hear_whether_a_node_serves() {
             (report.node_id, status.service, status.streams)
         })
         .collect();
-    assert_eq!(
-        told,
-        [(1, ServiceState::Serving, 0), (2, ServiceState::Draining, 7), (3, ServiceState::Serving, 0)]
-    );
-    let leading = reports.iter().filter(|report| report.status.as_ref().unwrap().quorum_age.is_some());
+    let (serving, draining) = (ServiceState::Serving as u32, ServiceState::Draining as u32);
+    assert_eq!(told, [(1, serving, 0), (2, draining, 7), (3, serving, 0)]);
+    let leading = reports.iter().filter(|report| report.status.as_ref().unwrap().quorum_age_ms.is_some());
     assert_eq!(leading.count(), 1, "{reports:#?}");
     let members: Vec<_> =
         cluster.up[&3].members().iter().map(|listed| (listed.node_id, listed.voter)).collect();

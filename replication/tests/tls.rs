@@ -96,7 +96,7 @@ async fn an_authority_is_exchanged_while_the_cluster_runs() {
         }
     }
     let status = cluster.up[&leader].status();
-    assert_eq!((status.leader, status.term), (Some(leader), term), "no connection was lost");
+    assert_eq!((status.leader, status.term), (leader, term), "no connection was lost");
     assert!(cluster.tls.values().all(|tls| tls.refused() == 0), "{:?}", cluster.tls);
 
     // From here on every connection is a new one.

@@ -62,7 +62,7 @@ pub async fn run(handle: Handle, config: config::Backup, metrics: Metrics, stopp
         let mut last = None;
         loop {
             sleep(jittered(LOOK_INTERVAL.min(config.interval))).await;
-            if handle.status().leader != Some(handle.node_id()) {
+            if handle.leader() != Some(handle.node_id()) {
                 continue;
             }
             match take_if_due(&handle, &config, &mut last).await {

@@ -27,7 +27,7 @@ pub(crate) fn answer_others(handle: &Handle, events: Events, admission: Admissio
     let runtime = runtime::Handle::current();
     // Not the handle itself, which would hold on to itself.
     let witness = Witness { events, admission, catalog: handle.catalog().clone() };
-    handle.witness(Box::new(move |asked| {
+    handle.on_activity(Box::new(move |asked| {
         let witness = witness.clone();
         let answer = runtime.spawn(async move { witness.answer(&asked) });
         // It only fails when the runtime ends, and the node with it.

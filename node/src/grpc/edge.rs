@@ -44,9 +44,8 @@ impl RelayService for Relays {
         let operator = self.edge(&extensions)?;
         self.access.serves(Call::Stream)?;
         let region = lookup::name("region", &asked.region)?;
-        let catalog = self.access.replica.catalog().clone();
-        let member = self.state.member().cloned();
-        if member.is_none() && region != *catalog.region() {
+        let catalog = self.access.replica.catalog();
+        if self.state.member().is_none() && region != *catalog.region() {
             return Err(Status::failed_precondition(format!(
                 "this edge has what region {} serves, and not what {region} does: follow a node of the cluster",
                 catalog.region()
@@ -55,7 +54,8 @@ impl RelayService for Relays {
         let open = self.access.streams.open(operator.holder())?;
         telemetry::let_in(&extensions, None).await;
         let scope = Scope { region, projects: operator.token().projects.clone() };
-        let supply = Supply::new(catalog, member, self.state.cluster_id(), scope, digests(&asked.held)?);
+        let supply =
+            Supply::new(self.access.replica.clone(), self.state.cluster_id(), scope, digests(&asked.held)?);
         let follower = Follower {
             supply,
             access: self.access.clone(),

@@ -6,7 +6,7 @@ use meridian_model::formats::{Finding, Severity};
 use meridian_model::{Refusal, RequestId};
 use meridian_proto::admin;
 use meridian_ratelimit::grpc::RETRY_PUSHBACK;
-use meridian_replication::network::drill::DrillError;
+use meridian_replication::DrillError;
 use meridian_replication::{
     BarrierError, ChangeError, Leader, NotReady, ProposeError, ReadError, TransferError,
 };

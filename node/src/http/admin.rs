@@ -126,7 +126,7 @@ fn freshness(health: &Health) -> impl IntoResponse + use<> {
         "bound_ms": bounds.bound.as_millis(),
         "fresh_as_of_ms": freshness.fresh_as_of_ms,
         "revision": freshness.revision,
-        "leader": health.handle().and_then(|handle| handle.status().leader),
+        "leader": health.handle().and_then(|handle| handle.leader()),
         "degraded": stamp.degraded(),
     });
     (if fresh { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, Json(shown))

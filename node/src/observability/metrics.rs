@@ -98,13 +98,13 @@ const NUMBERS: [Number; 39] = [
         name: "meridian_raft_leader_id",
         unit: None,
         meaning: "Id of the node that leads, as far as this one knows; 0 for none",
-        read: Read::Status(|status| status.leader.unwrap_or(0) as f64),
+        read: Read::Status(|status| status.leader as f64),
     },
     Number {
         name: "meridian_raft_is_leader",
         unit: None,
         meaning: "1 if this node leads, else 0",
-        read: Read::Status(|status| f64::from(u8::from(status.leader == Some(status.node_id)))),
+        read: Read::Status(|status| f64::from(u8::from(status.leader == status.node_id))),
     },
     Number {
         name: "meridian_raft_last_index",
@@ -283,19 +283,19 @@ const NUMBERS: [Number; 39] = [
         name: "meridian_reader_answers_good",
         unit: None,
         meaning: "Answers to readers that were as they should be, in the last 30 days of this process",
-        read: Read::Status(|status| status.answers.good as f64),
+        read: Read::Status(|status| status.answers_good as f64),
     },
     Number {
         name: "meridian_reader_answers_failed",
         unit: None,
         meaning: "Answers to readers that failed for a reason that lies with the service, in the same time",
-        read: Read::Status(|status| status.answers.failed as f64),
+        read: Read::Status(|status| status.answers_failed as f64),
     },
     Number {
         name: "meridian_drill_cut_peers",
         unit: None,
         meaning: "Peers that a drill cuts this node off from, else 0",
-        read: Read::Status(|status| status.drill.as_ref().map_or(0.0, |now| now.drill.cut_from.len() as f64)),
+        read: Read::Status(|status| status.drill.as_ref().map_or(0.0, |now| now.cut_from.len() as f64)),
     },
     Number {
         name: "process_cpu",

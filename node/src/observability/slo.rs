@@ -16,7 +16,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_replication::{Answers, Handle};
+use meridian_replication::Handle;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
@@ -126,13 +126,13 @@ impl Keeper {
 
     fn look(&self, age: Duration, before: &mut Before) {
         let status = self.handle.status();
-        let serves = self.service.ready().is_ok() && status.readiness.is_ready();
+        let serves = self.service.ready().is_ok() && status.ready;
         let counts = std::mem::replace(&mut before.served, serves) && serves;
         if age.saturating_sub(std::mem::replace(&mut before.age, age)) >= LEAP {
             self.metrics().leapt();
         }
-        if before.tick.0 != status.tally_index {
-            before.tick = (status.tally_index, age);
+        if before.tick.0 != status.state_index {
+            before.tick = (status.state_index, age);
         }
         let without_room = (self.sources.overload_refusals)();
         let refused = without_room.saturating_sub(std::mem::replace(&mut before.without_room, without_room));
@@ -150,7 +150,7 @@ impl Keeper {
                 book.add(Slo::Changes, taken.operators);
                 book.add_reads(taken, refused);
             }
-            let is_fresh = status.staleness.is_some_and(|staleness| staleness <= self.stale_after);
+            let is_fresh = self.handle.staleness().is_some_and(|staleness| staleness <= self.stale_after);
             book.add(Slo::Freshness, Counts::one(is_fresh));
             book.add(Slo::Changes, Counts::one(age.saturating_sub(before.tick.1) <= COMMITTED_WITHIN));
             let promised = book.objectives().propagation;
@@ -160,7 +160,7 @@ impl Keeper {
             }
         }
         let (reads, window) = book.reads();
-        self.handle.report_answers(Answers { good: reads.good, failed: reads.bad, window });
+        self.handle.report_answers(reads.good, reads.bad, window);
         self.handle.report_service_levels(book.told());
     }
 

@@ -93,6 +93,6 @@ impl Drainer {
     }
 
     fn leads(&self) -> bool {
-        self.handle.status().leader == Some(self.handle.node_id())
+        self.handle.leader() == Some(self.handle.node_id())
     }
 }

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use meridian_client::{News, Upstream, Witness};
 use meridian_model::Name;
-use meridian_replication::edge::{self, Answer, Ask, Receiver, Relay, Taken};
+use meridian_replication::edge::{self, Receiver, Relay, Taken};
 use meridian_replication::platform::offload;
-use meridian_replication::{BarrierError, Replica as _, StartError};
+use meridian_replication::{BarrierError, Proof, ProofSource, Replica as _, StartError};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
@@ -103,13 +103,13 @@ pub(crate) async fn open(
     Ok((relay, follower))
 }
 
-fn ask(witness: Witness) -> Ask {
+fn ask(witness: Witness) -> ProofSource {
     Box::new(move |question| {
         let witness = witness.clone();
         Box::pin(async move {
-            let answer = witness.prove(question.confirm, question.patience).await;
+            let answer = witness.prove(question.confirm, question.timeout).await;
             let answer = answer.map_err(|error| BarrierError::Upstream(error.to_string()))?;
-            Ok(Answer {
+            Ok(Proof {
                 revision: answer.revision,
                 staleness: Duration::from_millis(answer.staleness_ms),
                 leader_clock_ms: answer.leader_clock_ms,

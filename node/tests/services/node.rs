@@ -89,7 +89,7 @@ impl Node {
 
     /// Waits until it leads and serves.
     pub(crate) async fn is_ready(&self) {
-        let leads = async || self.handle.status().leader == Some(1) && self.handle.readiness().is_ready();
+        let leads = async || self.handle.leader() == Some(1) && self.handle.readiness().is_ready();
         until("the node leads", leads).await;
     }
 

@@ -10,21 +10,18 @@
 //! Integers are big-endian. Of a change that was cut off while it was written, the beginning is dropped; nobody saw it. What is
 //! damaged in another way is set aside as a whole.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 use std::fs::{self, File, OpenOptions};
 use std::io::{BufRead as _, BufReader, BufWriter, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures::FutureExt as _;
 use meridian_model::checksum::{self, Checksum};
-use meridian_model::state::Directory;
 use meridian_proto::relay::{Beginning, FollowResponse};
 use prost::Message as _;
 
 use super::decoder::Intake;
-use super::sender::{Change, Keys, Scope};
+use super::sender::{Base, Packer, Scope, items};
 use crate::reads::catalog::View;
 use crate::storage::{Error, files, identity};
 
@@ -158,19 +155,16 @@ impl Journal {
 
     /// Makes durable what leads from one state to the next. After an error it tries again with a whole copy, a while later:
     /// until then, a restart falls back.
-    pub(super) fn write(
-        &mut self,
-        before: &Directory,
-        view: &Arc<View>,
-        changed: &BTreeSet<Vec<u8>>,
-    ) -> Result<(), Error> {
+    pub(super) fn write(&mut self, base: Base, view: &View) -> Result<(), Error> {
         if self.not_before.is_some_and(|moment| Instant::now() < moment) {
             return Ok(());
         }
         let written = match self.file.take() {
             Some(file) if self.bytes <= 2 * self.copy_bytes + ADDED_BYTES => {
-                let change = Change::new(before.clone(), view.clone(), Keys::these(changed));
-                self.append(file, change)
+                self.append(&file, &self.path, Some(base), view).map(|bytes| {
+                    self.file = Some(file);
+                    self.bytes += bytes;
+                })
             }
             _ => self.replace(view),
         };
@@ -178,57 +172,37 @@ impl Journal {
         written
     }
 
-    fn append(&mut self, file: File, change: Change) -> Result<(), Error> {
-        let mut writer = BufWriter::new(file);
-        let bytes = self.put(&mut writer, &self.path, change, None)?;
-        self.file = Some(synced(writer, &self.path)?);
-        self.bytes += bytes;
-        Ok(())
-    }
-
     /// Begins a new file with a whole copy.
-    fn replace(&mut self, view: &Arc<View>) -> Result<(), Error> {
+    fn replace(&mut self, view: &View) -> Result<(), Error> {
         let temporary = files::temporary_beside(&self.path);
         let file = File::create(&temporary).map_err(Error::machine("create", &temporary))?;
-        let mut writer = BufWriter::new(file);
-        let change = Change::new(Directory::default(), view.clone(), Keys::all());
-        let bytes = self.put(&mut writer, &temporary, change, Some(self.beginning.clone()))?;
-        let file = synced(writer, &temporary)?;
+        let bytes = self.append(&file, &temporary, None, view)?;
         fs::rename(&temporary, &self.path).map_err(Error::machine("rename", &temporary))?;
         files::sync_parent(&self.path)?;
         (self.file, self.bytes, self.copy_bytes) = (Some(file), bytes, bytes);
         Ok(())
     }
 
-    fn put(
-        &self,
-        writer: &mut BufWriter<File>,
-        path: &Path,
-        mut change: Change,
-        mut beginning: Option<Beginning>,
-    ) -> Result<u64, Error> {
-        let (mut held, mut bytes) = (HashSet::new(), 0);
-        loop {
-            let next = change.next(&self.scope, &mut held, None).now_or_never();
-            let next = next.expect("a view has all that it serves in memory");
-            let next = next.map_err(|error| Error::refused("a copy", error.to_string()))?;
-            let Some(mut message) = next else { return Ok(bytes) };
-            message.beginning = beginning.take();
-            let body = message.encode_to_vec();
+    /// Writes and syncs one change, or a full copy without a base. Returns the number of bytes written.
+    fn append(&self, file: &File, path: &Path, base: Option<Base>, view: &View) -> Result<u64, Error> {
+        let mut beginning = base.is_none().then(|| self.beginning.clone());
+        let (mut writer, mut bytes) = (BufWriter::new(file), 0);
+        let mut write = |message| {
+            let body = FollowResponse { beginning: beginning.take(), ..message }.encode_to_vec();
             let length = u32::try_from(body.len()).expect("a message is a few megabytes at most");
-            let written = writer
-                .write_all(&length.to_be_bytes())
-                .and_then(|()| writer.write_all(&(!length).to_be_bytes()))
-                .and_then(|()| writer.write_all(&checksum::of([&body])))
-                .and_then(|()| writer.write_all(&body));
-            written.map_err(Error::machine("write", path))?;
             bytes += (HEAD_BYTES + body.len()) as u64;
+            let record: [&[u8]; 4] =
+                [&length.to_be_bytes(), &(!length).to_be_bytes(), &checksum::of([&body]), &body];
+            record.iter().try_for_each(|part| writer.write_all(part)).map_err(Error::machine("write", path))
+        };
+        let mut packer = Packer::default();
+        for item in items(base, view, &self.scope, HashSet::new()) {
+            let item = item.map_err(|_| Error::refused("a copy", "a served document is missing"))?;
+            packer.push(item).map_or(Ok(()), &mut write)?;
         }
+        write(packer.finish(view))?;
+        writer.flush().map_err(Error::machine("write", path))?;
+        file.sync_data().map_err(Error::machine("sync", path))?;
+        Ok(bytes)
     }
-}
-
-fn synced(writer: BufWriter<File>, path: &Path) -> Result<File, Error> {
-    let file = writer.into_inner().map_err(|error| Error::machine("write", path)(error.into_error()))?;
-    file.sync_data().map_err(Error::machine("sync", path))?;
-    Ok(file)
 }

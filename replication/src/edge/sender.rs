@@ -3,24 +3,26 @@
 //! Nothing is queued. A relay that is ready for more gets what lies between the state it was told of and the newest one; rows
 //! are looked up in that one, however often they changed in between.
 
-use std::collections::{BTreeSet, HashSet, VecDeque, btree_set};
+use std::collections::{BTreeSet, HashSet};
+use std::convert::Infallible;
+use std::mem;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::channel::mpsc;
+use futures::future::{BoxFuture, Fuse};
+use futures::{FutureExt as _, SinkExt as _, StreamExt as _};
 use meridian_model::row::RowKey;
 use meridian_model::state::Directory;
-use meridian_model::{Digest, Document, EnvironmentRef, Name, Release, wire};
+use meridian_model::{Digest, Name, Release, wire};
 use meridian_proto::relay::{Beginning, FollowResponse, Position, Row};
 
 use crate::error::ReadError;
-use crate::handle::Handle;
-use crate::reads::catalog::{Catalog, View};
+use crate::reads::catalog::View;
+use crate::reads::replica::Replica;
 
 /// Rows and documents in one message. A document that is larger has one to itself, which clients take up to 4 MiB.
 const PIECE_BYTES: usize = 256 << 10;
-
-/// Keys that are looked up at once of a whole copy.
-const KEYS_AHEAD: usize = 256;
 
 /// What a relay gets of the state.
 #[derive(Clone, Debug)]
@@ -42,210 +44,151 @@ pub enum SupplyError {
     Read(#[from] ReadError),
 }
 
-/// Tells one relay. Holds on to one view while a change is under way, and to no document in between.
-#[derive(Debug)]
+/// The stream of messages for one edge.
 pub struct Supply {
-    catalog: Arc<Catalog>,
-    /// Has the documents that this node's own region does not serve.
-    member: Option<Handle>,
-    scope: Scope,
-    held: HashSet<Digest>,
+    /// Runs only inside [`Self::next`], and pauses at each message until the caller has taken it.
+    producer: Fuse<BoxFuture<'static, Result<Infallible, SupplyError>>>,
+    messages: mpsc::Receiver<FollowResponse>,
     beginning: Option<Beginning>,
-    /// The state that the relay has.
-    told: Option<(u64, Directory)>,
-    change: Option<Change>,
 }
 
 impl Supply {
-    /// For a relay that has these documents. A copy that is no member's has those of its own region only: it must not be asked
-    /// for another one.
-    pub fn new(
-        catalog: Arc<Catalog>,
-        member: Option<Handle>,
-        cluster_id: &str,
-        scope: Scope,
-        held: HashSet<Digest>,
-    ) -> Self {
+    /// `held` lists the documents that the edge has. If `replica` is an edge itself, the scope must name its
+    /// region, because it has no other documents.
+    pub fn new(replica: Arc<dyn Replica>, cluster_id: &str, scope: Scope, held: HashSet<Digest>) -> Self {
         let beginning = Beginning { cluster_id: cluster_id.to_owned(), region: scope.region.to_string() };
-        Self { catalog, member, scope, held, beginning: Some(beginning), told: None, change: None }
+        let (sink, messages) = mpsc::channel(0);
+        let producer = produce(replica, scope, held, sink).boxed().fuse();
+        Self { producer, messages, beginning: Some(beginning) }
     }
 
-    /// The next message, once there is one. A call that is given up may lose a part of it: the stream must end then.
+    /// Waits for the next message. No message follows an error.
     pub async fn next(&mut self) -> Result<FollowResponse, SupplyError> {
-        loop {
-            if let Some(change) = &mut self.change {
-                if let Some(mut message) =
-                    change.next(&self.scope, &mut self.held, self.member.as_ref()).await?
-                {
-                    message.beginning = self.beginning.take();
-                    return Ok(message);
-                }
-                self.told = Some((change.view.revision, change.view.directory.clone()));
-                (self.change, self.held) = (None, HashSet::new());
+        tokio::select! {
+            biased;
+            Some(message) = self.messages.next() => {
+                Ok(FollowResponse { beginning: self.beginning.take(), ..message })
             }
-            let (view, keys, before) = match &self.told {
-                None => (self.catalog.view(), Keys::all(), Directory::default()),
-                Some((revision, directory)) => {
-                    self.catalog.reached(revision + 1).await;
-                    // In this order: what changed is noted before it is shown.
-                    let view = self.catalog.view();
-                    let changed = self.catalog.changed_since(*revision).ok_or(SupplyError::Behind)?;
-                    (view, Keys::These(changed.into_iter()), directory.clone())
+            Err(error) = &mut self.producer => Err(error),
+        }
+    }
+}
+
+async fn produce(
+    replica: Arc<dyn Replica>,
+    scope: Scope,
+    mut held: HashSet<Digest>,
+    mut sink: mpsc::Sender<FollowResponse>,
+) -> Result<Infallible, SupplyError> {
+    const OPEN: &str = "the receiver outlives the producer";
+    let catalog = replica.catalog();
+    let (mut view, mut base) = (catalog.view(), None);
+    loop {
+        let mut packer = Packer::default();
+        for item in items(base, &view, &scope, mem::take(&mut held)) {
+            let item = match item {
+                Ok(item) => item,
+                Err(release) => {
+                    let document = replica.document(&release).await?.ok_or(SupplyError::Behind)?;
+                    Item::Document(wire::encode_document(&document))
                 }
             };
-            self.change = Some(Change::new(before, view, keys));
-        }
-    }
-}
-
-/// What leads from one state to another, on its way to somebody.
-#[derive(Debug)]
-pub(super) struct Change {
-    before: Directory,
-    view: Arc<View>,
-    keys: Keys,
-    waiting: VecDeque<Item>,
-    is_over: bool,
-}
-
-#[derive(Debug)]
-pub(super) enum Keys {
-    /// Of the whole excerpt, from the last one on that was looked up.
-    All {
-        last: Option<RowKey>,
-        ahead: VecDeque<RowKey>,
-    },
-    These(btree_set::IntoIter<Vec<u8>>),
-}
-
-impl Keys {
-    pub(super) fn all() -> Self {
-        Self::All { last: None, ahead: VecDeque::new() }
-    }
-
-    pub(super) fn these(changed: &BTreeSet<Vec<u8>>) -> Self {
-        Self::These(changed.clone().into_iter())
-    }
-
-    fn next(&mut self, directory: &Directory) -> Option<RowKey> {
-        match self {
-            Self::All { last, ahead } => {
-                if ahead.is_empty() {
-                    let further = directory.excerpt(last.as_ref()).take(KEYS_AHEAD);
-                    ahead.extend(further);
-                    *last = ahead.back().cloned().or(last.take());
-                }
-                ahead.pop_front()
+            if let Some(message) = packer.push(item) {
+                sink.send(message).await.expect(OPEN);
             }
-            Self::These(keys) => keys.find_map(|key| RowKey::decode(&key).ok()),
         }
+        sink.send(packer.finish(&view)).await.expect(OPEN);
+
+        let (revision, directory) = (view.revision, view.directory.clone());
+        // An idle stream must not keep documents alive.
+        drop(view);
+        catalog.reached(revision + 1).await;
+        // The view is read first, because changes are recorded before their view is published.
+        view = catalog.view();
+        let changed = catalog.changed_since(revision).ok_or(SupplyError::Behind)?;
+        base = Some(Base { directory, changed });
     }
 }
 
-#[derive(Debug)]
-enum Item {
+/// The state that the recipient has, and the keys of the rows that changed since.
+pub(super) struct Base {
+    pub(super) directory: Directory,
+    pub(super) changed: BTreeSet<Vec<u8>>,
+}
+
+pub(super) enum Item {
     Row(Row),
     Document(Bytes),
 }
 
-impl Item {
-    fn bytes(&self) -> usize {
-        match self {
-            Self::Row(row) => row.key.len() + row.body.as_ref().map_or(0, Bytes::len),
-            Self::Document(document) => document.len(),
+/// Lazily lists the rows and documents that lead from `base` to `view`, or a full copy without a base.
+/// An `Err` stands for a document that is not in the view, because only another region serves it.
+pub(super) fn items<'a>(
+    base: Option<Base>,
+    view: &'a View,
+    scope: &'a Scope,
+    mut held: HashSet<Digest>,
+) -> impl Iterator<Item = Result<Item, Arc<Release>>> + Send + 'a {
+    let now = &view.directory;
+    let (before, keys): (_, Box<dyn Iterator<Item = RowKey> + Send>) = match base {
+        Some(Base { directory, changed }) => {
+            (directory, Box::new(changed.into_iter().filter_map(|key| RowKey::decode(&key).ok())))
         }
-    }
+        None => (Directory::default(), Box::new(now.excerpt(None))),
+    };
+    let row = |key: &RowKey, body: Option<Vec<u8>>| {
+        Ok(Item::Row(Row { key: key.encode().into(), body: body.map(Bytes::from) }))
+    };
+    keys.filter(|key| now.is_about(key, &scope.projects)).flat_map(move |key| {
+        let mut items = Vec::new();
+        if let RowKey::Environment(at) = &key
+            && let (old, new) = (before.served(at, &scope.region), now.served(at, &scope.region))
+            && old.map(|old| old.version) != new.map(|new| new.version)
+        {
+            items.extend(old.map(|old| row(&RowKey::Release(at.clone(), old.version), None)));
+            if let Some(new) = new {
+                // Several environments may serve the same document, which is sent once.
+                if old.is_none_or(|old| old.digest != new.digest) && held.insert(new.digest) {
+                    items.push(match view.served(at).filter(|served| served.release.digest == new.digest) {
+                        Some(served) => Ok(Item::Document(wire::encode_document(&served.document))),
+                        None => Err(new.clone()),
+                    });
+                }
+                let key = RowKey::Release(at.clone(), new.version);
+                items.push(row(&key, now.excerpt_row(&key)));
+            }
+        }
+        items.push(row(&key, now.excerpt_row(&key)));
+        items
+    })
 }
 
-impl Change {
-    pub(super) fn new(before: Directory, view: Arc<View>, keys: Keys) -> Self {
-        Self { before, view, keys, waiting: VecDeque::new(), is_over: false }
+/// Groups items into messages.
+#[derive(Default)]
+pub(super) struct Packer {
+    message: FollowResponse,
+    bytes: usize,
+}
+
+impl Packer {
+    /// Adds an item, and returns the previous message if the item does not fit into it.
+    pub(super) fn push(&mut self, item: Item) -> Option<FollowResponse> {
+        let bytes = match &item {
+            Item::Row(row) => row.key.len() + row.body.as_ref().map_or(0, Bytes::len),
+            Item::Document(document) => document.len(),
+        };
+        let full = (self.bytes > 0 && self.bytes + bytes > PIECE_BYTES).then(|| mem::take(self).message);
+        self.bytes += bytes;
+        match item {
+            Item::Row(row) => self.message.rows.push(row),
+            Item::Document(document) => self.message.documents.push(document),
+        }
+        full
     }
 
-    /// The next message; `None` after the one with the position. Waits for nothing without `member`.
-    pub(super) async fn next(
-        &mut self,
-        scope: &Scope,
-        held: &mut HashSet<Digest>,
-        member: Option<&Handle>,
-    ) -> Result<Option<FollowResponse>, SupplyError> {
-        if self.is_over {
-            return Ok(None);
-        }
-        let (mut message, mut bytes) = (FollowResponse::default(), 0);
-        loop {
-            while let Some(item) = self.waiting.pop_front() {
-                if bytes > 0 && bytes + item.bytes() > PIECE_BYTES {
-                    self.waiting.push_front(item);
-                    return Ok(Some(message));
-                }
-                bytes += item.bytes();
-                match item {
-                    Item::Row(row) => message.rows.push(row),
-                    Item::Document(document) => message.documents.push(document),
-                }
-            }
-            let Some(key) = self.keys.next(&self.view.directory) else { break };
-            if !self.view.directory.is_about(&key, &scope.projects) {
-                continue;
-            }
-            if let RowKey::Environment(at) = &key {
-                self.add_release(at, &scope.region, held, member).await?;
-            }
-            self.add_row(&key);
-        }
-        self.is_over = true;
-        let (revision, fresh_as_of_ms) = (self.view.revision, self.view.fresh_as_of_ms());
-        message.position = Some(Position { revision, fresh_as_of_ms });
-        Ok(Some(message))
-    }
-
-    fn add_row(&mut self, key: &RowKey) {
-        let body = self.view.directory.excerpt_row(key).map(Bytes::from);
-        self.waiting.push_back(Item::Row(Row { key: key.encode().into(), body }));
-    }
-
-    /// What an environment serves, if that is another release than before.
-    async fn add_release(
-        &mut self,
-        at: &EnvironmentRef,
-        region: &Name,
-        held: &mut HashSet<Digest>,
-        member: Option<&Handle>,
-    ) -> Result<(), SupplyError> {
-        let before = self.before.served(at, region).cloned();
-        let now = self.view.directory.served(at, region).cloned();
-        let version = |release: &Option<Arc<Release>>| release.as_ref().map(|release| release.version);
-        if version(&before) == version(&now) {
-            return Ok(());
-        }
-        if let Some(before) = &before {
-            let key = RowKey::Release(at.clone(), before.version).encode().into();
-            self.waiting.push_back(Item::Row(Row { key, body: None }));
-        }
-        let Some(now) = now else { return Ok(()) };
-        let has_it = before.is_some_and(|before| before.digest == now.digest) || held.contains(&now.digest);
-        if !has_it {
-            // The same document may be served elsewhere too.
-            held.insert(now.digest);
-            let document = self.document(at, &now, member).await?.ok_or(SupplyError::Behind)?;
-            self.waiting.push_back(Item::Document(wire::encode_document(&document)));
-        }
-        self.add_row(&RowKey::Release(at.clone(), now.version));
-        Ok(())
-    }
-
-    /// `None`: it was forgotten meanwhile.
-    async fn document(
-        &self,
-        at: &EnvironmentRef,
-        release: &Release,
-        member: Option<&Handle>,
-    ) -> Result<Option<Document>, ReadError> {
-        match (self.view.served(at), member) {
-            (Some(served), _) if served.release.digest == release.digest => Ok(Some(served.document.clone())),
-            (_, Some(member)) => member.document(release).await,
-            (_, None) => Ok(None),
-        }
+    /// Returns the last message. Its position marks the change as complete.
+    pub(super) fn finish(self, view: &View) -> FollowResponse {
+        let position = Position { revision: view.revision, fresh_as_of_ms: view.fresh_as_of_ms() };
+        FollowResponse { position: Some(position), ..self.message }
     }
 }

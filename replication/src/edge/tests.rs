@@ -1,5 +1,5 @@
 #![allow(clippy::unwrap_used)]
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::fs;
 use std::net::TcpListener;
 
@@ -8,6 +8,7 @@ use meridian_model::{
     Digest, Document, EnvironmentRef, Format, KeyHash, Mutation, QuotaOverride, QuotaTarget, RequestId,
 };
 use tempfile::TempDir;
+use tokio::time::timeout;
 
 use super::*;
 use crate::handle::Handle;
@@ -29,7 +30,7 @@ impl Member {
         let options = Options::lone(&listener, data_dir.path());
         let handle = crate::start(options, listener).unwrap();
         let leads = async {
-            while handle.status().leader != Some(1) {
+            while handle.leader() != Some(1) {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
@@ -44,37 +45,27 @@ impl Member {
         assert!(!matches!(applied.outcome, meridian_model::Outcome::Refused(_)), "{:?}", applied.outcome);
         applied.revision
     }
-
-    async fn publish(&self, at: &EnvironmentRef, text: &str) -> u64 {
-        let document = Document::seal(Format::Json, text.to_owned().into());
-        let message = String::new();
-        let environment = at.clone();
-        let publish =
-            Mutation::Publish { environment, document, expect_version: None, message, keep_format: false };
-        self.apply(publish).await
-    }
-
-    fn supply(&self, request: &FollowRequest) -> Supply {
-        let (catalog, handle) = (self.handle.catalog().clone(), Some(self.handle.clone()));
-        Supply::new(catalog, handle, "test", scope(request), held(request))
-    }
 }
 
-fn scope(request: &FollowRequest) -> Scope {
-    Scope { region: request.region.parse().unwrap(), projects: Vec::new() }
-}
-
-fn held(request: &FollowRequest) -> HashSet<Digest> {
-    request.held.as_chunks::<32>().0.iter().copied().map(Digest).collect()
+/// Opens a new stream from `upstream` to an edge.
+fn follow(upstream: &(impl Replica + Clone + 'static), receiver: &mut Receiver) -> Supply {
+    let request = receiver.begin();
+    let scope = Scope { region: request.region.parse().unwrap(), projects: Vec::new() };
+    let held = request.held.as_chunks::<32>().0.iter().copied().map(Digest).collect();
+    Supply::new(Arc::new(upstream.clone()), "test", scope, held)
 }
 
 fn at(environment: &str) -> EnvironmentRef {
     EnvironmentRef::parse("shop", environment).unwrap()
 }
 
+fn open_in(dir: &Path, region: &str) -> Result<(Relay, Receiver), StartError> {
+    let no_proofs: ProofSource = Box::new(|_| Box::pin(async { Err(BarrierError::NoLeader) }));
+    open(dir, &"test".parse().unwrap(), &region.parse().unwrap(), no_proofs)
+}
+
 fn opened(dir: &Path) -> (Relay, Receiver) {
-    let nobody: Ask = Box::new(|_| Box::pin(async { Err(BarrierError::NoLeader) }));
-    open(dir, &"test".parse().unwrap(), &"us-east".parse().unwrap(), nobody).unwrap()
+    open_in(dir, "us-east").unwrap()
 }
 
 /// Takes what comes until readers see this revision; tells how many documents came.
@@ -109,13 +100,12 @@ async fn relays_in_a_row_serve_what_the_member_serves() {
     for environment in ["live", "test"] {
         member.apply(Mutation::CreateEnvironment { environment: at(environment) }).await;
     }
-    member.publish(&at("live"), &"long ".repeat(100_000)).await;
+    member.apply(publish("live", &"long ".repeat(100_000))).await;
     let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let [(first, mut to_first), (second, mut to_second)] = [&dirs[0], &dirs[1]].map(|dir| opened(dir.path()));
     assert!(matches!(first.readiness(), Readiness::NotReady(NotReady::NoCopy { .. })));
-    let mut from_member = member.supply(&to_first.begin());
-    let asked = to_second.begin();
-    let mut from_first = Supply::new(first.catalog().clone(), None, "test", scope(&asked), held(&asked));
+    let mut from_member = follow(&member.handle, &mut to_first);
+    let mut from_first = follow(&first, &mut to_second);
 
     let hash = KeyHash::of("secret-of-live");
     let key = Mutation::CreateKey {
@@ -170,16 +160,14 @@ async fn relays_in_a_row_serve_what_the_member_serves() {
 
     // A region that serves something else gets that, from the disk of the member.
     let dir = tempfile::tempdir().unwrap();
-    let nobody: Ask = Box::new(|_| Box::pin(async { Err(BarrierError::NoLeader) }));
-    let (far, mut to_far) =
-        open(dir.path(), &"test".parse().unwrap(), &"eu-west".parse().unwrap(), nobody).unwrap();
-    let mut supply = member.supply(&to_far.begin());
+    let (far, mut to_far) = open_in(dir.path(), "eu-west").unwrap();
+    let mut supply = follow(&member.handle, &mut to_far);
     catch_up(&mut supply, &mut to_far, 1).await;
     let version = |relay: &Relay| relay.catalog().view().served(&at("live")).unwrap().release.version;
     assert_eq!((version(&first), version(&far)), (3, 2));
 
     // What a relay has is not sent again, by whomever.
-    let mut again = member.supply(&to_first.begin());
+    let mut again = follow(&member.handle, &mut to_first);
     assert_eq!(catch_up(&mut again, &mut to_first, 1).await, 0);
     assert_same(&member.handle.catalog().view(), &first.catalog().view());
     member.handle.stop().await;
@@ -204,18 +192,13 @@ async fn a_restart_falls_behind_nothing_that_was_shown() {
     let before = member.handle.catalog().view();
     let dir = tempfile::tempdir().unwrap();
     let (relay, mut receiver) = opened(dir.path());
-    let mut supply = member.supply(&receiver.begin());
+    let mut supply = follow(&member.handle, &mut receiver);
     for number in 1..=5 {
-        let revision = member.publish(&at("live"), &number.to_string()).await;
+        let revision = member.apply(publish("live", &number.to_string())).await;
         catch_up(&mut supply, &mut receiver, revision).await;
     }
     let shown = relay.catalog().view();
-    let refused = open(
-        dir.path(),
-        &"test".parse().unwrap(),
-        &"us-east".parse().unwrap(),
-        Box::new(|_| Box::pin(async { Err(BarrierError::NoLeader) })),
-    );
+    let refused = open_in(dir.path(), "us-east");
     assert!(refused.unwrap_err().to_string().contains("in use by another process"));
     drop((relay, receiver));
 
@@ -225,15 +208,16 @@ async fn a_restart_falls_behind_nothing_that_was_shown() {
     assert_eq!((relay.readiness(), relay.staleness()), (Readiness::Ready, None));
 
     // Somebody who is behind is heard, and not shown until they have caught up.
-    let behind = Arc::new(Catalog::new("us-east".parse().unwrap(), (*before).clone()));
-    let asked = receiver.begin();
-    let mut from_behind = Supply::new(behind.clone(), None, "test", scope(&asked), held(&asked));
+    let other_dir = tempfile::tempdir().unwrap();
+    let (behind, _) = opened(other_dir.path());
+    behind.catalog().replace((*before).clone());
+    let mut from_behind = follow(&behind, &mut receiver);
     let taken = receiver.take(from_behind.next().await.unwrap()).await.unwrap();
     assert!(matches!(taken, Taken::Behind { .. }), "{taken:?}");
     assert_eq!(version(&relay), Some(5));
-    member.publish(&at("live"), "6").await;
+    member.apply(publish("live", "6")).await;
     let newest = member.handle.catalog().view();
-    behind.publish((*newest).clone(), [], [&*RowKey::Environment(at("live")).encode()]);
+    behind.catalog().publish((*newest).clone(), [], [&*RowKey::Environment(at("live")).encode()]);
     catch_up(&mut from_behind, &mut receiver, newest.revision).await;
     assert_same(&newest, &relay.catalog().view());
     drop((relay, receiver));

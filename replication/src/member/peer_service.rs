@@ -1,52 +1,62 @@
 //! This node's end for the others: each call is checked by its passport, decoded, and handed to openraft.
 
-use std::pin::Pin;
 use std::sync::Arc;
 
-use futures::{Stream, StreamExt as _, stream};
+use futures::StreamExt as _;
+use futures::stream::{self, BoxStream};
 use meridian_proto::raft as proto;
 use meridian_proto::raft::peer_service_server::{PeerService, PeerServiceServer};
-use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::service::interceptor::InterceptedService;
+use tonic::transport::Server;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::MemberState;
 use crate::error::Fatal;
-use crate::member::MemberState;
 use crate::membership::enrollment;
-use crate::membership::join;
+use crate::network::acceptor::Door;
 use crate::network::identity::{Caller, Control};
-use crate::network::read_index;
-use crate::network::{MAX_MESSAGE_BYTES, snapshot};
+use crate::network::{
+    CONNECTION_WINDOW_BYTES, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, MAX_MESSAGE_BYTES, STREAM_WINDOW_BYTES,
+    read_index, snapshot,
+};
+use crate::platform::TcpListener;
 use crate::trace::Step;
 use crate::types::TypeConfig;
-use crate::wire::{Malformed, Wire};
+use crate::wire::{Malformed, Wire as _};
 
-/// The service with its check in front.
-pub(crate) type Guarded = InterceptedService<PeerServiceServer<Service>, Control>;
+/// Calls that one peer may have open on one connection. A healthy one has three.
+const PEER_STREAMS_MAX: u32 = 64;
+
+pub(super) async fn serve(state: Arc<MemberState>, door: Door, listener: TcpListener) {
+    let check = Control::new(state.home.clone(), door.tls.is_some());
+    let service = PeerServiceServer::new(Service { state: state.clone(), receiving: Arc::default() })
+        .max_decoding_message_size(MAX_MESSAGE_BYTES)
+        .max_encoding_message_size(MAX_MESSAGE_BYTES);
+    let server = Server::builder()
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
+        .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
+        .max_concurrent_streams(PEER_STREAMS_MAX)
+        .add_service(InterceptedService::new(service, check));
+    if let Err(error) = server.serve_with_incoming(door.incoming(listener)).await {
+        state.alarm.ring(Fatal::Raft(format!("the peer listener failed: {error}")));
+    }
+}
 
 /// Answers other nodes for this member.
 #[derive(Clone)]
-pub(crate) struct Service {
+struct Service {
     state: Arc<MemberState>,
     /// One snapshot comes in at a time: the partial file has one writer.
     receiving: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Service {
-    /// `certified`: callers have shown a certificate.
-    pub(crate) fn guarded(state: Arc<MemberState>, certified: bool) -> Guarded {
-        let control = Control::new(state.home.clone(), certified);
-        let service = Self { state, receiving: Arc::default() };
-        let server = PeerServiceServer::new(service)
-            .max_decoding_message_size(MAX_MESSAGE_BYTES)
-            .max_encoding_message_size(MAX_MESSAGE_BYTES);
-        InterceptedService::new(server, control)
-    }
-
     /// Refuses whoever left the cluster, or is known to a voter with another data directory, and whoever does not know ours.
     fn admit<T>(&self, request: &Request<T>) -> Result<(), Status> {
         let caller = caller(request)?;
@@ -59,15 +69,14 @@ impl Service {
         if !caller.knows_us {
             return Err(Status::failed_precondition("ask who this is first"));
         }
-        if self.state.retired_at_ms(caller.node_id).is_some() {
+        if self.state.coordinator.retired_at_ms(caller.node_id).is_some() {
             return Err(Status::failed_precondition(format!(
                 "node {} was removed from the cluster: nobody speaks to it but to tell it so",
                 caller.node_id
             )));
         }
-        let metrics = self.state.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let membership = metrics.membership_config.membership();
+        let stored = self.state.raft.membership();
+        let membership = stored.membership();
         // Without a vote there is none to protect. And a newcomer may have read the log only up to where the caller still had
         // the directory that it was recovered from: it would never get to the entry that says so.
         let votes = membership.voter_ids().any(|voter| voter == self.state.home.node_id);
@@ -104,29 +113,25 @@ impl Service {
         self.state.mark_initialized().map_err(|error| {
             let text = error.to_string();
             // A write that failed is not tried again at the next call.
-            self.state.alarm.ring(Fatal::Storage(text.clone()));
+            self.state.alarm.ring(error);
             Status::unavailable(text)
         })
     }
 }
 
-type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+type RpcResult<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
 impl PeerService for Service {
-    type AppendStreamStream = Answers<proto::AppendResponse>;
-    type InstallSnapshotStream = snapshot::Progress;
+    type AppendStreamStream = BoxStream<'static, Result<proto::AppendResponse, Status>>;
+    type InstallSnapshotStream = ReceiverStream<Result<proto::SnapshotProgress, Status>>;
 
-    async fn identify(
-        &self,
-        request: Request<proto::IdentifyRequest>,
-    ) -> Result<Response<proto::IdentifyResponse>, Status> {
+    async fn identify(&self, request: Request<proto::IdentifyRequest>) -> RpcResult<proto::IdentifyResponse> {
         let caller = caller(&request)?;
         let home = &self.state.home;
-        let leader_peer_address = self.state.leader_peer_address();
-        let metrics = self.state.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let members = metrics.membership_config.membership().nodes();
+        let leader_peer_address = self.state.raft.leader_peer_address();
+        let stored = self.state.raft.membership();
+        let members = stored.membership().nodes();
         let members: Vec<_> = members.map(|(id, member)| (*id, member.clone()).into_message()).collect();
         Ok(Response::new(proto::IdentifyResponse {
             cluster_id: home.cluster_id.clone(),
@@ -134,16 +139,17 @@ impl PeerService for Service {
             incarnation: home.incarnation.to_vec().into(),
             initialized: !members.is_empty(),
             members,
-            self_: Some((home.node_id, join::own(&self.state)).into_message()),
-            caller_removed_at_ms: self.state.retired_at_ms(caller.node_id).map_or(0, |at_ms| at_ms.max(1)),
+            self_: Some((home.node_id, self.state.local.member.clone()).into_message()),
+            caller_removed_at_ms: self
+                .state
+                .coordinator
+                .retired_at_ms(caller.node_id)
+                .map_or(0, |at_ms| at_ms.max(1)),
             leader_peer_address,
         }))
     }
 
-    async fn vote(
-        &self,
-        request: Request<proto::VoteRequest>,
-    ) -> Result<Response<proto::VoteResponse>, Status> {
+    async fn vote(&self, request: Request<proto::VoteRequest>) -> RpcResult<proto::VoteResponse> {
         self.hear(&request)?;
         let vote = VoteRequest::from_message(request.into_inner()).map_err(malformed)?;
         self.promise()?;
@@ -151,20 +157,14 @@ impl PeerService for Service {
         Ok(Response::new(answer.into_message()))
     }
 
-    async fn pre_vote(
-        &self,
-        request: Request<proto::VoteRequest>,
-    ) -> Result<Response<proto::VoteResponse>, Status> {
+    async fn pre_vote(&self, request: Request<proto::VoteRequest>) -> RpcResult<proto::VoteResponse> {
         self.hear(&request)?;
         let vote = VoteRequest::from_message(request.into_inner()).map_err(malformed)?;
         let answer = self.state.raft.pre_vote(vote).await.map_err(stopped)?;
         Ok(Response::new(answer.into_message()))
     }
 
-    async fn append(
-        &self,
-        request: Request<proto::AppendRequest>,
-    ) -> Result<Response<proto::AppendResponse>, Status> {
+    async fn append(&self, request: Request<proto::AppendRequest>) -> RpcResult<proto::AppendResponse> {
         self.hear(&request)?;
         let append = self.append_request(request.into_inner())?;
         self.promise()?;
@@ -175,7 +175,7 @@ impl PeerService for Service {
     async fn append_stream(
         &self,
         request: Request<Streaming<proto::AppendRequest>>,
-    ) -> Result<Response<Self::AppendStreamStream>, Status> {
+    ) -> RpcResult<Self::AppendStreamStream> {
         self.hear(&request)?;
         self.promise()?;
         // A request that cannot be read ends the stream with its error, after the answers to those before it: left
@@ -208,7 +208,7 @@ impl PeerService for Service {
     async fn transfer_leader(
         &self,
         request: Request<proto::TransferLeaderRequest>,
-    ) -> Result<Response<proto::TransferLeaderResponse>, Status> {
+    ) -> RpcResult<proto::TransferLeaderResponse> {
         self.hear(&request)?;
         let transfer = TransferLeaderRequest::from_message(request.into_inner()).map_err(malformed)?;
         let answer = self.state.raft.handle_transfer_leader(transfer).await.map_err(stopped)?;
@@ -219,7 +219,7 @@ impl PeerService for Service {
     async fn install_snapshot(
         &self,
         request: Request<Streaming<proto::SnapshotPart>>,
-    ) -> Result<Response<Self::InstallSnapshotStream>, Status> {
+    ) -> RpcResult<Self::InstallSnapshotStream> {
         self.hear(&request)?;
         self.promise()?;
         let receiving = self.receiving.clone().try_lock_owned();
@@ -244,68 +244,55 @@ impl PeerService for Service {
             }
             let _ = progress.send(last).await;
         });
-        Ok(Response::new(Box::pin(ReceiverStream::new(answers))))
+        Ok(Response::new(ReceiverStream::new(answers)))
     }
 
-    async fn status(
-        &self,
-        request: Request<proto::StatusRequest>,
-    ) -> Result<Response<proto::StatusResponse>, Status> {
+    async fn status(&self, request: Request<proto::StatusRequest>) -> RpcResult<proto::StatusResponse> {
         self.admit(&request)?;
-        Ok(Response::new(self.state.status().into_message()))
+        Ok(Response::new(self.state.status()))
     }
 
-    async fn join(
-        &self,
-        request: Request<proto::JoinRequest>,
-    ) -> Result<Response<proto::JoinResponse>, Status> {
+    async fn join(&self, request: Request<proto::JoinRequest>) -> RpcResult<proto::JoinResponse> {
         let caller = caller(&request)?;
         if !caller.names_us {
             return Err(Status::failed_precondition("ask who this is first"));
         }
-        Ok(Response::new(enrollment::join(&self.state, caller, request.into_inner()).await))
+        Ok(Response::new(enrollment::join(&self.state.coordinator, caller, request.into_inner()).await))
     }
 
-    async fn leave(
-        &self,
-        request: Request<proto::LeaveRequest>,
-    ) -> Result<Response<proto::LeaveResponse>, Status> {
+    async fn leave(&self, request: Request<proto::LeaveRequest>) -> RpcResult<proto::LeaveResponse> {
         self.hear(&request)?;
-        Ok(Response::new(enrollment::leave(&self.state, caller(&request)?).await))
+        Ok(Response::new(enrollment::leave(&self.state.coordinator, caller(&request)?).await))
     }
 
     async fn read_index(
         &self,
         request: Request<proto::ReadIndexRequest>,
-    ) -> Result<Response<proto::ReadIndexResponse>, Status> {
+    ) -> RpcResult<proto::ReadIndexResponse> {
         self.hear(&request)?;
         let _step = Step::of_call("confirm leadership", request.metadata());
-        Ok(Response::new(read_index::serve(&self.state, request.into_inner()).await))
+        Ok(Response::new(read_index::serve(&self.state.raft, request.into_inner()).await))
     }
 
-    async fn activity(
-        &self,
-        request: Request<proto::ActivityRequest>,
-    ) -> Result<Response<proto::ActivityResponse>, Status> {
+    async fn activity(&self, request: Request<proto::ActivityRequest>) -> RpcResult<proto::ActivityResponse> {
         self.admit(&request)?;
-        Ok(Response::new(self.state.witnessed.answer(request.into_inner()).await))
+        Ok(Response::new(self.state.daemon.activity(request.into_inner()).await))
     }
 
-    async fn sampled(
-        &self,
-        request: Request<proto::SampledRequest>,
-    ) -> Result<Response<proto::SampledResponse>, Status> {
+    async fn sampled(&self, request: Request<proto::SampledRequest>) -> RpcResult<proto::SampledResponse> {
         self.admit(&request)?;
-        self.state.told.hear(request.into_inner());
+        if let Some(handler) = self.state.daemon.on_sampled.get() {
+            handler(request.into_inner());
+        }
         Ok(Response::new(proto::SampledResponse {}))
     }
 
     async fn service_levels(
         &self,
         request: Request<proto::ServiceLevelsRequest>,
-    ) -> Result<Response<proto::ServiceLevelsResponse>, Status> {
+    ) -> RpcResult<proto::ServiceLevelsResponse> {
         self.admit(&request)?;
-        Ok(Response::new(self.state.reported.levels()))
+        Ok(Response::new(self.state.daemon.service_levels.lock().clone()))
     }
 }
 

@@ -1,11 +1,7 @@
 //! Who is a member, and how that changes: asked by an operator, decided by the leader, one change at a time.
 
-use std::time::Duration;
-
-use super::execute::{self, Asked, By};
 use crate::error::Leader;
-use crate::handle::Handle;
-use crate::membership::Member;
+use crate::types::Member;
 
 /// What an operator can ask.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,31 +67,4 @@ pub enum ChangeError {
     /// Nothing was done: this node is stopping.
     #[error("this node is stopping")]
     Stopping,
-}
-
-impl Handle {
-    /// Changes the members, and waits until that is committed. Asking for what is already so changes nothing.
-    ///
-    /// `force` overrides the rules that an operator may know better about: how votes are spread over regions, how many
-    /// there are, and whether a majority answers now. `validate_only` answers what the change would do. A change that
-    /// goes on after `timeout` ends as [`ChangeError::Unknown`].
-    ///
-    /// A leader that is to lose its own vote hands over first, and answers [`ChangeError::NotLeader`] with the one who
-    /// carries it out when asked again.
-    pub async fn change_members(
-        &self,
-        change: MembershipChange,
-        force: bool,
-        validate_only: bool,
-        actor: String,
-        origin: String,
-        timeout: Duration,
-    ) -> Result<MembersChanged, ChangeError> {
-        execute::change(
-            &self.state,
-            Asked { change, force, validate_only, by: By { actor, origin } },
-            timeout,
-        )
-        .await
-    }
 }

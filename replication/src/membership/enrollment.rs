@@ -4,28 +4,26 @@
 //! by hash in constant time, and its address is called before it is written down, so that no membership ever names an
 //! address at which somebody else answers.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_model::{Fleet, Name};
 use meridian_proto::raft as proto;
 use openraft::ChangeMembers;
-use openraft::async_runtime::watch::WatchReceiver as _;
 use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
 
-use super::Member;
+use super::Coordinator;
 use super::change::{ChangeError, ListedMember, MembersChanged, MembershipChange};
 use super::execute::{self, Asked, By, CLUSTER, Step, Turn};
 use super::roster::Roster;
-use crate::member::MemberState;
-use crate::membership::leadership;
 use crate::network::identify::{Unmet, meet};
 use crate::network::identity::Caller;
+use crate::raft;
 use crate::state::rows::encode_membership;
 use crate::storage::store::MAX_MEMBERSHIP_BYTES;
-use crate::types::{Membership, StoredMembership};
+use crate::types::{Member, Membership, StoredMembership};
 use crate::wire::Wire as _;
 
 /// For writing a newcomer down. It asks again.
@@ -65,88 +63,87 @@ enum Verdict {
 
 /// Answers a node that wants in, or that has moved.
 pub(crate) async fn join(
-    state: &Arc<MemberState>,
+    cluster: &Arc<Coordinator>,
     caller: Caller,
     request: proto::JoinRequest,
 ) -> proto::JoinResponse {
-    let leads = state.leads();
-    let answer = match leads {
-        true => admit(state, caller, request).await,
-        false => Err(Refusal::Later(format!("node {} does not lead", state.home.node_id))),
+    let answer = match cluster.raft.is_leader() {
+        true => admit(cluster, caller, request).await,
+        false => Err(Refusal::Later(format!("node {} does not lead", cluster.raft.id))),
     };
     let (refused, try_again) = match answer {
         Ok(()) => (String::new(), false),
         Err(Refusal::Later(why)) => (why, true),
         Err(Refusal::Final(why)) => (why, false),
     };
-    proto::JoinResponse { refused, try_again, leader_peer_address: state.leader_peer_address() }
+    proto::JoinResponse { refused, try_again, leader_peer_address: cluster.raft.leader_peer_address() }
 }
 
 /// Removes a learner that says it is gone for good. Whoever has a vote keeps it: that is an operator's to take away.
-pub(crate) async fn leave(state: &Arc<MemberState>, caller: Caller) -> proto::LeaveResponse {
+pub(crate) async fn leave(cluster: &Arc<Coordinator>, caller: Caller) -> proto::LeaveResponse {
     let node_id = caller.node_id;
-    if Roster::of(state).voters().contains(&node_id) {
+    if cluster.roster().voters().contains(&node_id) {
         let refused =
             format!("node {node_id} has a vote: an operator removes it with `meridian member remove`");
         return proto::LeaveResponse { refused, try_again: false };
     }
-    let change = MembershipChange::Remove(vec![node_id]);
-    let by = By::itself(&format!("node {node_id}"));
-    let asked = Asked { change, force: false, validate_only: false, by };
-    match execute::change(state, asked, LEAVE_TIMEOUT).await {
+    let asked = Asked::automatic(MembershipChange::Remove(vec![node_id]), &format!("node {node_id}"));
+    match execute::change(cluster, asked, LEAVE_TIMEOUT).await {
         Ok(_) => proto::LeaveResponse::default(),
         Err(why) => proto::LeaveResponse { refused: why.to_string(), try_again: true },
     }
 }
 
-async fn admit(state: &Arc<MemberState>, caller: Caller, request: proto::JoinRequest) -> Result<(), Refusal> {
-    if !majority_answers(state) {
-        return Err(Refusal::Later(format!("no majority answers node {}, which leads", state.home.node_id)));
+async fn admit(
+    cluster: &Arc<Coordinator>,
+    caller: Caller,
+    request: proto::JoinRequest,
+) -> Result<(), Refusal> {
+    if !majority_answers(cluster) {
+        return Err(Refusal::Later(format!("no majority answers node {}, which leads", cluster.raft.id)));
     }
     let (node_id, member) = candidate(request.member.unwrap_or_default())?;
     if (node_id, member.incarnation) != (caller.node_id, caller.incarnation) {
         return Err(Refusal::Final("a node may only ask for itself".to_owned()));
     }
-    match judge(&Roster::of(state), state.catalog.view().directory.fleet(), node_id, &member)? {
+    match judge(&cluster.roster(), cluster.catalog.view().directory.fleet(), node_id, &member)? {
         Verdict::In => return Ok(()),
-        Verdict::New => check_token(&request.token, &state.join.token_sha256, &member)?,
+        Verdict::New => check_token(&request.token, &cluster.join.token_sha256, &member)?,
         // It was let in before, and has the same disk.
         Verdict::Moved(_) => {}
     }
-    let _guest =
-        state.guests.try_acquire().map_err(|_| Refusal::Later("others are being let in".to_owned()))?;
-    answers_there(state, node_id, &member).await?;
+    let _slot =
+        cluster.join_slots.try_acquire().map_err(|_| Refusal::Later("others are being let in".to_owned()))?;
+    answers_there(cluster, node_id, &member).await?;
     let deadline = Instant::now() + JOIN_TIMEOUT;
-    let turn = execute::begin(state, deadline).await.map_err(later)?;
-    let written = enter(state, turn, node_id, member, By::itself(CLUSTER), deadline).await?;
+    let turn = execute::begin(cluster, deadline).await.map_err(later)?;
+    let written = enter(cluster, turn, node_id, member, By::itself(CLUSTER), deadline).await?;
     written.map_err(later)
 }
 
 /// A leader that was cut off may know of things that are no longer so. What it refuses, nobody asks again.
-fn majority_answers(state: &MemberState) -> bool {
-    let metrics = state.raft.metrics();
-    let metrics = metrics.borrow_watched();
-    leadership::quorum_age(&metrics).is_some_and(|age| age < QUORUM_WITHIN)
+fn majority_answers(cluster: &Coordinator) -> bool {
+    cluster.raft.with_metrics(raft::quorum_age).is_some_and(|age| age < QUORUM_WITHIN)
 }
 
 /// Adds the node at an address, for an operator.
 pub(super) async fn add(
-    state: &Arc<MemberState>,
+    cluster: &Arc<Coordinator>,
     address: &str,
     validate_only: bool,
     by: By,
     deadline: Instant,
 ) -> Result<MembersChanged, ChangeError> {
-    if !state.leads() {
-        return Err(execute::not_leader(state));
+    if !cluster.raft.is_leader() {
+        return Err(execute::not_leader(cluster));
     }
     let refused = |why: Refusal| match why {
         Refusal::Final(why) | Refusal::Later(why) => ChangeError::Refused(vec![why]),
     };
-    let (node_id, member) = whoever_is_at(state, address).await.map_err(refused)?;
-    let turn = execute::begin(state, deadline).await?;
+    let (node_id, member) = whoever_is_at(cluster, address).await.map_err(refused)?;
+    let turn = execute::begin(cluster, deadline).await?;
     let verdict =
-        judge(&turn.roster, state.catalog.view().directory.fleet(), node_id, &member).map_err(refused)?;
+        judge(&turn.roster, cluster.catalog.view().directory.fleet(), node_id, &member).map_err(refused)?;
     if validate_only {
         let mut members = turn.roster.listed();
         if verdict == Verdict::New {
@@ -155,17 +152,17 @@ pub(super) async fn add(
         }
         return Ok(MembersChanged { members, overridden: Vec::new() });
     }
-    enter(state, turn, node_id, member, by, deadline).await.map_err(refused)??;
-    Ok(MembersChanged { members: Roster::of(state).listed(), overridden: Vec::new() })
+    enter(cluster, turn, node_id, member, by, deadline).await.map_err(refused)??;
+    Ok(MembersChanged { members: cluster.roster().listed(), overridden: Vec::new() })
 }
 
 /// Writes down where this node is, which leads.
-pub(crate) async fn correct_own(state: &Arc<MemberState>, own: Member) -> Result<(), Refusal> {
+pub(crate) async fn correct_own(cluster: &Arc<Coordinator>, own: Member) -> Result<(), Refusal> {
     let deadline = Instant::now() + JOIN_TIMEOUT;
-    let (node_id, own) = candidate((state.home.node_id, own).into_message())?;
-    answers_there(state, node_id, &own).await?;
-    let turn = execute::begin(state, deadline).await.map_err(later)?;
-    enter(state, turn, node_id, own, By::itself(CLUSTER), deadline).await?.map_err(later)
+    let (node_id, own) = candidate((cluster.raft.id, own).into_message())?;
+    answers_there(cluster, node_id, &own).await?;
+    let turn = execute::begin(cluster, deadline).await.map_err(later)?;
+    enter(cluster, turn, node_id, own, By::itself(CLUSTER), deadline).await?.map_err(later)
 }
 
 fn later(error: ChangeError) -> Refusal {
@@ -174,14 +171,14 @@ fn later(error: ChangeError) -> Refusal {
 
 /// Writes a node down that was found to be who it says, unless the others changed meanwhile so that it may not.
 async fn enter(
-    state: &Arc<MemberState>,
+    cluster: &Arc<Coordinator>,
     turn: Turn,
     node_id: u64,
     member: Member,
     by: By,
     deadline: Instant,
 ) -> Result<Result<(), ChangeError>, Refusal> {
-    let verdict = judge(&turn.roster, state.catalog.view().directory.fleet(), node_id, &member)?;
+    let verdict = judge(&turn.roster, cluster.catalog.view().directory.fleet(), node_id, &member)?;
     let (change, note) = match verdict {
         Verdict::In => return Ok(Ok(())),
         Verdict::New => {
@@ -194,7 +191,7 @@ async fn enter(
         }
     };
     let step = Step { changes: vec![change], retain: true, by, note };
-    Ok(execute::write(state, turn, step, deadline).await.map(drop))
+    Ok(execute::write(cluster, turn, step, deadline).await.map(drop))
 }
 
 /// Whether somebody may be in, going by who is and who was.
@@ -205,7 +202,7 @@ fn judge(roster: &Roster, fleet: &Fleet, node_id: u64, member: &Member) -> Resul
              empty data directory"
         )));
     }
-    let same_address = |(other, seen): &(&u64, &super::roster::Seen)| {
+    let same_address = |(other, seen): &(&u64, &super::roster::Progress)| {
         **other != node_id && seen.member.peer_address == member.peer_address
     };
     if let Some((other, _)) = roster.members.iter().find(same_address) {
@@ -256,7 +253,7 @@ fn membership_bytes(roster: &Roster, node_id: u64, member: &Member) -> usize {
     let members = roster.members.iter().map(|(node_id, seen)| (*node_id, seen.member.clone()));
     let members = members.chain([(node_id, member.clone())]);
     let voters: BTreeSet<u64> = roster.voters();
-    let membership = Membership::new(vec![voters], members.collect::<std::collections::BTreeMap<_, _>>());
+    let membership = Membership::new(vec![voters], members.collect::<BTreeMap<_, _>>());
     membership.map_or(usize::MAX, |membership| {
         encode_membership(&StoredMembership::new(roster.log_id, membership)).len()
     })
@@ -323,36 +320,37 @@ fn among(token: &str, known: &[[u8; 32]]) -> bool {
 }
 
 /// Whether the node at its address is the one that wants in.
-async fn answers_there(state: &MemberState, node_id: u64, member: &Member) -> Result<(), Refusal> {
-    let answer = meet(&state.peers, &member.peer_address).await.map_err(|unmet| unreached(state, &unmet))?;
+async fn answers_there(cluster: &Coordinator, node_id: u64, member: &Member) -> Result<(), Refusal> {
+    let answer =
+        meet(&cluster.peers, &member.peer_address).await.map_err(|unmet| unreached(cluster, &unmet))?;
     if (answer.node_id, answer.incarnation.as_ref()) != (node_id, member.incarnation.as_slice()) {
         return Err(Refusal::Final(format!(
             "another node answers at {}, node {}: check `advertise.peer`",
             member.peer_address, answer.node_id
         )));
     }
-    related(state, &answer)
+    related(cluster, &answer)
 }
 
-async fn whoever_is_at(state: &MemberState, address: &str) -> Result<(u64, Member), Refusal> {
+async fn whoever_is_at(cluster: &Coordinator, address: &str) -> Result<(u64, Member), Refusal> {
     check_address(address).map_err(Refusal::Final)?;
-    let answer = meet(&state.peers, address).await.map_err(|unmet| unreached(state, &unmet))?;
-    related(state, &answer)?;
+    let answer = meet(&cluster.peers, address).await.map_err(|unmet| unreached(cluster, &unmet))?;
+    related(cluster, &answer)?;
     let (node_id, member) = candidate(answer.self_.unwrap_or_default())?;
     if member.peer_address != address {
-        answers_there(state, node_id, &member).await?;
+        answers_there(cluster, node_id, &member).await?;
     }
     Ok((node_id, member))
 }
 
-fn unreached(state: &MemberState, unmet: &Unmet) -> Refusal {
-    Refusal::Later(format!("node {}, which leads, does not reach it at {unmet}", state.home.node_id))
+fn unreached(cluster: &Coordinator, unmet: &Unmet) -> Refusal {
+    Refusal::Later(format!("node {}, which leads, does not reach it at {unmet}", cluster.raft.id))
 }
 
 /// A node that has a membership already must have it from this cluster: a log of another founding would be taken for
 /// this one's. One that was let in by a leader that was lost before a majority knew of it has.
-fn related(state: &MemberState, answer: &proto::IdentifyResponse) -> Result<(), Refusal> {
-    let roster = Roster::of(state);
+fn related(cluster: &Coordinator, answer: &proto::IdentifyResponse) -> Result<(), Refusal> {
+    let roster = cluster.roster();
     let known = roster.members.get(&answer.node_id);
     if known.is_some_and(|seen| seen.member.incarnation == answer.incarnation.as_ref()) {
         return Ok(());

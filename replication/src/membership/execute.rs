@@ -8,21 +8,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_model::{Command, Mutation, wire};
+use meridian_model::Mutation;
 use openraft::ChangeMembers;
-use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::raft::Precondition;
 use tokio::sync::OwnedMutexGuard;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::change::{ChangeError, ListedMember, MembersChanged, MembershipChange};
 use super::roster::Roster;
 use super::rules::{self, Broken, Goal};
-use super::{Member, enrollment};
-use crate::member::{MemberState, now_ms};
-use crate::membership::leadership;
-use crate::types::{EncodedCommand, TypeConfig};
+use super::{Coordinator, enrollment, leadership, list_ids};
+use crate::types::{Member, TypeConfig};
 
 /// How often it is looked whether the membership has settled: about a round trip.
 const SETTLE_INTERVAL: Duration = Duration::from_millis(20);
@@ -42,6 +39,13 @@ pub(crate) struct Asked {
     /// Only say what it would do.
     pub(crate) validate_only: bool,
     pub(crate) by: By,
+}
+
+impl Asked {
+    /// Returns an unforced request that does not come from an operator.
+    pub(super) fn automatic(change: MembershipChange, actor: &str) -> Self {
+        Self { change, force: false, validate_only: false, by: By::itself(actor) }
+    }
 }
 
 /// Who wants something, and from which address: for the journal and the audit chain.
@@ -77,34 +81,34 @@ pub(super) struct Step {
 
 /// See [`Handle::change_members`](crate::Handle::change_members).
 pub(crate) async fn change(
-    state: &Arc<MemberState>,
+    cluster: &Arc<Coordinator>,
     asked: Asked,
     within: Duration,
 ) -> Result<MembersChanged, ChangeError> {
     let deadline = Instant::now() + within;
     let Asked { change, force, validate_only, by } = asked;
     if let MembershipChange::Add { peer_address } = &change {
-        return enrollment::add(state, peer_address, validate_only, by, deadline).await;
+        return enrollment::add(cluster, peer_address, validate_only, by, deadline).await;
     }
-    let turn = begin(state, deadline).await?;
-    let retired = |node| state.retired_at_ms(node).is_some();
+    let turn = begin(cluster, deadline).await?;
+    let retired = |node| cluster.retired_at_ms(node).is_some();
     let goal = rules::goal(&turn.roster, retired, &change).map_err(refused)?;
     let overridden = allowed(rules::broken(&turn.roster, &goal), force)?;
     let changes = changes(&turn.roster, &goal);
     if changes.is_empty() || validate_only {
         return Ok(MembersChanged { members: preview(&turn.roster, &goal), overridden });
     }
-    let mine = state.home.node_id;
+    let mine = cluster.raft.id;
     if turn.roster.voters().contains(&mine)
         && !goal.voters.contains(&mine)
         && let Some(successor) = successor(&turn.roster, &goal)
     {
-        return Err(give_way(state, successor, deadline).await);
+        return Err(give_way(cluster, successor, deadline).await);
     }
     let note = note(&change, &overridden);
     let step = Step { changes, retain: goal.leaving.is_empty(), by, note };
-    write(state, turn, step, deadline).await?;
-    Ok(MembersChanged { members: Roster::of(state).listed(), overridden })
+    write(cluster, turn, step, deadline).await?;
+    Ok(MembersChanged { members: cluster.roster().listed(), overridden })
 }
 
 fn refused(broken: Vec<Broken>) -> ChangeError {
@@ -158,12 +162,11 @@ fn preview(roster: &Roster, goal: &Goal) -> Vec<ListedMember> {
 }
 
 fn note(change: &MembershipChange, overridden: &[String]) -> String {
-    let list = |nodes: &[u64]| nodes.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
     let what = match change {
         MembershipChange::Add { peer_address } => format!("added the node at {peer_address}"),
-        MembershipChange::Promote(nodes) => format!("promoted {}", list(nodes)),
-        MembershipChange::Demote(nodes) => format!("demoted {}", list(nodes)),
-        MembershipChange::Remove(nodes) => format!("removed {}", list(nodes)),
+        MembershipChange::Promote(nodes) => format!("promoted {}", list_ids(nodes)),
+        MembershipChange::Demote(nodes) => format!("demoted {}", list_ids(nodes)),
+        MembershipChange::Remove(nodes) => format!("removed {}", list_ids(nodes)),
         MembershipChange::Replace { old, new } => format!("replaced {old} by {new}"),
     };
     match overridden {
@@ -180,34 +183,34 @@ fn successor(roster: &Roster, goal: &Goal) -> Option<u64> {
 }
 
 /// Lets another voter lead, and answers where to ask again.
-async fn give_way(state: &MemberState, successor: u64, deadline: Instant) -> ChangeError {
+async fn give_way(cluster: &Coordinator, successor: u64, deadline: Instant) -> ChangeError {
     let within = HANDOVER_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()));
-    match leadership::hand_to(state, successor, within).await {
-        Ok(_) => not_leader(state),
+    match leadership::hand_to(cluster, successor, within).await {
+        Ok(_) => not_leader(cluster),
         Err(error) => ChangeError::Refused(vec![format!(
             "node {} leads and has to hand over to node {successor} first, but {error}: ask again",
-            state.home.node_id
+            cluster.raft.id
         )]),
     }
 }
 
 /// Takes the turn, once nothing is under way any more: not here, not from an earlier leader.
-pub(super) async fn begin(state: &Arc<MemberState>, deadline: Instant) -> Result<Turn, ChangeError> {
-    if state.is_stopping() {
+pub(super) async fn begin(cluster: &Arc<Coordinator>, deadline: Instant) -> Result<Turn, ChangeError> {
+    if cluster.raft.is_stopping() {
         return Err(ChangeError::Stopping);
     }
-    if !state.leads() {
-        return Err(not_leader(state));
+    if !cluster.raft.is_leader() {
+        return Err(not_leader(cluster));
     }
-    let guard = timeout_at(deadline, state.changing.clone().lock_owned()).await;
+    let guard = timeout_at(deadline, cluster.changing.clone().lock_owned()).await;
     let guard = guard.map_err(|_| ChangeError::Busy)?;
-    let roster = settled(state, deadline).await?;
+    let roster = settled(cluster, deadline).await?;
     let turn = Turn { roster, guard };
     if !turn.roster.joint {
         return Ok(turn);
     }
-    let guard = write(state, turn, finishing(), deadline).await?;
-    Ok(Turn { roster: settled(state, deadline).await?, guard })
+    let guard = write(cluster, turn, finishing(), deadline).await?;
+    Ok(Turn { roster: settled(cluster, deadline).await?, guard })
 }
 
 /// The second entry of a change whose leader was lost after the first. Who was to lose its vote becomes a learner, also
@@ -226,13 +229,16 @@ pub(crate) const CLUSTER: &str = "cluster";
 
 /// The roster, once its membership is committed and this leader has applied everything from before its time: it knows
 /// then who left for good.
-async fn settled(state: &MemberState, deadline: Instant) -> Result<Roster, ChangeError> {
+async fn settled(cluster: &Coordinator, deadline: Instant) -> Result<Roster, ChangeError> {
     loop {
-        if !state.leads() {
-            return Err(not_leader(state));
+        if !cluster.raft.is_leader() {
+            return Err(not_leader(cluster));
         }
-        let roster = Roster::of(state);
-        if !roster.uncommitted && applied_own_term(state) {
+        let roster = cluster.roster();
+        let applied_own_term = cluster.raft.with_metrics(|metrics| {
+            metrics.last_applied.is_some_and(|applied| applied.leader_id.term == metrics.current_term)
+        });
+        if !roster.uncommitted && applied_own_term {
             return Ok(roster);
         }
         if Instant::now() + SETTLE_INTERVAL > deadline {
@@ -242,30 +248,24 @@ async fn settled(state: &MemberState, deadline: Instant) -> Result<Roster, Chang
     }
 }
 
-fn applied_own_term(state: &MemberState) -> bool {
-    let metrics = state.raft.metrics();
-    let metrics = metrics.borrow_watched();
-    metrics.last_applied.is_some_and(|applied| applied.leader_id.term == metrics.current_term)
-}
-
 /// Writes a step and its note. Gives the turn back; it stays taken while a step goes on whose caller gave up.
 pub(super) async fn write(
-    state: &Arc<MemberState>,
+    cluster: &Arc<Coordinator>,
     turn: Turn,
     step: Step,
     deadline: Instant,
 ) -> Result<OwnedMutexGuard<()>, ChangeError> {
-    let state = state.clone();
+    let cluster = cluster.clone();
     let written = tokio::spawn(async move {
         let Turn { roster, guard } = turn;
         let Step { changes, retain, by, note } = step;
         let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: roster.log_id };
         let changes = ChangeMembers::Batch(changes);
-        match state.raft.change_membership_if(changes, retain, [unchanged]).await {
+        match cluster.raft.change_membership_if(changes, retain, [unchanged]).await {
             Ok(_) => tracing::info!(actor = by.actor, "{note}"),
-            Err(error) => return Err(failed(&state, &roster, error)),
+            Err(error) => return Err(failed(&cluster, &roster, error)),
         }
-        write_note(&state, by, note).await;
+        write_note(&cluster, by, note).await;
         Ok(guard)
     });
     match timeout_at(deadline, written).await {
@@ -276,17 +276,17 @@ pub(super) async fn write(
 }
 
 fn failed(
-    state: &MemberState,
+    cluster: &Coordinator,
     roster: &Roster,
     error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>,
 ) -> ChangeError {
     tracing::warn!(%error, "the members did not change, or not to the end");
     // Whatever the error is about: an entry was written, so it may live on.
-    if Roster::of(state).log_id != roster.log_id {
+    if cluster.roster().log_id != roster.log_id {
         return ChangeError::Unknown;
     }
     match error {
-        RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => not_leader(state),
+        RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => not_leader(cluster),
         RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)) | RaftError::Fatal(_) => {
             ChangeError::Unknown
         }
@@ -301,20 +301,16 @@ fn failed(
 }
 
 /// Adds to the cluster's journal. One that fails is told in this node's log only.
-pub(crate) async fn write_note(state: &MemberState, by: By, text: String) {
-    let By { actor, origin } = by;
-    let command =
-        Command { request_id: None, actor, origin, time_ms: now_ms(), mutation: Mutation::Note { text } };
-    let written = state.raft.client_write(EncodedCommand(wire::encode_command(&command)));
-    match timeout(NOTE_TIMEOUT, written).await {
-        Ok(Ok(_)) => {}
-        Ok(Err(error)) => tracing::warn!(%error, "a change of the members is not in the journal"),
-        Err(_) => tracing::warn!("a change of the members may not be in the journal"),
+pub(crate) async fn write_note(cluster: &Coordinator, by: By, text: String) {
+    if let Err(error) =
+        cluster.raft.commit(&by.actor, &by.origin, Mutation::Note { text }, NOTE_TIMEOUT).await
+    {
+        tracing::warn!(%error, "a change of the members may not be in the journal");
     }
 }
 
-pub(super) fn not_leader(state: &MemberState) -> ChangeError {
-    ChangeError::NotLeader { leader: state.other_leader() }
+pub(super) fn not_leader(cluster: &Coordinator) -> ChangeError {
+    ChangeError::NotLeader { leader: cluster.raft.other_leader() }
 }
 
 #[cfg(test)]

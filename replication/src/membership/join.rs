@@ -12,16 +12,16 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use meridian_proto::raft as proto;
-use openraft::async_runtime::watch::WatchReceiver as _;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use super::Coordinator;
+use super::enrollment::{self, Refusal};
 use crate::error::Fatal;
-use crate::member::MemberState;
-use crate::membership::Member;
-use crate::membership::enrollment::{self, Refusal};
 use crate::network::identify::{Unmet, meet};
 use crate::network::peer::member_of;
-use crate::options::Join;
+use crate::reads::freshness::Prover;
+use crate::types::Member;
 use crate::wire::Wire as _;
 
 /// How often a member looks whether all is well.
@@ -47,6 +47,16 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// For leaving. A leader that is lost is replaced in less, and whoever ends the process need not wait for long.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// This node as its configuration describes it, whether or not it is a member yet.
+pub(crate) struct LocalNode {
+    pub(crate) id: u64,
+    /// The membership entry that this node asks for.
+    pub(crate) member: Member,
+    pub(crate) cluster: Arc<Coordinator>,
+    /// The reasons why it has no membership yet, for the readiness check.
+    pub(crate) waiting_for: Mutex<Vec<String>>,
+}
 
 /// How this node stands towards the membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,19 +86,19 @@ enum Outcome {
 
 /// Runs as long as the member does, or until it turns out that this node has no place in the cluster: that rings the
 /// alarm.
-pub(crate) async fn run(state: Arc<MemberState>) {
+pub(crate) async fn run(node: &LocalNode, prover: &Prover) -> Fatal {
     let since = Instant::now();
     let mut pause = FIRST_PAUSE;
     let mut told = String::new();
     loop {
-        let standing = standing(&state, since);
+        let standing = standing(node, prover.staleness().unwrap_or(since.elapsed()));
         let outcome = match standing {
             Standing::Member => Outcome::In,
-            Standing::Removed(at_ms) => Outcome::Never(removed(&state, at_ms)),
-            Standing::Outside => get_in(&state).await,
-            Standing::Moved if state.leads() => correct_own(&state).await,
-            Standing::Moved => get_in(&state).await,
-            Standing::Silent => why_silent(&state).await,
+            Standing::Removed(at_ms) => Outcome::Never(removed(node, at_ms)),
+            Standing::Outside => get_in(node).await,
+            Standing::Moved if node.cluster.raft.is_leader() => correct_own(node).await,
+            Standing::Moved => get_in(node).await,
+            Standing::Silent => why_silent(node).await,
         };
         let why = match outcome {
             Outcome::In => match standing {
@@ -102,13 +112,13 @@ pub(crate) async fn run(state: Arc<MemberState>) {
                 sleep(jittered(REFUSED_PAUSE)).await;
                 continue;
             }
-            Outcome::Never(fatal) => return state.alarm.ring(fatal),
+            Outcome::Never(fatal) => return fatal,
         };
         if !why.is_empty() && why != told {
             tracing::info!("waiting to be let in: {why}");
         }
         if standing == Standing::Outside {
-            state.set_waiting_for(vec![format!("the cluster to let this node in: {why}")]);
+            *node.waiting_for.lock() = vec![format!("the cluster to let this node in: {why}")];
         }
         told = why;
         pause = if standing == Standing::Member { FIRST_PAUSE } else { (pause * 2).min(LONGEST_PAUSE) };
@@ -121,72 +131,26 @@ fn jittered(pause: Duration) -> Duration {
     pause.mul_f64(0.5 + fastrand::f64() / 2.0)
 }
 
-fn standing(state: &MemberState, since: Instant) -> Standing {
-    if let Some(at_ms) = state.retired_at_ms(state.home.node_id) {
+fn standing(node: &LocalNode, staleness: Duration) -> Standing {
+    if let Some(at_ms) = node.cluster.retired_at_ms(node.id) {
         return Standing::Removed(at_ms);
     }
-    let known = {
-        let metrics = state.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        metrics.membership_config.membership().get_node(&state.home.node_id).cloned()
-    };
-    let Some(known) = known else { return Standing::Outside };
-    if state.freshness.staleness().unwrap_or(since.elapsed()) > SILENCE {
+    let Some(known) = node.cluster.raft.member(node.id) else { return Standing::Outside };
+    if staleness > SILENCE {
         return Standing::Silent;
     }
     // Both are asked once, when it joins.
     let (wants_vote, forget_after_ms) = (known.wants_vote, known.forget_after_ms);
-    let own = Member { wants_vote, forget_after_ms, ..own(state) };
+    let own = Member { wants_vote, forget_after_ms, ..node.member.clone() };
     if known == own { Standing::Member } else { Standing::Moved }
 }
 
-/// What this node would join as.
-pub(crate) fn own(state: &MemberState) -> Member {
-    let Join { wants_vote, forget_after_ms, .. } = state.join;
-    Member { wants_vote, forget_after_ms, ..Member::founding(&state.own, state.home.incarnation) }
+fn removed(node: &LocalNode, at_ms: u64) -> Fatal {
+    Fatal::Removed { node_id: node.id, at_ms }
 }
 
-fn removed(state: &MemberState, at_ms: u64) -> Fatal {
-    Fatal::Removed { node_id: state.home.node_id, at_ms }
-}
-
-/// See [`Handle::leave`](crate::Handle::leave).
-pub(crate) async fn leave(state: &MemberState) {
-    let deadline = Instant::now() + LEAVE_TIMEOUT;
-    let mut why = "no answer in time".to_owned();
-    while let Ok(answer) = timeout_at(deadline, ask_to_leave(state)).await {
-        match answer {
-            Ok(proto::LeaveResponse { refused, .. }) if refused.is_empty() => {
-                return tracing::info!("this node has left the cluster for good");
-            }
-            Ok(proto::LeaveResponse { refused, try_again: false }) => {
-                why = refused;
-                break;
-            }
-            Ok(proto::LeaveResponse { refused: later, .. }) | Err(later) => why = later,
-        }
-        sleep(FIRST_PAUSE).await;
-    }
-    tracing::warn!("this node is still a member: {why}");
-}
-
-async fn ask_to_leave(state: &MemberState) -> Result<proto::LeaveResponse, String> {
-    let leader = {
-        let metrics = state.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let members = metrics.membership_config.membership();
-        metrics.current_leader.and_then(|leader| Some((leader, members.get_node(&leader)?.clone())))
-    };
-    let (node_id, member) = leader.ok_or("nobody leads, as far as it knows")?;
-    if node_id == state.home.node_id {
-        return Err("it leads".to_owned());
-    }
-    let answer = state.peers.control(node_id, &member).leave(proto::LeaveRequest {}).await;
-    answer.map(tonic::Response::into_inner).map_err(|status| status.message().to_owned())
-}
-
-async fn correct_own(state: &Arc<MemberState>) -> Outcome {
-    match enrollment::correct_own(state, own(state)).await {
+async fn correct_own(node: &LocalNode) -> Outcome {
+    match enrollment::correct_own(&node.cluster, node.member.clone()).await {
         Ok(()) => Outcome::In,
         Err(Refusal::Later(why)) => Outcome::Later(why),
         Err(Refusal::Final(why)) => Outcome::Never(Fatal::NotLetIn(why)),
@@ -194,9 +158,9 @@ async fn correct_own(state: &Arc<MemberState>) -> Outcome {
 }
 
 /// Asks the leader to let this node in, or to write down where it is.
-async fn get_in(state: &MemberState) -> Outcome {
-    let answers = ask_around(state).await;
-    if let Some(fatal) = told_removed(state, &answers).or_else(|| misplaced(&answers)) {
+async fn get_in(node: &LocalNode) -> Outcome {
+    let answers = ask_around(node).await;
+    if let Some(fatal) = told_removed(node, &answers).or_else(|| misplaced(&answers)) {
         return Outcome::Never(fatal);
     }
     let leaders: BTreeSet<&str> = answers
@@ -205,9 +169,9 @@ async fn get_in(state: &MemberState) -> Outcome {
         .map(|answer| answer.leader_peer_address.as_str())
         .filter(|address| !address.is_empty())
         .collect();
-    let mut why = nobody_leads(state, &answers);
+    let mut why = nobody_leads(node, &answers);
     for address in leaders {
-        match ask_leader(state, address).await {
+        match ask_leader(node, address).await {
             Outcome::Later(later) => why = later,
             decided => return decided,
         }
@@ -215,14 +179,14 @@ async fn get_in(state: &MemberState) -> Outcome {
     Outcome::Later(why)
 }
 
-async fn ask_leader(state: &MemberState, address: &str) -> Outcome {
-    let leader = match meet(&state.peers, address).await {
+async fn ask_leader(node: &LocalNode, address: &str) -> Outcome {
+    let leader = match meet(&node.cluster.peers, address).await {
         Ok(leader) => leader,
         Err(unmet) => return Outcome::Later(format!("the leader does not answer: {unmet}")),
     };
-    let mut client = state.peers.stranger(leader.node_id, address);
-    let member = (state.home.node_id, own(state)).into_message();
-    let token = state.join.token.clone().unwrap_or_default();
+    let mut client = node.cluster.peers.stranger(leader.node_id, address);
+    let member = (node.id, node.member.clone()).into_message();
+    let token = node.cluster.join.token.clone().unwrap_or_default();
     let asked = client.join(proto::JoinRequest { member: Some(member), token });
     let answer = match timeout(JOIN_TIMEOUT, asked).await {
         Ok(Ok(answer)) => answer.into_inner(),
@@ -239,22 +203,22 @@ async fn ask_leader(state: &MemberState, address: &str) -> Outcome {
 /// Asks others whether this node was removed; and the leader to let it in again, where that one does not know it: it was
 /// let in by a leader that was lost before a majority heard of it. Or to correct where it is, where the leader looks for
 /// it elsewhere: then it is silent for that reason.
-async fn why_silent(state: &MemberState) -> Outcome {
-    let answers = ask_around(state).await;
-    if let Some(fatal) = told_removed(state, &answers) {
+async fn why_silent(node: &LocalNode) -> Outcome {
+    let answers = ask_around(node).await;
+    if let Some(fatal) = told_removed(node, &answers) {
         return Outcome::Never(fatal);
     }
-    let mine = state.home.node_id;
+    let mine = node.id;
     let leads = |answer: &&proto::IdentifyResponse| {
         let own = member_of(answer, answer.node_id);
         own.is_some_and(|own| own.peer_address == answer.leader_peer_address)
     };
     let mut known = answers.iter().flatten().filter(leads).map(|leader| member_of(leader, mine));
     if known.clone().any(|known| known.is_none()) {
-        return get_in(state).await;
+        return get_in(node).await;
     }
-    if known.any(|known| known.is_some_and(|known| known.peer_address != state.own.peer_address)) {
-        return match get_in(state).await {
+    if known.any(|known| known.is_some_and(|known| known.peer_address != node.member.peer_address)) {
+        return match get_in(node).await {
             Outcome::Never(Fatal::NotLetIn(why)) => Outcome::Later(why),
             outcome => outcome,
         };
@@ -265,24 +229,19 @@ async fn why_silent(state: &MemberState) -> Outcome {
 type Answers = Vec<Result<proto::IdentifyResponse, Unmet>>;
 
 /// Asks some of the seeds and known members who they are, who leads, and what became of this node.
-async fn ask_around(state: &MemberState) -> Answers {
-    let mut addresses: BTreeSet<String> = state.join.seeds.iter().cloned().collect();
-    {
-        let metrics = state.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let members = metrics.membership_config.membership().nodes();
-        addresses.extend(members.map(|(_, member)| member.peer_address.clone()));
-    }
-    addresses.remove(&state.own.peer_address);
+async fn ask_around(node: &LocalNode) -> Answers {
+    let mut addresses: BTreeSet<String> = node.cluster.join.seeds.iter().cloned().collect();
+    addresses.extend(node.cluster.raft.membership().nodes().map(|(_, member)| member.peer_address.clone()));
+    addresses.remove(&node.member.peer_address);
     let mut addresses: Vec<String> = addresses.into_iter().collect();
     fastrand::shuffle(&mut addresses);
     addresses.truncate(ASKED);
-    join_all(addresses.iter().map(|address| meet(&state.peers, address))).await
+    join_all(addresses.iter().map(|address| meet(&node.cluster.peers, address))).await
 }
 
-fn told_removed(state: &MemberState, answers: &Answers) -> Option<Fatal> {
+fn told_removed(node: &LocalNode, answers: &Answers) -> Option<Fatal> {
     let removed_at = answers.iter().flatten().map(|answer| answer.caller_removed_at_ms);
-    removed_at.filter(|at_ms| *at_ms > 0).min().map(|at_ms| removed(state, at_ms))
+    removed_at.filter(|at_ms| *at_ms > 0).min().map(|at_ms| removed(node, at_ms))
 }
 
 /// Everybody says that this node is in the wrong place: another cluster, by its id.
@@ -295,11 +254,11 @@ fn misplaced(answers: &Answers) -> Option<Fatal> {
     (!why.is_empty()).then(|| Fatal::NotLetIn(why.join("; ")))
 }
 
-fn nobody_leads(state: &MemberState, answers: &Answers) -> String {
+fn nobody_leads(node: &LocalNode, answers: &Answers) -> String {
     if answers.is_empty() {
         return format!(
             "no `join.seeds` to ask: set them, or let it in with `meridian member add {}`",
-            state.own.peer_address
+            node.member.peer_address
         );
     }
     let silent: Vec<String> =
@@ -308,6 +267,35 @@ fn nobody_leads(state: &MemberState, answers: &Answers) -> String {
         0 => format!("no seed answers: {}", silent.join("; ")),
         _ => "no seed knows a leader".to_owned(),
     }
+}
+
+/// See [`Handle::leave`](crate::Handle::leave).
+pub(crate) async fn leave(cluster: &Coordinator) {
+    let deadline = Instant::now() + LEAVE_TIMEOUT;
+    let mut why = "no answer in time".to_owned();
+    while let Ok(answer) = timeout_at(deadline, ask_to_leave(cluster)).await {
+        match answer {
+            Ok(proto::LeaveResponse { refused, .. }) if refused.is_empty() => {
+                return tracing::info!("this node has left the cluster for good");
+            }
+            Ok(proto::LeaveResponse { refused, try_again: false }) => {
+                why = refused;
+                break;
+            }
+            Ok(proto::LeaveResponse { refused: later, .. }) | Err(later) => why = later,
+        }
+        sleep(FIRST_PAUSE).await;
+    }
+    tracing::warn!("this node is still a member: {why}");
+}
+
+async fn ask_to_leave(cluster: &Coordinator) -> Result<proto::LeaveResponse, String> {
+    let (node_id, member) = cluster.raft.leader().ok_or("it knows no leader")?;
+    if node_id == cluster.raft.id {
+        return Err("it leads".to_owned());
+    }
+    let answer = cluster.peers.control(node_id, &member).leave(proto::LeaveRequest {}).await;
+    answer.map(tonic::Response::into_inner).map_err(|status| status.message().to_owned())
 }
 
 #[cfg(test)]

@@ -8,15 +8,10 @@ use std::time::{Duration, Instant};
 
 use meridian_model::fleet::{Fleet, NodeId};
 use meridian_proto::raft as proto;
-use openraft::async_runtime::watch::WatchReceiver as _;
-use openraft::{Instant as _, RaftMetrics};
 
+use super::roster::Roster;
+use super::{Coordinator, list_ids, placement};
 use crate::error::Leader;
-use crate::handle::Handle;
-use crate::member::MemberState;
-use crate::membership::placement;
-use crate::membership::roster::Roster;
-use crate::types::TypeConfig;
 
 /// For handing leadership over when stopping; an election would take about as long.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -41,43 +36,40 @@ pub enum TransferError {
     TimedOut,
 }
 
-impl Handle {
-    /// Lets another voter lead, the named one or the one that the placement prefers among the others, and waits until
-    /// one does. Answers who leads then: rarely somebody else than was asked for. Refuses a node that could not lead, and
-    /// then nothing has changed. Naming the leader itself changes nothing.
-    pub async fn transfer_leader(&self, to: Option<u64>, timeout: Duration) -> Result<u64, TransferError> {
-        let state = &self.state;
-        if !state.leads() {
-            return Err(TransferError::NotLeader { leader: state.other_leader() });
-        }
-        let mine = state.home.node_id;
-        if to == Some(mine) {
-            return Ok(mine);
-        }
-        let roster = Roster::of(state);
-        let view = state.catalog.view();
-        let fleet = view.directory.fleet();
-        let to = match to {
-            Some(to) => match unfit(to, &roster, fleet) {
-                Some(why) => return Err(TransferError::Refused(why)),
-                None => to,
-            },
-            None => placement::successors(mine, &roster, fleet).next().ok_or_else(|| {
-                TransferError::Refused(
-                    "no other voter answers, has the log and is in service: see the cluster's status"
-                        .to_owned(),
-                )
-            })?,
-        };
-        hand_to(state, to, timeout).await
+/// See [`crate::Handle::transfer_leader`].
+pub(crate) async fn transfer(
+    cluster: &Coordinator,
+    to: Option<u64>,
+    timeout: Duration,
+) -> Result<u64, TransferError> {
+    if !cluster.raft.is_leader() {
+        return Err(TransferError::NotLeader { leader: cluster.raft.other_leader() });
     }
+    let mine = cluster.raft.id;
+    if to == Some(mine) {
+        return Ok(mine);
+    }
+    let roster = cluster.roster();
+    let view = cluster.catalog.view();
+    let fleet = view.directory.fleet();
+    let to = match to {
+        Some(to) => match unfit(to, &roster, fleet) {
+            Some(why) => return Err(TransferError::Refused(why)),
+            None => to,
+        },
+        None => placement::successors(mine, &roster, fleet).next().ok_or_else(|| {
+            TransferError::Refused(
+                "no other voter answers, has the log and is in service: see the cluster's status".to_owned(),
+            )
+        })?,
+    };
+    hand_to(cluster, to, timeout).await
 }
 
 /// Why a node cannot lead now, with the way out.
 fn unfit(node: NodeId, roster: &Roster, fleet: &Fleet) -> Option<String> {
     let Some(seen) = roster.members.get(&node) else {
-        let members: Vec<String> = roster.members.keys().map(u64::to_string).collect();
-        return Some(format!("node {node} is no member: members are {}", members.join(", ")));
+        return Some(format!("node {node} is no member: members are {}", list_ids(roster.members.keys())));
     };
     if !seen.voter {
         Some(format!("node {node} is a learner: promote it first"))
@@ -95,18 +87,18 @@ fn unfit(node: NodeId, roster: &Roster, fleet: &Fleet) -> Option<String> {
 /// Hands leadership to a voter that was found fit, and waits until another node leads. Asks it first whether it is there:
 /// what the leader saw last may be two seconds old.
 pub(crate) async fn hand_to(
-    state: &MemberState,
+    cluster: &Coordinator,
     to: NodeId,
     timeout: Duration,
 ) -> Result<NodeId, TransferError> {
-    let mine = state.home.node_id;
+    let mine = cluster.raft.id;
     let deadline = Instant::now() + timeout;
-    follows(state, to).await.map_err(TransferError::Refused)?;
-    if let Err(error) = state.raft.trigger().transfer_leader(to).await {
+    follows(cluster, to).await.map_err(TransferError::Refused)?;
+    if let Err(error) = cluster.raft.trigger().transfer_leader(to).await {
         tracing::warn!(%error, "leadership not handed over");
         return Err(TransferError::TimedOut);
     }
-    let wait = state.raft.wait(Some(deadline.saturating_duration_since(Instant::now())));
+    let wait = cluster.raft.wait(Some(deadline.saturating_duration_since(Instant::now())));
     let led_by_other = wait.metrics(
         |metrics| metrics.current_leader.is_some_and(|leader| leader != mine),
         "leadership handed over",
@@ -119,20 +111,16 @@ pub(crate) async fn hand_to(
 }
 
 /// Whether a voter answers and follows this leader: one that has not heard of it yet would not take over from it.
-async fn follows(state: &MemberState, to: NodeId) -> Result<(), String> {
-    let (term, member) = {
-        let metrics = state.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        (metrics.current_term, metrics.membership_config.membership().get_node(&to).cloned())
-    };
-    let member = member.ok_or_else(|| format!("node {to} is no member any more"))?;
-    let mut client = state.peers.control(to, &member);
+async fn follows(cluster: &Coordinator, to: NodeId) -> Result<(), String> {
+    let term = cluster.raft.with_metrics(|metrics| metrics.current_term);
+    let member = cluster.raft.member(to).ok_or_else(|| format!("node {to} is no member any more"))?;
+    let mut client = cluster.peers.control(to, &member);
     match tokio::time::timeout(PROBE_TIMEOUT, client.status(proto::StatusRequest {})).await {
         Err(_) => Err(format!("node {to} does not answer")),
         Ok(Err(status)) => Err(format!("node {to} does not answer: {}", status.message())),
         Ok(Ok(answer)) => {
             let answer = answer.into_inner();
-            match (answer.leader, answer.term) == (state.home.node_id, term) {
+            match (answer.leader, answer.term) == (cluster.raft.id, term) {
                 true => Ok(()),
                 false => Err(format!("node {to} does not follow this leader yet: ask again")),
             }
@@ -142,18 +130,18 @@ async fn follows(state: &MemberState, to: NodeId) -> Result<(), String> {
 
 /// Lets another voter lead if this node does, because it is about to stop: the one that the placement prefers, or, where
 /// none is fit, the one with the longest log. Bounded by [`LEAVE_TIMEOUT`]; the log tells whether it worked.
-pub(crate) async fn leave(state: &MemberState) {
-    if !state.leads() {
+pub(crate) async fn leave(cluster: &Coordinator) {
+    if !cluster.raft.is_leader() {
         return;
     }
-    let mine = state.home.node_id;
-    let roster = Roster::of(state);
-    let view = state.catalog.view();
+    let mine = cluster.raft.id;
+    let roster = cluster.roster();
+    let view = cluster.catalog.view();
     let others = roster.members.iter().filter(|(node, seen)| **node != mine && seen.voter);
     let longest = others.min_by_key(|(_, seen)| seen.behind.entries).map(|(node, _)| *node);
     let deadline = Instant::now() + LEAVE_TIMEOUT;
     for to in placement::successors(mine, &roster, view.directory.fleet()).chain(longest) {
-        match hand_to(state, to, deadline.saturating_duration_since(Instant::now())).await {
+        match hand_to(cluster, to, deadline.saturating_duration_since(Instant::now())).await {
             Ok(_) => return,
             // Another one may be there.
             Err(TransferError::Refused(_)) if Instant::now() < deadline => {}
@@ -162,49 +150,21 @@ pub(crate) async fn leave(state: &MemberState) {
     }
 }
 
-/// Of a leader: how long ago it sent what a majority has answered since.
-pub(crate) fn quorum_age(metrics: &RaftMetrics<TypeConfig>) -> Option<Duration> {
-    if !metrics.state.is_leader() {
-        return None;
-    }
-    let mut voters = metrics.membership_config.voter_ids();
-    if voters.next() == Some(metrics.id) && voters.next().is_none() {
-        return Some(Duration::ZERO);
-    }
-    metrics.last_quorum_acked.map(|acked| acked.elapsed())
-}
-
-/// Of a leader: how long each other node has not answered it; `None` for one that never has since it leads. Empty on any
-/// other node.
-pub(crate) fn silences(state: &MemberState) -> Vec<(NodeId, Option<Duration>)> {
-    let metrics = state.raft.metrics();
-    let metrics = metrics.borrow_watched();
-    let answers = metrics.heartbeat.iter().flatten();
-    answers.map(|(node, answered)| (*node, answered.map(|at| at.elapsed()))).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::membership::placement::testing::{fleet, roster, voter};
-    use crate::membership::roster::Behind;
+    use crate::membership::roster::Lag;
+    use crate::membership::testing::{fleet, roster};
 
     #[test]
     fn a_node_that_cannot_lead_is_refused_with_the_reason() {
-        let mut roster = roster([
-            voter(1, "a"),
-            voter(2, "b"),
-            voter(3, "c"),
-            voter(4, "d"),
-            voter(5, "e"),
-            voter(6, "f"),
-        ]);
-        let mut alter = |node: u64, change: fn(&mut crate::membership::roster::Seen)| {
+        let mut roster = roster("abcdef", "");
+        let mut alter = |node: u64, change: fn(&mut crate::membership::roster::Progress)| {
             roster.members.entry(node).and_modify(change);
         };
         alter(3, |seen| seen.voter = false);
         alter(4, |seen| seen.answers = false);
-        alter(5, |seen| seen.behind = Behind { entries: 5_000, bytes: 12 << 20 });
+        alter(5, |seen| seen.behind = Lag { entries: 5_000, bytes: 12 << 20 });
         let fleet = fleet(&[], &[6]);
         let cases = [
             (2, None),

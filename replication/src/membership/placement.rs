@@ -10,11 +10,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use meridian_model::fleet::{Fleet, NodeId};
-use tokio::time::{MissedTickBehavior, interval};
 
-use crate::member::MemberState;
-use crate::membership::leadership;
-use crate::membership::roster::Roster;
+use super::roster::Roster;
+use super::{Coordinator, leadership};
+use crate::time::ticker;
 
 /// How soon a drained leader notices that it is.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
@@ -45,13 +44,7 @@ pub(crate) struct Wish {
 
 /// Voters in service that could lead instead of `mine` now, best first.
 pub(crate) fn successors(mine: NodeId, roster: &Roster, fleet: &Fleet) -> impl Iterator<Item = NodeId> {
-    let others = roster.members.iter().filter(|(node, seen)| {
-        **node != mine
-            && seen.voter
-            && seen.answers
-            && seen.behind.caught_up()
-            && fleet.drained_since_ms(**node).is_none()
-    });
+    let others = roster.available(fleet).filter(|(node, seen)| **node != mine && seen.voter);
     let mut others: Vec<_> = others.map(|(node, seen)| (rank(&seen.member.region, fleet), *node)).collect();
     others.sort_unstable();
     others.into_iter().map(|(_, node)| node)
@@ -60,7 +53,7 @@ pub(crate) fn successors(mine: NodeId, roster: &Roster, fleet: &Fleet) -> impl I
 /// Whether the leader `mine` should hand over, and to whom.
 pub(crate) fn decide(mine: NodeId, roster: &Roster, fleet: &Fleet) -> Option<Wish> {
     // Who votes is about to be settled: let that be first.
-    if roster.joint || roster.uncommitted {
+    if roster.is_changing() {
         return None;
     }
     let to = successors(mine, roster, fleet).next()?;
@@ -111,75 +104,36 @@ impl Patience {
 }
 
 /// Runs as long as the member does; idle unless it leads.
-pub(crate) async fn keep(state: Arc<MemberState>) {
-    let mut interval = interval(LOOK_INTERVAL);
-    interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+pub(crate) async fn run(cluster: Arc<Coordinator>) {
+    let mut interval = ticker(LOOK_INTERVAL);
     let mut patience = Patience::default();
     loop {
         interval.tick().await;
-        let wish = if state.leads() && !state.is_stopping() { look(&state) } else { None };
+        let wish =
+            if cluster.raft.is_leader() && !cluster.raft.is_stopping() { look(&cluster) } else { None };
         let Some(to) = patience.admits(wish, Instant::now()) else { continue };
         tracing::info!(to, "handing leadership over, as the placement and the drained nodes have it");
-        if let Err(error) = leadership::hand_to(&state, to, TRANSFER_TIMEOUT).await {
+        if let Err(error) = leadership::hand_to(&cluster, to, TRANSFER_TIMEOUT).await {
             tracing::warn!(to, %error, "leadership not handed over");
         }
     }
 }
 
-fn look(state: &MemberState) -> Option<Wish> {
-    let view = state.catalog.view();
+fn look(cluster: &Coordinator) -> Option<Wish> {
+    let view = cluster.catalog.view();
     let fleet = view.directory.fleet();
-    let mine = state.home.node_id;
+    let mine = cluster.raft.id;
     if fleet.placement().regions.is_empty() && fleet.drained_since_ms(mine).is_none() {
         return None;
     }
-    decide(mine, &Roster::of(state), fleet)
-}
-
-/// Clusters for tables.
-#[cfg(test)]
-pub(crate) mod testing {
-    #![allow(clippy::unwrap_used)]
-    use meridian_model::{Command, Mutation, State};
-
-    use super::*;
-    use crate::membership::Member;
-    use crate::membership::roster::{Behind, Seen};
-
-    /// A voter that could lead.
-    pub(crate) fn voter(node: NodeId, region: &str) -> (NodeId, Seen) {
-        let member = Member { region: region.to_owned(), ..Member::default() };
-        (node, Seen { member, voter: true, answers: true, behind: Behind::default() })
-    }
-
-    pub(crate) fn roster(members: impl IntoIterator<Item = (NodeId, Seen)>) -> Roster {
-        Roster { members: members.into_iter().collect(), ..Roster::default() }
-    }
-
-    /// What a cluster agreed on.
-    pub(crate) fn fleet(regions: &[&str], drained: &[NodeId]) -> Fleet {
-        let mut state = State::default();
-        let mut apply = |mutation| {
-            state.apply(Command {
-                request_id: None,
-                actor: String::new(),
-                origin: String::new(),
-                time_ms: 1,
-                mutation,
-            });
-        };
-        let regions = regions.iter().map(|region| region.parse().unwrap()).collect();
-        apply(Mutation::SetPlacement { regions, repair_after_ms: None, expect_version: None });
-        apply(Mutation::Drain { nodes: drained.to_vec(), undrain: false });
-        state.directory().fleet().clone()
-    }
+    decide(mine, &cluster.roster(), fleet)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::testing::{fleet, roster, voter};
     use super::*;
-    use crate::membership::roster::{Behind, Seen};
+    use crate::membership::roster::{Lag, Progress};
+    use crate::membership::testing::{fleet, roster};
 
     fn wish(to: NodeId, urgent: bool) -> Option<Wish> {
         Some(Wish { to, urgent })
@@ -189,14 +143,14 @@ mod tests {
     fn the_most_preferred_fit_voter_leads() {
         // Node 1 in a, 2 in b, 3 and 4 in c.
         let check = |regions: &[&str], drained: &[NodeId], unfit: &[NodeId], mine, expected: Option<Wish>| {
-            type Flaw = fn(&mut Seen);
+            type Flaw = fn(&mut Progress);
             let flaws: [Flaw; 3] = [
                 |seen| seen.voter = false,
                 |seen| seen.answers = false,
-                |seen| seen.behind = Behind { entries: 9_999, bytes: 0 },
+                |seen| seen.behind = Lag { entries: 9_999, bytes: 0 },
             ];
             for flaw in flaws {
-                let mut roster = roster([voter(1, "a"), voter(2, "b"), voter(3, "c"), voter(4, "c")]);
+                let mut roster = roster("abcc", "");
                 for node in unfit {
                     roster.members.entry(*node).and_modify(flaw);
                 }
@@ -234,7 +188,7 @@ mod tests {
 
     #[test]
     fn nothing_moves_while_the_members_change() {
-        let settled = roster([voter(1, "a"), voter(2, "b"), voter(3, "c")]);
+        let settled = roster("abc", "");
         let fleet = fleet(&["a"], &[]);
         assert_eq!(decide(2, &settled, &fleet), wish(1, false));
         assert_eq!(decide(2, &Roster { joint: true, ..settled.clone() }, &fleet), None);
@@ -244,7 +198,7 @@ mod tests {
     /// What each leader wishes for has a better rank than itself: no chain of wishes comes back to where it began.
     #[test]
     fn two_leaders_never_want_each_other() {
-        let roster = roster([voter(1, "a"), voter(2, "b"), voter(3, "c"), voter(4, "c"), voter(5, "a")]);
+        let roster = roster("abcca", "");
         let orders: [&[&str]; 5] = [&[], &["a"], &["c", "a"], &["b", "c", "a"], &["x", "c"]];
         for regions in orders {
             for drained in 0..32u64 {

@@ -5,13 +5,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{MissedTickBehavior, interval};
+use meridian_model::Fleet;
 
-use crate::member::MemberState;
-use crate::membership::change::{ChangeError, MembershipChange};
-use crate::membership::execute::{self, Asked, By, CLUSTER};
-use crate::membership::roster::Roster;
-use crate::membership::rules;
+use super::change::{ChangeError, MembershipChange};
+use super::execute::{self, Asked, CLUSTER};
+use super::roster::Roster;
+use super::{Coordinator, rules};
+use crate::time::ticker;
 
 /// How often the leader looks for somebody to promote. Nobody waits for it.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -23,22 +23,19 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 const CONSIDERED: usize = 16;
 
 /// Runs as long as the member does, and acts while it leads. Also finishes a change that an earlier leader began.
-pub(crate) async fn run(state: Arc<MemberState>) {
-    let mut interval = interval(LOOK_INTERVAL);
-    interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+pub(crate) async fn run(cluster: Arc<Coordinator>) {
+    let mut interval = ticker(LOOK_INTERVAL);
     loop {
         interval.tick().await;
-        if !state.leads() {
+        if !cluster.raft.is_leader() {
             continue;
         }
-        let roster = Roster::of(&state);
-        let view = state.catalog.view();
-        let drained = |node| view.directory.fleet().drained_since_ms(node).is_some();
-        let Some(nodes) = next(&roster, drained).or(roster.joint.then(Vec::new)) else { continue };
-        drop(view);
-        let change = MembershipChange::Promote(nodes);
-        let asked = Asked { change, force: false, validate_only: false, by: By::itself(CLUSTER) };
-        match execute::change(&state, asked, CHANGE_TIMEOUT).await {
+        let roster = cluster.roster();
+        let nodes = next(&roster, cluster.catalog.view().directory.fleet());
+        // Promoting no node finishes the joint configuration that an earlier leader left.
+        let Some(nodes) = nodes.or(roster.joint.then(Vec::new)) else { continue };
+        let asked = Asked::automatic(MembershipChange::Promote(nodes), CLUSTER);
+        match execute::change(&cluster, asked, CHANGE_TIMEOUT).await {
             Ok(_) | Err(ChangeError::NotLeader { .. } | ChangeError::Stopping) => {}
             Err(error) => tracing::info!(%error, "learners wait for their vote"),
         }
@@ -46,11 +43,8 @@ pub(crate) async fn run(state: Arc<MemberState>) {
 }
 
 /// Whom to promote now: one learner, or two, that want a vote and that no rule keeps from it.
-fn next(roster: &Roster, drained: impl Fn(u64) -> bool) -> Option<Vec<u64>> {
-    let waiting = roster.members.iter().filter(|(node, seen)| {
-        let fit = seen.answers && seen.behind.caught_up() && !drained(**node);
-        seen.member.wants_vote && !seen.voter && fit
-    });
+fn next(roster: &Roster, fleet: &Fleet) -> Option<Vec<u64>> {
+    let waiting = roster.available(fleet).filter(|(_, seen)| seen.member.wants_vote && !seen.voter);
     let waiting: Vec<u64> = waiting.map(|(node, _)| *node).take(CONSIDERED).collect();
     let alone = waiting.iter().map(|node| vec![*node]);
     let pairs = waiting.iter().enumerate().flat_map(|(at, one)| {
@@ -66,8 +60,8 @@ fn next(roster: &Roster, drained: impl Fn(u64) -> bool) -> Option<Vec<u64>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::membership::roster::Behind;
-    use crate::membership::rules::testing::roster;
+    use crate::membership::roster::Lag;
+    use crate::membership::testing::{fleet, roster};
 
     /// Voters and waiting learners by region, one letter each, ids from 1; who is promoted.
     fn check(voters: &str, waiting: &str, lagging: &[u64], drained: &[u64], promoted: Option<&[u64]>) {
@@ -75,10 +69,10 @@ mod tests {
         for (node, seen) in &mut roster.members {
             seen.member.wants_vote = true;
             if lagging.contains(node) {
-                seen.behind = Behind { entries: 1 << 20, bytes: 1 << 30 };
+                seen.behind = Lag { entries: 1 << 20, bytes: 1 << 30 };
             }
         }
-        let next = next(&roster, |node| drained.contains(&node));
+        let next = next(&roster, &fleet(&[], drained));
         assert_eq!(
             next.as_deref(),
             promoted,

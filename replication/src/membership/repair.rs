@@ -17,14 +17,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use meridian_model::fleet::{Fleet, NodeId};
-use openraft::async_runtime::watch::WatchReceiver as _;
-use tokio::time::{MissedTickBehavior, interval};
+use openraft::Instant as _;
 
-use crate::member::MemberState;
-use crate::membership::change::{ChangeError, MembersChanged, MembershipChange};
-use crate::membership::execute::{self, Asked, By};
-use crate::membership::leadership;
-use crate::membership::roster::Roster;
+use super::Coordinator;
+use super::change::{ChangeError, MembershipChange};
+use super::execute::{self, Asked, By};
+use super::roster::Roster;
+use crate::time::ticker;
 
 /// In whose name it is done.
 const ACTOR: &str = "self-repair";
@@ -43,6 +42,9 @@ const PAUSE: Duration = Duration::from_secs(15);
 
 /// For one change of the members.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Lines about one node that are remembered, so that reasons that alternate are not told again and again.
+const TOLD_LINES: usize = 8;
 
 /// A voter that is to be replaced.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,13 +70,11 @@ struct Sight<'a> {
 /// A learner that is gone for good, with how long it has been silent.
 fn forgotten(sight: &Sight<'_>) -> Option<(NodeId, Duration)> {
     let Sight { mine: _, roster, fleet, led_for, silences } = sight;
-    if roster.joint || roster.uncommitted {
+    if roster.is_changing() {
         return None;
     }
-    let region_answers = |region: &str| {
-        let members = roster.members.values();
-        members.into_iter().any(|seen| seen.answers && seen.member.region == region)
-    };
+    let region_answers =
+        |region: &str| roster.members.values().any(|seen| seen.answers && seen.member.region == region);
     let gone = roster.members.iter().filter_map(|(node, seen)| {
         let bound = Duration::from_millis(seen.member.forget_after_ms?);
         let silence = *silences.get(node)?;
@@ -92,8 +92,7 @@ fn decide(sight: &Sight<'_>) -> Option<Loss> {
     let voters = roster.members.iter().filter(|(_, seen)| seen.voter);
     let (count, answering) =
         (voters.clone().count(), voters.clone().filter(|(_, seen)| seen.answers).count());
-    if *led_for < bound || count < VOTERS_MIN || answering * 2 <= count || roster.joint || roster.uncommitted
-    {
+    if *led_for < bound || count < VOTERS_MIN || answering * 2 <= count || roster.is_changing() {
         return None;
     }
     let silent = voters.filter_map(|(node, seen)| {
@@ -105,9 +104,7 @@ fn decide(sight: &Sight<'_>) -> Option<Loss> {
     // Of two that are lost since the same heartbeat, the lower id.
     let (_, lost, seen) = silent.max_by_key(|(silence, node, _)| (*silence, std::cmp::Reverse(*node)))?;
     let region = &seen.member.region;
-    let learners = roster.members.iter().filter(|(node, seen)| {
-        !seen.voter && seen.answers && seen.behind.caught_up() && fleet.drained_since_ms(**node).is_none()
-    });
+    let learners = roster.available(fleet).filter(|(_, seen)| !seen.voter);
     let mut candidates: Vec<_> = learners
         .map(|(node, seen)| (seen.member.region != *region, !seen.member.wants_vote, *node))
         .collect();
@@ -115,183 +112,141 @@ fn decide(sight: &Sight<'_>) -> Option<Loss> {
     Some(Loss { lost, bound, candidates: candidates.into_iter().map(|(_, _, node)| node).collect() })
 }
 
-/// Runs as long as the member does; idle unless it leads.
-pub(crate) async fn keep(state: Arc<MemberState>) {
-    let mut interval = interval(LOOK_INTERVAL);
-    interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut reign: Option<(u64, Instant)> = None;
-    let mut journal = Journal { state: state.clone(), told: BTreeMap::new() };
-    let mut rest_until = Instant::now();
-    let mut looked_at = Instant::now();
-    let mut unheard = BTreeMap::new();
+pub(crate) async fn run(cluster: Arc<Coordinator>) {
+    let mut interval = ticker(LOOK_INTERVAL);
+    let mut tenure: Option<Tenure<'_>> = None;
     loop {
+        let idle_since = Instant::now();
         interval.tick().await;
-        // This process stood still, and perhaps the whole machine: what looks like silence may be its own. In a drill it may
-        // be made on purpose, and it takes a moment longer until all are heard again.
-        if looked_at.elapsed() > STOOD_STILL || state.peers.drills.now().is_some() {
-            reign = None;
+        let term =
+            cluster.raft.with_metrics(|metrics| metrics.state.is_leader().then_some(metrics.current_term));
+        let term = term.filter(|_| !cluster.raft.is_stopping());
+        if term != tenure.as_ref().map(|tenure| tenure.term) {
+            tenure = term.map(|term| Tenure::new(&cluster, term));
         }
-        looked_at = Instant::now();
-        reign = match (leading_in(&state), reign) {
-            (Some(term), Some((before, since))) if term == before => Some((term, since)),
-            (term, _) => {
-                unheard.clear();
-                term.map(|term| (term, Instant::now()))
-            }
-        };
-        let Some((_, since)) = reign else {
-            journal.told.clear();
-            continue;
-        };
-        if Instant::now() < rest_until {
-            continue;
+        let Some(tenure) = &mut tenure else { continue };
+        // Silence proves nothing after a stall of this process, or during a drill.
+        if idle_since.elapsed() > STOOD_STILL || cluster.peers.drills.now().is_some() {
+            tenure.observing_since = Instant::now();
+            tenure.unheard.clear();
         }
-        match look(&state, since.elapsed(), &mut unheard) {
-            (Some(loss), _) => replace(&state, &mut journal, loss).await,
-            (None, Some((learner, silence))) => remove(&state, &mut journal, learner, silence).await,
-            (None, None) => continue,
+        if tenure.next_step <= Instant::now() {
+            tenure.step().await;
         }
-        looked_at = Instant::now();
-        rest_until = looked_at + PAUSE;
     }
 }
 
-/// The term this node leads in.
-fn leading_in(state: &MemberState) -> Option<u64> {
-    let metrics = state.raft.metrics();
-    let metrics = metrics.borrow_watched();
-    (metrics.state.is_leader() && !state.is_stopping()).then_some(metrics.current_term)
+/// The memory of this task during one term as leader.
+struct Tenure<'a> {
+    cluster: &'a Arc<Coordinator>,
+    term: u64,
+    observing_since: Instant,
+    next_step: Instant,
+    /// Members that never answered this leader, with the time at which it first saw them.
+    unheard: BTreeMap<NodeId, Instant>,
+    /// The latest journal notes about each node.
+    notes: BTreeMap<NodeId, Vec<String>>,
 }
 
-/// A voter to replace, and a learner to remove. `unheard` has members that never answered this leader, with when it noticed that.
-fn look(
-    state: &MemberState,
-    led_for: Duration,
-    unheard: &mut BTreeMap<NodeId, Instant>,
-) -> (Option<Loss>, Option<(NodeId, Duration)>) {
-    let view = state.catalog.view();
-    let fleet = view.directory.fleet();
-    let heard = leadership::silences(state);
-    unheard.retain(|node, _| heard.contains(&(*node, None)));
-    let silence_of = |(node, silence): (NodeId, Option<Duration>)| {
-        (node, silence.unwrap_or_else(|| unheard.entry(node).or_insert_with(Instant::now).elapsed()))
-    };
-    let silences = heard.into_iter().map(silence_of).collect();
-    let roster = Roster::of(state);
-    let sight = Sight { mine: state.home.node_id, roster: &roster, fleet, led_for, silences };
-    (decide(&sight), forgotten(&sight))
-}
-
-async fn remove(state: &Arc<MemberState>, journal: &mut Journal, learner: NodeId, silence: Duration) {
-    let asked = Asked {
-        change: MembershipChange::Remove(vec![learner]),
-        force: false,
-        validate_only: false,
-        by: By::itself(ACTOR),
-    };
-    match execute::change(state, asked, CHANGE_TIMEOUT).await {
-        Ok(_) => tracing::info!(learner, ?silence, "removed a learner that does not come back"),
-        Err(error @ ChangeError::Refused(_)) => {
-            journal.tell(learner, format!("learner {learner} is gone, and cannot be removed: {error}")).await;
-        }
-        Err(error) => tracing::info!(learner, %error, "self-repair waits"),
+impl<'a> Tenure<'a> {
+    fn new(cluster: &'a Arc<Coordinator>, term: u64) -> Self {
+        let (unheard, notes) = Default::default();
+        Self { cluster, term, observing_since: Instant::now(), next_step: Instant::now(), unheard, notes }
     }
-}
 
-/// Takes one step: a change of the members, or the reason why there is none.
-async fn replace(state: &Arc<MemberState>, journal: &mut Journal, loss: Loss) {
-    let Loss { lost, bound, candidates } = loss;
-    journal.tell(lost, format!("node {lost} has not answered for {bound:?}: it is to be replaced")).await;
-    let mut reasons = Vec::new();
-    for new in candidates {
-        match change(state, lost, new, true).await {
-            Ok(_) => {}
+    async fn step(&mut self) {
+        let heard = self.cluster.raft.with_metrics(|metrics| metrics.heartbeat.clone()).unwrap_or_default();
+        self.unheard.retain(|node, _| heard.get(node).is_some_and(Option::is_none));
+        let silences = heard.into_iter().map(|(node, answered)| match answered {
+            Some(at) => (node, at.elapsed()),
+            None => (node, self.unheard.entry(node).or_insert_with(Instant::now).elapsed()),
+        });
+        let (roster, view) = (self.cluster.roster(), self.cluster.catalog.view());
+        let sight = Sight {
+            mine: self.cluster.raft.id,
+            roster: &roster,
+            fleet: view.directory.fleet(),
+            led_for: self.observing_since.elapsed(),
+            silences: silences.collect(),
+        };
+        match (decide(&sight), forgotten(&sight)) {
+            (Some(loss), _) => self.replace(loss).await,
+            (None, Some((learner, silence))) => self.remove(learner, silence).await,
+            (None, None) => return,
+        }
+        self.next_step = Instant::now() + PAUSE;
+    }
+
+    async fn remove(&mut self, learner: NodeId, silence: Duration) {
+        match self.change(MembershipChange::Remove(vec![learner]), false).await {
+            Ok(()) => tracing::info!(learner, ?silence, "removed a learner that does not come back"),
             Err(error @ ChangeError::Refused(_)) => {
-                reasons.push(format!("node {new}: {error}"));
-                continue;
+                self.note(learner, format!("learner {learner} is gone, and cannot be removed: {error}"))
+                    .await;
             }
-            // Another change is under way, or another leader: that goes first.
-            Err(error) => return tracing::info!(lost, new, %error, "self-repair waits"),
+            Err(error) => tracing::info!(learner, %error, "self-repair waits"),
         }
-        journal.tell(lost, format!("node {new} is to vote in the place of node {lost}")).await;
-        // One that succeeds is in the journal as every change of the members is.
-        if let Err(error) = change(state, lost, new, false).await {
-            journal.tell(lost, format!("node {new} did not get the vote of node {lost}: {error}")).await;
-        }
-        return;
     }
-    let why = match reasons.is_empty() {
-        true => "no learner that is in service answers and has caught up".to_owned(),
-        false => reasons.join("; "),
-    };
-    journal.tell(lost, format!("nobody can take the place of node {lost}: {why}")).await;
-}
 
-/// Replaces a voter as an operator without `force` would, or only says whether that is allowed.
-async fn change(
-    state: &Arc<MemberState>,
-    old: NodeId,
-    new: NodeId,
-    validate_only: bool,
-) -> Result<MembersChanged, ChangeError> {
-    let change = MembershipChange::Replace { old, new };
-    let asked = Asked { change, force: false, validate_only, by: By::itself(ACTOR) };
-    execute::change(state, asked, CHANGE_TIMEOUT).await
-}
+    /// Takes one step: a change of the members, or the reason why there is none.
+    async fn replace(&mut self, loss: Loss) {
+        let Loss { lost, bound, candidates } = loss;
+        self.note(lost, format!("node {lost} has not answered for {bound:?}: it is to be replaced")).await;
+        let mut reasons = Vec::new();
+        for new in candidates {
+            match self.change(MembershipChange::Replace { old: lost, new }, true).await {
+                Ok(()) => {}
+                Err(error @ ChangeError::Refused(_)) => {
+                    reasons.push(format!("node {new}: {error}"));
+                    continue;
+                }
+                // Another change is under way, or another leader: that goes first.
+                Err(error) => return tracing::info!(lost, new, %error, "self-repair waits"),
+            }
+            self.note(lost, format!("node {new} is to vote in the place of node {lost}")).await;
+            // One that succeeds is in the journal as every change of the members is.
+            if let Err(error) = self.change(MembershipChange::Replace { old: lost, new }, false).await {
+                self.note(lost, format!("node {new} did not get the vote of node {lost}: {error}")).await;
+            }
+            return;
+        }
+        let why = match reasons.is_empty() {
+            true => "no learner that is in service answers and has caught up".to_owned(),
+            false => reasons.join("; "),
+        };
+        self.note(lost, format!("nobody can take the place of node {lost}: {why}")).await;
+    }
 
-/// The cluster's journal, in this task's name.
-struct Journal {
-    state: Arc<MemberState>,
-    /// What was said of each lost node since this node leads: at most [`TOLD_LINES`] for each.
-    told: BTreeMap<NodeId, Vec<String>>,
-}
+    async fn change(&self, change: MembershipChange, validate_only: bool) -> Result<(), ChangeError> {
+        let asked = Asked { validate_only, ..Asked::automatic(change, ACTOR) };
+        execute::change(self.cluster, asked, CHANGE_TIMEOUT).await.map(drop)
+    }
 
-/// Lines about one node that are remembered, so that reasons that alternate are not told again and again.
-const TOLD_LINES: usize = 8;
-
-impl Journal {
-    /// Tells a line about a node, unless it has been told.
-    async fn tell(&mut self, node: NodeId, text: String) {
-        let told = self.told.entry(node).or_default();
-        if told.contains(&text) {
+    /// Writes a note to the cluster's journal, unless it repeats a recent one.
+    async fn note(&mut self, node: NodeId, text: String) {
+        let notes = self.notes.entry(node).or_default();
+        if notes.contains(&text) {
             return;
         }
         tracing::warn!(node, "self-repair: {text}");
-        told.push(text.clone());
-        if told.len() > TOLD_LINES {
-            told.remove(0);
+        notes.push(text.clone());
+        if notes.len() > TOLD_LINES {
+            notes.remove(0);
         }
-        execute::write_note(&self.state, By::itself(ACTOR), text).await;
+        execute::write_note(self.cluster, By::itself(ACTOR), text).await;
     }
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use meridian_model::{Command, Mutation, State};
+    use meridian_model::Mutation;
 
     use super::*;
-    use crate::membership::placement::testing::{roster, voter};
-    use crate::membership::roster::{Behind, Seen};
+    use crate::membership::roster::{Lag, Progress};
+    use crate::membership::testing::{fleet, fleet_after, roster};
 
     const BOUND: Duration = Duration::from_secs(60);
-
-    fn fleet(repair_after: Option<Duration>, drained: &[NodeId]) -> Fleet {
-        let mut state = State::default();
-        let mut apply = |mutation| {
-            state.apply(Command {
-                request_id: None,
-                actor: String::new(),
-                origin: String::new(),
-                time_ms: 1,
-                mutation,
-            });
-        };
-        let repair_after_ms = repair_after.map(|after| after.as_millis().try_into().unwrap());
-        apply(Mutation::SetPlacement { regions: Vec::new(), repair_after_ms, expect_version: None });
-        apply(Mutation::Drain { nodes: drained.to_vec(), undrain: false });
-        state.directory().fleet().clone()
-    }
 
     /// A cluster where all is well: three voters led by node 1, and a learner in each region. Each case takes something
     /// away.
@@ -305,13 +260,8 @@ mod tests {
 
     impl Case {
         fn new() -> Self {
-            let learner = |node, region| {
-                let (node, seen) = voter(node, region);
-                (node, Seen { voter: false, ..seen })
-            };
-            let voters = [voter(1, "a"), voter(2, "b"), voter(3, "c")];
             Self {
-                roster: roster(voters.into_iter().chain([learner(4, "a"), learner(5, "b"), learner(6, "c")])),
+                roster: roster("abc", "abc"),
                 led_for: BOUND * 10,
                 silences: (2..=6).map(|node| (node, Duration::ZERO)).collect(),
                 repair_after: Some(BOUND),
@@ -319,7 +269,7 @@ mod tests {
             }
         }
 
-        fn seen(mut self, node: NodeId, change: impl FnOnce(&mut Seen)) -> Self {
+        fn seen(mut self, node: NodeId, change: impl FnOnce(&mut Progress)) -> Self {
             self.roster.members.entry(node).and_modify(change);
             self
         }
@@ -331,7 +281,8 @@ mod tests {
         }
 
         fn decides(self, expected: Option<(NodeId, &[NodeId])>) {
-            let fleet = fleet(self.repair_after, &self.drained);
+            let drain = Mutation::Drain { nodes: self.drained, undrain: false };
+            let fleet = fleet_after(&[], self.repair_after.map(crate::time::millis), drain);
             let (led_for, silences) = (self.led_for, self.silences);
             let sight = Sight { mine: 1, roster: &self.roster, fleet: &fleet, led_for, silences };
             let decided = decide(&sight).map(|loss| (loss.lost, loss.candidates));
@@ -361,11 +312,11 @@ mod tests {
     fn a_learner_that_does_not_come_back_is_forgotten() {
         let check = |case: Case, expected: Option<NodeId>| {
             let Case { roster, led_for, silences, drained, .. } = case;
-            let fleet = fleet(None, &drained);
+            let fleet = fleet(&[], &drained);
             let sight = Sight { mine: 1, roster: &roster, fleet: &fleet, led_for, silences };
             assert_eq!(forgotten(&sight).map(|(node, _)| node), expected);
         };
-        let passing = |seen: &mut Seen| seen.member.forget_after_ms = Some(BOUND.as_millis() as u64);
+        let passing = |seen: &mut Progress| seen.member.forget_after_ms = Some(BOUND.as_millis() as u64);
         let lost = || Case::new().seen(6, passing).silent(6, Some(BOUND));
         check(lost(), Some(6));
         check(Case::new().silent(6, Some(BOUND)), None);
@@ -389,7 +340,7 @@ mod tests {
         lost().decides(Some((2, &[5, 4, 6])));
         lost().seen(6, |seen| seen.member.wants_vote = true).decides(Some((2, &[5, 6, 4])));
         lost().seen(5, |seen| seen.answers = false).decides(Some((2, &[4, 6])));
-        lost().seen(5, |seen| seen.behind = Behind { entries: 99_999, bytes: 0 }).decides(Some((2, &[4, 6])));
+        lost().seen(5, |seen| seen.behind = Lag { entries: 99_999, bytes: 0 }).decides(Some((2, &[4, 6])));
         Case { drained: vec![4, 5, 6], ..lost() }.decides(Some((2, &[])));
     }
 

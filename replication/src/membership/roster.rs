@@ -4,13 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
+use meridian_model::Fleet;
 use openraft::Instant as _;
-use openraft::async_runtime::watch::WatchReceiver as _;
 
-use super::Member;
+use super::Coordinator;
 use super::change::ListedMember;
-use crate::member::MemberState;
-use crate::types::LogId;
+use crate::types::{LogId, Member};
 
 /// A member that answered the leader within this is there. Heartbeats come many times in it, on every profile.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
@@ -26,7 +25,7 @@ const CAUGHT_UP_BYTES: u64 = 4 << 20;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Roster {
     /// By id.
-    pub(crate) members: BTreeMap<u64, Seen>,
+    pub(crate) members: BTreeMap<u64, Progress>,
     /// Where in the log this membership is.
     pub(crate) log_id: Option<LogId>,
     /// There are two sets of voters: a change was not finished.
@@ -37,65 +36,75 @@ pub(crate) struct Roster {
 
 /// One member.
 #[derive(Clone, Debug)]
-pub(crate) struct Seen {
-    pub(crate) member: Member,
-    pub(crate) voter: bool,
+pub struct Progress {
+    pub member: Member,
+    pub voter: bool,
     /// It answered just now.
-    pub(crate) answers: bool,
-    pub(crate) behind: Behind,
+    pub answers: bool,
+    pub behind: Lag,
 }
 
 /// What a member lacks of the leader's log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Behind {
-    pub(crate) entries: u64,
-    pub(crate) bytes: u64,
+pub struct Lag {
+    pub entries: u64,
+    pub bytes: u64,
 }
 
-impl Behind {
+impl Lag {
     /// Whether it lacks so little that it may vote.
     pub(crate) fn caught_up(self) -> bool {
         self.entries <= CAUGHT_UP_ENTRIES && self.bytes <= CAUGHT_UP_BYTES
     }
 }
 
-impl fmt::Display for Behind {
+impl fmt::Display for Lag {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} entries ({} KB) behind", self.entries, self.bytes >> 10)
     }
 }
 
-impl Roster {
-    /// What this node, as leader, knows now. On any other node nobody answers.
-    pub(crate) fn of(state: &MemberState) -> Self {
-        let metrics = state.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let config = &metrics.membership_config;
-        let voters: BTreeSet<u64> = config.membership().voter_ids().collect();
-        let last = metrics.last_log_index.unwrap_or(0);
-        let seen = |node_id: u64| {
-            if node_id == state.home.node_id {
-                return (metrics.state.is_leader(), Behind::default());
+impl Coordinator {
+    /// Returns the members as this node sees them now. On a follower, no member counts as answering.
+    pub(crate) fn roster(&self) -> Roster {
+        self.raft.with_metrics(|metrics| {
+            let config = &metrics.membership_config;
+            let voters: BTreeSet<u64> = config.voter_ids().collect();
+            let last = metrics.last_log_index.unwrap_or(0);
+            let members = config.nodes().map(|(node_id, member)| {
+                let (answers, behind) = if *node_id == self.raft.id {
+                    (metrics.state.is_leader(), Lag::default())
+                } else {
+                    let answered = metrics.heartbeat.as_ref().and_then(|answers| *answers.get(node_id)?);
+                    let matched = metrics.replication.as_ref().and_then(|matched| *matched.get(node_id)?);
+                    let matched = matched.map_or(0, |log_id| log_id.index);
+                    let entries = last.saturating_sub(matched);
+                    let bytes = if entries == 0 { 0 } else { self.log.bytes_since(matched) };
+                    (answered.is_some_and(|at| at.elapsed() < ANSWERED_WITHIN), Lag { entries, bytes })
+                };
+                let voter = voters.contains(node_id);
+                (*node_id, Progress { member: member.clone(), voter, answers, behind })
+            });
+            Roster {
+                members: members.collect(),
+                log_id: *config.log_id(),
+                joint: config.membership().get_joint_config().len() > 1,
+                uncommitted: config.log_id() != metrics.committed_membership_config.log_id(),
             }
-            let answered = metrics.heartbeat.as_ref().and_then(|answers| *answers.get(&node_id)?);
-            let answers = answered.is_some_and(|at| at.elapsed() < ANSWERED_WITHIN);
-            let matched = metrics.replication.as_ref().and_then(|matched| *matched.get(&node_id)?);
-            let matched = matched.map_or(0, |log_id| log_id.index);
-            let entries = last.saturating_sub(matched);
-            let bytes = if entries == 0 { 0 } else { state.log.bytes_since(matched) };
-            (answers, Behind { entries, bytes })
-        };
-        let members = config.membership().nodes().map(|(node_id, member)| {
-            let (answers, behind) = seen(*node_id);
-            let voter = voters.contains(node_id);
-            (*node_id, Seen { member: member.clone(), voter, answers, behind })
-        });
-        Self {
-            members: members.collect(),
-            log_id: *config.log_id(),
-            joint: config.membership().get_joint_config().len() > 1,
-            uncommitted: config.log_id() != metrics.committed_membership_config.log_id(),
-        }
+        })
+    }
+}
+
+impl Roster {
+    /// Returns the members that answer, have caught up and are not drained.
+    pub(crate) fn available(&self, fleet: &Fleet) -> impl Iterator<Item = (&u64, &Progress)> {
+        self.members.iter().filter(|(node, seen)| {
+            seen.answers && seen.behind.caught_up() && fleet.drained_since_ms(**node).is_none()
+        })
+    }
+
+    pub(crate) fn is_changing(&self) -> bool {
+        self.joint || self.uncommitted
     }
 
     /// Who votes.

@@ -7,7 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::change::MembershipChange;
-use super::roster::{Behind, Roster};
+use super::list_ids;
+use super::roster::{Lag, Roster};
 
 /// Where a change leads.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -23,7 +24,7 @@ pub(crate) struct Goal {
 /// A rule that a change breaks, with the way out.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Broken {
-    #[error("node {node} is no member: members are {}", list(.members))]
+    #[error("node {node} is no member: members are {}", list_ids(.members))]
     UnknownNode { node: u64, members: Vec<u64> },
     #[error("nobody would have a vote: promote another node first")]
     NoVoters,
@@ -34,7 +35,7 @@ pub(crate) enum Broken {
     #[error("node {node} does not answer: it must before it gets a vote")]
     Silent { node: u64 },
     #[error("node {node} is {behind}: wait until it has caught up")]
-    Lagging { node: u64, behind: Behind },
+    Lagging { node: u64, behind: Lag },
     #[error(
         "region {region} would have {votes} of {voters} votes, a majority: nobody could publish without it; give \
          votes to other regions first"
@@ -45,7 +46,7 @@ pub(crate) enum Broken {
     #[error(
         "{answering} of {voters} voters would answer now, a majority is needed: nobody could publish until {} \
          answer{}",
-        list(.silent), if .silent.len() == 1 { "s" } else { "" }
+        list_ids(.silent), if .silent.len() == 1 { "s" } else { "" }
     )]
     NoQuorum { answering: usize, voters: usize, silent: Vec<u64> },
 }
@@ -63,10 +64,6 @@ impl Broken {
             | Self::Lagging { .. } => false,
         }
     }
-}
-
-fn list(nodes: &[u64]) -> String {
-    nodes.iter().map(u64::to_string).collect::<Vec<_>>().join(", ")
 }
 
 /// Where a change of known members leads. `retired` says who left for good: removing them again changes nothing.
@@ -168,34 +165,6 @@ fn region_majority(roster: &Roster, goal: &Goal) -> Option<Broken> {
     }
     let (region, votes) = votes.into_iter().find(|(_, votes)| votes * 2 > voters)?;
     Some(Broken::RegionMajority { region: region.to_owned(), votes, voters })
-}
-
-/// Clusters for tables.
-#[cfg(test)]
-pub(crate) mod testing {
-    use super::*;
-    use crate::membership::Member;
-    use crate::membership::roster::Seen;
-
-    /// A voter for each letter of `voters` and a learner for each of `learners`, in the region of that letter, with ids
-    /// from 1. All of them answer and have the log.
-    pub(crate) fn roster(voters: &str, learners: &str) -> Roster {
-        let letters =
-            voters.chars().map(|letter| (letter, true)).chain(learners.chars().map(|letter| (letter, false)));
-        let members = (1..).zip(letters).map(|(node, (letter, voter))| {
-            let member = Member {
-                region: letter.to_string(),
-                peer_address: format!("10.0.0.{node}:7401"),
-                grpc_address: format!("10.0.0.{node}:7400"),
-                zone: "z".to_owned(),
-                incarnation: [node as u8; 16],
-                wants_vote: false,
-                forget_after_ms: None,
-            };
-            (node, Seen { member, voter, answers: true, behind: Behind::default() })
-        });
-        Roster { members: members.collect(), ..Roster::default() }
-    }
 }
 
 #[cfg(test)]

@@ -4,24 +4,22 @@
 //! all and from one address, each has a deadline, and none holds up another. Who may come at all is best said by an
 //! allow list: it costs nothing to refuse by it.
 
-use std::future::Future;
-use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
+use std::{fmt, io};
 
-use futures::stream::FuturesUnordered;
-use futures::{Stream, StreamExt as _, stream};
+use futures::stream::{self, FuturesUnordered};
+use futures::{Stream, StreamExt as _};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::server::TlsStream;
 use tonic::transport::server::Connected;
 
 use super::certificate::Certificate;
 use super::tls::PeerTls;
-use crate::options::Admits;
 use crate::platform::{TcpListener, TcpStream};
 
 /// Handshakes under way. While there are as many, nobody else is accepted.
@@ -35,6 +33,27 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Out of file descriptors, accepting fails at once, again and again: it must not spin, beside Raft.
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(200);
+
+/// Decides by its address who may connect. Asked once for each connection, before anything is read from it.
+#[derive(Clone)]
+pub struct Admits(Arc<dyn Fn(IpAddr) -> bool + Send + Sync>);
+
+impl Admits {
+    /// `decide` runs on Raft's own thread: it must not block.
+    pub fn new(decide: impl Fn(IpAddr) -> bool + Send + Sync + 'static) -> Self {
+        Self(Arc::new(decide))
+    }
+
+    pub(crate) fn admits(&self, address: IpAddr) -> bool {
+        (self.0)(address)
+    }
+}
+
+impl fmt::Debug for Admits {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Admits(..)")
+    }
+}
 
 /// Who may come in, and how.
 #[derive(Clone, Debug)]
@@ -67,7 +86,7 @@ impl Door {
                             continue;
                         }
                         let Some(tls) = door.tls.clone() else {
-                            let connection = Connection::Plain(stream);
+                            let connection = Connection { stream: Box::pin(stream), certificate: None };
                             return Some((Ok(connection), (door, listener, under_way)));
                         };
                         let same = under_way.iter().filter(|other| other.ip == ip).count();
@@ -116,15 +135,12 @@ impl Future for Handshake {
 /// `None` for who was refused, which was counted.
 async fn handshake(tls: PeerTls, stream: TcpStream, from: SocketAddr) -> Option<Connection> {
     let acceptor = TlsAcceptor::from(tls.sides().accept.clone());
-    let shaken = match timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await {
-        Ok(shaken) => shaken,
-        Err(_) => Err(io::Error::from(io::ErrorKind::TimedOut)),
-    };
-    match shaken {
+    let shaken = timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await;
+    match shaken.unwrap_or_else(|elapsed| Err(elapsed.into())) {
         Ok(stream) => {
             let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
             let certificate = Certificate::new(chain.first()?);
-            Some(Connection::Tls { stream: Box::new(stream), certificate })
+            Some(Connection { stream: Box::pin(stream), certificate: Some(certificate) })
         }
         Err(error) => {
             tls.count_refused();
@@ -142,20 +158,20 @@ pub(crate) struct Arrival {
 }
 
 /// A connection from a peer.
-pub(crate) enum Connection {
-    Plain(TcpStream),
-    Tls { stream: Box<TlsStream<TcpStream>>, certificate: Certificate },
+pub(crate) struct Connection {
+    stream: Pin<Box<dyn Socket>>,
+    certificate: Option<Certificate>,
 }
+
+trait Socket: AsyncRead + AsyncWrite + Send {}
+
+impl<T: AsyncRead + AsyncWrite + Send> Socket for T {}
 
 impl Connected for Connection {
     type ConnectInfo = Arrival;
 
     fn connect_info(&self) -> Arrival {
-        let certificate = match self {
-            Self::Plain(_) => None,
-            Self::Tls { certificate, .. } => Some(certificate.clone()),
-        };
-        Arrival { certificate }
+        Arrival { certificate: self.certificate.clone() }
     }
 }
 
@@ -165,19 +181,13 @@ impl AsyncRead for Connection {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Self::Plain(stream) => Pin::new(stream).poll_read(context, buffer),
-            Self::Tls { stream, .. } => Pin::new(stream).poll_read(context, buffer),
-        }
+        self.get_mut().stream.as_mut().poll_read(context, buffer)
     }
 }
 
 impl AsyncWrite for Connection {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        match self.get_mut() {
-            Self::Plain(stream) => Pin::new(stream).poll_write(context, bytes),
-            Self::Tls { stream, .. } => Pin::new(stream).poll_write(context, bytes),
-        }
+        self.get_mut().stream.as_mut().poll_write(context, bytes)
     }
 
     fn poll_write_vectored(
@@ -185,30 +195,18 @@ impl AsyncWrite for Connection {
         context: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        match self.get_mut() {
-            Self::Plain(stream) => Pin::new(stream).poll_write_vectored(context, slices),
-            Self::Tls { stream, .. } => Pin::new(stream).poll_write_vectored(context, slices),
-        }
+        self.get_mut().stream.as_mut().poll_write_vectored(context, slices)
     }
 
     fn is_write_vectored(&self) -> bool {
-        match self {
-            Self::Plain(stream) => stream.is_write_vectored(),
-            Self::Tls { stream, .. } => stream.is_write_vectored(),
-        }
+        self.stream.is_write_vectored()
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Self::Plain(stream) => Pin::new(stream).poll_flush(context),
-            Self::Tls { stream, .. } => Pin::new(stream).poll_flush(context),
-        }
+        self.get_mut().stream.as_mut().poll_flush(context)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Self::Plain(stream) => Pin::new(stream).poll_shutdown(context),
-            Self::Tls { stream, .. } => Pin::new(stream).poll_shutdown(context),
-        }
+        self.get_mut().stream.as_mut().poll_shutdown(context)
     }
 }

@@ -1,12 +1,10 @@
 //! This node's end towards the others: what openraft calls to reach a peer.
 
 use std::collections::HashMap;
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{Stream, StreamExt as _, stream};
+use futures::{FutureExt as _, Stream, StreamExt as _, stream};
 use meridian_proto::raft as proto;
 use meridian_proto::raft::peer_service_client::PeerServiceClient;
 use openraft::OptionalSend;
@@ -18,37 +16,32 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use parking_lot::{Mutex, MutexGuard};
-use prost::Message as _;
-use tokio::time::Instant;
+use parking_lot::Mutex;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use super::MAX_MESSAGE_BYTES;
 use super::dial::{BULK, CONTROL, Dialler, Expected, Shown};
+use super::drill::{self, Drills};
 use super::identity::{Home, Stamp};
 use super::log_match_hint::{Granted, Search};
 use super::piggyback::piggyback_commits;
+use super::rtt::RoundTrips;
 use super::snapshot::{self, Sending};
 use super::tls::PeerTls;
 use crate::failpoint::planted;
-use crate::membership::Member;
-use crate::network::drill::{self, Drills};
 use crate::state::machine::SnapshotFile;
-use crate::types::{Snapshot, TypeConfig, Vote};
+use crate::types::{Member, Snapshot, TypeConfig, Vote};
 use crate::wire::{Malformed, Wire};
 
 pub(crate) type Client = PeerServiceClient<InterceptedService<Channel, Stamp>>;
 
 type RpcError = RPCError<TypeConfig>;
 
-/// An append is given up after this, and more where it is large: openraft's own budget, the heartbeat interval,
-/// would never let a large entry cross a slow link.
-const APPEND_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// Slowest link a large append is still waited for.
-const APPEND_BYTES_PER_SECOND_MIN: u64 = 1 << 20;
+/// Bounds the opening of an append stream. Appends in it have no deadline: HTTP/2 keepalive detects a dead
+/// peer, and resending would not help a peer whose disk is stuck.
+const OPEN_STREAM_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Asking a node to take over must not hang on a dead one.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -64,6 +57,7 @@ pub(crate) struct Peers {
     pub(crate) sending: Sending,
     /// Whether one of them is not to be spoken with for now.
     pub(crate) drills: Drills,
+    pub(crate) round_trips: Arc<RoundTrips>,
 }
 
 /// One peer, wherever it is reached: whoever has a link to it is taken along when it moves.
@@ -71,14 +65,14 @@ pub(crate) struct Peers {
 struct Link {
     incarnation: [u8; 16],
     drilled: drill::Way,
-    way: Mutex<Way>,
+    connections: Mutex<Connections>,
     /// The newest vote that the peer granted to this node.
     granted: Mutex<Option<Granted>>,
 }
 
 /// The three connections to one address.
 #[derive(Debug)]
-struct Way {
+struct Connections {
     address: String,
     control: Client,
     append: Client,
@@ -87,19 +81,15 @@ struct Way {
 
 impl Link {
     fn control(&self) -> Client {
-        self.way().control.clone()
+        self.connections.lock().control.clone()
     }
 
     fn append(&self) -> Client {
-        self.way().append.clone()
+        self.connections.lock().append.clone()
     }
 
     fn snapshot(&self) -> Client {
-        self.way().snapshot.clone()
-    }
-
-    fn way(&self) -> MutexGuard<'_, Way> {
-        self.way.lock()
+        self.connections.lock().snapshot.clone()
     }
 }
 
@@ -107,7 +97,14 @@ impl Peers {
     pub(crate) fn new(home: Home, tls: Option<PeerTls>) -> Self {
         let dialler = Dialler { cluster_id: home.cluster_id.clone(), tls };
         let drills = Drills::new(home.node_id);
-        Self { home, dialler, links: Arc::default(), sending: Sending::default(), drills }
+        Self {
+            home,
+            dialler,
+            links: Arc::default(),
+            sending: Sending::default(),
+            drills,
+            round_trips: Arc::default(),
+        }
     }
 
     pub(super) fn cluster_id(&self) -> &str {
@@ -143,9 +140,9 @@ impl Peers {
     }
 
     fn aim(&self, link: &Link, node_id: u64, member: &Member) {
-        let mut way = link.way();
-        if way.address != member.peer_address {
-            *way = self.way(node_id, member);
+        let mut connections = link.connections.lock();
+        if connections.address != member.peer_address {
+            *connections = self.connect(node_id, member);
         }
     }
 
@@ -161,14 +158,14 @@ impl Peers {
         (client(self.dialler.channel(address, Expected::Anyone(shown.clone()), CONTROL), stamp), shown)
     }
 
-    fn way(&self, node_id: u64, member: &Member) -> Way {
+    fn connect(&self, node_id: u64, member: &Member) -> Connections {
         let stamp = Stamp::new(&self.home, Some(node_id), Some(member.incarnation));
         let stamp = stamp.over(self.drills.way(node_id));
         let address = &member.peer_address;
         let connect = |patience| {
             client(self.dialler.channel(address, Expected::Node(node_id), patience), stamp.clone())
         };
-        Way {
+        Connections {
             address: address.clone(),
             control: connect(CONTROL),
             append: connect(BULK),
@@ -187,7 +184,7 @@ impl Peers {
         let link = Arc::new(Link {
             incarnation: member.incarnation,
             drilled: self.drills.way(node_id),
-            way: Mutex::new(self.way(node_id, member)),
+            connections: Mutex::new(self.connect(node_id, member)),
             granted: Mutex::default(),
         });
         links.insert(node_id, link.clone());
@@ -265,35 +262,19 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             if let Some(answer) = self.search.answer(&first, granted.as_ref()) {
                 return Ok(Box::pin(stream::once(std::future::ready(Ok(answer)))) as BoxStream<'s, _>);
             }
-            let deadlines = Deadlines::default();
-            let sent = deadlines.clone();
             let requests = stream::once(std::future::ready(first)).chain(piggyback_commits(requests));
-            let requests = requests.map(move |request| {
-                let message = request.into_message();
-                sent.push(message.encoded_len() as u64);
-                message
-            });
-            let answers = within(APPEND_TIMEOUT, client.append_stream(requests)).await?;
-            let way = self.link.drilled.clone();
-            let answers = stream::unfold(Some((answers, deadlines, way)), |state| async {
-                let (mut answers, deadlines, way) = state?;
-                let answer = tokio::select! {
-                    answer = answers.message() => answer,
-                    () = deadlines.passed() => Err(Status::deadline_exceeded("append not answered in time")),
-                    cut = way.closed() => Err(cut),
+            let call = client.append_stream(requests.map(Wire::into_message));
+            let responses = within(OPEN_STREAM_TIMEOUT, call).await?;
+            let gate = &self.link.drilled;
+            let results = stream::try_unfold(responses, move |mut responses| async move {
+                let response = tokio::select! {
+                    response = responses.message() => response,
+                    cut = gate.closed() => Err(cut),
                 };
-                match answer {
-                    Ok(None) => None,
-                    Ok(Some(message)) => {
-                        deadlines.pop();
-                        let result = StreamAppendResult::from_message(message).map_err(malformed);
-                        let next = result.is_ok().then_some((answers, deadlines, way));
-                        Some((result, next))
-                    }
-                    Err(status) => Some((Err(rpc_error(status)), None)),
-                }
+                let Some(message) = response.map_err(rpc_error)? else { return Ok(None) };
+                Ok(Some((StreamAppendResult::from_message(message).map_err(malformed)?, responses)))
             });
-            Ok(Box::pin(answers) as BoxStream<'s, _>)
+            Ok(Box::pin(results) as BoxStream<'s, _>)
         })
     }
 
@@ -357,48 +338,11 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     }
 }
 
-/// When the appends that are on their way must be answered, oldest first. openraft bounds how many there are.
-#[derive(Clone, Debug, Default)]
-struct Deadlines {
-    waiting: Arc<Mutex<std::collections::VecDeque<Instant>>>,
-    pushed: Arc<tokio::sync::Notify>,
-}
-
-impl Deadlines {
-    fn push(&self, bytes: u64) {
-        let crossing = Duration::from_millis(bytes * 1_000 / APPEND_BYTES_PER_SECOND_MIN);
-        let deadline = Instant::now() + APPEND_TIMEOUT + crossing;
-        self.waiting.lock().push_back(deadline);
-        self.pushed.notify_one();
-    }
-
-    fn pop(&self) {
-        self.waiting.lock().pop_front();
-    }
-
-    fn oldest(&self) -> Option<Instant> {
-        self.waiting.lock().front().copied()
-    }
-
-    /// Waits until the oldest append is overdue; for ever while none is on its way.
-    async fn passed(&self) {
-        loop {
-            match self.oldest() {
-                Some(deadline) => return tokio::time::sleep_until(deadline).await,
-                None => self.pushed.notified().await,
-            }
-        }
-    }
-}
-
-type Call<'c, T> = Pin<Box<dyn Future<Output = Result<tonic::Response<T>, Status>> + Send + 'c>>;
-
 async fn within<T>(
     budget: Duration,
     call: impl Future<Output = Result<tonic::Response<T>, Status>> + Send,
 ) -> Result<T, RpcError> {
-    let call: Call<'_, T> = Box::pin(call);
-    match tokio::time::timeout(budget, call).await {
+    match tokio::time::timeout(budget, call.boxed()).await {
         Ok(answer) => Ok(answer.map_err(rpc_error)?.into_inner()),
         Err(_) => Err(rpc_error(Status::deadline_exceeded(format!("no answer within {budget:?}")))),
     }

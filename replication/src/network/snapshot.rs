@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures::Stream;
 use meridian_proto::raft as proto;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -242,10 +241,6 @@ async fn blocking<T: Send + 'static>(
 fn stalled(_: tokio::time::error::Elapsed) -> Status {
     Status::deadline_exceeded(format!("the snapshot transfer made no progress for {PROGRESS_TIMEOUT:?}"))
 }
-
-/// What a transfer answers with.
-pub(crate) type Progress =
-    std::pin::Pin<Box<dyn Stream<Item = Result<proto::SnapshotProgress, Status>> + Send>>;
 
 #[cfg(test)]
 mod tests {

@@ -5,18 +5,10 @@
 //! at most once per round trip, however many readers it has.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use meridian_model::{Outcome, RequestId};
 use tokio::sync::Mutex;
-use tokio::time::{sleep, timeout_at};
-
-use crate::handle::Handle;
-use crate::member::MemberState;
-use crate::network::read_index::{self, Certainty, Unanswered};
-
-/// Before asking again after a refusal: a node that was just elected answers soon.
-const PAUSE_AFTER_REFUSAL: Duration = Duration::from_millis(20);
+use tokio::time::timeout_at;
 
 /// Why it could not be proved that nothing is missing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -37,7 +29,7 @@ pub enum BarrierError {
 
 /// What a view must have applied to hold everything that was committed at an instant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Proof {
+pub(crate) struct ReadPoint {
     pub(crate) index: u64,
     pub(crate) asked_at: Instant,
 }
@@ -56,7 +48,7 @@ pub(crate) struct Barriers {
 struct Shared {
     /// Number of the last call that came before the question was sent.
     covers: u64,
-    answer: Result<Proof, BarrierError>,
+    answer: Result<ReadPoint, BarrierError>,
 }
 
 impl Barriers {
@@ -64,8 +56,8 @@ impl Barriers {
     pub(crate) async fn share(
         &self,
         deadline: Instant,
-        ask: impl AsyncFnOnce() -> Result<Proof, BarrierError>,
-    ) -> Result<Proof, BarrierError> {
+        ask: impl AsyncFnOnce() -> Result<ReadPoint, BarrierError>,
+    ) -> Result<ReadPoint, BarrierError> {
         let mine = self.arrivals.fetch_add(1, Ordering::SeqCst) + 1;
         let last = timeout_at(deadline.into(), self.last.lock()).await;
         let mut last = last.map_err(|_| BarrierError::TimedOut)?;
@@ -82,111 +74,44 @@ impl Barriers {
     }
 }
 
-/// Asks until there is an answer, or nobody to ask.
-async fn ask(state: &MemberState, deadline: Instant) -> Result<Proof, BarrierError> {
-    loop {
-        let asked_at = Instant::now();
-        let patience = deadline.saturating_duration_since(asked_at);
-        match read_index::ask(state, Certainty::Majority, patience).await {
-            Ok(index) => return Ok(Proof { index, asked_at }),
-            Err(Unanswered::NoLeader) => return Err(BarrierError::NoLeader),
-            Err(Unanswered::Stopping) => return Err(BarrierError::Stopping),
-            Err(Unanswered::Refused) => sleep(PAUSE_AFTER_REFUSAL).await,
-        }
-    }
-}
-
-impl Handle {
-    /// Waits until the view holds everything that was committed before this call, and answers its revision.
-    /// Concurrent calls share one question to the leader, which confirms with a majority that it leads. Fails at once
-    /// when no leader is known.
-    pub async fn barrier(&self, timeout: Duration) -> Result<u64, BarrierError> {
-        let state = &self.state;
-        if state.is_stopping() {
-            return Err(BarrierError::Stopping);
-        }
-        let deadline = Instant::now() + timeout;
-        let proof = state.barriers.share(deadline, async || ask(state, deadline).await).await?;
-        let reached = timeout_at(deadline.into(), state.catalog.reached(proof.index)).await;
-        reached.map_err(|_| BarrierError::TimedOut)?;
-        state.freshness.prove(proof.asked_at);
-        Ok(state.catalog.revision())
-    }
-
-    /// Waits until the view has at least this revision, or the timeout; says whether it has.
-    pub async fn reached(&self, revision: u64, timeout: Duration) -> bool {
-        tokio::time::timeout(timeout, self.state.catalog.reached(revision)).await.is_ok()
-    }
-
-    /// What was decided about a request, of all that was committed before this call, with the revision looked at.
-    /// `None`: not decided, or no longer remembered: the newest 131,072 requests are.
-    pub async fn outcome(
-        &self,
-        request: RequestId,
-        timeout: Duration,
-    ) -> Result<(Option<Outcome>, u64), BarrierError> {
-        let deadline = Instant::now() + timeout;
-        self.barrier(timeout).await?;
-        let decided = self.state.raft.with_state_machine(move |machine| {
-            let decided = machine.decided(request);
-            Box::pin(async move { decided })
-        });
-        match timeout_at(deadline.into(), decided).await {
-            Ok(Ok(decided)) => Ok(decided),
-            Ok(Err(_)) => Err(BarrierError::Stopping),
-            Err(_) => Err(BarrierError::TimedOut),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
     use std::sync::Arc;
+    use std::time::Duration;
 
     use tokio::sync::Semaphore;
 
     use super::*;
 
     /// Callers in front of a leader that answers when it is let.
-    #[derive(Clone, Default)]
+    #[derive(Clone)]
     struct Rig {
         barriers: Arc<Barriers>,
         asked: Arc<AtomicU64>,
-        answers: Arc<Leader>,
-    }
-
-    struct Leader(Semaphore);
-
-    impl Default for Leader {
-        fn default() -> Self {
-            Self(Semaphore::new(0))
-        }
+        answers: Arc<Semaphore>,
     }
 
     impl Rig {
+        fn new() -> Self {
+            Self { barriers: Arc::default(), asked: Arc::default(), answers: Arc::new(Semaphore::new(0)) }
+        }
+
         /// One call; the answer's index is the number of the question.
         async fn call(&self, patience: Duration) -> Result<u64, BarrierError> {
             let deadline = Instant::now() + patience;
             let answer = self.barriers.share(deadline, async || {
                 let asked_at = Instant::now();
                 let index = self.asked.fetch_add(1, Ordering::SeqCst) + 1;
-                self.answers.0.acquire().await.unwrap().forget();
-                Ok(Proof { index, asked_at })
+                self.answers.acquire().await.unwrap().forget();
+                Ok(ReadPoint { index, asked_at })
             });
             Ok(answer.await?.index)
         }
 
         fn spawn(&self, calls: usize) -> Vec<tokio::task::JoinHandle<Result<u64, BarrierError>>> {
-            let rig = self.clone();
-            (0..calls)
-                .map(move |_| {
-                    tokio::spawn({
-                        let rig = rig.clone();
-                        async move { rig.call(LONG).await }
-                    })
-                })
-                .collect()
+            let spawn = |rig: Self| tokio::spawn(async move { rig.call(LONG).await });
+            std::iter::repeat_n(self.clone(), calls).map(spawn).collect()
         }
 
         async fn arrived(&self, calls: u64) {
@@ -200,13 +125,13 @@ mod tests {
 
     #[tokio::test]
     async fn calls_that_came_too_late_share_the_next_question() {
-        let rig = Rig::default();
+        let rig = Rig::new();
         let first = rig.spawn(1);
         rig.arrived(1).await;
         let late = rig.spawn(100);
         rig.arrived(101).await;
         assert_eq!(rig.asked.load(Ordering::SeqCst), 1, "one question at a time");
-        rig.answers.0.add_permits(2);
+        rig.answers.add_permits(2);
         for call in first {
             assert_eq!(call.await.unwrap(), Ok(1));
         }
@@ -218,12 +143,12 @@ mod tests {
 
     #[tokio::test]
     async fn who_gives_up_leaves_the_others_their_own_patience() {
-        let rig = Rig::default();
+        let rig = Rig::new();
         assert_eq!(rig.call(Duration::from_millis(1)).await, Err(BarrierError::TimedOut));
         let waiting = rig.spawn(1);
         rig.arrived(2).await;
         assert_eq!(rig.call(Duration::from_millis(1)).await, Err(BarrierError::TimedOut));
-        rig.answers.0.add_permits(1);
+        rig.answers.add_permits(1);
         for call in waiting {
             assert_eq!(call.await.unwrap(), Ok(2));
         }

@@ -17,7 +17,7 @@ use meridian_model::document::Encoding;
 use meridian_model::row::RowKey;
 use meridian_model::state::{Directory, Tally};
 use meridian_model::{Document, EnvironmentRef, Name, Release};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use rpds::HashTrieMapSync;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -167,7 +167,7 @@ impl Catalog {
     ) {
         let revision = view.revision;
         // Before the view: whoever sees that finds all that led to it.
-        self.recent().note(revision, rows);
+        self.recent.lock().note(revision, rows);
         self.view.store(Arc::new(view));
         self.revision.send_replace(revision);
         if planted("drop-wake-ups") && revision.is_multiple_of(4) {
@@ -179,7 +179,7 @@ impl Catalog {
     /// Publishes a view of which it is not known how it differs, and wakes everybody.
     pub(crate) fn replace(&self, view: View) {
         let revision = view.revision;
-        *self.recent() = Recent::after(revision);
+        *self.recent.lock() = Recent::after(revision);
         self.view.store(Arc::new(view));
         self.revision.send_replace(revision);
         // Only now: who subscribed until here is woken, and who subscribes later finds the new view.
@@ -211,10 +211,6 @@ impl Catalog {
 
     /// Keys of the rows that changed after this revision, and that serving takes. `None` if that is more than is remembered.
     pub(crate) fn changed_since(&self, revision: u64) -> Option<BTreeSet<Vec<u8>>> {
-        self.recent().since(revision)
-    }
-
-    fn recent(&self) -> MutexGuard<'_, Recent> {
-        self.recent.lock()
+        self.recent.lock().since(revision)
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::handle::Handle;
+use crate::time::millis;
 
 /// The newest reading.
 #[derive(Debug, Default)]
@@ -33,9 +33,7 @@ impl LeaderClock {
             *self.0.lock() = Some(reading);
         }
     }
-}
 
-impl LeaderClock {
     pub(crate) fn newest(&self) -> Option<Reading> {
         *self.0.lock()
     }
@@ -69,17 +67,6 @@ impl Reading {
             Some(after) => self.clock_ms.saturating_add(millis(after)),
             None => self.clock_ms.saturating_sub(millis(self.at - moment)),
         }
-    }
-}
-
-fn millis(duration: Duration) -> u64 {
-    duration.as_millis().try_into().unwrap_or(u64::MAX)
-}
-
-impl Handle {
-    /// The newest reading of the leader's clock; `None` until a leader has answered.
-    pub fn leader_clock(&self) -> Option<Reading> {
-        self.state.leader_clock.newest()
     }
 }
 

@@ -7,12 +7,11 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use meridian_model::{Document, Release};
 
+use super::barrier::BarrierError;
+use super::catalog::Catalog;
+use super::leader_clock::Reading;
+use super::readiness::Readiness;
 use crate::error::ReadError;
-use crate::handle::Handle;
-use crate::reads::barrier::BarrierError;
-use crate::reads::catalog::Catalog;
-use crate::reads::leader_clock::Reading;
-use crate::reads::readiness::Readiness;
 
 /// A copy of the state that is kept up to date, and what is known about how well. Nothing waits but what returns a future.
 pub trait Replica: Debug + Send + Sync {
@@ -38,34 +37,4 @@ pub trait Replica: Debug + Send + Sync {
 
     /// Waits until the view holds everything that was committed before this call, and answers its revision.
     fn barrier(&self, timeout: Duration) -> BoxFuture<'_, Result<u64, BarrierError>>;
-}
-
-impl Replica for Handle {
-    fn catalog(&self) -> &Arc<Catalog> {
-        self.catalog()
-    }
-
-    fn node_id(&self) -> u64 {
-        self.node_id()
-    }
-
-    fn readiness(&self) -> Readiness {
-        self.readiness()
-    }
-
-    fn staleness(&self) -> Option<Duration> {
-        self.staleness()
-    }
-
-    fn leader_clock(&self) -> Option<Reading> {
-        self.leader_clock()
-    }
-
-    fn document<'a>(&'a self, release: &'a Release) -> BoxFuture<'a, Result<Option<Document>, ReadError>> {
-        Box::pin(self.document(release))
-    }
-
-    fn barrier(&self, timeout: Duration) -> BoxFuture<'_, Result<u64, BarrierError>> {
-        Box::pin(self.barrier(timeout))
-    }
 }

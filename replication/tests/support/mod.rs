@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use meridian_model::{Digest, Document, EnvironmentRef, Format, Mutation, Outcome, RequestId};
-use meridian_replication::{Founder, Handle, Join, Options, PeerTls, Timing, start};
+use meridian_replication::{Founder, Handle, Join, NodeStatus, Options, PeerTls, Timing, start};
 use tempfile::TempDir;
 use uuid::Uuid;
 
@@ -165,7 +165,7 @@ impl Cluster {
 
     pub async fn leader(&self) -> u64 {
         eventually("somebody leads", async || {
-            let leaders: Vec<_> = self.up.values().map(|handle| handle.status().leader).collect();
+            let leaders: Vec<_> = self.up.values().map(|handle| handle.leader()).collect();
             leaders[0]
                 .filter(|leader| leaders.iter().all(|l| *l == Some(*leader)) && self.up.contains_key(leader))
         })
@@ -177,9 +177,10 @@ impl Cluster {
         eventually("all nodes have the same tally at the same index", async || {
             let statuses: Vec<_> = self.up.values().map(Handle::status).collect();
             let first = &statuses[0];
-            let same_index = statuses.iter().all(|status| status.tally_index == first.tally_index);
-            (same_index && first.tally_index > 0).then(|| {
-                assert!(statuses.iter().all(|status| status.tally == first.tally), "{statuses:#?}");
+            let same_index = statuses.iter().all(|status| status.state_index == first.state_index);
+            (same_index && first.state_index > 0).then(|| {
+                let tally = |status: &NodeStatus| (status.state_digest.clone(), status.state_rows);
+                assert!(statuses.iter().all(|status| tally(status) == tally(first)), "{statuses:#?}");
             })
         })
         .await;

@@ -11,12 +11,12 @@ pub(super) struct States(BTreeMap<u64, (u64, String)>);
 
 impl States {
     pub(super) fn check(&mut self, nodes: &[Seen]) -> anyhow::Result<()> {
-        for Seen { status, .. } in nodes.iter().filter(|node| node.status.tally_index > 0) {
-            let tally = format!("{:?}", status.tally);
+        for Seen { status, .. } in nodes.iter().filter(|node| node.status.state_index > 0) {
+            let tally = format!("digest {:x}, {} rows", status.state_digest, status.state_rows);
             let (node, first) =
-                self.0.entry(status.tally_index).or_insert_with(|| (status.node_id, tally.clone()));
+                self.0.entry(status.state_index).or_insert_with(|| (status.node_id, tally.clone()));
             if *first != tally {
-                let (index, other) = (status.tally_index, status.node_id);
+                let (index, other) = (status.state_index, status.node_id);
                 bail!("after entry {index} node {node} holds {first}, and node {other} {tally}");
             }
         }

@@ -105,7 +105,7 @@ impl Caller {
 
     /// Refuses on a node that does not lead, before it judges a request by a state that may be old.
     pub(super) fn must_lead(&self) -> Result<(), Status> {
-        let leader = self.handle().status().leader;
+        let leader = self.handle().leader();
         if leader == Some(self.handle().node_id()) {
             return Ok(());
         }

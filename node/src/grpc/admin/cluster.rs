@@ -3,9 +3,8 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use meridian_proto::admin::diagnosis::Severity;
-use meridian_proto::admin::node::Service;
 use meridian_proto::admin::{Answers, ClusterStatusResponse, GetServiceLevelsResponse, Node};
-use meridian_replication::{ListedMember, NodeReport, NodeStatus, Readiness, ServiceState};
+use meridian_replication::{ListedMember, NodeReport, NodeStatus};
 
 use super::caller::Caller;
 use super::{drill, fleet, members};
@@ -72,7 +71,7 @@ fn nodes(reports: &[NodeReport]) -> Vec<Node> {
 }
 
 fn leads(status: &NodeStatus) -> bool {
-    status.leader == Some(status.node_id)
+    status.leader == status.node_id
 }
 
 fn node(report: &NodeReport, leader: Option<u64>, longest_log: u64) -> Node {
@@ -83,10 +82,10 @@ fn node(report: &NodeReport, leader: Option<u64>, longest_log: u64) -> Node {
         Ok(status) => status,
         Err(problem) => return Node { problem: problem.clone(), ..known },
     };
-    let problem = match (&status.readiness, status.leader) {
-        (Readiness::NotReady(why), _) => why.to_string(),
-        (Readiness::Ready, None) => "knows no leader: changes wait, reads are served".to_owned(),
-        (Readiness::Ready, Some(_)) => String::new(),
+    let problem = match (status.ready, status.leader) {
+        (false, _) => status.problem.clone(),
+        (true, 0) => "knows no leader: changes wait, reads are served".to_owned(),
+        (true, _) => String::new(),
     };
     Node {
         term: status.term,
@@ -96,16 +95,16 @@ fn node(report: &NodeReport, leader: Option<u64>, longest_log: u64) -> Node {
         healthy: problem.is_empty(),
         pid: status.pid,
         problem,
-        state_digest: hex::encode(status.tally.digest),
-        state_index: status.tally_index,
+        state_digest: hex::encode(&status.state_digest),
+        state_index: status.state_index,
         software_version: status.software_version.clone(),
-        staleness_ms: status.staleness.map(millis),
-        service: service(status.service).into(),
+        staleness_ms: status.staleness_ms,
+        service: status.service.cast_signed(),
         streams: status.streams,
         answers: Some(Answers {
-            good: status.answers.good,
-            failed: status.answers.failed,
-            window_ms: millis(status.answers.window),
+            good: status.answers_good,
+            failed: status.answers_failed,
+            window_ms: status.answers_window_ms,
         }),
         drill: status.drill.as_ref().map(drill::shown),
         vitals: status.vitals.clone(),
@@ -114,19 +113,10 @@ fn node(report: &NodeReport, leader: Option<u64>, longest_log: u64) -> Node {
     }
 }
 
-fn service(state: ServiceState) -> Service {
-    match state {
-        ServiceState::Serving => Service::Serving,
-        ServiceState::Draining => Service::Draining,
-        ServiceState::Drained => Service::Drained,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use meridian_model::state::Tally;
-    use meridian_replication::{Member, NotReady};
+    use meridian_replication::{Member, ServiceState};
 
     use super::*;
 
@@ -134,22 +124,14 @@ mod tests {
         let status = NodeStatus {
             node_id,
             term,
-            leader,
+            leader: leader.unwrap_or(0),
             last_index: applied_index + 1,
             applied_index,
-            fresh_as_of_ms: 1,
-            readiness: Readiness::Ready,
-            pid: 1,
-            tally: Tally::default(),
-            tally_index: applied_index,
+            ready: true,
+            state_index: applied_index,
             software_version: "1".to_owned(),
-            staleness: None,
-            service: meridian_replication::ServiceState::Serving,
-            streams: 0,
-            quorum_age: None,
-            drill: None,
-            answers: meridian_replication::Answers::default(),
-            vitals: None,
+            service: ServiceState::Serving as u32,
+            ..NodeStatus::default()
         };
         let member = Member::default();
         NodeReport { node_id, member, voter: true, status: Ok(status), clock_ahead_ms: None }
@@ -160,8 +142,8 @@ mod tests {
         let silent =
             NodeReport { status: Err("no answer within 500 ms".to_owned()), ..answered(4, None, 0, 0) };
         let mut behind = answered(5, Some(1), 3, 40);
-        let catching_up = NotReady::CatchingUp { applied: 40, target: 100 };
-        behind.status.as_mut().unwrap().readiness = Readiness::NotReady(catching_up);
+        let status = behind.status.as_mut().unwrap();
+        (status.ready, status.problem) = (false, "catching up: applied 40 of 100".to_owned());
         let reports = [
             silent,
             behind,

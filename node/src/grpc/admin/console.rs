@@ -93,7 +93,7 @@ pub struct Page {
 /// What is noticed without asking anybody: who leads, and how many changes operators have made.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Signs {
-    leader: Option<u64>,
+    leader: u64,
     term: u64,
     changes: u64,
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use meridian_model::Mutation;
 use meridian_proto::admin::{self, HoldDrillRequest, HoldDrillResponse};
-use meridian_replication::network::drill::{Drill, DrillStatus};
+use meridian_replication::Drill;
 use tonic::{Code, Status};
 use uuid::Uuid;
 
@@ -66,13 +66,12 @@ impl Caller {
 }
 
 /// As the others see it.
-pub(super) fn shown(status: &DrillStatus) -> admin::Drill {
-    let DrillStatus { drill, ends_in } = status;
+pub(super) fn shown(drill: &meridian_proto::raft::Drill) -> admin::Drill {
     admin::Drill {
-        id: Uuid::from_bytes(drill.id).to_string(),
+        id: Uuid::from_slice(&drill.id).unwrap_or_default().to_string(),
         purpose: drill.purpose.clone(),
         operator: drill.operator.clone(),
-        cut_from: drill.cut_from.iter().copied().collect(),
-        ends_in_ms: crate::millis(*ends_in),
+        cut_from: drill.cut_from.clone(),
+        ends_in_ms: drill.ends_in_ms,
     }
 }

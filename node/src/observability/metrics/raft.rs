@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use meridian_replication::{FLUSH_MICROS, Flushes, Follower};
+use meridian_replication::{FLUSH_MICROS, Flushes, Progress};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _, NoLabelSet};
 use prometheus_client::metrics::MetricType;
@@ -20,7 +20,7 @@ struct OfFollower {
     name: &'static str,
     unit: Option<Unit>,
     meaning: &'static str,
-    read: fn(&Follower) -> f64,
+    read: fn(&Progress) -> f64,
 }
 
 const OF_FOLLOWERS: [OfFollower; 3] = [
@@ -34,13 +34,13 @@ const OF_FOLLOWERS: [OfFollower; 3] = [
         name: "meridian_raft_follower_lag_entries",
         unit: None,
         meaning: "Entries that the node lacks of the log; told by the leader",
-        read: |follower| follower.behind_entries as f64,
+        read: |follower| follower.behind.entries as f64,
     },
     OfFollower {
         name: "meridian_raft_follower_lag",
         unit: Some(Unit::Bytes),
         meaning: "What the entries take that the node lacks; told by the leader",
-        read: |follower| follower.behind_bytes as f64,
+        read: |follower| follower.behind.bytes as f64,
     },
 ];
 
@@ -50,10 +50,10 @@ impl Collector for Raft {
         let followers = handle.followers();
         for OfFollower { name, unit, meaning, read } in &OF_FOLLOWERS {
             let mut metric = encoder.encode_descriptor(name, meaning, unit.as_ref(), MetricType::Gauge)?;
-            for follower in &followers {
-                let node = follower.node_id.to_string();
+            for (node_id, follower) in &followers {
+                let node = node_id.to_string();
                 let role = if follower.voter { "voter" } else { "learner" };
-                let labels = [("node", node.as_str()), ("region", &follower.region), ("role", role)];
+                let labels = [("node", node.as_str()), ("region", &follower.member.region), ("role", role)];
                 ConstGauge::new(read(follower)).encode(metric.encode_family(&labels)?)?;
             }
         }

@@ -26,7 +26,7 @@ pub(crate) async fn keep(
         return Ok(());
     };
     let hearing = requests.clone();
-    handle.hear_sampled(Box::new(move |told| {
+    handle.on_sampled(Box::new(move |told| {
         let SampledRequest { window, kinds, counts } = told;
         if let Some(sampler) = hearing.sampler() {
             sampler.hear(&Counts { window, kinds, counts: counts.into() });
@@ -40,7 +40,7 @@ pub(crate) async fn keep(
         let Counts { window, kinds, counts } = sampler.tell();
         if !kinds.is_empty() {
             let told = SampledRequest { window, kinds, counts: Bytes::from(counts) };
-            stopping.run_until_cancelled(handle.tell_sampled(&told)).await;
+            stopping.run_until_cancelled(handle.broadcast_sampled(&told)).await;
         }
     }
     Ok(())

@@ -1,25 +1,8 @@
 #![allow(clippy::unwrap_used)]
-use meridian_model::{Command, Mutation, State};
+use meridian_model::Mutation;
 
 use super::*;
-use crate::membership::rules::testing::roster;
-
-/// A cluster's agreement: a placement, and who left.
-fn fleet(regions: &[&str], retired: &[u64]) -> Fleet {
-    let mut state = State::default();
-    let regions = regions.iter().map(|region| region.parse().unwrap()).collect();
-    let placed = Mutation::SetPlacement { regions, repair_after_ms: None, expect_version: None };
-    for mutation in [placed, Mutation::Retire { nodes: retired.to_vec() }] {
-        state.apply(Command {
-            request_id: None,
-            actor: String::new(),
-            origin: String::new(),
-            time_ms: 1,
-            mutation,
-        });
-    }
-    state.directory().fleet().clone()
-}
+use crate::membership::testing::{fleet, fleet_after, roster};
 
 fn newcomer(region: &str, node: u8) -> Member {
     Member {
@@ -35,7 +18,8 @@ fn newcomer(region: &str, node: u8) -> Member {
 
 /// Somebody who comes to voters 1 to 3 in regions a, b, c; 9 left.
 fn check(regions: &[&str], node: u64, member: Member, expected: Result<Verdict, &str>) {
-    let verdict = judge(&roster("abc", ""), &fleet(regions, &[9]), node, &member);
+    let fleet = fleet_after(regions, None, Mutation::Retire { nodes: vec![9] });
+    let verdict = judge(&roster("abc", ""), &fleet, node, &member);
     match (verdict, expected) {
         (Ok(verdict), Ok(expected)) => assert_eq!(verdict, expected, "{node} {member:?}"),
         (Err(Refusal::Final(why)), Err(expected)) => assert!(why.contains(expected), "{why}"),

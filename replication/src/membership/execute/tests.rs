@@ -1,5 +1,5 @@
 use super::*;
-use crate::membership::rules::testing::roster;
+use crate::membership::testing::roster;
 use MembershipChange::{Demote, Promote, Remove, Replace};
 
 /// What openraft is told for a change of three voters (1 to 3) and two learners (4 and 5) that want a vote.

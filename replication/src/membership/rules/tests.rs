@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
-use super::testing::roster;
 use super::*;
+use crate::membership::testing::roster;
 use MembershipChange::{Demote, Promote, Remove, Replace};
 
 /// What the rules say to a change: beginnings of their names, in order.
@@ -77,7 +77,7 @@ fn what_nobody_can_want_is_refused_whatever_is_forced() {
 
 #[test]
 fn a_vote_goes_to_who_answers_and_has_the_log() {
-    let behind = |entries, bytes| Behind { entries, bytes };
+    let behind = |entries, bytes| Lag { entries, bytes };
     for (answers, lag, expected) in [
         (true, behind(0, 0), None),
         (true, behind(1_000, 1 << 20), None),

@@ -1,11 +1,8 @@
 #![allow(clippy::unwrap_used)]
+
 use futures::FutureExt as _;
-use meridian_model::state::Tally;
 
 use super::*;
-use crate::cluster::service_state::{Answers, ServiceState};
-use crate::membership::Member;
-use crate::reads::readiness::{NodeStatus, NotReady, Readiness};
 
 const LEASE: Duration = Duration::from_secs(5);
 
@@ -87,64 +84,11 @@ async fn only_a_drill_that_was_left_behind_is_cleaned_up() {
     assert!(drills.left_behind().is_empty());
 }
 
-/// Voters 1 to 5, of which those named do not answer, are not ready, or are cut off; and learner 6.
-fn reports(silent: &[u64], unready: &[u64], cut_off: &[u64]) -> Vec<NodeReport> {
-    let report = |node_id: u64| {
-        let status = NodeStatus {
-            node_id,
-            term: 1,
-            leader: Some(1),
-            last_index: 1,
-            applied_index: 1,
-            fresh_as_of_ms: 1,
-            readiness: match unready.contains(&node_id) {
-                true => Readiness::NotReady(NotReady::Stopping),
-                false => Readiness::Ready,
-            },
-            pid: 1,
-            tally: Tally::default(),
-            tally_index: 1,
-            software_version: String::new(),
-            staleness: None,
-            service: ServiceState::Serving,
-            streams: 0,
-            quorum_age: None,
-            drill: cut_off.contains(&node_id).then(|| DrillStatus { drill: drill(9, &[1]), ends_in: LEASE }),
-            answers: Answers::default(),
-            vitals: None,
-        };
-        let status = if silent.contains(&node_id) { Err("silent".to_owned()) } else { Ok(status) };
-        NodeReport { node_id, member: Member::default(), voter: node_id <= 5, status, clock_ahead_ms: None }
-    };
-    (1..=6).map(report).collect()
-}
-
-#[test]
-fn the_others_keep_their_majority() {
-    let check = |node, cut_from: &[u64], reports: Vec<NodeReport>, expected: Result<(), usize>| {
-        let found = may_cut(node, &cut_from.iter().copied().collect(), &reports);
-        let found = found.map_err(|error| match error {
-            DrillError::NoMajority { left, voters: 5, majority: 3, .. } => left,
-            DrillError::NoPeer(_) => 0,
-            other => panic!("{other}"),
-        });
-        assert_eq!(found, expected);
-    };
-    check(5, &[1, 2, 3, 4], reports(&[], &[], &[]), Ok(()));
-    check(5, &[1], reports(&[4], &[], &[]), Ok(()));
-    check(5, &[1], reports(&[4], &[3], &[]), Err(2));
-    check(5, &[1], reports(&[4], &[], &[3]), Err(2));
-    check(6, &[1], reports(&[4, 5], &[], &[]), Ok(()));
-    check(6, &[1], reports(&[3, 4, 5], &[], &[]), Err(2));
-    check(5, &[7], reports(&[], &[], &[]), Err(0));
-    check(5, &[5], reports(&[], &[], &[]), Err(0));
-}
-
-#[test]
-fn others_are_told() {
-    let drill = Drill { purpose: "why".into(), operator: "ann".into(), ..drill(1, &[2, 3]) };
-    let status = DrillStatus { drill, ends_in: LEASE };
-    assert_eq!(DrillStatus::from_message(status.clone().into_message()).unwrap(), status);
-    let malformed = proto::Drill { id: vec![1; 15].into(), ..status.into_message() };
-    assert!(DrillStatus::from_message(malformed).is_err());
+#[tokio::test(start_paused = true)]
+async fn others_are_told() {
+    let drills = Drills::new(1);
+    drills.hold(Drill { purpose: "why".into(), operator: "ann".into(), ..drill(1, &[2, 3]) }, LEASE).unwrap();
+    let proto::Drill { id, purpose, operator, cut_from, ends_in_ms } = drills.now().unwrap();
+    assert_eq!((&*id, &*purpose, &*operator), (&[1; 16][..], "why", "ann"));
+    assert_eq!((cut_from, ends_in_ms), (vec![2, 3], 5_000));
 }

@@ -12,10 +12,10 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::*;
+use crate::network::acceptor::Admits;
 use crate::network::identify::meet;
 use crate::network::identity::Home;
 use crate::network::peer::Peers;
-use crate::options::Admits;
 use crate::{Handle, Options};
 
 #[path = "../../../tests/support/certificates.rs"]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use meridian_proto::admin::Diagnosis;
-use meridian_replication::{NodeReport, NodeStatus, Readiness, ServiceState};
+use meridian_replication::{NodeReport, NodeStatus, ServiceState};
 
 use crate::observability::diagnosis::{Subject, ill_or, list};
 use crate::observability::host_status::judge::{Told, judge};
@@ -29,11 +29,11 @@ fn members(reports: &[NodeReport]) -> Vec<Diagnosis> {
                      why it would not start. If it is gone for good: `meridian member remove {id}`"
                 ),
             ),
-            Ok(status) if status.service != ServiceState::Serving => Subject::Members.warning(
+            Ok(status) if status.service != ServiceState::Serving as u32 => Subject::Members.warning(
                 format!("node {id} was taken out of service"),
                 format!("`meridian undrain {id}` when it is to serve again"),
             ),
-            Ok(NodeStatus { readiness: Readiness::NotReady(why), .. }) => Subject::Members.warning(
+            Ok(NodeStatus { ready: false, problem: why, .. }) => Subject::Members.warning(
                 format!("node {id} is not ready: {why}"),
                 "wait; if this does not change for minutes, look at its log",
             ),
@@ -63,7 +63,6 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use meridian_proto::admin::Vitals;
     use meridian_proto::admin::diagnosis::Severity::{self, NeedsHuman, Ok, Warning};
-    use meridian_replication::NotReady;
 
     use super::super::tests::answered;
     use super::*;
@@ -86,13 +85,13 @@ mod tests {
             &[("members", NeedsHuman, "node 2: no answer within 500ms"), everywhere],
         );
         check(
-            |report| report.status.as_mut().unwrap().service = ServiceState::Drained,
+            |report| report.status.as_mut().unwrap().service = ServiceState::Drained as u32,
             &[("members", Warning, "node 2 was taken out of service"), everywhere],
         );
         check(
             |report| {
-                let why = NotReady::CatchingUp { applied: 4, target: 9 };
-                report.status.as_mut().unwrap().readiness = Readiness::NotReady(why);
+                let status = report.status.as_mut().unwrap();
+                (status.ready, status.problem) = (false, "catching up: applied 4 of 9".to_owned());
             },
             &[("members", Warning, "node 2 is not ready: catching up: applied 4 of 9"), everywhere],
         );

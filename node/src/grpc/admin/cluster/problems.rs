@@ -3,9 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use meridian_model::checksum::Checksum;
 use meridian_proto::admin::Diagnosis;
-use meridian_replication::network::drill::DrillStatus;
 use meridian_replication::{NodeReport, NodeStatus};
 
 use crate::observability::diagnosis::{Subject, ill_or, list};
@@ -36,10 +34,10 @@ pub(super) fn diagnoses(seen: &Seen<'_>) -> Vec<Diagnosis> {
 
 /// Equal index means equal state (invariant I3).
 fn differences(seen: &Seen<'_>) -> Vec<Diagnosis> {
-    let mut states: BTreeMap<u64, BTreeMap<Checksum, Vec<u64>>> = BTreeMap::new();
+    let mut states: BTreeMap<u64, BTreeMap<&[u8], Vec<u64>>> = BTreeMap::new();
     for status in seen.reports.iter().filter_map(|report| report.status.as_ref().ok()) {
-        let at_index = states.entry(status.tally_index).or_default();
-        at_index.entry(status.tally.digest).or_default().push(status.node_id);
+        let at_index = states.entry(status.state_index).or_default();
+        at_index.entry(&status.state_digest).or_default().push(status.node_id);
     }
     states.retain(|index, digests| *index > 0 && digests.len() > 1);
     let described = states.into_iter().map(|(index, digests)| {
@@ -87,15 +85,14 @@ fn quorum(seen: &Seen<'_>) -> Vec<Diagnosis> {
 fn drills(seen: &Seen<'_>) -> Vec<Diagnosis> {
     let answers = seen.reports.iter().filter_map(|report| report.status.as_ref().ok());
     let cuts = answers.filter_map(|status| {
-        let DrillStatus { drill, ends_in } = status.drill.as_ref()?;
-        let cut_from: Vec<u64> = drill.cut_from.iter().copied().collect();
-        (!cut_from.is_empty()).then(|| {
+        let drill = status.drill.as_ref()?;
+        (!drill.cut_from.is_empty()).then(|| {
             let seen = format!(
                 "a drill of {} cuts node {} off from node {}: it ends in {} s unless it is renewed",
                 drill.operator,
                 status.node_id,
-                list(&cut_from),
-                ends_in.as_secs_f64().ceil()
+                list(&drill.cut_from),
+                drill.ends_in_ms.div_ceil(1_000)
             );
             Subject::Drill.warning(seen, "wait for its end, or ask whoever makes it")
         })
@@ -111,7 +108,9 @@ fn leadership(seen: &Seen<'_>) -> Vec<Diagnosis> {
         return vec![Subject::Leader.needs_human(seen, LOOK)];
     };
     let id = leader.node_id;
-    vec![if let Some(age) = leader.quorum_age.filter(|age| *age > QUORUM_AGE_MAX) {
+    vec![if let Some(age) =
+        leader.quorum_age_ms.map(Duration::from_millis).filter(|age| *age > QUORUM_AGE_MAX)
+    {
         let seen = format!(
             "node {id} calls itself the leader, but no majority has answered it for {} s: nothing can be published",
             age.as_secs()
@@ -203,8 +202,8 @@ fn ids(reports: &[&NodeReport]) -> Vec<u64> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use meridian_proto::admin::diagnosis::Severity;
+    use meridian_proto::raft::Drill;
     use meridian_replication::Member;
-    use meridian_replication::network::drill::Drill;
 
     use super::super::tests::answered;
     use super::*;
@@ -228,7 +227,7 @@ mod tests {
     fn check(change: impl FnOnce(&mut Vec<NodeReport>), drained: &[u64], expected: &[&str]) {
         let mut reports = healthy();
         change(&mut reports);
-        let leads = |status: &&NodeStatus| status.leader == Some(status.node_id);
+        let leads = |status: &&NodeStatus| status.leader == status.node_id;
         let leader = reports.iter().filter_map(|report| report.status.as_ref().ok()).find(leads);
         let drained = drained.iter().copied().collect();
         let mut found = diagnoses(&Seen { reports: &reports, leader, drained });
@@ -258,27 +257,27 @@ mod tests {
             &["!quorum lost: 1 of 3 voters answer, 2 are needed to publish; node 2, 3 do not"],
         );
         check(
-            |nodes| nodes.iter_mut().for_each(|node| status(node, |status| status.leader = None)),
+            |nodes| nodes.iter_mut().for_each(|node| status(node, |status| status.leader = 0)),
             &[],
             &["!no node leads"],
         );
         check(
-            |nodes| status(&mut nodes[0], |status| status.quorum_age = Some(Duration::from_secs(9))),
+            |nodes| status(&mut nodes[0], |status| status.quorum_age_ms = Some(9_000)),
             &[],
             &["!no majority has answered it for 9 s"],
         );
         check(|_| {}, &[1], &["!node 1 is drained and leads all the same"]);
         check(|_| {}, &[2], &[]);
         check(
-            |nodes| status(&mut nodes[1], |status| status.tally.digest = [1; 16]),
+            |nodes| status(&mut nodes[1], |status| status.state_digest = vec![1; 16].into()),
             &[],
             &["!corruption: at revision 90 the state of node 1, 3 and that of node 2 differs"],
         );
         check(
             |nodes| {
                 status(&mut nodes[1], |status| {
-                    status.tally.digest = [1; 16];
-                    status.tally_index = 91;
+                    status.state_digest = vec![1; 16].into();
+                    status.state_index = 91;
                 });
             },
             &[],
@@ -288,8 +287,7 @@ mod tests {
             |nodes| {
                 status(&mut nodes[1], |status| {
                     let drill = Drill { operator: "ann".into(), cut_from: [1, 3].into(), ..Drill::default() };
-                    let ends_in = Duration::from_millis(3_200);
-                    status.drill = Some(DrillStatus { drill, ends_in });
+                    status.drill = Some(Drill { ends_in_ms: 3_200, ..drill });
                 });
             },
             &[],

@@ -29,7 +29,7 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
 use meridian_model::Name;
-use meridian_replication::{Admits, Options, Profile, Timing};
+use meridian_replication::{AddressFilter, Options, Profile, Timing};
 
 pub use address::Address;
 pub use edge::Edge;
@@ -340,7 +340,7 @@ impl Config {
             timing: self.timing,
             software_version: env!("CARGO_PKG_VERSION").to_owned(),
             tls: None,
-            admits: Some(Admits::new(move |address| door.admits(address))),
+            admits: Some(AddressFilter::new(move |address| door.admits(address))),
         }
     }
 }

@@ -27,7 +27,7 @@ use meridian_proto::config::config_service_server;
 use meridian_proto::flagd::flag_sync_service_server;
 use meridian_proto::relay::relay_service_server::{self, RelayServiceServer};
 use meridian_proto::statsig::statsig_forward_proxy_server;
-use meridian_replication::edge::Relay;
+use meridian_replication::edge::EdgeReplica;
 use meridian_replication::{Handle, Replica};
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
@@ -89,7 +89,7 @@ pub enum Backend {
     /// A member of the cluster, which takes changes or names who does.
     Member(Handle),
     /// An edge, which knows no more of the cluster than whom it follows.
-    Edge(Relay, Witness),
+    Edge(EdgeReplica, Witness),
 }
 
 impl Backend {

@@ -1,10 +1,10 @@
 //! A copy of the state that is kept outside of the cluster, for whoever serves readers and has no part in Raft.
 //!
 //! ```text
-//! a member's Catalog ──▶ Supply ══ messages ══▶ Intake ──▶ Journal (disk) ──▶ this Catalog ──▶ readers, further relays
+//! a member's Catalog ──▶ Sender ══ messages ══▶ Intake ──▶ Journal (disk) ──▶ this Catalog ──▶ readers, further relays
 //! ```
 //!
-//! [`Supply`] tells what one relay needs of any copy, a relay's too, so that relays can stand in a row. A [`Relay`] serves what
+//! [`Sender`] tells what one relay needs of any copy, a relay's too, so that relays can stand in a row. A [`EdgeReplica`] serves what
 //! it was told, from memory, and begins with what was on its disk. It goes by the revisions of the log alone: whichever node
 //! it is told by, it never shows an earlier state than it has shown.
 //!
@@ -39,14 +39,14 @@ use crate::reads::replica::Replica;
 use decoder::Intake;
 use log::Journal;
 
-pub use sender::{Scope, Supply, SupplyError};
+pub use sender::{Scope, SendError, Sender};
 
 /// How old the time on disk may be up to which the copy there is complete. Readers are told it after a restart.
 const MARK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The copy, for readers. Cheap to clone; all clones are one.
 #[derive(Clone)]
-pub struct Relay(Arc<Inner>);
+pub struct EdgeReplica(Arc<Inner>);
 
 struct Inner {
     cluster_id: String,
@@ -59,7 +59,7 @@ struct Inner {
 /// The copy, for the one who brings news.
 #[derive(Debug)]
 pub struct Receiver {
-    relay: Relay,
+    relay: EdgeReplica,
     intake: Intake,
     /// Whether what is put together follows from what is served, so that its changes are the changes of that.
     is_in_step: bool,
@@ -109,7 +109,7 @@ pub fn open(
     cluster_id: &Name,
     region: &Name,
     proofs: ProofSource,
-) -> Result<(Relay, Receiver), StartError> {
+) -> Result<(EdgeReplica, Receiver), StartError> {
     let beginning = Beginning { cluster_id: cluster_id.to_string(), region: region.to_string() };
     let scope = Scope { region: region.clone(), projects: Vec::new() };
     let opened = Journal::open(dir, beginning, scope);
@@ -117,7 +117,7 @@ pub fn open(
     let view = view.unwrap_or_default();
     let intake = Intake::beside(region.clone(), &view);
     let catalog = Arc::new(Catalog::new(region.clone(), view));
-    let relay = Relay(Arc::new(Inner {
+    let relay = EdgeReplica(Arc::new(Inner {
         cluster_id: cluster_id.to_string(),
         prover: Prover::new(catalog.clone(), proofs),
         catalog,
@@ -204,7 +204,7 @@ impl Receiver {
     }
 }
 
-impl Relay {
+impl EdgeReplica {
     /// The cluster whose state it is.
     pub fn cluster_id(&self) -> &str {
         &self.0.cluster_id
@@ -221,7 +221,7 @@ impl Relay {
     }
 }
 
-impl Replica for Relay {
+impl Replica for EdgeReplica {
     fn catalog(&self) -> &Arc<Catalog> {
         &self.0.catalog
     }
@@ -257,9 +257,9 @@ impl Replica for Relay {
     }
 }
 
-impl std::fmt::Debug for Relay {
+impl std::fmt::Debug for EdgeReplica {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Relay of cluster {}", self.0.cluster_id)
+        write!(f, "EdgeReplica of cluster {}", self.0.cluster_id)
     }
 }
 

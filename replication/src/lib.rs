@@ -41,7 +41,7 @@ pub use membership::leadership::TransferError;
 pub use membership::roster::{Lag, Progress};
 pub use meridian_proto::admin::node::Service as ServiceState;
 pub use metrics::{FLUSH_MICROS, Flushes, StorageMetrics};
-pub use network::acceptor::Admits;
+pub use network::acceptor::AddressFilter;
 pub use network::drill::{Drill, DrillError};
 pub use network::tls::{PeerTls, TlsError, peer_name};
 pub use options::{Founder, Join, Options, Profile, Timing};

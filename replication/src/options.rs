@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
-use crate::network::acceptor::Admits;
+use crate::network::acceptor::AddressFilter;
 use crate::network::tls::PeerTls;
 use crate::types::Member;
 
@@ -32,7 +32,7 @@ pub struct Options {
     /// believed.
     pub tls: Option<PeerTls>,
     /// Whom the peer listener takes a connection from; `None`: from everybody.
-    pub admits: Option<Admits>,
+    pub admits: Option<AddressFilter>,
 }
 
 /// How nodes join a cluster that exists.

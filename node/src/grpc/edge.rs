@@ -13,7 +13,7 @@ use futures::stream::BoxStream;
 use meridian_model::{Digest, KeyHash, Role};
 use meridian_proto::relay::relay_service_server::RelayService;
 use meridian_proto::relay::{FollowRequest, FollowResponse, ProveRequest, ProveResponse};
-use meridian_replication::edge::{Scope, Supply, SupplyError};
+use meridian_replication::edge::{Scope, SendError, Sender};
 use tokio::time::{Instant, sleep_until};
 use tonic::{Extensions, Request, Response, Status};
 
@@ -55,7 +55,7 @@ impl RelayService for Relays {
         telemetry::let_in(&extensions, None).await;
         let scope = Scope { region, projects: operator.token().projects.clone() };
         let supply =
-            Supply::new(self.access.replica.clone(), self.state.cluster_id(), scope, digests(&asked.held)?);
+            Sender::new(self.access.replica.clone(), self.state.cluster_id(), scope, digests(&asked.held)?);
         let follower = Follower {
             supply,
             access: self.access.clone(),
@@ -107,7 +107,7 @@ impl Relays {
 
 /// One edge.
 struct Follower {
-    supply: Supply,
+    supply: Sender,
     access: Arc<Access>,
     token: KeyHash,
     departure: Departure,
@@ -132,10 +132,10 @@ impl Follower {
     }
 }
 
-fn begin_anew(error: &SupplyError) -> Status {
+fn begin_anew(error: &SendError) -> Status {
     match error {
-        SupplyError::Behind => Status::unavailable(format!("{error}: begin anew")),
-        SupplyError::Read(error) => status::read(error),
+        SendError::Behind => Status::unavailable(format!("{error}: begin anew")),
+        SendError::Read(error) => status::read(error),
     }
 }
 

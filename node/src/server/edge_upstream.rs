@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use meridian_client::{News, Upstream, Witness};
 use meridian_model::Name;
-use meridian_replication::edge::{self, Receiver, Relay, Taken};
+use meridian_replication::edge::{self, EdgeReplica, Receiver, Taken};
 use meridian_replication::platform::offload;
 use meridian_replication::{BarrierError, Proof, ProofSource, Replica as _, StartError};
 use prometheus_client::metrics::counter::Counter;
@@ -68,7 +68,7 @@ pub(crate) struct Place {
 pub(crate) struct Follower {
     upstream: Upstream,
     receiver: Receiver,
-    relay: Relay,
+    relay: EdgeReplica,
     metrics: Metrics,
     /// Whoever is followed may have missed so much.
     stale_after: Duration,
@@ -85,7 +85,7 @@ pub(crate) async fn open(
     upstream: Upstream,
     stale_after: Duration,
     metrics: Metrics,
-) -> Result<(Relay, Follower), StartError> {
+) -> Result<(EdgeReplica, Follower), StartError> {
     let ask = ask(upstream.witness());
     let opened = offload(move || edge::open(&place.data_dir, &place.cluster_id, &place.region, ask)).await;
     let (relay, receiver) =

@@ -1,4 +1,4 @@
-//! The other end of a [`Supply`](super::Supply): puts a state together from what was told.
+//! The other end of a [`Sender`](super::Sender): puts a state together from what was told.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;

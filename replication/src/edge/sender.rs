@@ -35,7 +35,7 @@ pub struct Scope {
 
 /// Why a relay has to begin anew, here or elsewhere.
 #[derive(Debug, thiserror::Error)]
-pub enum SupplyError {
+pub enum SendError {
     /// More changed than this node remembers.
     #[error("more has changed since than this node remembers")]
     Behind,
@@ -45,14 +45,14 @@ pub enum SupplyError {
 }
 
 /// The stream of messages for one edge.
-pub struct Supply {
+pub struct Sender {
     /// Runs only inside [`Self::next`], and pauses at each message until the caller has taken it.
-    producer: Fuse<BoxFuture<'static, Result<Infallible, SupplyError>>>,
+    producer: Fuse<BoxFuture<'static, Result<Infallible, SendError>>>,
     messages: mpsc::Receiver<FollowResponse>,
     beginning: Option<Beginning>,
 }
 
-impl Supply {
+impl Sender {
     /// `held` lists the documents that the edge has. If `replica` is an edge itself, the scope must name its
     /// region, because it has no other documents.
     pub fn new(replica: Arc<dyn Replica>, cluster_id: &str, scope: Scope, held: HashSet<Digest>) -> Self {
@@ -63,7 +63,7 @@ impl Supply {
     }
 
     /// Waits for the next message. No message follows an error.
-    pub async fn next(&mut self) -> Result<FollowResponse, SupplyError> {
+    pub async fn next(&mut self) -> Result<FollowResponse, SendError> {
         tokio::select! {
             biased;
             Some(message) = self.messages.next() => {
@@ -79,7 +79,7 @@ async fn produce(
     scope: Scope,
     mut held: HashSet<Digest>,
     mut sink: mpsc::Sender<FollowResponse>,
-) -> Result<Infallible, SupplyError> {
+) -> Result<Infallible, SendError> {
     const OPEN: &str = "the receiver outlives the producer";
     let catalog = replica.catalog();
     let (mut view, mut base) = (catalog.view(), None);
@@ -89,7 +89,7 @@ async fn produce(
             let item = match item {
                 Ok(item) => item,
                 Err(release) => {
-                    let document = replica.document(&release).await?.ok_or(SupplyError::Behind)?;
+                    let document = replica.document(&release).await?.ok_or(SendError::Behind)?;
                     Item::Document(wire::encode_document(&document))
                 }
             };
@@ -105,7 +105,7 @@ async fn produce(
         catalog.reached(revision + 1).await;
         // The view is read first, because changes are recorded before their view is published.
         view = catalog.view();
-        let changed = catalog.changed_since(revision).ok_or(SupplyError::Behind)?;
+        let changed = catalog.changed_since(revision).ok_or(SendError::Behind)?;
         base = Some(Base { directory, changed });
     }
 }

@@ -48,28 +48,28 @@ impl Member {
 }
 
 /// Opens a new stream from `upstream` to an edge.
-fn follow(upstream: &(impl Replica + Clone + 'static), receiver: &mut Receiver) -> Supply {
+fn follow(upstream: &(impl Replica + Clone + 'static), receiver: &mut Receiver) -> Sender {
     let request = receiver.begin();
     let scope = Scope { region: request.region.parse().unwrap(), projects: Vec::new() };
     let held = request.held.as_chunks::<32>().0.iter().copied().map(Digest).collect();
-    Supply::new(Arc::new(upstream.clone()), "test", scope, held)
+    Sender::new(Arc::new(upstream.clone()), "test", scope, held)
 }
 
 fn at(environment: &str) -> EnvironmentRef {
     EnvironmentRef::parse("shop", environment).unwrap()
 }
 
-fn open_in(dir: &Path, region: &str) -> Result<(Relay, Receiver), StartError> {
+fn open_in(dir: &Path, region: &str) -> Result<(EdgeReplica, Receiver), StartError> {
     let no_proofs: ProofSource = Box::new(|_| Box::pin(async { Err(BarrierError::NoLeader) }));
     open(dir, &"test".parse().unwrap(), &region.parse().unwrap(), no_proofs)
 }
 
-fn opened(dir: &Path) -> (Relay, Receiver) {
+fn opened(dir: &Path) -> (EdgeReplica, Receiver) {
     open_in(dir, "us-east").unwrap()
 }
 
 /// Takes what comes until readers see this revision; tells how many documents came.
-async fn catch_up(supply: &mut Supply, receiver: &mut Receiver, revision: u64) -> usize {
+async fn catch_up(supply: &mut Sender, receiver: &mut Receiver, revision: u64) -> usize {
     let mut documents = 0;
     loop {
         let message = timeout(PATIENCE, supply.next()).await.unwrap().unwrap();
@@ -163,7 +163,7 @@ async fn relays_in_a_row_serve_what_the_member_serves() {
     let (far, mut to_far) = open_in(dir.path(), "eu-west").unwrap();
     let mut supply = follow(&member.handle, &mut to_far);
     catch_up(&mut supply, &mut to_far, 1).await;
-    let version = |relay: &Relay| relay.catalog().view().served(&at("live")).unwrap().release.version;
+    let version = |relay: &EdgeReplica| relay.catalog().view().served(&at("live")).unwrap().release.version;
     assert_eq!((version(&first), version(&far)), (3, 2));
 
     // What a relay has is not sent again, by whomever.
@@ -202,7 +202,8 @@ async fn a_restart_falls_behind_nothing_that_was_shown() {
     assert!(refused.unwrap_err().to_string().contains("in use by another process"));
     drop((relay, receiver));
 
-    let version = |relay: &Relay| relay.catalog().view().served(&at("live")).map(|it| it.release.version);
+    let version =
+        |relay: &EdgeReplica| relay.catalog().view().served(&at("live")).map(|it| it.release.version);
     let (relay, mut receiver) = opened(dir.path());
     assert_same(&shown, &relay.catalog().view());
     assert_eq!((relay.readiness(), relay.staleness()), (Readiness::Ready, None));

@@ -36,9 +36,9 @@ const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(200);
 
 /// Decides by its address who may connect. Asked once for each connection, before anything is read from it.
 #[derive(Clone)]
-pub struct Admits(Arc<dyn Fn(IpAddr) -> bool + Send + Sync>);
+pub struct AddressFilter(Arc<dyn Fn(IpAddr) -> bool + Send + Sync>);
 
-impl Admits {
+impl AddressFilter {
     /// `decide` runs on Raft's own thread: it must not block.
     pub fn new(decide: impl Fn(IpAddr) -> bool + Send + Sync + 'static) -> Self {
         Self(Arc::new(decide))
@@ -49,9 +49,9 @@ impl Admits {
     }
 }
 
-impl fmt::Debug for Admits {
+impl fmt::Debug for AddressFilter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Admits(..)")
+        f.write_str("AddressFilter(..)")
     }
 }
 
@@ -59,7 +59,7 @@ impl fmt::Debug for Admits {
 #[derive(Clone, Debug)]
 pub(crate) struct Door {
     pub(crate) tls: Option<PeerTls>,
-    pub(crate) admits: Option<Admits>,
+    pub(crate) admits: Option<AddressFilter>,
 }
 
 impl Door {

@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use super::*;
-use crate::network::acceptor::Admits;
+use crate::network::acceptor::AddressFilter;
 use crate::network::identify::meet;
 use crate::network::identity::Home;
 use crate::network::peer::Peers;
@@ -42,7 +42,7 @@ struct Member {
 }
 
 impl Member {
-    fn start(tls: Option<PeerTls>, admits: Option<Admits>) -> Self {
+    fn start(tls: Option<PeerTls>, admits: Option<AddressFilter>) -> Self {
         let disk = tempfile::tempdir().unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let options = Options { tls, admits, ..Options::lone(&listener, disk.path()) };
@@ -233,7 +233,7 @@ async fn silent_connections_hold_nobody_up_and_end() {
 async fn who_is_not_admitted_is_not_even_heard() {
     let ours = Authority::new("ours");
     let own = node(&ours, 1);
-    let admits = Admits::new(|address| address != std::net::Ipv4Addr::LOCALHOST);
+    let admits = AddressFilter::new(|address| address != std::net::Ipv4Addr::LOCALHOST);
     let member = Member::start(Some(own.clone()), Some(admits));
     assert!(member.answers(Some(node(&ours, 2))).await.is_err());
     assert_eq!(own.refused(), 0, "no handshake was begun");

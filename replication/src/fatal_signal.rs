@@ -32,9 +32,7 @@ impl Alarm {
 
     pub(crate) async fn wait(&self) -> Fatal {
         let mut reason = self.reason.subscribe();
-        match reason.wait_for(Option::is_some).await {
-            Ok(reason) => reason.clone().unwrap_or_else(|| Fatal::Raft("no reason given".to_owned())),
-            Err(_) => Fatal::Raft("its alarm is gone".to_owned()),
-        }
+        let raised = reason.wait_for(Option::is_some).await.expect("`self` owns the sender");
+        raised.clone().expect("the wait ends with an error")
     }
 }

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_proto::raft as proto;
+use meridian_proto::raft::append_response::Result as AppendResult;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, StreamAppendError, StreamAppendResult,
     TransferLeaderRequest, VoteRequest, VoteResponse,
@@ -107,12 +108,9 @@ impl Wire for (u64, Member) {
     }
 
     fn from_message(message: Self::Message) -> Result<Self, Malformed> {
-        let incarnation = message.incarnation.as_ref().try_into().map_err(|_| {
-            Malformed::new(
-                "Member.incarnation",
-                format!("has {} bytes instead of 16", message.incarnation.len()),
-            )
-        })?;
+        let why = |_| format!("has {} bytes instead of 16", message.incarnation.len());
+        let incarnation = message.incarnation.as_ref().try_into().map_err(why);
+        let incarnation = incarnation.map_err(|why| Malformed::new("Member.incarnation", why))?;
         let member = Member {
             region: message.region,
             zone: message.zone,
@@ -328,24 +326,24 @@ impl Wire for AppendEntriesResponse<TypeConfig> {
     type Message = proto::AppendResponse;
 
     fn into_message(self) -> Self::Message {
-        use proto::append_response::Result as Answer;
         let answer = match self {
-            Self::Success => Answer::Stored(proto::Stored { last: None }),
+            Self::Success => AppendResult::Stored(proto::Stored { last: None }),
             // An id without a leader: nothing at all is stored.
-            Self::PartialSuccess(upto) => Answer::Partial(upto.map(LogId::into_message).unwrap_or_default()),
-            Self::Conflict => Answer::Conflict(proto::Conflict { prev: None }),
-            Self::HigherVote(vote) => Answer::HigherVote(vote.into_message()),
+            Self::PartialSuccess(upto) => {
+                AppendResult::Partial(upto.map(LogId::into_message).unwrap_or_default())
+            }
+            Self::Conflict => AppendResult::Conflict(proto::Conflict { prev: None }),
+            Self::HigherVote(vote) => AppendResult::HigherVote(vote.into_message()),
         };
         proto::AppendResponse { result: Some(answer) }
     }
 
     fn from_message(message: Self::Message) -> Result<Self, Malformed> {
-        use proto::append_response::Result as Answer;
         match message.result {
-            Some(Answer::Stored(proto::Stored { last: _ })) => Ok(Self::Success),
-            Some(Answer::Partial(upto)) => partial(upto).map(Self::PartialSuccess),
-            Some(Answer::Conflict(proto::Conflict { prev: _ })) => Ok(Self::Conflict),
-            Some(Answer::HigherVote(vote)) => Vote::from_message(vote).map(Self::HigherVote),
+            Some(AppendResult::Stored(proto::Stored { last: _ })) => Ok(Self::Success),
+            Some(AppendResult::Partial(upto)) => partial(upto).map(Self::PartialSuccess),
+            Some(AppendResult::Conflict(proto::Conflict { prev: _ })) => Ok(Self::Conflict),
+            Some(AppendResult::HigherVote(vote)) => Vote::from_message(vote).map(Self::HigherVote),
             None => Err(Malformed::new("AppendResponse.result", "is missing")),
         }
     }
@@ -356,26 +354,24 @@ impl Wire for StreamAppendResult<TypeConfig> {
     type Message = proto::AppendResponse;
 
     fn into_message(self) -> Self::Message {
-        use proto::append_response::Result as Answer;
         let answer = match self {
-            Ok(last) => Answer::Stored(proto::Stored { last: last.map(LogId::into_message) }),
+            Ok(last) => AppendResult::Stored(proto::Stored { last: last.map(LogId::into_message) }),
             Err(StreamAppendError::Conflict(prev)) => {
-                Answer::Conflict(proto::Conflict { prev: Some(prev.into_message()) })
+                AppendResult::Conflict(proto::Conflict { prev: Some(prev.into_message()) })
             }
-            Err(StreamAppendError::HigherVote(vote)) => Answer::HigherVote(vote.into_message()),
+            Err(StreamAppendError::HigherVote(vote)) => AppendResult::HigherVote(vote.into_message()),
         };
         proto::AppendResponse { result: Some(answer) }
     }
 
     fn from_message(message: Self::Message) -> Result<Self, Malformed> {
-        use proto::append_response::Result as Answer;
         match message.result {
-            Some(Answer::Stored(proto::Stored { last })) => optional(last).map(Ok),
-            Some(Answer::Partial(upto)) => partial(upto).map(Ok),
-            Some(Answer::Conflict(proto::Conflict { prev })) => {
+            Some(AppendResult::Stored(proto::Stored { last })) => optional(last).map(Ok),
+            Some(AppendResult::Partial(upto)) => partial(upto).map(Ok),
+            Some(AppendResult::Conflict(proto::Conflict { prev })) => {
                 required("Conflict.prev", prev).map(|prev| Err(StreamAppendError::Conflict(prev)))
             }
-            Some(Answer::HigherVote(vote)) => {
+            Some(AppendResult::HigherVote(vote)) => {
                 Vote::from_message(vote).map(|vote| Err(StreamAppendError::HigherVote(vote)))
             }
             None => Err(Malformed::new("AppendResponse.result", "is missing")),

@@ -8,15 +8,13 @@ use meridian_model::{Document, Format, Mutation, Outcome, RequestId};
 use meridian_replication::{Options, ProposeError, StartError, start};
 use tempfile::TempDir;
 
-use crate::support::{Cluster, DEADLINE, eventually, publish, web};
+use crate::support::{Cluster, DEADLINE, eventually, large_document, publish, web};
 
 mod support;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_nodes_agree_and_survive_the_leader() {
-    let mut cluster = Cluster::started(3).await;
-    let at = web();
-    cluster.create(&at).await;
+    let (mut cluster, at) = Cluster::with_environment(3).await;
     let mut ear = cluster.up[&3].catalog().subscribe(&at, ());
     cluster.publish(&at, "1").await;
     tokio::time::timeout(DEADLINE, ear.changed()).await.unwrap();
@@ -51,9 +49,7 @@ async fn three_nodes_agree_and_survive_the_leader() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lone_node_serves_from_its_disk() {
-    let mut cluster = Cluster::started(3).await;
-    let at = web();
-    cluster.create(&at).await;
+    let (mut cluster, at) = Cluster::with_environment(3).await;
     let revision = cluster.publish(&at, "kept").await;
     for id in 1..=3 {
         cluster.served(id, &at, "kept").await;
@@ -93,9 +89,7 @@ async fn a_node_that_was_never_complete_waits_for_the_others() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn old_releases_and_rollbacks_come_from_the_disk() {
-    let cluster = Cluster::started(1).await;
-    let at = web();
-    cluster.create(&at).await;
+    let (cluster, at) = Cluster::with_environment(1).await;
     for n in 1..=5 {
         cluster.publish(&at, &n.to_string()).await;
     }
@@ -117,23 +111,13 @@ async fn old_releases_and_rollbacks_come_from_the_disk() {
 /// A node that was away for longer than the log is kept gets a snapshot, and ends with the same state.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_missed_too_much_gets_a_snapshot() {
-    let mut cluster = Cluster::started(3).await;
-    let at = web();
-    cluster.create(&at).await;
+    let (mut cluster, at) = Cluster::with_environment(3).await;
     cluster.publish(&at, "before").await;
     cluster.served(3, &at, "before").await;
     cluster.stop(3).await;
-    // Incompressible, so that the log really grows past what is kept behind a snapshot.
-    let mut seed = 1u64;
-    let mut noise = move || {
-        let bytes = (0..4_000_000 / 8).flat_map(|_| {
-            seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            (seed ^ (seed >> 29)).to_le_bytes()
-        });
-        Document::seal(Format::Json, bytes.collect::<Vec<u8>>().into())
-    };
+
     for _ in 0..45 {
-        cluster.propose(publish(&at, noise())).await;
+        cluster.propose(publish(&at, large_document())).await;
     }
     let purged = eventually("the log is purged", async || {
         let snapshots = std::fs::read_dir(cluster.disk(1).join("group-1/snapshots")).unwrap().count();
@@ -153,8 +137,7 @@ async fn a_node_that_missed_too_much_gets_a_snapshot() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wiped_or_foreign_node_is_refused() {
-    let mut cluster = Cluster::started(3).await;
-    cluster.create(&web()).await;
+    let (mut cluster, _) = Cluster::with_environment(3).await;
     let listener = || TcpListener::bind("127.0.0.1:0").unwrap();
 
     let twice = start(cluster.options(1), listener());
@@ -169,7 +152,7 @@ async fn a_wiped_or_foreign_node_is_refused() {
 
     cluster.disks[2] = TempDir::new().unwrap();
     cluster.start(3).await;
-    let fatal = tokio::time::timeout(DEADLINE, cluster.up[&3].failed()).await.unwrap();
+    let fatal = cluster.failed(3).await;
     assert!(fatal.to_string().contains("wiped"), "{fatal}");
     assert!(!cluster.up[&3].readiness().is_ready());
     cluster.publish(&web(), "1").await;
@@ -178,11 +161,8 @@ async fn a_wiped_or_foreign_node_is_refused() {
 /// A peer that is gone costs a dial now and then, not a processor.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dead_peer_is_dialled_with_patience() {
-    let mut cluster = Cluster::started(3).await;
-    let at = web();
-    cluster.create(&at).await;
-    let leader = cluster.leader().await;
-    let dead = (1..=3).find(|id| *id != leader).unwrap();
+    let (mut cluster, at) = Cluster::with_environment(3).await;
+    let dead = cluster.follower().await;
     cluster.stop(dead).await;
     let address = &cluster.founders[&dead].peer_address;
     let stand_in = eventually("its port is free", async || TcpListener::bind(address).ok()).await;

@@ -6,24 +6,23 @@ use std::time::Duration;
 use meridian_model::{Document, Format, Mutation, Outcome, Refusal};
 use meridian_replication::BarrierError;
 
-use crate::support::{Cluster, DEADLINE, eventually, fresh_id, publish, web};
+use crate::support::{Cluster, DEADLINE, eventually, fresh_id, publish};
 
 mod support;
 
 /// More than two questions to the leader take, on a busy machine.
 const FRESH: Duration = Duration::from_secs(2);
 
+async fn becomes_fresh(cluster: &Cluster, id: u64) {
+    eventually("the node is fresh", async || cluster.up[&id].staleness().filter(|age| *age < FRESH)).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn staleness_grows_without_a_quorum_and_goes_when_it_is_back() {
-    let mut cluster = Cluster::started(3).await;
-    let at = web();
-    cluster.create(&at).await;
+    let (mut cluster, at) = Cluster::with_environment(3).await;
     cluster.publish(&at, "1").await;
     for id in 1..=3 {
-        eventually("it proves its freshness", async || {
-            cluster.up[&id].staleness().filter(|staleness| *staleness < FRESH)
-        })
-        .await;
+        becomes_fresh(&cluster, id).await;
     }
     let leader = cluster.leader().await;
     let survivor = (1..=3).find(|id| *id != leader).unwrap();
@@ -49,22 +48,14 @@ async fn staleness_grows_without_a_quorum_and_goes_when_it_is_back() {
     cluster.served(survivor, &at, "1").await;
 
     cluster.start(other).await;
-    eventually("it is fresh again", async || {
-        cluster.up[&survivor].staleness().filter(|staleness| *staleness < FRESH)
-    })
-    .await;
+    becomes_fresh(&cluster, survivor).await;
     // A node that starts knows nothing of the time before.
-    eventually("the other one too", async || {
-        cluster.up[&other].staleness().filter(|staleness| *staleness < FRESH)
-    })
-    .await;
+    becomes_fresh(&cluster, other).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn after_a_barrier_a_follower_shows_what_was_committed_before() {
-    let cluster = Cluster::started(3).await;
-    let at = web();
-    cluster.create(&at).await;
+    let (cluster, at) = Cluster::with_environment(3).await;
     for n in 0..30 {
         let committed = cluster.publish(&at, &n.to_string()).await;
         // Several at once share a question, and each must hold.
@@ -80,9 +71,7 @@ async fn after_a_barrier_a_follower_shows_what_was_committed_before() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_node_knows_what_became_of_a_request() {
-    let cluster = Cluster::started(3).await;
-    let at = web();
-    cluster.create(&at).await;
+    let (cluster, at) = Cluster::with_environment(3).await;
     let draft = |text: &'static str| publish(&at, Document::seal(Format::Json, text.into()));
     let (done, refused, settled, unknown) = (fresh_id(), fresh_id(), fresh_id(), fresh_id());
     let (revision, first) = cluster.propose_as(done, draft("1")).await;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use meridian_model::{Mutation, Outcome};
 use meridian_replication::{ServiceState, TransferError};
 
-use crate::support::{Cluster, DEADLINE, TOKEN, eventually, region_of, web};
+use crate::support::{Cluster, DEADLINE, TOKEN, eventually, region_of};
 
 mod support;
 
@@ -35,9 +35,7 @@ fn others(leader: u64) -> [u64; 2] {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_is_handed_to_whom_one_names() {
-    let mut cluster = Cluster::started(3).await;
-    let at = web();
-    cluster.create(&at).await;
+    let (mut cluster, at) = Cluster::with_environment(3).await;
     for round in 0..4 {
         let leader = cluster.leader().await;
         let [to, bystander] = others(leader);
@@ -76,8 +74,7 @@ async fn leadership_is_handed_to_whom_one_names() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_drained_leader_hands_over_at_once() {
-    let cluster = Cluster::started(3).await;
-    cluster.create(&web()).await;
+    let (cluster, _) = Cluster::with_environment(3).await;
     let leader = cluster.leader().await;
     let [first, second] = others(leader);
     // Prefers the drained one least of all, and of the others the second.
@@ -99,9 +96,7 @@ async fn a_drained_leader_hands_over_at_once() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leaders_go_where_the_placement_wants_them() {
-    let mut cluster = Cluster::started(3).await;
-    let at = web();
-    cluster.create(&at).await;
+    let (mut cluster, at) = Cluster::with_environment(3).await;
     let leader = cluster.leader().await;
     let [second, first] = others(leader);
     prefer(&cluster, &[region_of(first), region_of(second)]).await;
@@ -116,8 +111,7 @@ async fn leaders_go_where_the_placement_wants_them() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stopping_leader_spares_the_drained() {
-    let mut cluster = Cluster::started(3).await;
-    cluster.create(&web()).await;
+    let (mut cluster, _) = Cluster::with_environment(3).await;
     let leader = cluster.leader().await;
     let [drained, in_service] = others(leader);
     prefer(&cluster, &[region_of(leader), region_of(drained)]).await;
@@ -128,8 +122,7 @@ async fn a_stopping_leader_spares_the_drained() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_others_hear_whether_a_node_serves() {
-    let cluster = Cluster::started(3).await;
-    cluster.create(&web()).await;
+    let (cluster, _) = Cluster::with_environment(3).await;
     cluster.up[&2].report_service(ServiceState::Draining, 7);
     let reports = cluster.up[&1].cluster().await;
     let told: Vec<_> = reports
@@ -150,9 +143,7 @@ async fn the_others_hear_whether_a_node_serves() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lost_voter_is_replaced_where_that_was_agreed() {
-    let mut cluster = Cluster::started(3).await;
-    let at = web();
-    cluster.create(&at).await;
+    let (mut cluster, at) = Cluster::with_environment(3).await;
     let leader = cluster.leader().await;
     let [lost, _] = others(leader);
     for (id, region) in [(4, region_of(leader)), (5, region_of(lost))] {

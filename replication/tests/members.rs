@@ -4,14 +4,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use meridian_model::{Document, Format, Mutation, Outcome};
+use meridian_model::{Mutation, Outcome};
 use meridian_replication::{
     ChangeError, Fatal, ListedMember, MembersChanged, MembershipChange, NotReady, Readiness,
 };
 use tempfile::TempDir;
-use tokio::time::timeout;
 
-use crate::support::{Cluster, DEADLINE, TOKEN, eventually, free_address, publish, web};
+use crate::support::{Cluster, DEADLINE, TOKEN, eventually, free_address, large_document, publish};
 use MembershipChange::{Add, Demote, Promote, Remove, Replace};
 
 mod support;
@@ -63,15 +62,6 @@ impl Cluster {
         .await;
     }
 
-    async fn follower(&self) -> u64 {
-        let leader = self.leader().await;
-        (1..=3).find(|id| *id != leader).unwrap()
-    }
-
-    async fn failed(&self, id: u64) -> Fatal {
-        timeout(DEADLINE, self.up[&id].failed()).await.unwrap()
-    }
-
     fn waiting_for(&self, id: u64) -> String {
         match self.up[&id].readiness() {
             Readiness::NotReady(why @ NotReady::NoMembership { .. }) => why.to_string(),
@@ -94,13 +84,11 @@ fn refusal(answer: Result<MembersChanged, ChangeError>) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_with_the_token_becomes_a_learner_and_stays_one() {
-    let mut cluster = Cluster::started(3).await;
-    let at = web();
-    cluster.create(&at).await;
+    let (mut cluster, at) = Cluster::with_environment(3).await;
     cluster.publish(&at, "1").await;
     cluster.learner(4, "eu-west").await;
     cluster.served(4, &at, "1").await;
-    eventually("it is ready", async || cluster.up[&4].readiness().is_ready().then_some(())).await;
+    cluster.ready(4).await;
     eventually("the journal says so", async || {
         cluster
             .journal(4)
@@ -214,14 +202,12 @@ async fn a_node_without_a_token_waits_for_an_operator() {
         assert!(!added.members[3].voter);
     }
     cluster.members(&[1, 2, 3], &[4]).await;
-    eventually("it is ready", async || cluster.up[&4].readiness().is_ready().then_some(())).await;
+    cluster.ready(4).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn learners_that_want_a_vote_get_it_in_pairs() {
-    let mut cluster = Cluster::started(3).await;
-    let at = web();
-    cluster.create(&at).await;
+    let (mut cluster, at) = Cluster::with_environment(3).await;
     cluster.invite(4, "us-east", Some(TOKEN), true);
     cluster.start(4).await;
     cluster.members(&[1, 2, 3], &[4]).await;
@@ -257,19 +243,11 @@ async fn learners_that_want_a_vote_get_it_in_pairs() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_learner_that_lags_gets_no_vote_even_by_force() {
-    let mut cluster = Cluster::started(3).await;
-    let at = web();
-    cluster.create(&at).await;
+    let (mut cluster, at) = Cluster::with_environment(3).await;
     cluster.learner(4, "us-east").await;
     cluster.stop(4).await;
-    let mut seed = 1u64;
     for _ in 0..2 {
-        let noise = (0..4_000_000 / 8).flat_map(|_| {
-            seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            (seed ^ (seed >> 29)).to_le_bytes()
-        });
-        let document = Document::seal(Format::Json, noise.collect::<Vec<u8>>().into());
-        cluster.propose(publish(&at, document)).await;
+        cluster.propose(publish(&at, large_document())).await;
     }
     let refused = refusal(cluster.change(Promote(vec![4]), true).await);
     assert!(refused.contains("behind") || refused.contains("does not answer"), "{refused}");
@@ -278,9 +256,7 @@ async fn a_learner_that_lags_gets_no_vote_even_by_force() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_was_removed_is_told_so_and_disturbs_nobody() {
-    let mut cluster = Cluster::started(3).await;
-    let at = web();
-    cluster.create(&at).await;
+    let (mut cluster, at) = Cluster::with_environment(3).await;
     let removed = cluster.follower().await;
     let refused = refusal(cluster.change(Remove(vec![removed]), false).await);
     assert!(refused.contains("2 voters bear no more losses than 1"), "{refused}");
@@ -316,9 +292,7 @@ async fn who_was_removed_is_told_so_and_disturbs_nobody() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_can_be_removed() {
-    let mut cluster = Cluster::started(3).await;
-    let at = web();
-    cluster.create(&at).await;
+    let (mut cluster, at) = Cluster::with_environment(3).await;
     let leader = cluster.leader().await;
     let others: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
     // It hands over first, and somebody has to be there for that.
@@ -334,15 +308,11 @@ async fn a_leader_can_be_removed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_learner_takes_the_place_of_a_lost_voter() {
-    let mut cluster = Cluster::started(3).await;
-    let at = web();
-    cluster.create(&at).await;
+    let (mut cluster, at) = Cluster::with_environment(3).await;
     let lost = cluster.follower().await;
     let region = cluster.founders[&lost].region.clone();
-    cluster.invite(4, &region, Some(TOKEN), false);
-    cluster.start(4).await;
+    cluster.learner(4, &region).await;
     let staying: Vec<u64> = (1..=3).filter(|id| *id != lost).collect();
-    cluster.members(&[1, 2, 3], &[4]).await;
     cluster.stop(lost).await;
     cluster.publish(&at, "1").await;
     cluster.served(4, &at, "1").await;
@@ -369,9 +339,7 @@ async fn the_last_vote_is_not_taken_away() {
 /// Whatever it is: follower, learner or the only voter there is.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_is_reached_elsewhere_is_found_there() {
-    let mut cluster = Cluster::started(1).await;
-    let at = web();
-    cluster.create(&at).await;
+    let (mut cluster, at) = Cluster::with_environment(1).await;
     cluster.learner(2, "eu-west").await;
     for (id, text) in [(2, "1"), (1, "2"), (2, "3")] {
         cluster.stop(id).await;
@@ -398,9 +366,7 @@ async fn a_node_that_is_reached_elsewhere_is_found_there() {
 /// It had time to find that it is silent, and asks for another reason then.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_moved_while_nobody_led_is_found_later() {
-    let mut cluster = Cluster::started(1).await;
-    let at = web();
-    cluster.create(&at).await;
+    let (mut cluster, at) = Cluster::with_environment(1).await;
     cluster.learner(2, "eu-west").await;
     cluster.stop(2).await;
     cluster.stop(1).await;
@@ -417,9 +383,7 @@ async fn a_node_that_moved_while_nobody_led_is_found_later() {
 /// A leader that is lost between the two entries of a change: the next one finishes it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_that_broke_off_is_finished() {
-    let mut cluster = Cluster::started(3).await;
-    let at = web();
-    cluster.create(&at).await;
+    let (mut cluster, at) = Cluster::with_environment(3).await;
     cluster.learner(4, "eu-west").await;
     cluster.publish(&at, "1").await;
     cluster.served(4, &at, "1").await;

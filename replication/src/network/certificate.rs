@@ -1,6 +1,5 @@
 //! Who a certificate is of. Trust is decided by `rustls`; what is here names nodes in it.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -152,6 +151,7 @@ impl ServerCertVerifier for AnyNode {
 const TOLD_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Takes any node of the cluster that calls. Says in the log whose certificate was refused and why: nobody else sees both.
+#[derive(Debug)]
 pub(super) struct Callers {
     node: OfNode,
     told: Mutex<Option<Instant>>,
@@ -168,12 +168,6 @@ impl Callers {
             *told = Some(Instant::now());
             tracing::warn!(certificate = names(certificate), %error, "the certificate of a peer is refused");
         }
-    }
-}
-
-impl fmt::Debug for Callers {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.node.fmt(f)
     }
 }
 

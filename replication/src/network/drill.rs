@@ -206,10 +206,8 @@ impl Way {
     pub(crate) async fn closed(&self) -> Status {
         let mut held = self.drills.held.subscribe();
         let closed = held.wait_for(|held| held.as_ref().is_some_and(|held| self.is_closed_by(held)));
-        if closed.await.is_err() {
-            // Nobody is left who could close it.
-            std::future::pending::<()>().await;
-        }
+        // This cannot fail, because `self` owns the sender.
+        let _ = closed.await;
         self.cut()
     }
 

@@ -79,20 +79,6 @@ struct Connections {
     snapshot: Client,
 }
 
-impl Link {
-    fn control(&self) -> Client {
-        self.connections.lock().control.clone()
-    }
-
-    fn append(&self) -> Client {
-        self.connections.lock().append.clone()
-    }
-
-    fn snapshot(&self) -> Client {
-        self.connections.lock().snapshot.clone()
-    }
-}
-
 impl Peers {
     pub(crate) fn new(home: Home, tls: Option<PeerTls>) -> Self {
         let dialler = Dialler { cluster_id: home.cluster_id.clone(), tls };
@@ -113,12 +99,12 @@ impl Peers {
 
     /// A client for status questions.
     pub(crate) fn control(&self, node_id: u64, member: &Member) -> Client {
-        self.link(node_id, member).control()
+        self.link(node_id, member).connections.lock().control.clone()
     }
 
     /// A client for the connection that the log goes over.
     pub(super) fn append(&self, node_id: u64, member: &Member) -> Client {
-        self.link(node_id, member).append()
+        self.link(node_id, member).connections.lock().append.clone()
     }
 
     /// Takes over where the members are, for those that this node has spoken to, and forgets everybody else. A connection
@@ -228,7 +214,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
-        let mut client = self.link.control();
+        let mut client = self.link.connections.lock().control.clone();
         let answer = within(option.hard_ttl(), client.append(request.into_message())).await?;
         AppendEntriesResponse::from_message(answer).map_err(malformed)
     }
@@ -250,7 +236,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         if !self.pipelined {
             return stream_append_sequential(self, requests, option);
         }
-        let mut client = self.link.append();
+        let mut client = self.link.connections.lock().append.clone();
         Box::pin(async move {
             let mut requests = requests;
             // openraft waits out its back-off inside this stream. A call to a dead peer fails before it reads its
@@ -283,7 +269,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        let mut client = self.link.control();
+        let mut client = self.link.connections.lock().control.clone();
         let answer = within(option.hard_ttl(), client.vote(request.clone().into_message())).await?;
         let response = VoteResponse::from_message(answer).map_err(malformed)?;
         if let Some(granted) = Granted::of(&request, &response) {
@@ -297,7 +283,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        let mut client = self.link.control();
+        let mut client = self.link.connections.lock().control.clone();
         let answer = within(option.hard_ttl(), client.pre_vote(request.into_message())).await?;
         VoteResponse::from_message(answer).map_err(malformed)
     }
@@ -307,7 +293,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         request: TransferLeaderRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
-        let mut client = self.link.control();
+        let mut client = self.link.connections.lock().control.clone();
         let answer = within(TRANSFER_TIMEOUT, client.transfer_leader(request.into_message())).await?;
         match answer.refused {
             refused if refused.is_empty() => Ok(Ok(())),
@@ -322,10 +308,11 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        let client = self.link.connections.lock().snapshot.clone();
         tokio::select! {
             closed = cancel => Err(closed.into()),
             cut = self.link.drilled.closed() => Err(rpc_error(cut).into()),
-            sent = snapshot::send(self.link.snapshot(), vote, snapshot, &self.sending) => {
+            sent = snapshot::send(client, vote, snapshot, &self.sending) => {
                 Ok(SnapshotResponse::new(sent.map_err(rpc_error)?))
             }
         }

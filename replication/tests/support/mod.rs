@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use meridian_model::{Digest, Document, EnvironmentRef, Format, Mutation, Outcome, RequestId};
-use meridian_replication::{Founder, Handle, Join, NodeStatus, Options, PeerTls, Timing, start};
+use meridian_replication::{Fatal, Founder, Handle, Join, NodeStatus, Options, PeerTls, Timing, start};
 use tempfile::TempDir;
 use uuid::Uuid;
 
@@ -113,6 +113,13 @@ impl Cluster {
         cluster
     }
 
+    /// Starts a cluster, and creates an environment in it.
+    pub async fn with_environment(size: u64) -> (Self, EnvironmentRef) {
+        let cluster = Self::started(size).await;
+        cluster.create(&web()).await;
+        (cluster, web())
+    }
+
     pub async fn stop(&mut self, id: u64) {
         self.up.remove(&id).unwrap().stop().await;
     }
@@ -161,6 +168,15 @@ impl Cluster {
 
     pub async fn ready(&self, id: u64) {
         eventually("the node is ready", async || self.up[&id].readiness().is_ready().then_some(())).await;
+    }
+
+    pub async fn follower(&self) -> u64 {
+        let leader = self.leader().await;
+        (1..=3).find(|id| *id != leader).unwrap()
+    }
+
+    pub async fn failed(&self, id: u64) -> Fatal {
+        tokio::time::timeout(DEADLINE, self.up[&id].failed()).await.unwrap()
     }
 
     pub async fn leader(&self) -> u64 {
@@ -216,6 +232,13 @@ pub fn publish(at: &EnvironmentRef, document: Document) -> Mutation {
         message: String::new(),
         keep_format: false,
     }
+}
+
+/// Returns 4 MB that do not compress.
+pub fn large_document() -> Document {
+    let mut bytes = vec![0; 4_000_000];
+    fastrand::fill(&mut bytes);
+    Document::seal(Format::Json, bytes.into())
 }
 
 pub fn web() -> EnvironmentRef {

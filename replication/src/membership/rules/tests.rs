@@ -6,15 +6,16 @@ use MembershipChange::{Demote, Promote, Remove, Replace};
 
 /// What the rules say to a change: beginnings of their names, in order.
 fn verdict(roster: &Roster, change: &MembershipChange) -> Vec<String> {
-    let broken = match goal(roster, |node| node == 99, change) {
-        Ok(goal) => broken(roster, &goal),
-        Err(broken) => broken,
-    };
     let name = |rule: &Broken| {
         let debug = format!("{rule:?}");
         debug.split([' ', '{']).next().unwrap_or_default().to_owned()
     };
-    broken.iter().map(name).collect()
+    violated(roster, change).iter().map(name).collect()
+}
+
+/// Node 99 is retired.
+fn violated(roster: &Roster, change: &MembershipChange) -> Vec<Broken> {
+    goal(roster, |node| node == 99, change).map_or_else(|errors| errors, |goal| broken(roster, &goal))
 }
 
 fn check(voters: &str, learners: &str, change: MembershipChange, expected: &[&str]) {
@@ -67,10 +68,7 @@ fn what_nobody_can_want_is_refused_whatever_is_forced() {
     ] {
         let roster = roster(voters, learners);
         assert_eq!(verdict(&roster, &change), [expected], "{change:?}");
-        let rules = match goal(&roster, |node| node == 99, &change) {
-            Ok(goal) => broken(&roster, &goal),
-            Err(rules) => rules,
-        };
+        let rules = violated(&roster, &change);
         assert!(rules.iter().all(|rule| !rule.can_be_forced()), "{rules:?}");
     }
 }
@@ -110,8 +108,7 @@ fn a_majority_of_the_new_voters_must_answer_now() {
 }
 
 fn rules_of(roster: &Roster, change: &MembershipChange) -> String {
-    let goal = goal(roster, |_| false, change).expect("all of them are known");
-    broken(roster, &goal).iter().map(Broken::to_string).collect::<Vec<_>>().join("; ")
+    violated(roster, change).iter().map(Broken::to_string).collect::<Vec<_>>().join("; ")
 }
 
 #[test]

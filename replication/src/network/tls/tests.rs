@@ -59,6 +59,11 @@ impl Member {
     }
 }
 
+async fn assert_closed(mut stream: TcpStream) {
+    let end = tokio::time::timeout(DEADLINE, stream.read(&mut [0])).await.expect("it is closed");
+    assert!(matches!(end, Ok(0) | Err(_)), "{end:?}");
+}
+
 fn node_2(tls: Option<PeerTls>) -> Peers {
     let home = Home { cluster_id: "test".to_owned(), node_id: 2, incarnation: [2; 16] };
     Peers::new(home, tls)
@@ -207,9 +212,8 @@ async fn silent_connections_hold_nobody_up_and_end() {
     let begun = Instant::now();
     member.answers(Some(node(&ours, 2))).await.unwrap();
     assert!(begun.elapsed() < Duration::from_secs(1), "waited for strangers: {:?}", begun.elapsed());
-    for mut stream in silent {
-        let end = tokio::time::timeout(DEADLINE, stream.read(&mut [0])).await.expect("it is closed");
-        assert!(matches!(end, Ok(0) | Err(_)), "{end:?}");
+    for stream in silent {
+        assert_closed(stream).await;
     }
     counted(&own, 12).await;
 
@@ -217,10 +221,9 @@ async fn silent_connections_hold_nobody_up_and_end() {
     for _ in 0..40 {
         crowd.push(TcpStream::connect(member.address).await.unwrap());
     }
-    let mut last = crowd.pop().unwrap();
+    let last = crowd.pop().unwrap();
     let begun = Instant::now();
-    let end = tokio::time::timeout(DEADLINE, last.read(&mut [0])).await.expect("it is closed");
-    assert!(matches!(end, Ok(0) | Err(_)), "{end:?}");
+    assert_closed(last).await;
     assert!(
         begun.elapsed() < Duration::from_secs(1),
         "one address has too many places: {:?}",
@@ -237,9 +240,7 @@ async fn who_is_not_admitted_is_not_even_heard() {
     let member = Member::start(Some(own.clone()), Some(admits));
     assert!(member.answers(Some(node(&ours, 2))).await.is_err());
     assert_eq!(own.refused(), 0, "no handshake was begun");
-    let mut stream = TcpStream::connect(member.address).await.unwrap();
-    let end = tokio::time::timeout(DEADLINE, stream.read(&mut [0])).await.expect("it is closed");
-    assert!(matches!(end, Ok(0) | Err(_)), "{end:?}");
+    assert_closed(TcpStream::connect(member.address).await.unwrap()).await;
     member.handle.stop().await;
 }
 

@@ -29,18 +29,14 @@ mod members;
 /// The time that each member has to respond.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// One node as another one sees it.
+/// A member and its response to a status request.
 #[derive(Clone, Debug)]
 pub struct NodeReport {
-    /// Its id.
     pub node_id: u64,
-    /// What the membership says of it.
     pub member: Member,
-    /// Whether it has a vote.
     pub voter: bool,
-    /// What it answered, or why it did not.
     pub status: Result<NodeStatus, String>,
-    /// How far its clock is ahead of ours, give or take half a round trip. `None`: not known.
+    /// The offset of its clock from ours, within half a round trip.
     pub clock_ahead_ms: Option<i64>,
 }
 
@@ -160,8 +156,8 @@ fn validate(status: NodeStatus) -> Result<NodeStatus, String> {
     Ok(status)
 }
 
-/// The answer was given about halfway between the question, at `asked_ms` by our clock, and its arrival. If that took long,
-/// because this process stood still, halfway says nothing.
+/// Assumes that the peer read its clock halfway through the call. Returns `None` after a slow call, because
+/// this process may have stalled.
 fn clock_ahead_ms(status: &NodeStatus, asked_ms: u64, took: Duration) -> Option<i64> {
     if took > RESPONSE_TIMEOUT {
         return None;

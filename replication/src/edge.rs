@@ -1,17 +1,13 @@
-//! A copy of the state that is kept outside of the cluster, for whoever serves readers and has no part in Raft.
+//! A read-only copy of the state outside of Raft, from which an edge serves readers.
 //!
 //! ```text
-//! a member's Catalog ──▶ Sender ══ messages ══▶ Intake ──▶ Journal (disk) ──▶ this Catalog ──▶ readers, further relays
+//! upstream Catalog ──▶ Sender ══ messages ══▶ Decoder ──▶ EdgeLog (disk) ──▶ Catalog ──▶ readers, other
+//! edges
 //! ```
 //!
-//! [`Sender`] tells what one relay needs of any copy, a relay's too, so that relays can stand in a row. A [`EdgeReplica`] serves what
-//! it was told, from memory, and begins with what was on its disk. It goes by the revisions of the log alone: whichever node
-//! it is told by, it never shows an earlier state than it has shown.
-//!
-//! How fresh that is it proves as members do (`freshness.rs`), by its own stopwatch: it is started, then somebody is asked up to
-//! which revision they can vouch, and for when. What they may have missed themselves counts as missed here.
-//!
-//! Left to others: the way to whoever tells it.
+//! A [`Sender`] streams from a member or from another edge, so edges can be chained. An [`EdgeReplica`]
+//! starts from its disk and serves from memory. Its revision never decreases, whichever upstream it follows.
+//! It proves freshness like a member. The daemon provides the transport.
 
 mod decoder;
 mod log;
@@ -36,15 +32,15 @@ use crate::reads::freshness::{ProofSource, Prover};
 use crate::reads::leader_clock::Reading;
 use crate::reads::readiness::{NotReady, Readiness};
 use crate::reads::replica::Replica;
-use decoder::Intake;
-use log::Journal;
+use decoder::Decoder;
+use log::EdgeLog;
 
 pub use sender::{Scope, SendError, Sender};
 
-/// How old the time on disk may be up to which the copy there is complete. Readers are told it after a restart.
+/// Bounds the age of the freshness time on disk, which readers see after a restart.
 const MARK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The copy, for readers. Cheap to clone; all clones are one.
+/// The reading side of an edge's copy. Clones share their state.
 #[derive(Clone)]
 pub struct EdgeReplica(Arc<Inner>);
 
@@ -52,58 +48,45 @@ struct Inner {
     cluster_id: String,
     catalog: Arc<Catalog>,
     prover: Prover,
-    /// Why there is no copy yet, for people.
+    /// The reason why there is no copy yet, for the readiness check.
     waits_for: Mutex<String>,
 }
 
-/// The copy, for the one who brings news.
+/// The writing side of an edge's copy.
 #[derive(Debug)]
 pub struct Receiver {
-    relay: EdgeReplica,
-    intake: Intake,
-    /// Whether what is put together follows from what is served, so that its changes are the changes of that.
+    edge: EdgeReplica,
+    decoder: Decoder,
+    /// Whether the decoder's last state is the served one, so that its changes apply to that.
     is_in_step: bool,
-    /// Absent while it is being written.
-    journal: Option<Journal>,
+    /// `None` during a write.
+    log: Option<EdgeLog>,
     marked_at: Instant,
 }
 
-/// Why a message was of no use.
 #[derive(Debug, thiserror::Error)]
 pub enum TakeError {
-    /// It is about something else.
     #[error(
         "it serves cluster {found:?}, and this edge belongs to {expected:?}: correct cluster_id, or the upstream"
     )]
-    OtherCluster {
-        /// Whose messages these are.
-        found: String,
-        /// Whose they should be.
-        expected: String,
-    },
-    /// This software version does not understand it. Whoever sent it may be asked to begin anew.
-    #[error("it sent what makes no state: {0}")]
+    OtherCluster { found: String, expected: String },
+    /// The caller should open a new stream.
+    #[error("it sent a malformed state: {0}")]
     Malformed(String),
 }
 
-/// What a message led to.
+/// The effect of one message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Taken {
-    /// More has to come.
+    /// The change is not complete yet.
     Part,
     /// Readers see this revision.
     Shown(u64),
-    /// It is an earlier state than readers have seen here, and is not shown.
-    Behind {
-        /// What was told.
-        told: u64,
-        /// What is served.
-        shown: u64,
-    },
+    /// The upstream's state is older than the served one, and is not published.
+    Behind { told: u64, shown: u64 },
 }
 
-/// Opens the copy in this directory, which no other process may use, and serves what it holds; nothing, if it is new. Blocks
-/// while that is read.
+/// Locks the directory and loads the copy in it, if there is one. Blocks while reading.
 pub fn open(
     dir: &Path,
     cluster_id: &Name,
@@ -112,50 +95,50 @@ pub fn open(
 ) -> Result<(EdgeReplica, Receiver), StartError> {
     let beginning = Beginning { cluster_id: cluster_id.to_string(), region: region.to_string() };
     let scope = Scope { region: region.clone(), projects: Vec::new() };
-    let opened = Journal::open(dir, beginning, scope);
-    let (journal, view) = opened.map_err(|error| StartError::Storage(error.to_string()))?;
+    let opened = EdgeLog::open(dir, beginning, scope);
+    let (log, view) = opened.map_err(|error| StartError::Storage(error.to_string()))?;
     let view = view.unwrap_or_default();
-    let intake = Intake::beside(region.clone(), &view);
+    let decoder = Decoder::with_documents_of(region.clone(), &view);
     let catalog = Arc::new(Catalog::new(region.clone(), view));
-    let relay = EdgeReplica(Arc::new(Inner {
+    let edge = EdgeReplica(Arc::new(Inner {
         cluster_id: cluster_id.to_string(),
         prover: Prover::new(catalog.clone(), proofs),
         catalog,
         waits_for: Mutex::new("no upstream was asked yet".to_owned()),
     }));
     let receiver = Receiver {
-        relay: relay.clone(),
-        intake,
+        edge: edge.clone(),
+        decoder,
         is_in_step: false,
-        journal: Some(journal),
+        log: Some(log),
         marked_at: Instant::now(),
     };
-    Ok((relay, receiver))
+    Ok((edge, receiver))
 }
 
 impl Receiver {
-    /// What to ask for when somebody new is to tell the state. What the last one said is forgotten, not what is served.
+    /// Resets the decoder and returns the request for a new stream. The served view stays.
     pub fn begin(&mut self) -> FollowRequest {
-        let catalog = self.relay.catalog();
-        self.intake = Intake::beside(catalog.region().clone(), &catalog.view());
+        let catalog = self.edge.catalog();
+        self.decoder = Decoder::with_documents_of(catalog.region().clone(), &catalog.view());
         self.is_in_step = false;
-        let held = self.intake.held().flat_map(|digest| digest.0).collect::<Vec<u8>>();
+        let held = self.decoder.held().flat_map(|digest| digest.0).collect::<Vec<u8>>();
         FollowRequest { region: catalog.region().to_string(), held: held.into() }
     }
 
-    /// Takes the next message. A state that is complete is written to the disk and then shown, unless readers have seen a later
-    /// one. Where the disk fails they see it all the same.
+    /// Applies a message. A complete state is written to disk and then published, unless it is older than the
+    /// served one. It is published even if the write fails.
     pub async fn take(&mut self, message: FollowResponse) -> Result<Taken, TakeError> {
-        let expected = &self.relay.0.cluster_id;
+        let expected = &self.edge.0.cluster_id;
         if let Some(Beginning { cluster_id: found, .. }) = &message.beginning
             && found != expected
         {
             return Err(TakeError::OtherCluster { found: found.clone(), expected: expected.clone() });
         }
-        let taken = self.intake.take(message).map_err(|error| TakeError::Malformed(error.to_string()))?;
+        let taken = self.decoder.take(message).map_err(|error| TakeError::Malformed(error.to_string()))?;
         let Some(changed) = taken else { return Ok(Taken::Part) };
-        let catalog = self.relay.catalog().clone();
-        let (before, view) = (catalog.view(), self.intake.view().clone());
+        let catalog = self.edge.catalog().clone();
+        let (before, view) = (catalog.view(), self.decoder.view().clone());
         if view.revision < before.revision {
             self.is_in_step = false;
             return Ok(Taken::Behind { told: view.revision, shown: before.revision });
@@ -171,7 +154,7 @@ impl Receiver {
             self.write(base, view.clone()).await;
         }
         let keys = changed.iter().filter_map(|key| RowKey::decode(key).ok());
-        // Whoever loses a key is told by what was, whoever gets a release by what is.
+        // The old view knows the readers of a revoked key, the new view those of a new release.
         let touched: BTreeSet<_> = keys
             .flat_map(|key| {
                 before.directory.readers_of(&key).into_iter().chain(view.directory.readers_of(&key))
@@ -187,14 +170,14 @@ impl Receiver {
     }
 
     async fn write(&mut self, base: sender::Base, view: Arc<View>) {
-        let Some(mut journal) = self.journal.take() else { return };
+        let Some(mut log) = self.log.take() else { return };
         let written = offload(move || {
-            let written = journal.write(base, &view);
-            (journal, written)
+            let written = log.write(base, &view);
+            (log, written)
         });
         match written.await {
-            Ok((journal, written)) => {
-                self.journal = Some(journal);
+            Ok((log, written)) => {
+                self.log = Some(log);
                 if let Err(error) = written {
                     tracing::warn!(%error, "the copy on disk is behind: a restart without upstream would serve it");
                 }
@@ -205,17 +188,16 @@ impl Receiver {
 }
 
 impl EdgeReplica {
-    /// The cluster whose state it is.
     pub fn cluster_id(&self) -> &str {
         &self.0.cluster_id
     }
 
-    /// Says why there is no copy yet, for whoever asks whether this relay is ready.
+    /// Sets the reason that the readiness check gives while there is no copy.
     pub fn waits_for(&self, why: impl Into<String>) {
         *self.0.waits_for.lock() = why.into();
     }
 
-    /// Proves freshness again and again, for ever.
+    /// Proves freshness periodically. Never returns.
     pub async fn keep_proving(&self) {
         self.0.prover.run(|| Ok::<(), ()>(())).await;
     }
@@ -226,7 +208,7 @@ impl Replica for EdgeReplica {
         &self.0.catalog
     }
 
-    /// No member keeps it.
+    /// An edge has no node id.
     fn node_id(&self) -> u64 {
         0
     }
@@ -247,7 +229,7 @@ impl Replica for EdgeReplica {
         self.0.prover.leader_clock.newest()
     }
 
-    /// Older ones stay with the members.
+    /// An edge keeps only the served documents.
     fn document<'a>(&'a self, _: &'a Release) -> BoxFuture<'a, Result<Option<Document>, ReadError>> {
         Box::pin(std::future::ready(Ok(None)))
     }

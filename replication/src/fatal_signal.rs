@@ -1,10 +1,10 @@
-//! How any part of a member says that it cannot go on.
+//! The signal by which any part of a member reports a fatal error.
 
 use tokio::sync::watch;
 
 use crate::error::Fatal;
 
-/// Rings once: the first reason counts. Cheap to clone.
+/// Keeps the first error only. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Alarm {
     reason: watch::Sender<Option<Fatal>>,

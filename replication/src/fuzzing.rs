@@ -1,4 +1,4 @@
-//! The door of `chaos/fuzz` to a parser that is private here: bytes in, nothing out. Not an interface.
+//! Exposes private parsers to `chaos/fuzz`. Not a stable interface.
 
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult, TransferLeaderRequest, VoteRequest,
@@ -9,8 +9,7 @@ use prost::Message;
 use crate::types::{Entry, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::wire::Wire;
 
-/// Decodes a message as it comes from a peer or out of the log; what was taken can be written again. `kind` chooses which
-/// message it is.
+/// Decodes a peer message of the type that `kind` selects, and checks that it survives a round trip.
 pub fn peer_message(kind: u8, bytes: &[u8]) {
     match kind % 9 {
         0 => check::<AppendEntriesRequest<TypeConfig>>(bytes),

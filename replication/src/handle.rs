@@ -1,4 +1,4 @@
-//! The only door to the replicated state.
+//! The handle through which the daemon reads and changes the replicated state.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 use crate::error::{Fatal, Leader, ProposeError, ReadError};
-use crate::member::{Lifeline, MemberState, NodeStatus, Running};
+use crate::member::{MemberState, NodeStatus, Running, Shutdown};
 use crate::metrics::{Flushes, StorageMetrics};
 use crate::platform::offload;
 use crate::reads::barrier::BarrierError;
@@ -23,58 +23,54 @@ use crate::time::now_ms;
 use crate::trace::Step;
 use crate::types::{EncodedCommand, Reply, TypeConfig};
 
-/// Proposals that may wait for the log at once. The log blocks Raft itself at 64 MB of unsynced writes.
-const PROPOSED_BYTES: usize = 32 << 20;
+/// Bounds the proposals that wait for the log, which blocks Raft itself at 64 MB of unsynced writes.
+const MAX_PENDING_BYTES: usize = 32 << 20;
 
-/// What a proposal takes of [`PROPOSED_BYTES`] at least, so that small ones are bounded in number too.
-const PROPOSAL_BYTES_MIN: usize = 1 << 10;
+/// The minimum share of [`MAX_PENDING_BYTES`], so that small proposals are bounded in number too.
+const MIN_PROPOSAL_BYTES: usize = 1 << 10;
 
-/// A proposal above this has the log to itself: two large entries in a row would hold up heartbeats.
-const LARGE_BYTES: usize = 256 << 10;
+/// Larger proposals run one at a time, because two large entries in a row would delay heartbeats.
+const LARGE_PROPOSAL_BYTES: usize = 256 << 10;
 
-/// A running member of the cluster. Cheap to clone; the member runs on threads of its own until [`Handle::stop`].
+/// A running member of the cluster. Cheap to clone. The member runs on its own threads until
+/// [`Handle::stop`].
 #[derive(Clone)]
 pub struct Handle {
     pub(crate) state: Arc<MemberState>,
-    lifeline: Lifeline,
+    shutdown: Shutdown,
     proposed: Arc<Semaphore>,
     large: Arc<Semaphore>,
-    /// Where Raft runs.
+    /// Raft's runtime.
     runtime: tokio::runtime::Handle,
 }
 
-/// A proposal that was decided, the same way on every node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed {
-    /// Its place in the log: a node whose view has at least this revision shows it.
+    /// The log index. A view with at least this revision shows the change.
     pub revision: u64,
-    /// The answer.
     pub outcome: Outcome,
 }
 
 impl Handle {
-    pub(crate) fn new(Running { state, lifeline, runtime }: Running) -> Self {
-        let proposed = Arc::new(Semaphore::new(PROPOSED_BYTES));
-        Self { state, lifeline, proposed, large: Arc::new(Semaphore::new(1)), runtime }
+    pub(crate) fn new(Running { state, shutdown, runtime }: Running) -> Self {
+        let proposed = Arc::new(Semaphore::new(MAX_PENDING_BYTES));
+        Self { state, shutdown, proposed, large: Arc::new(Semaphore::new(1)), runtime }
     }
 
-    /// What readers look at.
     pub fn catalog(&self) -> &Arc<Catalog> {
         &self.state.catalog
     }
 
-    /// The cluster's id.
     pub fn cluster_id(&self) -> &str {
         &self.state.home.cluster_id
     }
 
-    /// This node's id.
     pub fn node_id(&self) -> u64 {
         self.state.home.node_id
     }
 
-    /// Puts a change in the log and waits until it is decided, for at most `timeout`. The leader's clock is stamped
-    /// on it here. `actor` and `origin` say for the record who asks, and from which address.
+    /// Appends a change, stamped with the leader's clock, and waits for its outcome. `actor` and its address
+    /// `origin` go into the audit log.
     pub async fn propose(
         &self,
         request_id: RequestId,
@@ -94,10 +90,10 @@ impl Handle {
         let step = Step::begin("propose");
         let body = wire::encode_traced(&command, step.as_ref().map(Step::traceparent).unwrap_or_default());
         drop(command);
-        let bytes = body.len().clamp(PROPOSAL_BYTES_MIN, PROPOSED_BYTES);
+        let bytes = body.len().clamp(MIN_PROPOSAL_BYTES, MAX_PENDING_BYTES);
         let bytes = u32::try_from(bytes).expect("the bound is below 4 GB");
         let busy = |_| ProposeError::Busy;
-        let _large = match body.len() > LARGE_BYTES {
+        let _large = match body.len() > LARGE_PROPOSAL_BYTES {
             true => Some(timeout_at(deadline, self.large.acquire()).await.map_err(busy)?),
             false => None,
         };
@@ -123,7 +119,7 @@ impl Handle {
             RaftError::APIError(ClientWriteError::ForwardToLeader(to)) => {
                 ProposeError::NotLeader { leader: leader(to) }
             }
-            // It was appended here, and may live on in the new leader's log.
+            // The entry was appended here, and may survive in the new leader's log.
             RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)) => ProposeError::Unknown,
             RaftError::APIError(
                 ClientWriteError::ChangeMembershipError(_) | ClientWriteError::PreconditionFailed(_),
@@ -132,8 +128,8 @@ impl Handle {
         }
     }
 
-    /// The document of a kept release. Served ones are in memory, others come from the disk, off the request path.
-    /// `None` when it was forgotten meanwhile.
+    /// The document of a kept release. Served ones are in memory, others come from the disk, off the request
+    /// path. `None` when it was forgotten meanwhile.
     pub async fn document(&self, release: &Release) -> Result<Option<Document>, ReadError> {
         let (projection, digest) = (self.state.projection.clone(), release.digest);
         let read = offload(move || projection.document(&digest));
@@ -177,8 +173,8 @@ impl Handle {
         self.state.prover.barrier(timeout).await
     }
 
-    /// What was decided about a request, of all that was committed before this call, with the revision looked at.
-    /// `None`: not decided, or no longer remembered: the newest 131,072 requests are.
+    /// Looks up the outcome of a request behind a barrier, and returns it with the revision that was read.
+    /// The outcome is `None` if the request is undecided, or older than the newest 131,072.
     pub async fn outcome(
         &self,
         request: RequestId,
@@ -210,17 +206,16 @@ impl Handle {
         self.state.flushes.look()
     }
 
-    /// Whether this node may serve.
     pub fn readiness(&self) -> Readiness {
         self.state.readiness()
     }
 
-    /// This node's view of itself.
     pub fn status(&self) -> NodeStatus {
         self.state.status()
     }
 
-    /// Numbers about this node's disk, whose directories it walks: a few system calls. `None` while it cannot be asked.
+    /// Numbers about this node's disk, whose directories it walks: a few system calls. `None` while it cannot
+    /// be asked.
     pub fn storage(&self) -> Option<StorageMetrics> {
         let catalog = self.state.projection.stats().ok()?;
         let log = self.state.log.stats();
@@ -238,24 +233,23 @@ impl Handle {
         })
     }
 
-    /// Comes back once Raft's thread has taken up something new: at once as a rule, never where it hangs. The disk has no
-    /// part in it.
+    /// Returns once Raft's thread has run a new task, so never if it hangs. Does not touch the disk.
     pub async fn pulse(&self) {
         // A runtime that has ended does not hang.
         let _ = self.runtime.spawn(async {}).await;
     }
 
-    /// Waits until this node cannot go on. The daemon must stop then.
+    /// Waits for a fatal error, after which the daemon must stop.
     pub async fn failed(&self) -> Fatal {
         self.state.alarm.wait().await
     }
 
-    /// Hands leadership over if this node leads, stops Raft, and makes the catalog durable. After it returns the data
-    /// directory is free. Bounded by about five seconds.
+    /// Hands leadership over if this node leads, stops Raft, and makes the catalog durable. After it returns
+    /// the data directory is free. Bounded by about five seconds.
     pub async fn stop(&self) {
-        self.lifeline.stop.send_replace(true);
-        let mut stopped = self.lifeline.stopped.clone();
-        // An error means that the thread is gone, which is what is waited for.
+        self.shutdown.stop.send_replace(true);
+        let mut stopped = self.shutdown.stopped.clone();
+        // An error also means that the thread has ended.
         let _ = stopped.wait_for(|stopped| *stopped).await;
     }
 }
@@ -314,9 +308,9 @@ mod tests {
         (crate::start(Options::lone(&listener, dir.path()), listener).unwrap(), dir)
     }
 
-    /// A leader whose wall clock jumps tells everybody a wrong time; what is proved rests on none.
+    /// A leader whose wall clock jumps commits wrong times, but proofs do not depend on them.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn a_clock_that_jumps_changes_nothing() {
+    async fn staleness_ignores_wall_clock_jump() {
         const HOUR_MS: u64 = 3_600_000;
         const FRESH: Duration = Duration::from_secs(2);
         let (handle, _dir) = start();
@@ -332,7 +326,7 @@ mod tests {
             let written = handle.state.raft.client_write(EncodedCommand(wire::encode_command(&tick)));
             let revision = written.await.unwrap().log_id.index;
             let view = handle.catalog().view();
-            // Unless a tick of its own came right after.
+            // A regular tick may have followed.
             if view.revision == revision {
                 assert_eq!(view.fresh_as_of_ms(), time_ms);
             }
@@ -345,9 +339,9 @@ mod tests {
         assert!(handle.staleness().unwrap() >= when_stopped);
     }
 
-    /// openraft asserts much; its core is a task, and a task that panics leaves the process alive.
+    /// openraft's core is a task, so a failed assertion in it leaves the process alive.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn a_raft_that_panicked_stops_the_member() {
+    async fn raft_panic_fails_member() {
         let (handle, _dir) = start();
         handle.state.raft.external_request(|_| panic!("as an assertion of openraft would")).await.unwrap();
         let fatal = tokio::time::timeout(Duration::from_secs(10), handle.failed()).await.unwrap();
@@ -355,7 +349,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_raft_that_hangs_has_no_pulse() {
+    async fn pulse_waits_while_raft_thread_hangs() {
         let (handle, _dir) = start();
         handle.pulse().await;
         let (lets_go, hangs) = std::sync::mpsc::channel::<()>();

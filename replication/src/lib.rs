@@ -1,8 +1,8 @@
-//! One log, one state, many readers: the regional nodes agree here, through Raft, on what is published.
+//! Replicates the published configs between nodes with Raft.
 //!
-//! [`start`] brings a member up; its [`Handle`] is the only door. Writers propose commands and get the decision of
-//! [`meridian_model::State::apply`]; readers take the [`reads::catalog::View`] and never meet Raft. No type of openraft,
-//! `raft-log` or sled is public: this is the only crate that names them.
+//! [`start`] runs a member and returns its [`Handle`]. Writers propose commands, which
+//! [`meridian_model::State::apply`] decides. Readers load a view from the [`Catalog`] and never touch Raft.
+//! No type of openraft or `raft-log` is public.
 
 #![deny(unsafe_code)] // one exception, argued in `storage::fsync_shim`
 
@@ -58,14 +58,15 @@ pub use types::Member;
 
 /// Brings this node up: opens its data directory, rebuilds its catalog if it must, joins the others.
 ///
-/// Returns as soon as what is on disk can be served, whether or not any peer is there. `peer_listener` is already
-/// bound: a port in use is the caller's to report. Blocks while the log is replayed: about 3 s for 1 GB.
+/// Returns as soon as what is on disk can be served, whether or not any peer is there. `peer_listener` is
+/// already bound: a port in use is the caller's to report. Blocks while the log is replayed: about 3 s for 1
+/// GB.
 #[cfg(not(feature = "simulation"))]
 pub fn start(options: Options, peer_listener: platform::Bound) -> Result<Handle, StartError> {
     member::start(options, peer_listener).map(Handle::new)
 }
 
-/// Brings this node up on the runtime of the caller: in a simulation there is no other.
+/// Starts this node on the caller's runtime, the only one in a simulation.
 #[cfg(feature = "simulation")]
 pub async fn start(options: Options, peer_listener: platform::Bound) -> Result<Handle, StartError> {
     let running = member::start(options, peer_listener).await?;

@@ -1,4 +1,4 @@
-//! A running member: what its parts share, and how it comes up and goes down.
+//! Assembles a member from its parts, and starts and stops it.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,8 +17,8 @@ use crate::error::{Fatal, StartError};
 use crate::fatal_signal::Alarm;
 use crate::membership::join::{self, LocalNode};
 use crate::membership::{Coordinator, bootstrap, leadership, placement, promotion, repair, undrain};
-use crate::network::acceptor::Door;
-use crate::network::identity::Home;
+use crate::network::acceptor::Acceptor;
+use crate::network::identity::LocalIdentity;
 use crate::network::peer::Peers;
 use crate::network::{keepalive, read_index};
 use crate::options::{Founder, Join, Options, Timing};
@@ -41,19 +41,18 @@ mod peer_service;
 
 pub(crate) use crate::time::now_ms;
 
-/// One thread for Raft alone; SDK traffic has others. Its tasks hand each entry on to one another: with a second thread
-/// each hand-over would wake the other one up, which costs a lone publish a tenth of a millisecond. What blocks (the
-/// disk, a snapshot) runs on threads that the runtime adds.
+/// Raft has one thread of its own. Its tasks pass each entry to one another, and waking a second thread each
+/// time would cost a publish 0.1 ms. Blocking work runs on additional threads.
 #[cfg(not(feature = "simulation"))]
 const WORKER_THREADS: usize = 1;
 
-/// For what still runs after everything was told to end.
+/// Bounds the wait for tasks that outlive the stop.
 #[cfg(not(feature = "simulation"))]
 const SHUTDOWN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 
-/// What the parts of a member share.
+/// The parts of a running member, for the handle and the peer service.
 pub(crate) struct MemberState {
-    pub(crate) home: Home,
+    pub(crate) home: LocalIdentity,
     local: LocalNode,
     pub(crate) coordinator: Arc<Coordinator>,
     /// One export at a time: each writes the whole state.
@@ -68,7 +67,7 @@ pub(crate) struct MemberState {
     pub(crate) alarm: Alarm,
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) projection: Projection,
-    /// Taken away when the member has stopped: that unlocks the directory.
+    /// Dropped after the stop, which unlocks the directory.
     pub(crate) data_dir: Mutex<Option<DataDir>>,
     initialized: AtomicBool,
     /// Latched: this node has held everything that was committed, in this run or an earlier one.
@@ -112,7 +111,7 @@ impl Daemon {
 }
 
 impl MemberState {
-    /// Asked by every request, and Raft only until the answer is yes: its metrics are behind a lock that its core takes.
+    /// Latched, because every request asks and Raft's metrics are behind a lock that its core takes.
     pub(crate) fn has_membership(&self) -> bool {
         if self.has_membership.load(Ordering::Acquire) {
             return true;
@@ -122,8 +121,7 @@ impl MemberState {
         has
     }
 
-    /// Says on disk that this node has promised something to others, so that it never again starts without its log.
-    /// Durable on return.
+    /// Durably records that this node has voted or accepted entries, so that it never starts without its log.
     pub(crate) fn mark_initialized(&self) -> Result<(), Fatal> {
         if self.initialized.load(Ordering::Acquire) {
             return Ok(());
@@ -137,8 +135,8 @@ impl MemberState {
         Ok(())
     }
 
-    /// Says on disk, once, that this node has held everything that was committed: from then on it serves what it has,
-    /// also when it starts with nobody else there.
+    /// Durably records that this node has once held everything committed. From then on it serves even if it
+    /// starts without peers.
     pub(crate) fn mark_complete(&self) -> Result<(), Fatal> {
         if self.complete.load(Ordering::Acquire) {
             return Ok(());
@@ -171,7 +169,7 @@ impl MemberState {
         } else if let Some(target) = self.served_before.missing(applied) {
             NotReady::CatchingUp { applied, target }
         } else if !self.complete.load(Ordering::Acquire) {
-            // It began with nothing: what it holds so far may be any part of the whole.
+            // The node started empty, so it may hold only a part of the state.
             NotReady::CatchingUp { applied, target: self.raft.committed_index().max(applied) }
         } else {
             return Readiness::Ready;
@@ -213,26 +211,26 @@ impl MemberState {
 /// A started member.
 pub(crate) struct Running {
     pub(crate) state: Arc<MemberState>,
-    pub(crate) lifeline: Lifeline,
+    pub(crate) shutdown: Shutdown,
     pub(crate) runtime: tokio::runtime::Handle,
 }
 
-/// What ends a member, and what says that it has ended.
+/// Requests the stop of a member, and reports its completion.
 #[derive(Clone, Debug)]
-pub(crate) struct Lifeline {
+pub(crate) struct Shutdown {
     pub(crate) stop: watch::Sender<bool>,
     pub(crate) stopped: watch::Receiver<bool>,
 }
 
-impl Lifeline {
-    /// With the end that is held by whoever runs the member.
+impl Shutdown {
+    /// Also returns the sender that reports the completion.
     fn new() -> (Self, watch::Sender<bool>) {
         let (stopped, stopped_seen) = watch::channel(false);
         (Self { stop: watch::Sender::new(false), stopped: stopped_seen }, stopped)
     }
 }
 
-/// See [`crate::start`]. The member lives on a thread that owns its runtime, so that the caller's may be any.
+/// See [`crate::start`]. The member gets its own thread and runtime, so the caller may use any runtime.
 #[cfg(not(feature = "simulation"))]
 pub(crate) fn start(options: Options, listener: platform::Bound) -> Result<Running, StartError> {
     let (started, wait) = std::sync::mpsc::channel();
@@ -247,8 +245,8 @@ pub(crate) fn start(options: Options, listener: platform::Bound) -> Result<Runni
             Ok(runtime) => runtime,
             Err(error) => return drop(started.send(Err(error))),
         };
-        let (lifeline, stopped) = Lifeline::new();
-        runtime.block_on(live(options, listener, lifeline, |result| started.send(result).is_ok()));
+        let (shutdown, stopped) = Shutdown::new();
+        runtime.block_on(run(options, listener, shutdown, |result| started.send(result).is_ok()));
         runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
         stopped.send_replace(true);
     });
@@ -262,8 +260,8 @@ pub(crate) fn start(options: Options, listener: platform::Bound) -> Result<Runni
 pub(crate) async fn start(options: Options, listener: platform::Bound) -> Result<Running, StartError> {
     let (started, wait) = tokio::sync::oneshot::channel();
     tokio::spawn(async move {
-        let (lifeline, stopped) = Lifeline::new();
-        live(options, listener, lifeline, |result| started.send(result).is_ok()).await;
+        let (shutdown, stopped) = Shutdown::new();
+        run(options, listener, shutdown, |result| started.send(result).is_ok()).await;
         stopped.send_replace(true);
     });
     let gone = |_| machine("start raft", std::io::Error::other("its task ended"));
@@ -274,16 +272,17 @@ fn machine(what: &str, source: std::io::Error) -> StartError {
     StartError::Machine { what: format!("cannot {what}"), source }
 }
 
-/// A member from its start to its end. `started` is told how the start went, and answers whether anybody cares.
-async fn live(
+/// Runs a member until it stops. `started` receives the result of the start, and returns whether the caller
+/// still waits.
+async fn run(
     options: Options,
     listener: platform::Bound,
-    lifeline: Lifeline,
+    shutdown: Shutdown,
     started: impl FnOnce(Result<Running, StartError>) -> bool,
 ) {
-    let mut stop = lifeline.stop.subscribe();
+    let mut stop = shutdown.stop.subscribe();
     let founders = options.founders.clone();
-    let door = Door { tls: options.tls.clone(), admits: options.admits.clone() };
+    let acceptor = Acceptor { tls: options.tls.clone(), admits: options.admits.clone() };
     let member = open(options).await.and_then(|state| {
         let listener =
             platform::adopt(listener).map_err(|source| machine("use the peer listener", source))?;
@@ -298,7 +297,7 @@ async fn live(
     };
     let mut tasks = JoinSet::new();
     let MemberState { raft, peers, catalog, coordinator, .. } = &*state;
-    tasks.spawn(peer_service::serve(state.clone(), door, listener));
+    tasks.spawn(peer_service::serve(state.clone(), acceptor, listener));
     tasks.spawn(stay_member(state.clone(), founders));
     tasks.spawn(promotion::run(coordinator.clone()));
     tasks.spawn(maintenance::tick(state.clone()));
@@ -309,17 +308,17 @@ async fn live(
     tasks.spawn(placement::run(coordinator.clone()));
     tasks.spawn(repair::run(coordinator.clone()));
     tasks.spawn(undrain::run(raft.clone(), catalog.clone(), peers.drills.clone()));
-    if !started(Ok(Running { state: state.clone(), lifeline, runtime: tokio::runtime::Handle::current() })) {
+    if !started(Ok(Running { state: state.clone(), shutdown, runtime: tokio::runtime::Handle::current() })) {
         return;
     }
-    // A handle that is dropped everywhere without `stop` stops the member too.
+    // Dropping the last handle also stops the member.
     let _ = stop.wait_for(|stop| *stop).await;
     state.raft.begin_stop();
     leadership::leave(coordinator).await;
     if let Err(error) = state.raft.shutdown().await {
         tracing::warn!(%error, "raft did not end in order");
     }
-    // The peer listener with them: nobody is served once Raft has ended.
+    // This closes the peer listener too.
     tasks.shutdown().await;
     state.projection.close().await;
     drop(state.data_dir.lock().take());
@@ -343,8 +342,10 @@ async fn prove_freshness(state: Arc<MemberState>) {
 async fn open(options: Options) -> Result<Arc<MemberState>, StartError> {
     let Options { cluster_id, node_id, own, join, data_dir, timing, software_version, tls, .. } = options;
     let config = config(&cluster_id, timing)?;
-    let region =
-        own.region.parse().map_err(|_| StartError::Founders(format!("{:?} is no region", own.region)))?;
+    let region = own
+        .region
+        .parse()
+        .map_err(|_| StartError::Founders(format!("{:?} is not a region name", own.region)))?;
     let Disk { data_dir, mut log, files, catalog, store, located } =
         block_in_place(|| Disk::open(DataDir::open(&data_dir, &cluster_id, node_id).map_err(refuse)?))?;
     let (usage, flushes) = (log.usage(), log.flushes());
@@ -356,7 +357,7 @@ async fn open(options: Options) -> Result<Arc<MemberState>, StartError> {
     let (state_machine, catalog) =
         Machine::new(located, region, projection.clone(), files.clone()).map_err(refuse)?;
 
-    let home = Home { cluster_id, node_id, incarnation: data_dir.incarnation() };
+    let home = LocalIdentity { cluster_id, node_id, incarnation: data_dir.incarnation() };
     let peers = Peers::new(home.clone(), tls);
     let raft = openraft::Raft::new(node_id, config, peers.clone(), log, state_machine).await;
     let raft = Raft::new(node_id, raft.map_err(|error| StartError::Storage(error.to_string()))?);
@@ -391,7 +392,7 @@ async fn open(options: Options) -> Result<Arc<MemberState>, StartError> {
     }))
 }
 
-/// openraft, as section "Timers" of docs/adr/0001 argues.
+/// See the section "Timers" of docs/adr/0001 for the reasons.
 fn config(cluster_id: &str, timing: Timing) -> Result<Arc<Config>, StartError> {
     let Timing { heartbeat_interval_ms, election_timeout_min_ms, election_timeout_max_ms } = timing;
     let config = Config {
@@ -401,14 +402,14 @@ fn config(cluster_id: &str, timing: Timing) -> Result<Arc<Config>, StartError> {
         election_timeout_max: election_timeout_max_ms,
         // A node that cannot hear the leader must not depose it by campaigning.
         enable_pre_vote: Some(true),
-        // A leader that lost its quorum stops holding back those who still have one. At least twice the maximum.
+        // A leader without a quorum must stop blocking an election. At least twice the maximum timeout.
         quorum_loss_probe_interval: Some(election_timeout_max_ms * 3),
         // A restarted leader asks to be elected again: its state machine may be a little behind its log.
         enable_leader_restore: Some(false),
-        // Both go by bytes, in `upkeep`; entries say nothing about size.
+        // Snapshots and purges are triggered by bytes, because entry counts say nothing about size.
         snapshot_policy: openraft::SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
-        // As long as the log is there it is sent; a snapshot only when it is not.
+        // A snapshot is sent only if the log is purged.
         replication_lag_threshold: u64::MAX,
         // Only passed through to our own transfer, which has its own deadline.
         install_snapshot_timeout: 60_000,

@@ -1,4 +1,4 @@
-//! Who is in the cluster.
+//! Membership: founding, joining, voter changes, leader placement and self-repair.
 
 use std::sync::Arc;
 
@@ -48,7 +48,7 @@ impl Coordinator {
         Self { raft, peers, catalog, log, join, changing: Arc::default(), join_slots }
     }
 
-    /// When a node left the cluster for good, Unix milliseconds, as far as this node has applied the log.
+    /// Returns the time of a node's removal in Unix milliseconds, if this node has applied it.
     pub(crate) fn retired_at_ms(&self, node_id: u64) -> Option<u64> {
         self.catalog.view().directory.fleet().retired_at_ms(node_id)
     }

@@ -1,4 +1,4 @@
-//! Numbers about a member's disk and its place in Raft, for whoever exports them. More of Raft is in [`crate::NodeStatus`].
+//! Storage metrics. Raft's own metrics are in [`crate::NodeStatus`].
 
 use std::time::Duration;
 
@@ -6,12 +6,11 @@ use std::time::Duration;
 pub const FLUSH_MICROS: [u64; 10] =
     [200, 500, 1_000, 2_000, 5_000, 10_000, 25_000, 100_000, 500_000, 2_000_000];
 
-/// How long writes to the log took until they were on the disk, since the process started.
+/// A histogram of log flush latencies since the start of the process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Flushes {
-    /// How many took no longer than each of [`FLUSH_MICROS`] and longer than the one before; the last took longer than all.
+    /// Non-cumulative counts for [`FLUSH_MICROS`], and one overflow bucket.
     pub counts: [u64; FLUSH_MICROS.len() + 1],
-    /// All together.
     pub sum: Duration,
 }
 

@@ -1,4 +1,4 @@
-//! What a node must be told before it can take part.
+//! The options of a member.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,50 +8,45 @@ use crate::network::acceptor::AddressFilter;
 use crate::network::tls::PeerTls;
 use crate::types::Member;
 
-/// Everything [`crate::start`] needs. The daemon fills it from its configuration.
+/// The input of [`crate::start`], which the daemon builds from its configuration.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// Nodes of another cluster are refused.
     pub cluster_id: String,
-    /// This node. Never given to another machine, never kept by a node that lost its disk.
+    /// Never reused, not even by a node that lost its disk.
     pub node_id: u64,
-    /// Where it stands and how others reach it.
     pub own: Founder,
-    /// The founding voters; the same on every founder. Only looked at until the cluster is formed. A node that is not
-    /// among them joins, see `join`.
+    /// The founding voters, identical on all of them. Ignored once the cluster exists. Other nodes use
+    /// `join`.
     pub founders: BTreeMap<u64, Founder>,
-    /// How a node that is no founder gets in, and whom this one lets in.
     pub join: Join,
-    /// Everything this node keeps is in here.
     pub data_dir: PathBuf,
-    /// Raft's clocks. `election_timeout_max_ms` must be the same on all nodes.
     pub timing: Timing,
-    /// Shown to others in the status.
+    /// Reported in the status.
     pub software_version: String,
-    /// What this node shows to the others, and by what it knows them; `None`: whoever reaches the peer listener is
-    /// believed.
+    /// Without TLS, any caller that reaches the peer listener is trusted.
     pub tls: Option<PeerTls>,
-    /// Whom the peer listener takes a connection from; `None`: from everybody.
+    /// Without a filter, the peer listener accepts every address.
     pub admits: Option<AddressFilter>,
 }
 
-/// How nodes join a cluster that exists.
+/// Options for joining an existing cluster.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Join {
-    /// Peer addresses, `host:port`, of members to ask. Also whom to ask whether this node is still a member.
+    /// Peer addresses of members, as `host:port`. Also asked whether this node is still a member.
     pub seeds: Vec<String>,
-    /// What this node shows to be let in; `None`: it waits until an operator adds it.
+    /// Without a token, the node waits until an operator adds it.
     pub token: Option<String>,
     /// This node wants to vote once it has caught up. Otherwise it stays a learner.
     pub wants_vote: bool,
-    /// This node does not come back when it is lost, such as one of a group that scales. It is removed once the leader has not
-    /// heard from it for so long, while others of its region answer. `None`: never.
+    /// For nodes that never return, as in an autoscaling group. The leader removes this node after so long a
+    /// silence, if others in its region answer.
     pub forget_after_ms: Option<u64>,
-    /// SHA-256 of the tokens with which this node, as leader, lets others in.
+    /// Hashes of the join tokens that this node accepts as leader.
     pub token_sha256: Vec<[u8; 32]>,
 }
 
-/// Without the token: options end up in logs.
+/// Omits the token, because options are logged.
 impl fmt::Debug for Join {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { seeds, token: _, wants_vote, forget_after_ms: _, token_sha256: _ } = self;
@@ -59,10 +54,9 @@ impl fmt::Debug for Join {
     }
 }
 
-/// A place in the world: where a node stands and how others reach it.
+/// The location and the addresses of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Founder {
-    /// Where it stands.
     pub region: String,
     /// Failure domain within the region.
     pub zone: String,
@@ -73,7 +67,6 @@ pub struct Founder {
 }
 
 impl Member {
-    /// A founder, once its incarnation is known.
     pub(crate) fn founding(founder: &Founder, incarnation: [u8; 16]) -> Self {
         let Founder { region, zone, peer_address, grpc_address } = founder.clone();
         Self {
@@ -88,15 +81,14 @@ impl Member {
     }
 }
 
-/// Raft's clocks. A dead leader is noticed after `max` + a random time between `min` and `max`.
+/// Raft's timers. A dead leader is detected after `max` plus a random time between `min` and `max`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
-    /// More than the longest round trip between voters, with a margin: a heartbeat that is not answered by the next one
-    /// does not count.
+    /// Must exceed the longest round trip between voters, because a heartbeat expires with the next one.
     pub heartbeat_interval_ms: u64,
-    /// At least twice the heartbeat interval. Also how long a vote is waited for.
+    /// At least twice the heartbeat interval. Also the timeout of a vote request.
     pub election_timeout_min_ms: u64,
-    /// Above `election_timeout_min_ms`. Also how long a leader's lease lasts, so the same on every node.
+    /// Above the minimum. Also the duration of the leader's lease, so it must be equal on all nodes.
     pub election_timeout_max_ms: u64,
 }
 
@@ -106,16 +98,16 @@ impl Default for Timing {
     }
 }
 
-/// Clocks that fit together, named by how far apart the voters are. The same on every node.
+/// Preset timers, named after the distance between voters. Must be equal on all nodes.
 ///
-/// A follower campaigns when it has heard nothing for `max` + `min` at least, and two of them for little more at most:
-/// so `min` is close to `max`, which bears the longest silence for a given time to the next leader. That they may
-/// campaign at once does no harm: the higher id wins.
+/// A follower campaigns after a silence of `max + min` to `2 * max`. `min` is close to `max`, which tolerates
+/// the longest silence for a given failover time. Simultaneous campaigns are harmless, because the higher id
+/// wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Profile {
     /// Voters within a few milliseconds, on machines that are not overloaded.
     Lan,
-    /// Voters up to about 30 ms apart, and machines that stumble.
+    /// Voters up to about 30 ms apart, or machines that stall at times.
     #[default]
     Default,
     /// Voters up to about 110 ms apart, round trip.
@@ -123,10 +115,9 @@ pub enum Profile {
 }
 
 impl Profile {
-    /// Every profile.
     pub const ALL: [Self; 3] = [Self::Lan, Self::Default, Self::Wan];
 
-    /// As it is written in a configuration.
+    /// The name in the configuration.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Lan => "lan",
@@ -135,7 +126,6 @@ impl Profile {
         }
     }
 
-    /// Its clocks.
     pub const fn timing(self) -> Timing {
         let (heartbeat_interval_ms, election_timeout_min_ms, election_timeout_max_ms) = match self {
             Self::Lan => (25, 100, 140),
@@ -148,7 +138,7 @@ impl Profile {
 
 #[cfg(test)]
 impl Options {
-    /// A cluster of one, whose peers would come to this listener.
+    /// Options for a cluster of one node.
     pub(crate) fn lone(listener: &std::net::TcpListener, data_dir: &std::path::Path) -> Self {
         let own = Founder {
             region: "us-east".to_owned(),

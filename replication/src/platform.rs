@@ -1,8 +1,7 @@
-//! What a node takes from the machine under it: sockets, threads, and leave to block.
+//! Sockets, threads and blocking calls.
 //!
-//! Built with the feature `simulation`, it gets a simulated network and one thread instead, and disks in memory
-//! (`storage`): a seed then decides everything that happens, and what failed once fails again. Only `chaos/sim` builds
-//! nodes so.
+//! The feature `simulation` replaces them by a simulated network and a single thread, so that a seed
+//! determines a whole run. Only `chaos/sim` enables it.
 
 use std::io;
 
@@ -14,11 +13,10 @@ pub use turmoil::net::{TcpListener, TcpStream};
 /// A listener that is bound and does not belong to a runtime yet.
 #[cfg(not(feature = "simulation"))]
 pub type Bound = std::net::TcpListener;
-/// A listener that is bound.
 #[cfg(feature = "simulation")]
 pub type Bound = TcpListener;
 
-/// Takes a listener into the runtime that this is called on.
+/// Registers a listener with the current runtime.
 pub fn adopt(bound: Bound) -> io::Result<TcpListener> {
     #[cfg(not(feature = "simulation"))]
     let bound = {
@@ -28,7 +26,7 @@ pub fn adopt(bound: Bound) -> io::Result<TcpListener> {
     Ok(bound)
 }
 
-/// Runs work that blocks beside the runtime. The error is the work's panic.
+/// Runs blocking work on another thread. Fails if the work panics.
 pub async fn offload<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, tokio::task::JoinError> {
@@ -38,7 +36,7 @@ pub async fn offload<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await
 }
 
-/// Runs work that blocks right here; other tasks of the runtime move to another thread meanwhile.
+/// Runs blocking work on this thread, while the runtime's other tasks move to another one.
 pub(crate) fn block_in_place<T>(work: impl FnOnce() -> T) -> T {
     #[cfg(feature = "simulation")]
     return work();
@@ -46,7 +44,7 @@ pub(crate) fn block_in_place<T>(work: impl FnOnce() -> T) -> T {
     tokio::task::block_in_place(work)
 }
 
-/// Runs a task on a thread and a runtime of its own: it may block, and others cannot hold it up.
+/// Runs a task on its own thread and runtime, where it may block and other tasks cannot delay it.
 pub fn spawn_apart(name: &str, task: impl Future<Output = ()> + Send + 'static) -> io::Result<()> {
     #[cfg(feature = "simulation")]
     drop((name, tokio::spawn(task)));

@@ -96,7 +96,8 @@ impl Raft {
     }
 }
 
-/// Of a leader: how long ago it sent what a majority has answered since.
+/// Returns how long ago this leader sent the newest message that a majority acknowledged. A leader commits
+/// nothing while this exceeds an election timeout.
 pub(crate) fn quorum_age(metrics: &RaftMetrics<TypeConfig>) -> Option<Duration> {
     if !metrics.state.is_leader() {
         return None;

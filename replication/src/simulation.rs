@@ -1,4 +1,4 @@
-//! What a simulation may see of its nodes, and no client can: who leads, and what lies in the logs.
+//! Exposes the roles and the logs of nodes to the simulation's invariant checks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -10,41 +10,35 @@ use parking_lot::Mutex;
 use crate::member::{MemberState, NodeStatus};
 use crate::storage::log;
 
-/// By node id, the newest process of each.
+/// The newest process of each node.
 static RUNNING: Mutex<BTreeMap<u64, Weak<MemberState>>> = Mutex::new(BTreeMap::new());
 
-/// By node id, where the log lies.
+/// The log directory of each node.
 static LOGS: Mutex<BTreeMap<u64, PathBuf>> = Mutex::new(BTreeMap::new());
 
 /// A node at one moment.
 #[derive(Clone, Debug)]
 pub struct Seen {
-    /// What it says itself.
     pub status: NodeStatus,
     /// Whether it believes that it leads, in the term of its status.
     pub leads: bool,
-    /// Who votes, as far as it knows; two sets while that changes.
+    /// Two sets during a joint configuration.
     pub voters: Vec<BTreeSet<u64>>,
 }
 
-/// A log as it would be found after a power cut, if nothing that is not synced survived.
+/// The synced part of a log, which survives a power cut.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DurableLog {
-    /// The newest vote: a term, and who got it. Of two nodes that lead in one term the higher one wins, so this is one
-    /// number in two parts.
+    /// Term and node id of the newest vote. Votes are ordered by both, because the higher id wins a term.
     pub vote: (u64, u64),
-    /// Up to here entries are gone, a snapshot holding what they did.
     pub purged: Option<u64>,
-    /// The others, by index.
     pub entries: BTreeMap<u64, Written>,
 }
 
-/// One entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Written {
-    /// Who wrote it first: term and node.
+    /// Term and id of the leader that created the entry.
     pub leader: (u64, u64),
-    /// Of what it says.
     pub fingerprint: u64,
 }
 
@@ -74,7 +68,7 @@ pub fn logs() -> BTreeMap<u64, DurableLog> {
 }
 
 pub(crate) fn fingerprint(bytes: &[u8]) -> u64 {
-    // Its keys are fixed: the same in every run.
+    // `DefaultHasher::new` has fixed keys, so runs are reproducible.
     let mut hasher = DefaultHasher::new();
     bytes.hash(&mut hasher);
     hasher.finish()

@@ -20,11 +20,11 @@ pub(crate) fn ticker(period: Duration) -> Interval {
     interval
 }
 
-/// Unix milliseconds as people read them, `2026-11-22 00:05:09 UTC`, by the calendar that is also used for the past.
+/// Formats Unix milliseconds like `2026-11-22 00:05:09 UTC`.
 pub fn utc(ms: u64) -> String {
     let seconds = ms / 1_000;
     let (days, second) = (seconds / 86_400, seconds % 86_400);
-    // Years that begin in March, so that the leap day is the last: 1970-01-01 is day 719,468 of them.
+    // Years begin in March here, so that the leap day comes last. 1970-01-01 is day 719,468.
     let day = days + 719_468;
     let (era, day) = (day / 146_097, day % 146_097);
     let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_written_as_people_read_them() {
+    fn utc_formats_dates_across_leap_years() {
         for (ms, written) in [
             (0, "1970-01-01 00:00:00 UTC"),
             (951_827_696_789, "2000-02-29 12:34:56 UTC"),

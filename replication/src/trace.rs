@@ -1,8 +1,7 @@
-//! The steps of a change that is followed through the cluster, as spans.
+//! Tracing spans for a sampled change on its way through the cluster.
 //!
-//! The context travels as a W3C `traceparent`: in the command, and in the metadata of calls between nodes. Hardly any change is
-//! followed; the others carry none, and cost a look. This knows the interface of OpenTelemetry and no more: whether there is
-//! anybody to take the spans is for the daemon to say, and without that nothing happens here.
+//! The context travels as a W3C `traceparent` in the command and in the metadata of peer calls. Unsampled
+//! changes carry none. No spans are created unless the daemon installs an OpenTelemetry provider.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,30 +14,26 @@ use opentelemetry::trace::{Span as _, SpanBuilder, TraceContextExt as _};
 use opentelemetry::{Context, KeyValue, global};
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 
-/// Who makes the spans.
 const SCOPE: &str = "meridian";
 
-/// The header, and the key in metadata.
 pub(crate) const TRACEPARENT: &str = "traceparent";
 
-/// Steps that follow from one change on one node, of which it may wake fifty thousand streams: enough to see how they fared.
-const FOLLOWED: u32 = 8;
+/// Bounds the spans per change and node, because a change may wake fifty thousand streams.
+const MAX_CHILD_SPANS: u32 = 8;
 
-/// A step under way. It ends when dropped.
+/// A span that ends when dropped. The constructors return `None` unless the parent is sampled.
 pub(crate) struct Step(Context);
 
 impl Step {
-    /// Of what the caller does, if that is followed.
+    /// Starts a child of the current span.
     pub(crate) fn begin(name: &'static str) -> Option<Self> {
         Some(Self::of(name, &current()?))
     }
 
-    /// Of an encoded command, if that is followed.
     pub(crate) fn of_command(name: &'static str, command: &Bytes) -> Option<Self> {
         Some(Self::of(name, &read(wire::traceparent(command.clone()))?))
     }
 
-    /// Of a call from another node, if that is followed.
     pub(crate) fn of_call(name: &'static str, metadata: &MetadataMap) -> Option<Self> {
         Some(Self::of(name, &read(metadata.get(TRACEPARENT)?.to_str().ok()?.to_owned())?))
     }
@@ -49,39 +44,38 @@ impl Step {
         )
     }
 
-    /// For the command that follows from it.
     pub(crate) fn traceparent(&self) -> String {
         write(&self.0)
     }
 
-    /// Adds a part of it that is over.
+    /// Adds a finished child span.
     pub(crate) fn part(&self, name: &'static str, began: SystemTime, ended: SystemTime) {
         let part = SpanBuilder::from_name(name).with_start_time(began);
         part.start_with_context(&global::tracer(SCOPE), &self.0).end_with_timestamp(ended);
     }
 
-    /// For those whom it wakes.
+    /// Returns the parent context for the watchers that this step wakes.
     pub(crate) fn cause(&self) -> Cause {
-        // Without the span itself, which would not end before the last of them has forgotten it.
+        // Holds only the span's context, because watchers would otherwise keep the span open.
         let step = Context::new().with_remote_span_context(self.0.span().span_context().clone());
-        Cause(Arc::new(Woke { step, left: AtomicU32::new(FOLLOWED) }))
+        Cause(Arc::new(CauseState { step, left: AtomicU32::new(MAX_CHILD_SPANS) }))
     }
 }
 
-/// The change that woke somebody, where it is followed. Cheap to clone.
+/// The sampled change that woke a watcher. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Cause(Arc<Woke>);
+pub struct Cause(Arc<CauseState>);
 
 #[derive(Debug)]
-struct Woke {
+struct CauseState {
     step: Context,
     left: AtomicU32,
 }
 
 impl Cause {
-    /// Notes what followed from it in an environment, from then until now. Of each change a node notes the first eight.
+    /// Records a child span from `began` until now. Only the first eight are kept.
     pub fn led_to(&self, name: &'static str, at: &EnvironmentRef, began: SystemTime) {
-        let Woke { step, left } = &*self.0;
+        let CauseState { step, left } = &*self.0;
         if left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok() {
             let attributes = [KeyValue::new("meridian.environment", at.to_string())];
             let span = SpanBuilder::from_name(name).with_start_time(began).with_attributes(attributes);
@@ -90,13 +84,13 @@ impl Cause {
     }
 }
 
-/// What the caller does, if that is followed.
+/// Returns the current context if it is sampled.
 fn current() -> Option<Context> {
-    let is_followed = Context::map_current(|context| context.span().span_context().is_sampled());
-    is_followed.then(Context::current)
+    let is_sampled = Context::map_current(|context| context.span().span_context().is_sampled());
+    is_sampled.then(Context::current)
 }
 
-/// The context of what the caller does, for a call to another node.
+/// Returns the `traceparent` for a call to a peer.
 pub(crate) fn outgoing() -> Option<MetadataValue<Ascii>> {
     write(&current()?).parse().ok()
 }
@@ -108,13 +102,13 @@ fn write(context: &Context) -> String {
     carrier.remove(TRACEPARENT).unwrap_or_default()
 }
 
-/// `None` where nothing is followed, or nobody here would take its spans.
+/// Returns `None` if the trace is unsampled, or no propagator is installed.
 fn read(traceparent: String) -> Option<Context> {
     if traceparent.is_empty() {
         return None;
     }
     let carrier = HashMap::from([(TRACEPARENT.to_owned(), traceparent)]);
     let context = global::get_text_map_propagator(|w3c| w3c.extract_with_context(&Context::new(), &carrier));
-    let is_followed = context.span().span_context().is_sampled();
-    is_followed.then_some(context)
+    let is_sampled = context.span().span_context().is_sampled();
+    is_sampled.then_some(context)
 }

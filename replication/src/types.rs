@@ -1,4 +1,4 @@
-//! The one configuration of openraft we use. No other crate sees these names.
+//! openraft's type configuration, and the types in it.
 
 use std::fmt;
 use std::time::SystemTime;
@@ -7,7 +7,8 @@ use bytes::Bytes;
 use meridian_model::Outcome;
 
 openraft::declare_raft_types!(
-    /// Commands travel encoded: they are encoded once, by the proposer, and decoded once per node, by `apply`.
+    /// Commands travel encoded: they are encoded once, by the proposer, and decoded once per node, by
+    /// `apply`.
     pub(crate) TypeConfig:
         D = EncodedCommand,
         R = Reply,
@@ -27,7 +28,6 @@ pub(crate) type Vote = openraft::alias::VoteOf<TypeConfig>;
 /// A node as the cluster's membership records it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {
-    /// Where it stands.
     pub region: String,
     /// Failure domain within the region.
     pub zone: String,
@@ -35,11 +35,12 @@ pub struct Member {
     pub peer_address: String,
     /// `host:port` of its public gRPC listener.
     pub grpc_address: String,
-    /// Made with its data directory. A node that lost its disk has another one, and may not vote under the old id.
+    /// Identifies the data directory. A node that lost its disk has a new one, and must not vote under its
+    /// old id.
     pub incarnation: [u8; 16],
     /// A learner that is to be promoted once it has caught up and the rules allow it.
     pub wants_vote: bool,
-    /// A learner that is removed once it has been silent for so long, see `repair.rs`. `None`: never.
+    /// The leader removes this learner after so long a silence. `None` means never.
     pub forget_after_ms: Option<u64>,
 }
 
@@ -53,17 +54,15 @@ impl fmt::Display for Member {
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct EncodedCommand(pub(crate) Bytes);
 
-/// What `apply` answers the proposer.
+/// The result of applying an entry, for its proposer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Reply {
-    /// A command was decided.
     Decided {
-        /// How.
         outcome: Outcome,
-        /// When this node began to apply it, which is when it had learnt that it is committed. If it is followed.
+        /// The time at which this node began to apply the command, if it is sampled.
         committed: Option<SystemTime>,
     },
-    /// The entry was a blank one or a membership: there is nothing to decide.
+    /// A blank entry or a membership.
     Nothing,
 }
 

@@ -1,8 +1,8 @@
-//! Between openraft's types and the messages of `meridian.raft.v1`, in pairs.
+//! Conversions between openraft's types and the messages of `meridian.raft.v1`.
 //!
-//! The same messages travel between peers and rest in the log, so nothing here trusts its input: decoding never
-//! panics, and it refuses what openraft would panic on or follow into a corrupt log. Commands stay the bytes they
-//! arrived in. Left to others: whether the sender is who it claims to be, and whether this node agrees.
+//! The messages come from peers and from the log, so input is untrusted. Decoding never panics, and rejects
+//! values that would make openraft panic or corrupt its log. Commands stay encoded. Authentication is the
+//! caller's job.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,10 +20,8 @@ use crate::types::{
 
 /// A type that has a message on the wire.
 pub(crate) trait Wire: Sized {
-    /// Its message.
     type Message;
 
-    /// Encodes.
     fn into_message(self) -> Self::Message;
 
     /// Decodes and checks. The error names the first field that is wrong.
@@ -36,7 +34,6 @@ pub(crate) trait Wire: Sized {
 pub(crate) struct Malformed {
     /// `Message.field`, as `peer.proto` names it.
     pub(crate) field: &'static str,
-    /// What is wrong with it.
     pub(crate) why: String,
 }
 
@@ -124,8 +121,8 @@ impl Wire for (u64, Member) {
     }
 }
 
-/// Decoding lets a membership without any set of voters pass: openraft's default, "none known yet". Where one must
-/// be known, [`Entry`] and [`StoredMembership`] refuse it.
+/// Accepts a membership without voters, which is openraft's default. [`Entry`] and [`StoredMembership`]
+/// reject it where voters are required.
 impl Wire for Membership {
     type Message = proto::Membership;
 
@@ -159,7 +156,7 @@ fn voters(set: proto::VoterSet, members: &BTreeMap<u64, Member>) -> Result<BTree
     let mut voters = BTreeSet::new();
     for id in set.ids {
         if !members.contains_key(&id) {
-            return Err(Malformed::new("VoterSet.ids", format!("has node {id}, which is no member")));
+            return Err(Malformed::new("VoterSet.ids", format!("has node {id}, which is not a member")));
         }
         if !voters.insert(id) {
             return Err(Malformed::new("VoterSet.ids", format!("has node {id} twice")));
@@ -211,7 +208,7 @@ impl Wire for SnapshotMeta {
     }
 }
 
-/// Whether a leader with this vote may install this snapshot. openraft panics on one that it may not.
+/// Checks that a leader with this vote may install this snapshot, because openraft panics otherwise.
 pub(crate) fn check_snapshot_sender(vote: &Vote, meta: &SnapshotMeta) -> Result<(), Malformed> {
     check_leader("SnapshotHeader.vote", vote)?;
     match meta.last_log_id {
@@ -296,7 +293,8 @@ impl Wire for AppendEntriesRequest<TypeConfig> {
     }
 }
 
-/// Entries follow `prev_log_id` without a gap, terms never fall, and none is of a later leader than the sender.
+/// Checks that entries follow `prev_log_id` without a gap, that terms never fall, and that none exceeds the
+/// sender's.
 fn check_chain(request: &AppendEntriesRequest<TypeConfig>) -> Result<(), Malformed> {
     let mut previous = request.prev_log_id;
     for id in request.entries.iter().map(|entry| entry.log_id) {
@@ -321,14 +319,14 @@ fn check_chain(request: &AppendEntriesRequest<TypeConfig>) -> Result<(), Malform
     }
 }
 
-/// The answer to a heartbeat, where a conflict needs no id: the caller knows what it sent.
+/// The response to a heartbeat. A conflict needs no id, because the caller knows what it sent.
 impl Wire for AppendEntriesResponse<TypeConfig> {
     type Message = proto::AppendResponse;
 
     fn into_message(self) -> Self::Message {
         let answer = match self {
             Self::Success => AppendResult::Stored(proto::Stored { last: None }),
-            // An id without a leader: nothing at all is stored.
+            // An id without a leader means that no entry is stored.
             Self::PartialSuccess(upto) => {
                 AppendResult::Partial(upto.map(LogId::into_message).unwrap_or_default())
             }

@@ -1,4 +1,4 @@
-//! Members in one process, over real sockets and real disks.
+//! Replication, restarts and snapshots in clusters of real members.
 #![allow(clippy::unwrap_used)]
 
 use std::net::TcpListener;
@@ -13,11 +13,11 @@ use crate::support::{Cluster, DEADLINE, eventually, large_document, publish, web
 mod support;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_nodes_agree_and_survive_the_leader() {
+async fn cluster_agrees_after_leader_stops() {
     let (mut cluster, at) = Cluster::with_environment(3).await;
-    let mut ear = cluster.up[&3].catalog().subscribe(&at, ());
+    let mut subscription = cluster.up[&3].catalog().subscribe(&at, ());
     cluster.publish(&at, "1").await;
-    tokio::time::timeout(DEADLINE, ear.changed()).await.unwrap();
+    tokio::time::timeout(DEADLINE, subscription.changed()).await.unwrap();
     for id in 1..=3 {
         cluster.served(id, &at, "1").await;
         cluster.ready(id).await;
@@ -48,7 +48,7 @@ async fn three_nodes_agree_and_survive_the_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lone_node_serves_from_its_disk() {
+async fn node_without_peers_serves_from_disk() {
     let (mut cluster, at) = Cluster::with_environment(3).await;
     let revision = cluster.publish(&at, "kept").await;
     for id in 1..=3 {
@@ -69,10 +69,10 @@ async fn a_lone_node_serves_from_its_disk() {
     assert!(lone.is_err(), "no quorum, no decision: {lone:?}");
 }
 
-/// It may hold a part of the whole only, as one that was stopped while it joined: to say that a thing does not exist would be
-/// a guess.
+/// A node that was stopped while joining may hold only a part of the state, and would wrongly report configs
+/// as missing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_was_never_complete_waits_for_the_others() {
+async fn never_complete_node_is_not_ready_without_peers() {
     let mut cluster = Cluster::started(3).await;
     for id in 1..=3 {
         cluster.ready(id).await;
@@ -110,7 +110,7 @@ async fn old_releases_and_rollbacks_come_from_the_disk() {
 
 /// A node that was away for longer than the log is kept gets a snapshot, and ends with the same state.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_missed_too_much_gets_a_snapshot() {
+async fn node_behind_purged_log_gets_snapshot() {
     let (mut cluster, at) = Cluster::with_environment(3).await;
     cluster.publish(&at, "before").await;
     cluster.served(3, &at, "before").await;
@@ -136,7 +136,7 @@ async fn a_node_that_missed_too_much_gets_a_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_wiped_or_foreign_node_is_refused() {
+async fn wiped_or_foreign_node_is_refused() {
     let (mut cluster, _) = Cluster::with_environment(3).await;
     let listener = || TcpListener::bind("127.0.0.1:0").unwrap();
 
@@ -158,9 +158,9 @@ async fn a_wiped_or_foreign_node_is_refused() {
     cluster.publish(&web(), "1").await;
 }
 
-/// A peer that is gone costs a dial now and then, not a processor.
+/// Reconnecting to a dead peer must not spin.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dead_peer_is_dialled_with_patience() {
+async fn dead_peer_is_dialled_with_backoff() {
     let (mut cluster, at) = Cluster::with_environment(3).await;
     let dead = cluster.follower().await;
     cluster.stop(dead).await;
@@ -170,11 +170,11 @@ async fn a_dead_peer_is_dialled_with_patience() {
     let mut dials = 0;
     let until = Instant::now() + Duration::from_secs(4);
     while Instant::now() < until {
-        // Accepted and dropped: as good as refused.
+        // Connections are accepted and dropped at once.
         dials += stand_in.incoming().take_while(Result::is_ok).count();
         cluster.publish(&at, &dials.to_string()).await;
     }
-    // Three connections of the leader's and one of the other follower's, each dialled once or twice a second; a
-    // heartbeat dials at its interval.
+    // Three connections of the leader's and one of the other follower's, each dialled once or twice a second;
+    // a heartbeat dials at its interval.
     assert!((1..150).contains(&dials), "{dials} dials in four seconds");
 }

@@ -1,4 +1,4 @@
-//! What a node can prove about its view, while there is a leader and while there is none.
+//! Freshness proofs and barriers, with and without a leader.
 #![allow(clippy::unwrap_used)]
 
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::support::{Cluster, DEADLINE, eventually, fresh_id, publish};
 
 mod support;
 
-/// More than two questions to the leader take, on a busy machine.
+/// Longer than two proofs take on a busy machine.
 const FRESH: Duration = Duration::from_secs(2);
 
 async fn becomes_fresh(cluster: &Cluster, id: u64) {
@@ -18,7 +18,7 @@ async fn becomes_fresh(cluster: &Cluster, id: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn staleness_grows_without_a_quorum_and_goes_when_it_is_back() {
+async fn staleness_grows_without_quorum_and_recovers() {
     let (mut cluster, at) = Cluster::with_environment(3).await;
     cluster.publish(&at, "1").await;
     for id in 1..=3 {
@@ -35,7 +35,7 @@ async fn staleness_grows_without_a_quorum_and_goes_when_it_is_back() {
     let mut before = Duration::ZERO;
     eventually("it says how long it has been alone", async || {
         let staleness = cluster.up[&survivor].staleness().unwrap();
-        // A question that was under way may still be answered by the leader that is stopping.
+        // The stopping leader may still answer a pending request.
         let goes_on = staleness > before;
         before = staleness;
         (goes_on && staleness > FRESH * 2).then_some(())
@@ -49,16 +49,16 @@ async fn staleness_grows_without_a_quorum_and_goes_when_it_is_back() {
 
     cluster.start(other).await;
     becomes_fresh(&cluster, survivor).await;
-    // A node that starts knows nothing of the time before.
+    // A restarted node needs a new proof.
     becomes_fresh(&cluster, other).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn after_a_barrier_a_follower_shows_what_was_committed_before() {
+async fn barrier_shows_earlier_commits_on_every_node() {
     let (cluster, at) = Cluster::with_environment(3).await;
     for n in 0..30 {
         let committed = cluster.publish(&at, &n.to_string()).await;
-        // Several at once share a question, and each must hold.
+        // Concurrent barriers share a request, and each must hold.
         let barriers = (1..=3).flat_map(|id| std::iter::repeat_n(id, 4)).map(|id| {
             let handle = cluster.up[&id].clone();
             async move { (handle.barrier(DEADLINE).await.unwrap(), handle.catalog().view().revision) }
@@ -70,7 +70,7 @@ async fn after_a_barrier_a_follower_shows_what_was_committed_before() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_node_knows_what_became_of_a_request() {
+async fn request_outcome_is_known_on_every_node() {
     let (cluster, at) = Cluster::with_environment(3).await;
     let draft = |text: &'static str| publish(&at, Document::seal(Format::Json, text.into()));
     let (done, refused, settled, unknown) = (fresh_id(), fresh_id(), fresh_id(), fresh_id());

@@ -1,4 +1,4 @@
-//! Who leads, and how that moves: asked by an operator, wished by the placement, or because a node is drained or stops.
+//! Leadership transfers: by an operator, by placement, and after a drain or a stop.
 #![allow(clippy::unwrap_used)]
 
 use std::time::{Duration, Instant};
@@ -34,7 +34,7 @@ fn others(leader: u64) -> [u64; 2] {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leadership_is_handed_to_whom_one_names() {
+async fn transfer_moves_leadership_to_named_voter() {
     let (mut cluster, at) = Cluster::with_environment(3).await;
     for round in 0..4 {
         let leader = cluster.leader().await;
@@ -48,7 +48,7 @@ async fn leadership_is_handed_to_whom_one_names() {
         assert_eq!(handle.transfer_leader(Some(leader), DEADLINE).await, Ok(leader), "it leads already");
         let unknown = handle.transfer_leader(Some(9), DEADLINE).await;
         assert!(
-            matches!(&unknown, Err(TransferError::Refused(why)) if why.contains("no member")),
+            matches!(&unknown, Err(TransferError::Refused(why)) if why.contains("not a member")),
             "{unknown:?}"
         );
 
@@ -60,24 +60,23 @@ async fn leadership_is_handed_to_whom_one_names() {
     let [gone, left] = others(leader);
     cluster.stop(gone).await;
     let handle = &cluster.up[&leader];
-    // It is found out before leadership is given away, and not by waiting for somebody to lead.
+    // The probe fails before leadership is given up.
     let refused = handle.transfer_leader(Some(gone), DEADLINE).await;
     assert!(
         matches!(&refused, Err(TransferError::Refused(why)) if why.contains("does not answer")),
         "{refused:?}"
     );
-    // Whoever is left takes over when nobody is named, once the other one is known to be gone.
-    let led_by =
-        eventually("somebody takes over", async || handle.transfer_leader(None, DEADLINE).await.ok());
+    // Without a target, the remaining voter takes over once the stopped one counts as silent.
+    let led_by = eventually("a node takes over", async || handle.transfer_leader(None, DEADLINE).await.ok());
     assert_eq!(led_by.await, left);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_drained_leader_hands_over_at_once() {
+async fn drained_leader_transfers_at_once() {
     let (cluster, _) = Cluster::with_environment(3).await;
     let leader = cluster.leader().await;
     let [first, second] = others(leader);
-    // Prefers the drained one least of all, and of the others the second.
+    // The leader's region ranks first, then that of `second`.
     prefer(&cluster, &[region_of(leader), region_of(second), region_of(first)]).await;
     let begun = Instant::now();
     drain(&cluster, &[leader], false).await;
@@ -95,13 +94,13 @@ async fn a_drained_leader_hands_over_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leaders_go_where_the_placement_wants_them() {
+async fn leader_follows_placement() {
     let (mut cluster, at) = Cluster::with_environment(3).await;
     let leader = cluster.leader().await;
     let [second, first] = others(leader);
     prefer(&cluster, &[region_of(first), region_of(second)]).await;
     led_by(&cluster, first).await;
-    // It stops: the next best one takes over without an election, and gives back when the best one is there again.
+    // The next best voter takes over after a stop, and transfers back after the restart.
     cluster.stop(first).await;
     led_by(&cluster, second).await;
     cluster.publish(&at, "meanwhile").await;
@@ -110,7 +109,7 @@ async fn leaders_go_where_the_placement_wants_them() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stopping_leader_spares_the_drained() {
+async fn stopping_leader_skips_drained_voter() {
     let (mut cluster, _) = Cluster::with_environment(3).await;
     let leader = cluster.leader().await;
     let [drained, in_service] = others(leader);
@@ -121,7 +120,7 @@ async fn a_stopping_leader_spares_the_drained() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_others_hear_whether_a_node_serves() {
+async fn service_state_reaches_peers() {
     let (cluster, _) = Cluster::with_environment(3).await;
     cluster.up[&2].report_service(ServiceState::Draining, 7);
     let reports = cluster.up[&1].cluster().await;
@@ -142,7 +141,7 @@ async fn the_others_hear_whether_a_node_serves() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lost_voter_is_replaced_where_that_was_agreed() {
+async fn self_repair_replaces_lost_voter() {
     let (mut cluster, at) = Cluster::with_environment(3).await;
     let leader = cluster.leader().await;
     let [lost, _] = others(leader);

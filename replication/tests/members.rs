@@ -1,4 +1,4 @@
-//! How nodes come and go: joining, votes, leaving for good, and what is refused on the way.
+//! Joining, promotion, removal, and their refusals.
 #![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeSet;
@@ -16,7 +16,7 @@ use MembershipChange::{Add, Demote, Promote, Remove, Replace};
 mod support;
 
 impl Cluster {
-    /// Asks the leader, wherever it goes meanwhile, as a client would.
+    /// Retries a change until a leader decides it, as a client would.
     async fn change(&self, change: MembershipChange, force: bool) -> Result<MembersChanged, ChangeError> {
         eventually("a leader decides about its members", async || {
             let mut answer = None;
@@ -25,7 +25,7 @@ impl Cluster {
                     .change_members(change.clone(), force, false, "test".into(), String::new(), DEADLINE)
                     .await
                 {
-                    // What came of an unknown one shows when it is asked for again.
+                    // A retry resolves an unknown outcome.
                     Err(ChangeError::NotLeader { .. } | ChangeError::Busy | ChangeError::Unknown) => {}
                     decided => answer = Some(decided),
                 }
@@ -35,7 +35,7 @@ impl Cluster {
         .await
     }
 
-    /// A guest with a token that becomes a learner beside the founders, who all vote.
+    /// Starts a node with a token, and waits until it is the only learner.
     async fn learner(&mut self, id: u64, region: &str) {
         self.invite(id, region, Some(TOKEN), false);
         self.start(id).await;
@@ -43,7 +43,7 @@ impl Cluster {
         self.members(&founders, &[id]).await;
     }
 
-    /// Waits until these have a vote, and these are members without one, as every running node has it.
+    /// Waits until every running node has this membership.
     async fn members(&self, voters: &[u64], learners: &[u64]) {
         let what = format!("voters are {voters:?} and learners {learners:?}");
         eventually(&what, async || {
@@ -83,7 +83,7 @@ fn refusal(answer: Result<MembersChanged, ChangeError>) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_with_the_token_becomes_a_learner_and_stays_one() {
+async fn node_with_token_joins_as_learner() {
     let (mut cluster, at) = Cluster::with_environment(3).await;
     cluster.publish(&at, "1").await;
     cluster.learner(4, "eu-west").await;
@@ -109,9 +109,9 @@ async fn a_node_with_the_token_becomes_a_learner_and_stays_one() {
     cluster.agree().await;
 }
 
-/// As the machines of a group that scales. The other one may come back, and stays a member.
+/// Node 4 is part of an autoscaling group. Node 5 may return, and stays a member.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_learner_that_does_not_come_back_is_forgotten() {
+async fn ephemeral_learner_is_removed_after_silence() {
     let mut cluster = Cluster::started(3).await;
     for learner in [4, 5] {
         cluster.invite(learner, "eu-west", Some(TOKEN), false);
@@ -127,9 +127,8 @@ async fn a_learner_that_does_not_come_back_is_forgotten() {
     cluster.members(&[1, 2, 3], &[5]).await;
 }
 
-/// A node that is refused for good says why, and stops.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_cannot_be_let_in_is_told_so() {
+async fn refused_join_fails_node_with_reason() {
     let mut cluster = Cluster::started(3).await;
     let regions = ["us-east", "eu-west", "ap-south"].map(|region| region.parse().unwrap()).to_vec();
     let placement = Mutation::SetPlacement { regions, repair_after_ms: None, expect_version: None };
@@ -153,7 +152,7 @@ async fn whoever_cannot_be_let_in_is_told_so() {
         assert!(matches!(&fatal, Fatal::NotLetIn(text) if text.contains(why)), "{fatal}");
         assert!(!cluster.up[&id].readiness().is_ready());
     }
-    // The seed that is down might know better.
+    // The refusal is final only if every seed answers.
     let listed = cluster.guests.get_mut(&13).unwrap();
     listed.join.seeds.retain(|seed| *seed == cluster.founders[&leader].peer_address);
     cluster.start(13).await;
@@ -165,9 +164,8 @@ async fn whoever_cannot_be_let_in_is_told_so() {
     assert_eq!(cluster.up[&leader].members().len(), 3);
 }
 
-/// Two data directories never have one id.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_id_that_is_taken_is_not_given_again() {
+async fn join_with_taken_id_is_refused() {
     let mut cluster = Cluster::started(3).await;
     cluster.learner(4, "eu-west").await;
     let first = cluster.guests.remove(&4).unwrap();
@@ -181,7 +179,7 @@ async fn an_id_that_is_taken_is_not_given_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_without_a_token_waits_for_an_operator() {
+async fn node_without_token_waits_for_operator() {
     let mut cluster = Cluster::started(3).await;
     cluster.invite(4, "eu-west", None, false);
     cluster.start(4).await;
@@ -193,8 +191,8 @@ async fn a_node_without_a_token_waits_for_an_operator() {
     .await;
     assert_eq!(cluster.up[&1].members().len(), 3);
 
-    let nobody = refusal(cluster.change(Add { peer_address: free_address() }, false).await);
-    assert!(nobody.contains("does not reach it"), "{nobody}");
+    let refused = refusal(cluster.change(Add { peer_address: free_address() }, false).await);
+    assert!(refused.contains("does not reach it"), "{refused}");
     let add = Add { peer_address: address };
     for _ in 0..2 {
         let added = cluster.change(add.clone(), false).await.unwrap();
@@ -206,7 +204,7 @@ async fn a_node_without_a_token_waits_for_an_operator() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn learners_that_want_a_vote_get_it_in_pairs() {
+async fn learners_are_promoted_in_pairs() {
     let (mut cluster, at) = Cluster::with_environment(3).await;
     cluster.invite(4, "us-east", Some(TOKEN), true);
     cluster.start(4).await;
@@ -217,7 +215,7 @@ async fn learners_that_want_a_vote_get_it_in_pairs() {
     cluster.start(5).await;
     cluster.members(&[1, 2, 3, 4, 5], &[]).await;
 
-    // Between the two entries of a change the old voters count too. Asking for what is so waits for the end of it.
+    // Repeating the change waits for the end of the joint configuration, in which the old voters still count.
     let members =
         eventually("it is so", async || cluster.change(Promote(vec![4, 5]), false).await.ok()).await.members;
     assert!(members.iter().all(|listed| listed.voter), "{members:?}");
@@ -231,7 +229,7 @@ async fn learners_that_want_a_vote_get_it_in_pairs() {
     cluster.start(other).await;
     cluster.served(leader, &at, "1").await;
 
-    // Who was demoted is not promoted again by itself.
+    // Demoted nodes are not promoted automatically.
     let demoted =
         eventually("enough voters answer", async || cluster.change(Demote(vec![4, 5]), false).await.ok())
             .await;
@@ -242,7 +240,7 @@ async fn learners_that_want_a_vote_get_it_in_pairs() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_learner_that_lags_gets_no_vote_even_by_force() {
+async fn lagging_learner_is_not_promoted_by_force() {
     let (mut cluster, at) = Cluster::with_environment(3).await;
     cluster.learner(4, "us-east").await;
     cluster.stop(4).await;
@@ -255,13 +253,13 @@ async fn a_learner_that_lags_gets_no_vote_even_by_force() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_was_removed_is_told_so_and_disturbs_nobody() {
+async fn removed_node_fails_without_raising_term() {
     let (mut cluster, at) = Cluster::with_environment(3).await;
     let removed = cluster.follower().await;
     let refused = refusal(cluster.change(Remove(vec![removed]), false).await);
-    assert!(refused.contains("2 voters bear no more losses than 1"), "{refused}");
+    assert!(refused.contains("2 voters tolerate no more failures than 1"), "{refused}");
 
-    // It is away when that is decided, and has only its old membership when it comes back.
+    // The node is down during its removal, and returns with its old membership.
     cluster.stop(removed).await;
     let forced = cluster.change(Remove(vec![removed]), true).await.unwrap();
     assert_eq!(forced.members.len(), 2, "{forced:?}");
@@ -278,7 +276,7 @@ async fn who_was_removed_is_told_so_and_disturbs_nobody() {
     cluster.stop(removed).await;
     cluster.publish(&at, "1").await;
 
-    // Nor does it come back with nothing, or under its old id.
+    // An empty disk does not make the old id usable either.
     cluster.disks[removed as usize - 1] = TempDir::new().unwrap();
     cluster.start(removed).await;
     assert!(matches!(cluster.failed(removed).await, Fatal::Removed { .. }));
@@ -291,11 +289,11 @@ async fn who_was_removed_is_told_so_and_disturbs_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_can_be_removed() {
+async fn leader_is_removed_after_transfer() {
     let (mut cluster, at) = Cluster::with_environment(3).await;
     let leader = cluster.leader().await;
     let others: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
-    // It hands over first, and somebody has to be there for that.
+    // Retried, because the transfer needs a responding successor.
     let removed =
         eventually("it is removed", async || cluster.change(Remove(vec![leader]), true).await.ok()).await;
     assert_eq!(removed.members.iter().map(|listed| listed.node_id).collect::<Vec<_>>(), others);
@@ -307,7 +305,7 @@ async fn a_leader_can_be_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_learner_takes_the_place_of_a_lost_voter() {
+async fn learner_replaces_lost_voter() {
     let (mut cluster, at) = Cluster::with_environment(3).await;
     let lost = cluster.follower().await;
     let region = cluster.founders[&lost].region.clone();
@@ -325,20 +323,20 @@ async fn a_learner_takes_the_place_of_a_lost_voter() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_last_vote_is_not_taken_away() {
+async fn last_voter_cannot_be_removed() {
     let cluster = Cluster::started(1).await;
     for change in [Remove(vec![1]), Demote(vec![1])] {
         let refused = refusal(cluster.change(change, true).await);
-        assert_eq!(refused, "nobody would have a vote: promote another node first");
+        assert_eq!(refused, "no voter would remain: promote another node first");
     }
     let refused = refusal(cluster.change(Promote(vec![7]), true).await);
-    assert_eq!(refused, "node 7 is no member: members are 1");
+    assert_eq!(refused, "node 7 is not a member: members are 1");
     cluster.members(&[1], &[]).await;
 }
 
-/// Whatever it is: follower, learner or the only voter there is.
+/// Covers a learner and the only voter.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_is_reached_elsewhere_is_found_there() {
+async fn changed_address_reaches_membership() {
     let (mut cluster, at) = Cluster::with_environment(1).await;
     cluster.learner(2, "eu-west").await;
     for (id, text) in [(2, "1"), (1, "2"), (2, "3")] {
@@ -354,7 +352,7 @@ async fn a_node_that_is_reached_elsewhere_is_found_there() {
         cluster.start(id).await;
         cluster.publish(&at, text).await;
         cluster.served(2, &at, text).await;
-        eventually("everybody knows its new address", async || {
+        eventually("every node knows its new address", async || {
             let known = |members: Vec<ListedMember>| members[id as usize - 1].member.peer_address == address;
             cluster.up.values().all(|handle| known(handle.members())).then_some(())
         })
@@ -363,16 +361,16 @@ async fn a_node_that_is_reached_elsewhere_is_found_there() {
     cluster.agree().await;
 }
 
-/// It had time to find that it is silent, and asks for another reason then.
+/// The node counts as silent, not as moved, when the leader returns.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_moved_while_nobody_led_is_found_later() {
+async fn address_changed_without_leader_is_updated_later() {
     let (mut cluster, at) = Cluster::with_environment(1).await;
     cluster.learner(2, "eu-west").await;
     cluster.stop(2).await;
     cluster.stop(1).await;
     cluster.guests.get_mut(&2).unwrap().own.peer_address = free_address();
     cluster.start(2).await;
-    // Longer than its patience with a silent leader: that it is over shows nowhere.
+    // Outlasts the silence timeout, whose expiry is not observable.
     tokio::time::sleep(Duration::from_secs(4)).await;
     cluster.start(1).await;
     cluster.publish(&at, "1").await;
@@ -380,9 +378,9 @@ async fn a_node_that_moved_while_nobody_led_is_found_later() {
     cluster.agree().await;
 }
 
-/// A leader that is lost between the two entries of a change: the next one finishes it.
+/// The leader is lost in the joint configuration.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_that_broke_off_is_finished() {
+async fn interrupted_change_is_finished_by_next_leader() {
     let (mut cluster, at) = Cluster::with_environment(3).await;
     cluster.learner(4, "eu-west").await;
     cluster.publish(&at, "1").await;

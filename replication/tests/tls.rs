@@ -1,5 +1,4 @@
-//! Clusters whose nodes know each other by certificates: that they form, that nobody else gets in, and that all
-//! certificates can be exchanged under way.
+//! Clusters with mutual TLS: founding, refusals and certificate rotation.
 #![allow(clippy::unwrap_used)]
 
 mod support;
@@ -16,7 +15,7 @@ fn tls(authority: &Authority, node_id: u64, years: Years) -> PeerTls {
     PeerTls::new(identity.chain, identity.key, trust(&[authority])).unwrap()
 }
 
-/// All three are up and know each other by certificates of this authority.
+/// Starts three nodes with certificates of this authority.
 async fn three(authority: &Authority) -> Cluster {
     let mut cluster = Cluster::new(3);
     for id in 1..=3 {
@@ -28,7 +27,7 @@ async fn three(authority: &Authority) -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_with_certificates_agree_elect_and_let_others_in() {
+async fn tls_cluster_replicates_elects_and_accepts_joins() {
     let authority = Authority::new("ours");
     let mut cluster = three(&authority).await;
     cluster.publish(&web(), "first").await;
@@ -47,7 +46,7 @@ async fn nodes_with_certificates_agree_elect_and_let_others_in() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_nobody_believes_stays_outside_and_is_named() {
+async fn untrusted_node_is_isolated_and_reported() {
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
     let mut cluster = three(&ours).await;
     for (tls, expected) in [
@@ -76,12 +75,12 @@ async fn a_node_that_nobody_believes_stays_outside_and_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_authority_is_exchanged_while_the_cluster_runs() {
+async fn authority_rotation_keeps_connections() {
     let (old, new) = (Authority::new("old"), Authority::new("new"));
     let mut cluster = three(&old).await;
     let leader = cluster.leader().await;
     let term = cluster.up[&leader].status().term;
-    // First all trust both, then each shows a new certificate, then nobody trusts the old one any more.
+    // All nodes trust both authorities, then renew their certificates, then drop the old authority.
     let steps: [(&str, &Authority, &[&Authority]); 3] =
         [("both", &old, &[&old, &new]), ("renewed", &new, &[&old, &new]), ("done", &new, &[&new])];
     for (step, signed_by, trusted) in steps {

@@ -142,9 +142,9 @@ fn member_change_impossible_is_refused_even_if_forced() {
         let status: Vec<Value> = cluster.status();
         assert_eq!((status.len(), &status[0]["role"]), (1, &"voter".into()));
     };
-    check(&["member", "remove", "1", "--force"], "nobody would have a vote");
-    check(&["member", "demote", "1", "--force"], "nobody would have a vote");
-    check(&["member", "promote", "7"], "node 7 is no member");
+    check(&["member", "remove", "1", "--force"], "no voter would remain");
+    check(&["member", "demote", "1", "--force"], "no voter would remain");
+    check(&["member", "promote", "7"], "node 7 is not a member");
     check(&["member", "replace", "1", "1"], "its own place");
 }
 

@@ -89,7 +89,7 @@ async fn invalid_drill_is_refused() {
         (HoldDrillRequest { lease_ms: 999, ..part(1, ONE, &[]) }, InvalidArgument, "1000 to 10000"),
         (HoldDrillRequest { lease_ms: 10_001, ..part(1, ONE, &[]) }, InvalidArgument, "1000 to 10000"),
         (HoldDrillRequest { purpose: "\u{1b}".into(), ..part(1, ONE, &[]) }, InvalidArgument, "purpose"),
-        (part(1, ONE, &[1]), FailedPrecondition, "no other member"),
+        (part(1, ONE, &[1]), FailedPrecondition, "not another member"),
     ] {
         let refused = cluster.nodes[0].admin().hold_drill(operator(asked)).await.unwrap_err();
         assert_refused(&refused, code, says);

@@ -8,8 +8,8 @@ use crate::handle::Handle;
 use crate::network::drill::{Drill, DrillError};
 
 impl Handle {
-    /// Takes part in a drill for `lease` from now on, or renews that. True if it begins. A cut is refused that would leave
-    /// the others without a majority, as far as they say themselves.
+    /// Begins or renews this node's part in a drill, and returns whether it began. Refuses a cut that would
+    /// leave the other voters without a majority.
     pub async fn hold_drill(&self, drill: Drill, lease: Duration) -> Result<bool, DrillError> {
         let drills = &self.state.peers.drills;
         let renews = drills.now().is_some_and(|now| now.cut_from.iter().eq(&drill.cut_from));
@@ -25,7 +25,7 @@ impl Handle {
         Ok(begins)
     }
 
-    /// Ends this node's part in a drill. False if it was over already.
+    /// Returns `false` if the drill was already over.
     pub fn end_drill(&self, id: [u8; 16]) -> bool {
         let ended = self.state.peers.drills.end(id);
         if ended {
@@ -34,15 +34,14 @@ impl Handle {
         ended
     }
 
-    /// Takes back what [`hold_drill`](Self::hold_drill) began, where more belongs to a beginning and that failed: whoever
-    /// drills may ask again.
+    /// Undoes [`Self::hold_drill`] after a later step failed, so that the operator can retry.
     pub fn forget_drill(&self, id: [u8; 16]) {
         self.state.peers.drills.forget(id);
         tracing::info!("the drill does not begin yet");
     }
 }
 
-/// Whether the others can do without this node: each voter that answers, is ready, and is not cut off itself counts.
+/// Checks that a majority of the voters remains that answers, is ready and is not cut off.
 fn may_cut(node: u64, cut_from: &BTreeSet<u64>, reports: &[NodeReport]) -> Result<(), DrillError> {
     let is_peer = |id: &u64| *id != node && reports.iter().any(|report| report.node_id == *id);
     if let Some(stranger) = cut_from.iter().find(|id| !is_peer(id)) {
@@ -68,7 +67,7 @@ mod tests {
     use super::*;
     use crate::{Member, NodeStatus};
 
-    /// Voters 1 to 5, of which those named do not answer, are not ready, or are cut off; and learner 6.
+    /// Reports of voters 1 to 5 and learner 6.
     fn reports(silent: &[u64], unready: &[u64], cut_off: &[u64]) -> Vec<NodeReport> {
         let report = |node_id: u64| {
             let cut = meridian_proto::raft::Drill { cut_from: vec![1], ..Default::default() };
@@ -87,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn the_others_keep_their_majority() {
+    fn drill_cut_requires_remaining_majority() {
         let check = |node, cut_from: &[u64], reports: Vec<NodeReport>, expected: Result<(), usize>| {
             let found = may_cut(node, &cut_from.iter().copied().collect(), &reports);
             let found = found.map_err(|error| match error {

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use crate::handle::Handle;
 use crate::membership::change::{ChangeError, ListedMember, MembersChanged, MembershipChange};
-use crate::membership::execute::{self, Asked, By};
+use crate::membership::execute::{self, Actor, ChangeRequest};
 use crate::membership::join;
 use crate::membership::leadership::{self, TransferError};
 use crate::membership::roster::Progress;
 
 impl Handle {
-    /// Everybody in the newest membership that this node has, by id. Empty before the first.
+    /// Lists the newest membership of this node by id. Empty until the node has one.
     pub fn members(&self) -> Vec<ListedMember> {
         self.state.coordinator.roster().listed()
     }
@@ -26,14 +26,14 @@ impl Handle {
         members
     }
 
-    /// Changes the members, and waits until that is committed. Asking for what is already so changes nothing.
+    /// Changes the membership and waits for the commit. Idempotent.
     ///
-    /// `force` overrides the rules that an operator may know better about: how votes are spread over regions, how many
-    /// there are, and whether a majority answers now. `validate_only` answers what the change would do. A change that
-    /// goes on after `timeout` ends as [`ChangeError::Unknown`].
+    /// `force` overrides the rules about regions, the number of voters and a responding majority.
+    /// `validate_only` previews the change. A change that outlasts `timeout` continues, and returns
+    /// [`ChangeError::Unknown`].
     ///
-    /// A leader that is to lose its own vote hands over first, and answers [`ChangeError::NotLeader`] with the one who
-    /// carries it out when asked again.
+    /// A leader that would lose its vote transfers leadership, and returns [`ChangeError::NotLeader`] so that
+    /// the caller retries at the new leader.
     pub async fn change_members(
         &self,
         change: MembershipChange,
@@ -43,25 +43,25 @@ impl Handle {
         origin: String,
         timeout: Duration,
     ) -> Result<MembersChanged, ChangeError> {
-        let asked = Asked { change, force, validate_only, by: By { actor, origin } };
-        execute::change(&self.state.coordinator, asked, timeout).await
+        let request = ChangeRequest { change, force, validate_only, by: Actor { actor, origin } };
+        execute::change(&self.state.coordinator, request, timeout).await
     }
 
-    /// Lets another voter lead, the named one or the one that the placement prefers among the others, and waits until
-    /// one does. Answers who leads then: rarely somebody else than was asked for. Refuses a node that could not lead, and
-    /// then nothing has changed. Naming the leader itself changes nothing.
+    /// Transfers leadership to a voter, by default the one that the placement prefers. Returns the new
+    /// leader, which in rare cases is not the target. A refusal changes nothing, and neither does naming the
+    /// current leader.
     pub async fn transfer_leader(&self, to: Option<u64>, timeout: Duration) -> Result<u64, TransferError> {
         leadership::transfer(&self.state.coordinator, to, timeout).await
     }
 
-    /// Lets another voter lead, if this node does: writers hear of it and go there, and this node may finish what it has
-    /// begun. Bounded by about a second; tells in the log whether it worked.
+    /// Transfers leadership before a stop, if this node leads. Takes about a second at most, and logs the
+    /// result.
     pub async fn hand_over(&self) {
         leadership::leave(&self.state.coordinator).await;
     }
 
-    /// Asks the leader to remove this node for good, which it does for a learner: neither id nor data directory is of use
-    /// afterwards. Bounded by about five seconds; tells in the log whether it worked.
+    /// Asks the leader to remove this learner for good, which retires its id and its data directory. Takes
+    /// about five seconds at most, and logs the result.
     pub async fn leave(&self) {
         join::leave(&self.state.coordinator).await;
     }

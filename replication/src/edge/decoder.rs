@@ -1,4 +1,4 @@
-//! The other end of a [`Sender`](super::Sender): puts a state together from what was told.
+//! Rebuilds a view from the messages of a [`Sender`](super::Sender).
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -9,7 +9,6 @@ use meridian_proto::relay::FollowResponse;
 
 use crate::reads::catalog::{Served, View};
 
-/// Messages that do not make a state.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
     #[error(transparent)]
@@ -20,34 +19,32 @@ pub(super) enum Error {
     NoDocument(EnvironmentRef),
 }
 
-/// What came so far.
 #[derive(Debug)]
-pub(super) struct Intake {
+pub(super) struct Decoder {
     region: Name,
     view: View,
-    /// Of releases that may be served once the change is complete.
+    /// Documents of the change in progress.
     documents: HashMap<Digest, Document>,
     changed: BTreeSet<Vec<u8>>,
 }
 
-impl Intake {
-    /// Begins with nothing but documents, those that this view serves.
-    pub(super) fn beside(region: Name, view: &View) -> Self {
+impl Decoder {
+    /// Starts with no rows, but with the documents that `view` serves.
+    pub(super) fn with_documents_of(region: Name, view: &View) -> Self {
         let documents = view.served.values().map(|served| (served.document.digest, served.document.clone()));
         Self { region, view: View::default(), documents: documents.collect(), changed: BTreeSet::new() }
     }
 
-    /// Digests of the documents that it begins with.
     pub(super) fn held(&self) -> impl Iterator<Item = &Digest> {
         self.documents.keys()
     }
 
-    /// The last state that was complete, unless a change is under way.
+    /// The view is consistent only between changes.
     pub(super) fn view(&self) -> &View {
         &self.view
     }
 
-    /// Takes one message. If it completes a change, tells which rows that changed.
+    /// Applies a message. If it completes a change, returns the keys of the changed rows.
     pub(super) fn take(&mut self, message: FollowResponse) -> Result<Option<BTreeSet<Vec<u8>>>, Error> {
         for document in message.documents {
             let document = wire::decode_document(document)?;

@@ -1,14 +1,14 @@
-//! What a relay has on its disk: the messages that lead to the state it serves, those of a whole copy first.
+//! An edge's file on disk: the messages of a full copy, followed by those of each change.
 //!
-//! A change is written and synced before readers see it, so that a restart never falls behind what they saw. Once more was
-//! added than the copy is large, a new file takes the place of the old one.
+//! A change is synced before readers see it, so that a restart never serves an older state. The file is
+//! rewritten once the changes outgrow the copy.
 //!
 //! ```text
-//! record*   length u32   the same inverted   SHA-256 of the message   message, a `meridian.relay.v1.FollowResponse`
+//! record*   length u32   inverted length u32   checksum of the message   meridian.relay.v1.FollowResponse
 //! ```
 //!
-//! Integers are big-endian. Of a change that was cut off while it was written, the beginning is dropped; nobody saw it. What is
-//! damaged in another way is set aside as a whole.
+//! Integers are big-endian. A torn last change is dropped, because no reader saw it. A file with other damage
+//! is set aside.
 
 use std::collections::HashSet;
 use std::fs::{self, File, OpenOptions};
@@ -20,41 +20,39 @@ use meridian_model::checksum::{self, Checksum};
 use meridian_proto::relay::{Beginning, FollowResponse};
 use prost::Message as _;
 
-use super::decoder::Intake;
+use super::decoder::Decoder;
 use super::sender::{Base, Packer, Scope, items};
 use crate::reads::catalog::View;
 use crate::storage::{Error, files, identity};
 
-/// Before the message: its length, twice, or a changed bit in it would look like a write that was cut off; its checksum.
-const HEAD_BYTES: usize = 4 + 4 + size_of::<Checksum>();
+/// The length is stored twice, because a flipped bit in it would otherwise look like a torn write.
+const HEADER_BYTES: usize = 4 + 4 + size_of::<Checksum>();
 
 /// Messages are a quarter of a megabyte, or one document.
-const MESSAGE_BYTES: usize = 8 << 20;
+const MAX_MESSAGE_BYTES: usize = 8 << 20;
 
-/// What may be added before it is worth a new file, however small the copy is.
-const ADDED_BYTES: u64 = 64 << 20;
+/// The file may grow by this much before a rewrite, however small the copy is.
+const MIN_REWRITE_BYTES: u64 = 64 << 20;
 
-/// After a write that failed.
-const PAUSE_AFTER_ERROR: Duration = Duration::from_secs(10);
+const ERROR_BACKOFF: Duration = Duration::from_secs(10);
 
-/// The file, and the right to write it.
 #[derive(Debug)]
-pub(super) struct Journal {
+pub(super) struct EdgeLog {
     path: PathBuf,
     beginning: Beginning,
     scope: Scope,
-    /// `None`: there is none yet, or nobody knows what is in it.
+    /// `None` before the first write and after a failed one.
     file: Option<File>,
     bytes: u64,
-    /// Of the copy that it began with.
+    /// The size of the full copy at the start of the file.
     copy_bytes: u64,
     not_before: Option<Instant>,
     _lock: File,
 }
 
-impl Journal {
-    /// Opens the directory, which no other process may use, and reads what was served last. A copy of another cluster is an
-    /// error; one of another region is of no use, and is forgotten.
+impl EdgeLog {
+    /// Locks the directory and loads the last served view. A copy of another cluster is an error. A copy of
+    /// another region is ignored.
     pub(super) fn open(
         dir: &Path,
         beginning: Beginning,
@@ -63,7 +61,7 @@ impl Journal {
         files::create_dir(dir)?;
         let lock = identity::lock(dir)?;
         let path = dir.join("relayed");
-        let mut journal = Self {
+        let mut log = Self {
             path,
             beginning,
             scope,
@@ -73,16 +71,16 @@ impl Journal {
             not_before: None,
             _lock: lock,
         };
-        if !journal.path.exists() {
-            return Ok((journal, None));
+        if !log.path.exists() {
+            return Ok((log, None));
         }
-        match journal.load() {
-            Ok(view) => Ok((journal, view)),
+        match log.load() {
+            Ok(view) => Ok((log, view)),
             Err(damaged @ Error::Damaged { .. }) => {
                 tracing::error!(%damaged, "setting the copy on disk aside: this edge is ready once it has another one");
-                let aside = journal.path.with_extension("damaged");
-                fs::rename(&journal.path, &aside).map_err(Error::machine("rename", &journal.path))?;
-                Ok((journal, None))
+                let aside = log.path.with_extension("damaged");
+                fs::rename(&log.path, &aside).map_err(Error::machine("rename", &log.path))?;
+                Ok((log, None))
             }
             Err(error) => Err(error),
         }
@@ -91,8 +89,8 @@ impl Journal {
     fn load(&mut self) -> Result<Option<View>, Error> {
         let file = OpenOptions::new().read(true).write(true).open(&self.path);
         let mut reader = BufReader::new(file.map_err(Error::machine("open", &self.path))?);
-        let mut intake = Intake::beside(self.scope.region.clone(), &View::default());
-        // Up to the end of the last change that is whole.
+        let mut decoder = Decoder::with_documents_of(self.scope.region.clone(), &View::default());
+        // `last` is the last complete view, with the offset of its end.
         let (mut read, mut last) = (0, None);
         while let Some((message, bytes)) = self.record(&mut reader)? {
             if let Some(beginning) = &message.beginning {
@@ -110,9 +108,9 @@ impl Journal {
             }
             read += bytes;
             let taken =
-                intake.take(message).map_err(|error| Error::damaged(&self.path, error.to_string()))?;
+                decoder.take(message).map_err(|error| Error::damaged(&self.path, error.to_string()))?;
             if taken.is_some() {
-                last = Some((intake.view().clone(), read));
+                last = Some((decoder.view().clone(), read));
                 self.copy_bytes = if self.copy_bytes == 0 { read } else { self.copy_bytes };
             }
         }
@@ -124,19 +122,19 @@ impl Journal {
         Ok(Some(view))
     }
 
-    /// The next record, with its length; `None` at the end, or where writing was cut off.
+    /// Reads a record and its size. Returns `None` at the end of the file or at a torn write.
     fn record(&self, reader: &mut BufReader<File>) -> Result<Option<(FollowResponse, u64)>, Error> {
         let machine = |error| Error::machine("read", &self.path)(error);
-        let mut head = Vec::with_capacity(HEAD_BYTES);
-        reader.by_ref().take(HEAD_BYTES as u64).read_to_end(&mut head).map_err(machine)?;
-        if head.len() < HEAD_BYTES {
+        let mut head = Vec::with_capacity(HEADER_BYTES);
+        reader.by_ref().take(HEADER_BYTES as u64).read_to_end(&mut head).map_err(machine)?;
+        if head.len() < HEADER_BYTES {
             return Ok(None);
         }
         let (lengths, sum) = head.split_at(8);
         let number =
             |at: usize| lengths[at..at + 4].iter().fold(0, |number, byte| number << 8 | u32::from(*byte));
         let length = number(0) as usize;
-        if number(4) != !number(0) || length > MESSAGE_BYTES {
+        if number(4) != !number(0) || length > MAX_MESSAGE_BYTES {
             return Err(Error::damaged(&self.path, "the length of a message is malformed"));
         }
         let mut body = Vec::new();
@@ -146,21 +144,21 @@ impl Journal {
             true if body.len() == length => {
                 let message = FollowResponse::decode(bytes::Bytes::from(body));
                 let message = message.map_err(|error| Error::damaged(&self.path, error.to_string()))?;
-                Ok(Some((message, (HEAD_BYTES + length) as u64)))
+                Ok(Some((message, (HEADER_BYTES + length) as u64)))
             }
             _ if is_last => Ok(None),
             _ => Err(Error::damaged(&self.path, "a message does not have its checksum")),
         }
     }
 
-    /// Makes durable what leads from one state to the next. After an error it tries again with a whole copy, a while later:
-    /// until then, a restart falls back.
+    /// Makes a change durable. After an error, writes pause and then resume with a full copy. A restart
+    /// during that pause serves an older state.
     pub(super) fn write(&mut self, base: Base, view: &View) -> Result<(), Error> {
         if self.not_before.is_some_and(|moment| Instant::now() < moment) {
             return Ok(());
         }
         let written = match self.file.take() {
-            Some(file) if self.bytes <= 2 * self.copy_bytes + ADDED_BYTES => {
+            Some(file) if self.bytes <= 2 * self.copy_bytes + MIN_REWRITE_BYTES => {
                 self.append(&file, &self.path, Some(base), view).map(|bytes| {
                     self.file = Some(file);
                     self.bytes += bytes;
@@ -168,7 +166,7 @@ impl Journal {
             }
             _ => self.replace(view),
         };
-        self.not_before = written.is_err().then(|| Instant::now() + PAUSE_AFTER_ERROR);
+        self.not_before = written.is_err().then(|| Instant::now() + ERROR_BACKOFF);
         written
     }
 
@@ -190,7 +188,7 @@ impl Journal {
         let mut write = |message| {
             let body = FollowResponse { beginning: beginning.take(), ..message }.encode_to_vec();
             let length = u32::try_from(body.len()).expect("a message is a few megabytes at most");
-            bytes += (HEAD_BYTES + body.len()) as u64;
+            bytes += (HEADER_BYTES + body.len()) as u64;
             let record: [&[u8]; 4] =
                 [&length.to_be_bytes(), &(!length).to_be_bytes(), &checksum::of([&body]), &body];
             record.iter().try_for_each(|part| writer.write_all(part)).map_err(Error::machine("write", path))

@@ -1,7 +1,7 @@
-//! What a relay is told, message by message: the whole copy first, then each change.
+//! Produces the messages for an edge: a full copy first, then each change.
 //!
-//! Nothing is queued. A relay that is ready for more gets what lies between the state it was told of and the newest one; rows
-//! are looked up in that one, however often they changed in between.
+//! There is no queue. An edge that is ready for more gets the difference between its state and the newest
+//! one.
 
 use std::collections::{BTreeSet, HashSet};
 use std::convert::Infallible;
@@ -21,22 +21,20 @@ use crate::error::ReadError;
 use crate::reads::catalog::View;
 use crate::reads::replica::Replica;
 
-/// Rows and documents in one message. A document that is larger has one to itself, which clients take up to 4 MiB.
-const PIECE_BYTES: usize = 256 << 10;
+/// A larger document gets a message of its own. Clients accept up to 4 MiB.
+const TARGET_MESSAGE_BYTES: usize = 256 << 10;
 
-/// What a relay gets of the state.
+/// The part of the state that an edge receives.
 #[derive(Clone, Debug)]
 pub struct Scope {
-    /// Whose releases are served.
     pub region: Name,
-    /// Only these projects; all of them if there is none.
+    /// Empty means all projects.
     pub projects: Vec<Name>,
 }
 
-/// Why a relay has to begin anew, here or elsewhere.
+/// The edge must open a new stream, here or at another upstream.
 #[derive(Debug, thiserror::Error)]
 pub enum SendError {
-    /// More changed than this node remembers.
     #[error("more has changed since than this node remembers")]
     Behind,
     /// A document that only another region serves could not be read.
@@ -177,7 +175,8 @@ impl Packer {
             Item::Row(row) => row.key.len() + row.body.as_ref().map_or(0, Bytes::len),
             Item::Document(document) => document.len(),
         };
-        let full = (self.bytes > 0 && self.bytes + bytes > PIECE_BYTES).then(|| mem::take(self).message);
+        let full =
+            (self.bytes > 0 && self.bytes + bytes > TARGET_MESSAGE_BYTES).then(|| mem::take(self).message);
         self.bytes += bytes;
         match item {
             Item::Row(row) => self.message.rows.push(row),

@@ -14,9 +14,9 @@ use super::*;
 use crate::handle::Handle;
 use crate::options::Options;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const DEADLINE: Duration = Duration::from_secs(20);
 
-/// A member with a life of its own, whom relays may follow.
+/// A cluster of one node.
 struct Member {
     handle: Handle,
     requests: std::sync::atomic::AtomicU8,
@@ -34,14 +34,14 @@ impl Member {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        timeout(PATIENCE, leads).await.unwrap();
+        timeout(DEADLINE, leads).await.unwrap();
         Self { handle, requests: 0.into(), _data_dir: data_dir }
     }
 
     async fn apply(&self, mutation: Mutation) -> u64 {
         let id = RequestId([self.requests.fetch_add(1, std::sync::atomic::Ordering::Relaxed); 16]);
         let applied =
-            self.handle.propose(id, "ann".to_owned(), String::new(), mutation, PATIENCE).await.unwrap();
+            self.handle.propose(id, "ann".to_owned(), String::new(), mutation, DEADLINE).await.unwrap();
         assert!(!matches!(applied.outcome, meridian_model::Outcome::Refused(_)), "{:?}", applied.outcome);
         applied.revision
     }
@@ -68,11 +68,11 @@ fn opened(dir: &Path) -> (EdgeReplica, Receiver) {
     open_in(dir, "us-east").unwrap()
 }
 
-/// Takes what comes until readers see this revision; tells how many documents came.
-async fn catch_up(supply: &mut Sender, receiver: &mut Receiver, revision: u64) -> usize {
+/// Applies messages until this revision is served, and returns the number of documents in them.
+async fn catch_up(sender: &mut Sender, receiver: &mut Receiver, revision: u64) -> usize {
     let mut documents = 0;
     loop {
-        let message = timeout(PATIENCE, supply.next()).await.unwrap().unwrap();
+        let message = timeout(DEADLINE, sender.next()).await.unwrap().unwrap();
         documents += message.documents.len();
         if let Taken::Shown(shown) = receiver.take(message).await.unwrap()
             && shown >= revision
@@ -93,7 +93,7 @@ fn assert_same(expected: &View, found: &View) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn relays_in_a_row_serve_what_the_member_serves() {
+async fn chained_edges_match_member() {
     let member = Member::start().await;
     let project = || "shop".parse().unwrap();
     member.apply(Mutation::CreateProject { project: project() }).await;
@@ -138,13 +138,13 @@ async fn relays_in_a_row_serve_what_the_member_serves() {
         (publish("live", "{}"), 1),
         (publish("test", "{}"), 1),
         (rollback, 1),
-        // Another region goes back: nothing changes here.
+        // A pointer move in another region sends no document.
         (Mutation::MovePointer { environment: at("live"), version: 2, regions: elsewhere }, 0),
         (Mutation::RevokeKey { id: hash.id() }, 0),
         (Mutation::RevokeOperator { id: KeyHash::of("token").id() }, 0),
     ] {
         let shown = format!("{mutation:?}");
-        let mut ear = second.catalog().subscribe(&at("live"), ());
+        let mut subscription = second.catalog().subscribe(&at("live"), ());
         let wakes = matches!(mutation, Mutation::RevokeKey { .. } | Mutation::RevokeOperator { .. });
         let revision = member.apply(mutation).await;
         assert_eq!(catch_up(&mut from_member, &mut to_first, revision).await, documents, "{shown}");
@@ -154,19 +154,19 @@ async fn relays_in_a_row_serve_what_the_member_serves() {
         assert_same(&expected, &second.catalog().view());
         assert_eq!(second.readiness(), Readiness::Ready);
         if wakes {
-            timeout(PATIENCE, ear.changed()).await.expect("whoever lost their key is woken");
+            timeout(DEADLINE, subscription.changed()).await.expect("readers of a revoked key are woken");
         }
     }
 
-    // A region that serves something else gets that, from the disk of the member.
+    // An edge of that region gets its document from the member's disk.
     let dir = tempfile::tempdir().unwrap();
     let (far, mut to_far) = open_in(dir.path(), "eu-west").unwrap();
-    let mut supply = follow(&member.handle, &mut to_far);
-    catch_up(&mut supply, &mut to_far, 1).await;
-    let version = |relay: &EdgeReplica| relay.catalog().view().served(&at("live")).unwrap().release.version;
+    let mut sender = follow(&member.handle, &mut to_far);
+    catch_up(&mut sender, &mut to_far, 1).await;
+    let version = |edge: &EdgeReplica| edge.catalog().view().served(&at("live")).unwrap().release.version;
     assert_eq!((version(&first), version(&far)), (3, 2));
 
-    // What a relay has is not sent again, by whomever.
+    // A new stream omits the documents that the edge has.
     let mut again = follow(&member.handle, &mut to_first);
     assert_eq!(catch_up(&mut again, &mut to_first, 1).await, 0);
     assert_same(&member.handle.catalog().view(), &first.catalog().view());
@@ -185,62 +185,61 @@ fn publish(environment: &str, text: &str) -> Mutation {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restart_falls_behind_nothing_that_was_shown() {
+async fn edge_restart_never_serves_older_state() {
     let member = Member::start().await;
     member.apply(Mutation::CreateProject { project: "shop".parse().unwrap() }).await;
     member.apply(Mutation::CreateEnvironment { environment: at("live") }).await;
     let before = member.handle.catalog().view();
     let dir = tempfile::tempdir().unwrap();
-    let (relay, mut receiver) = opened(dir.path());
-    let mut supply = follow(&member.handle, &mut receiver);
+    let (edge, mut receiver) = opened(dir.path());
+    let mut sender = follow(&member.handle, &mut receiver);
     for number in 1..=5 {
         let revision = member.apply(publish("live", &number.to_string())).await;
-        catch_up(&mut supply, &mut receiver, revision).await;
+        catch_up(&mut sender, &mut receiver, revision).await;
     }
-    let shown = relay.catalog().view();
+    let shown = edge.catalog().view();
     let refused = open_in(dir.path(), "us-east");
     assert!(refused.unwrap_err().to_string().contains("in use by another process"));
-    drop((relay, receiver));
+    drop((edge, receiver));
 
-    let version =
-        |relay: &EdgeReplica| relay.catalog().view().served(&at("live")).map(|it| it.release.version);
-    let (relay, mut receiver) = opened(dir.path());
-    assert_same(&shown, &relay.catalog().view());
-    assert_eq!((relay.readiness(), relay.staleness()), (Readiness::Ready, None));
+    let version = |edge: &EdgeReplica| edge.catalog().view().served(&at("live")).map(|it| it.release.version);
+    let (edge, mut receiver) = opened(dir.path());
+    assert_same(&shown, &edge.catalog().view());
+    assert_eq!((edge.readiness(), edge.staleness()), (Readiness::Ready, None));
 
-    // Somebody who is behind is heard, and not shown until they have caught up.
+    // The state of a lagging upstream is not served until it has caught up.
     let other_dir = tempfile::tempdir().unwrap();
     let (behind, _) = opened(other_dir.path());
     behind.catalog().replace((*before).clone());
     let mut from_behind = follow(&behind, &mut receiver);
     let taken = receiver.take(from_behind.next().await.unwrap()).await.unwrap();
     assert!(matches!(taken, Taken::Behind { .. }), "{taken:?}");
-    assert_eq!(version(&relay), Some(5));
+    assert_eq!(version(&edge), Some(5));
     member.apply(publish("live", "6")).await;
     let newest = member.handle.catalog().view();
     behind.catalog().publish((*newest).clone(), [], [&*RowKey::Environment(at("live")).encode()]);
     catch_up(&mut from_behind, &mut receiver, newest.revision).await;
-    assert_same(&newest, &relay.catalog().view());
-    drop((relay, receiver));
+    assert_same(&newest, &edge.catalog().view());
+    drop((edge, receiver));
 
-    // Cut anywhere, as by a loss of power: a whole state, or none; and writing goes on from there.
+    // A file that a power loss cut anywhere yields a complete state, or none.
     let path = dir.path().join("relayed");
     let whole = fs::read(&path).unwrap();
     let mut versions = Vec::new();
     for length in (0..=whole.len()).step_by(97).chain([whole.len() - 1, whole.len()]) {
         fs::write(&path, &whole[..length]).unwrap();
-        let (relay, _) = opened(dir.path());
-        versions.push(version(&relay));
+        let (edge, _) = opened(dir.path());
+        versions.push(version(&edge));
     }
     assert!(versions.is_sorted() && versions.first() == Some(&None) && versions.last() == Some(&Some(6)));
     assert!(versions.contains(&Some(3)), "{versions:?}");
 
-    // A byte that changed in the middle is no loss of power: nobody knows what was shown after it.
+    // Damage in the middle discards the file, because readers may have seen later states.
     let mut damaged = whole.clone();
     damaged[whole.len() / 3] ^= 1;
     fs::write(&path, &damaged).unwrap();
-    let (relay, _) = opened(dir.path());
-    assert_eq!(version(&relay), None);
+    let (edge, _) = opened(dir.path());
+    assert_eq!(version(&edge), None);
     assert!(path.with_extension("damaged").exists());
     member.handle.stop().await;
 }

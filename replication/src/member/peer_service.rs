@@ -1,4 +1,4 @@
-//! This node's end for the others: each call is checked by its passport, decoded, and handed to openraft.
+//! The gRPC service for peers: checks the caller, decodes the request, and passes it on.
 
 use std::sync::Arc;
 
@@ -17,8 +17,8 @@ use tonic::{Request, Response, Status, Streaming};
 use super::MemberState;
 use crate::error::Fatal;
 use crate::membership::enrollment;
-use crate::network::acceptor::Door;
-use crate::network::identity::{Caller, Control};
+use crate::network::acceptor::Acceptor;
+use crate::network::identity::{Caller, IdentityCheck};
 use crate::network::{
     CONNECTION_WINDOW_BYTES, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, MAX_MESSAGE_BYTES, STREAM_WINDOW_BYTES,
     read_index, snapshot,
@@ -28,11 +28,11 @@ use crate::trace::Step;
 use crate::types::TypeConfig;
 use crate::wire::{Malformed, Wire as _};
 
-/// Calls that one peer may have open on one connection. A healthy one has three.
-const PEER_STREAMS_MAX: u32 = 64;
+/// Bounds the open calls on one connection. A healthy peer has three.
+const MAX_STREAMS_PER_CONNECTION: u32 = 64;
 
-pub(super) async fn serve(state: Arc<MemberState>, door: Door, listener: TcpListener) {
-    let check = Control::new(state.home.clone(), door.tls.is_some());
+pub(super) async fn serve(state: Arc<MemberState>, acceptor: Acceptor, listener: TcpListener) {
+    let check = IdentityCheck::new(state.home.clone(), acceptor.tls.is_some());
     let service = PeerServiceServer::new(Service { state: state.clone(), receiving: Arc::default() })
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_MESSAGE_BYTES);
@@ -41,44 +41,44 @@ pub(super) async fn serve(state: Arc<MemberState>, door: Door, listener: TcpList
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
-        .max_concurrent_streams(PEER_STREAMS_MAX)
+        .max_concurrent_streams(MAX_STREAMS_PER_CONNECTION)
         .add_service(InterceptedService::new(service, check));
-    if let Err(error) = server.serve_with_incoming(door.incoming(listener)).await {
+    if let Err(error) = server.serve_with_incoming(acceptor.incoming(listener)).await {
         state.alarm.ring(Fatal::Raft(format!("the peer listener failed: {error}")));
     }
 }
 
-/// Answers other nodes for this member.
 #[derive(Clone)]
 struct Service {
     state: Arc<MemberState>,
-    /// One snapshot comes in at a time: the partial file has one writer.
+    /// Admits one snapshot at a time, because the partial file has one writer.
     receiving: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Service {
-    /// Refuses whoever left the cluster, or is known to a voter with another data directory, and whoever does not know ours.
-    fn admit<T>(&self, request: &Request<T>) -> Result<(), Status> {
+    /// Refuses removed nodes, callers that do not name this node's incarnation, and on a voter callers with a
+    /// changed incarnation.
+    fn check_caller<T>(&self, request: &Request<T>) -> Result<(), Status> {
         let caller = caller(request)?;
         if caller.node_id == self.state.home.node_id {
-            // openraft takes a call from itself for a bug of its own, and panics.
+            // openraft panics on a call from its own id.
             return Err(Status::failed_precondition(
                 "the caller has this node's id: check `node_id` and the peer addresses",
             ));
         }
-        if !caller.knows_us {
-            return Err(Status::failed_precondition("ask who this is first"));
+        if !caller.names_incarnation {
+            return Err(Status::failed_precondition("the call does not name this node: call Identify first"));
         }
         if self.state.coordinator.retired_at_ms(caller.node_id).is_some() {
             return Err(Status::failed_precondition(format!(
-                "node {} was removed from the cluster: nobody speaks to it but to tell it so",
+                "node {} was removed from the cluster",
                 caller.node_id
             )));
         }
         let stored = self.state.raft.membership();
         let membership = stored.membership();
-        // Without a vote there is none to protect. And a newcomer may have read the log only up to where the caller still had
-        // the directory that it was recovered from: it would never get to the entry that says so.
+        // A learner has no vote to protect. It may also know only the caller's incarnation from before a
+        // recovery, and would never receive the entry that updates it.
         let votes = membership.voter_ids().any(|voter| voter == self.state.home.node_id);
         match membership.get_node(&caller.node_id) {
             Some(member) if votes && member.incarnation != caller.incarnation => {
@@ -91,10 +91,10 @@ impl Service {
         }
     }
 
-    /// As [`Service::admit`], unless a drill cuts this node off from the caller.
-    fn hear<T>(&self, request: &Request<T>) -> Result<(), Status> {
-        self.admit(request)?;
-        self.state.peers.drills.way(caller(request)?.node_id).open()
+    /// Like [`Self::check_caller`], but also refuses a caller that a drill cuts off.
+    fn check_raft_caller<T>(&self, request: &Request<T>) -> Result<(), Status> {
+        self.check_caller(request)?;
+        self.state.peers.drills.gate(caller(request)?.node_id).open()
     }
 
     fn append_request(
@@ -108,11 +108,11 @@ impl Service {
         Ok(request)
     }
 
-    /// From the first promise on, this node may not lose its log: says so on disk before the promise is given.
-    fn promise(&self) -> Result<(), Status> {
+    /// Must precede every vote and append, because the node may not lose its log after them.
+    fn mark_initialized(&self) -> Result<(), Status> {
         self.state.mark_initialized().map_err(|error| {
             let text = error.to_string();
-            // A write that failed is not tried again at the next call.
+            // A failed write must not be retried by the next call.
             self.state.alarm.ring(error);
             Status::unavailable(text)
         })
@@ -150,24 +150,24 @@ impl PeerService for Service {
     }
 
     async fn vote(&self, request: Request<proto::VoteRequest>) -> RpcResult<proto::VoteResponse> {
-        self.hear(&request)?;
+        self.check_raft_caller(&request)?;
         let vote = VoteRequest::from_message(request.into_inner()).map_err(malformed)?;
-        self.promise()?;
+        self.mark_initialized()?;
         let answer = self.state.raft.vote(vote).await.map_err(stopped)?;
         Ok(Response::new(answer.into_message()))
     }
 
     async fn pre_vote(&self, request: Request<proto::VoteRequest>) -> RpcResult<proto::VoteResponse> {
-        self.hear(&request)?;
+        self.check_raft_caller(&request)?;
         let vote = VoteRequest::from_message(request.into_inner()).map_err(malformed)?;
         let answer = self.state.raft.pre_vote(vote).await.map_err(stopped)?;
         Ok(Response::new(answer.into_message()))
     }
 
     async fn append(&self, request: Request<proto::AppendRequest>) -> RpcResult<proto::AppendResponse> {
-        self.hear(&request)?;
+        self.check_raft_caller(&request)?;
         let append = self.append_request(request.into_inner())?;
-        self.promise()?;
+        self.mark_initialized()?;
         let answer = self.state.raft.append_entries(append).await.map_err(stopped)?;
         Ok(Response::new(answer.into_message()))
     }
@@ -176,16 +176,16 @@ impl PeerService for Service {
         &self,
         request: Request<Streaming<proto::AppendRequest>>,
     ) -> RpcResult<Self::AppendStreamStream> {
-        self.hear(&request)?;
-        self.promise()?;
-        // A request that cannot be read ends the stream with its error, after the answers to those before it: left
-        // out silently, its answer would be awaited for ever.
+        self.check_raft_caller(&request)?;
+        self.mark_initialized()?;
+        // A malformed request ends the stream with its error, after the earlier responses. If it were
+        // skipped, the leader would wait for its response forever.
         let broken = Arc::new(Mutex::new(None));
         let note = broken.clone();
         let service = self.clone();
-        let (way, cut) = (self.state.peers.drills.way(caller(&request)?.node_id), broken.clone());
+        let (gate, cut) = (self.state.peers.drills.gate(caller(&request)?.node_id), broken.clone());
         let cut = async move {
-            let status = way.closed().await;
+            let status = gate.closed().await;
             *cut.lock() = Some(status);
         };
         let requests = request.into_inner().map(move |message| service.append_request(message?));
@@ -209,7 +209,7 @@ impl PeerService for Service {
         &self,
         request: Request<proto::TransferLeaderRequest>,
     ) -> RpcResult<proto::TransferLeaderResponse> {
-        self.hear(&request)?;
+        self.check_raft_caller(&request)?;
         let transfer = TransferLeaderRequest::from_message(request.into_inner()).map_err(malformed)?;
         let answer = self.state.raft.handle_transfer_leader(transfer).await.map_err(stopped)?;
         let refused = answer.err().map(|error| error.to_string()).unwrap_or_default();
@@ -220,14 +220,14 @@ impl PeerService for Service {
         &self,
         request: Request<Streaming<proto::SnapshotPart>>,
     ) -> RpcResult<Self::InstallSnapshotStream> {
-        self.hear(&request)?;
-        self.promise()?;
+        self.check_raft_caller(&request)?;
+        self.mark_initialized()?;
         let receiving = self.receiving.clone().try_lock_owned();
         let receiving = receiving.map_err(|_| Status::aborted("another snapshot is coming in"))?;
         let state = self.state.clone();
         let mut parts = request.into_inner();
         let (progress, answers) = mpsc::channel(1);
-        // Ends with the transfer: either side going away fails its next message.
+        // The task ends with the transfer, because a lost sender fails the next message.
         tokio::spawn(async move {
             let _receiving = receiving;
             let installed = async {
@@ -235,7 +235,7 @@ impl PeerService for Service {
                 let offset = received.file.0.size_bytes();
                 let snapshot = crate::types::Snapshot { meta: received.meta, snapshot: received.file };
                 let installing = state.raft.install_full_snapshot(received.vote, snapshot);
-                let answer = snapshot::meanwhile(&progress, offset, installing).await.map_err(stopped)?;
+                let answer = snapshot::with_progress(&progress, offset, installing).await.map_err(stopped)?;
                 Ok(proto::SnapshotProgress { offset, installed: Some(answer.vote.into_message()) })
             };
             let last: Result<_, Status> = installed.await;
@@ -248,20 +248,20 @@ impl PeerService for Service {
     }
 
     async fn status(&self, request: Request<proto::StatusRequest>) -> RpcResult<proto::StatusResponse> {
-        self.admit(&request)?;
+        self.check_caller(&request)?;
         Ok(Response::new(self.state.status()))
     }
 
     async fn join(&self, request: Request<proto::JoinRequest>) -> RpcResult<proto::JoinResponse> {
         let caller = caller(&request)?;
-        if !caller.names_us {
-            return Err(Status::failed_precondition("ask who this is first"));
+        if !caller.names_id {
+            return Err(Status::failed_precondition("the call does not name this node: call Identify first"));
         }
         Ok(Response::new(enrollment::join(&self.state.coordinator, caller, request.into_inner()).await))
     }
 
     async fn leave(&self, request: Request<proto::LeaveRequest>) -> RpcResult<proto::LeaveResponse> {
-        self.hear(&request)?;
+        self.check_raft_caller(&request)?;
         Ok(Response::new(enrollment::leave(&self.state.coordinator, caller(&request)?).await))
     }
 
@@ -269,18 +269,18 @@ impl PeerService for Service {
         &self,
         request: Request<proto::ReadIndexRequest>,
     ) -> RpcResult<proto::ReadIndexResponse> {
-        self.hear(&request)?;
+        self.check_raft_caller(&request)?;
         let _step = Step::of_call("confirm leadership", request.metadata());
         Ok(Response::new(read_index::serve(&self.state.raft, request.into_inner()).await))
     }
 
     async fn activity(&self, request: Request<proto::ActivityRequest>) -> RpcResult<proto::ActivityResponse> {
-        self.admit(&request)?;
+        self.check_caller(&request)?;
         Ok(Response::new(self.state.daemon.activity(request.into_inner()).await))
     }
 
     async fn sampled(&self, request: Request<proto::SampledRequest>) -> RpcResult<proto::SampledResponse> {
-        self.admit(&request)?;
+        self.check_caller(&request)?;
         if let Some(handler) = self.state.daemon.on_sampled.get() {
             handler(request.into_inner());
         }
@@ -291,21 +291,21 @@ impl PeerService for Service {
         &self,
         request: Request<proto::ServiceLevelsRequest>,
     ) -> RpcResult<proto::ServiceLevelsResponse> {
-        self.admit(&request)?;
+        self.check_caller(&request)?;
         Ok(Response::new(self.state.daemon.service_levels.lock().clone()))
     }
 }
 
 fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {
     let caller = request.extensions().get::<Caller>();
-    caller.copied().ok_or_else(|| Status::internal("a call came past the passport check"))
+    caller.copied().ok_or_else(|| Status::internal("a call bypassed the identity check"))
 }
 
 fn malformed(error: Malformed) -> Status {
     Status::invalid_argument(error.to_string())
 }
 
-/// openraft refuses only when it has stopped; the alarm has the reason.
+/// openraft fails a call only after it has stopped. The fatal signal has the reason.
 fn stopped(error: impl std::fmt::Display) -> Status {
     Status::unavailable(format!("raft has stopped: {error}"))
 }

@@ -1,10 +1,8 @@
-//! How a cluster comes to be, once: the founders find each other, and the one with the lowest id writes the first
+//! Founds a cluster: the founders find each other, and the one with the lowest id writes the first
 //! membership.
 //!
-//! It needs an answer from every founder, because the membership records each one's incarnation: a founder that
-//! later comes back with an empty disk is told from the one that gave its vote.
-//!
-//! A node that is called a founder and finds a cluster without it came too late: it joins, as any other.
+//! Every founder must answer, because the membership records each incarnation. That exposes a founder that
+//! later returns with an empty disk. A founder that finds a cluster without itself joins like any other node.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,14 +17,13 @@ use crate::network::peer::member_of;
 use crate::options::Founder;
 use crate::types::Member;
 
-/// Between two rounds of questions. Operators start nodes by hand: faster would only fill the log.
+/// Operators start nodes by hand, so faster polling would only fill the log.
 const ROUND_INTERVAL: Duration = Duration::from_millis(200);
 
-/// For one founder's answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Runs until this node has a membership, by its own founding act or the leader's first contact, or until it finds that
-/// the cluster was founded without it. Rings the alarm when it turns out that this node lost its disk, or was removed.
+/// Runs until this node has a membership, or finds that the cluster exists without it. Fails if this node
+/// lost its disk or was removed.
 pub(crate) async fn run(
     node: &LocalNode,
     founders: BTreeMap<u64, Founder>,
@@ -34,7 +31,7 @@ pub(crate) async fn run(
 ) -> Result<(), Fatal> {
     let others = founders.keys().filter(|id| **id != node.id);
     *node.waiting_for.lock() = others.map(|id| format!("node {id}, not asked yet")).collect();
-    let mut told = Vec::new();
+    let mut logged = Vec::new();
     while node.cluster.raft.membership().nodes().next().is_none() {
         let answers = ask(node, &founders).await;
         if let Some(wiped) = wiped(node, &answers) {
@@ -51,9 +48,9 @@ pub(crate) async fn run(
         let missing =
             answers.iter().filter_map(|(id, answer)| Some(format!("node {id}: {}", answer.as_ref().err()?)));
         let missing: Vec<String> = missing.collect();
-        if !missing.is_empty() && missing != told {
+        if !missing.is_empty() && missing != logged {
             tracing::info!("waiting for the other founders: {}", missing.join("; "));
-            told.clone_from(&missing);
+            logged.clone_from(&missing);
         }
         *node.waiting_for.lock() = missing;
         if let Some(members) = complete(node, &founders, &answers) {
@@ -70,9 +67,9 @@ type Answers = BTreeMap<u64, Result<proto::IdentifyResponse, String>>;
 async fn ask(node: &LocalNode, founders: &BTreeMap<u64, Founder>) -> Answers {
     let others = founders.iter().filter(|(id, _)| **id != node.id);
     let questions = others.map(|(id, founder)| async move {
-        let mut client = node.cluster.peers.stranger(*id, &founder.peer_address);
-        let asked = client.identify(proto::IdentifyRequest {});
-        let answer = match tokio::time::timeout(ANSWER_TIMEOUT, asked).await {
+        let mut client = node.cluster.peers.by_address(*id, &founder.peer_address);
+        let request = client.identify(proto::IdentifyRequest {});
+        let answer = match tokio::time::timeout(IDENTIFY_TIMEOUT, request).await {
             Ok(Ok(answer)) => Ok(answer.into_inner()),
             Ok(Err(status)) => Err(format!("{} at {}", status.message(), founder.peer_address)),
             Err(_) => Err(format!("no answer at {}", founder.peer_address)),
@@ -82,7 +79,7 @@ async fn ask(node: &LocalNode, founders: &BTreeMap<u64, Founder>) -> Answers {
     join_all(questions).await.into_iter().collect()
 }
 
-/// Whether the cluster knows this node id with another disk.
+/// Returns an error message if the cluster knows this node id with another data directory.
 fn wiped(node: &LocalNode, answers: &Answers) -> Option<String> {
     let known = answers.values().flatten().find_map(|answer| member_of(answer, node.id))?;
     (known.incarnation != node.member.incarnation.as_slice()).then(|| {
@@ -94,27 +91,26 @@ fn wiped(node: &LocalNode, answers: &Answers) -> Option<String> {
     })
 }
 
-/// Whether somebody is in a cluster that this node is not in.
-fn founded_without(mine: u64, answers: &Answers) -> bool {
-    answers.values().flatten().any(|answer| answer.initialized && member_of(answer, mine).is_none())
+fn founded_without(own_id: u64, answers: &Answers) -> bool {
+    answers.values().flatten().any(|answer| answer.initialized && member_of(answer, own_id).is_none())
 }
 
-/// The first membership, if it is this node's to write: every founder answered, none belongs to a cluster, and no
-/// founder has a lower id.
+/// Returns the first membership if this node has the lowest id, and all other founders answered and belong to
+/// no cluster.
 fn complete(
     node: &LocalNode,
     founders: &BTreeMap<u64, Founder>,
     answers: &Answers,
 ) -> Option<BTreeMap<u64, Member>> {
-    let mine = node.id;
-    if founders.keys().next() != Some(&mine) {
+    let own_id = node.id;
+    if founders.keys().next() != Some(&own_id) {
         return None;
     }
     let mut members = BTreeMap::new();
     for (id, founder) in founders {
         let incarnation = match answers.get(id) {
             Some(Ok(answer)) if !answer.initialized => answer.incarnation.as_ref().try_into().ok()?,
-            None if *id == mine => node.member.incarnation,
+            None if *id == own_id => node.member.incarnation,
             _ => return None,
         };
         members.insert(*id, Member::founding(founder, incarnation));

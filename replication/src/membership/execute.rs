@@ -1,8 +1,8 @@
-//! Carries changes of the members out, on the leader.
+//! Executes membership changes on the leader, one at a time.
 //!
-//! One at a time: whoever changes something holds the [`Turn`], and decides on the roster that came with it. openraft
-//! is told which membership that was, and refuses if there is another one by then. What has begun goes on when the one
-//! who asked is gone: openraft changes voters in two entries, and between the two both sets must agree on everything.
+//! A change is decided on the roster in its [`ChangeLock`], and openraft refuses it if the membership has
+//! changed since. A change continues after its caller is gone, because stopping in a joint configuration
+//! would leave two majorities required.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,129 +17,126 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::change::{ChangeError, ListedMember, MembersChanged, MembershipChange};
 use super::roster::Roster;
-use super::rules::{self, Broken, Goal};
+use super::rules::{self, Goal, RuleError};
 use super::{Coordinator, enrollment, leadership, list_ids};
 use crate::types::{Member, TypeConfig};
 
-/// How often it is looked whether the membership has settled: about a round trip.
+/// About one round trip.
 const SETTLE_INTERVAL: Duration = Duration::from_millis(20);
 
-/// For another voter to take over from a leader that loses its vote. An election takes about as long.
+/// Bounds the transfer from a leader that loses its vote. An election takes about as long.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// For the entry in the journal. The change counts without it.
+/// The change is valid even if its journal note times out.
 const NOTE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A change, and who wants it how.
 #[derive(Clone, Debug)]
-pub(crate) struct Asked {
+pub(crate) struct ChangeRequest {
     pub(crate) change: MembershipChange,
-    /// Although rules speak against it.
     pub(crate) force: bool,
-    /// Only say what it would do.
     pub(crate) validate_only: bool,
-    pub(crate) by: By,
+    pub(crate) by: Actor,
 }
 
-impl Asked {
+impl ChangeRequest {
     /// Returns an unforced request that does not come from an operator.
     pub(super) fn automatic(change: MembershipChange, actor: &str) -> Self {
-        Self { change, force: false, validate_only: false, by: By::itself(actor) }
+        Self { change, force: false, validate_only: false, by: Actor::internal(actor) }
     }
 }
 
-/// Who wants something, and from which address: for the journal and the audit chain.
+/// The author of a change and its address, for the journal and the audit log.
 #[derive(Clone, Debug)]
-pub(crate) struct By {
+pub(crate) struct Actor {
     pub(crate) actor: String,
     pub(crate) origin: String,
 }
 
-impl By {
-    /// Nobody asked.
-    pub(crate) fn itself(actor: &str) -> Self {
+impl Actor {
+    pub(crate) fn internal(actor: &str) -> Self {
         Self { actor: actor.to_owned(), origin: String::new() }
     }
 }
 
 type Changes = ChangeMembers<u64, Member>;
 
-/// The right to change the members, with what they are.
-pub(super) struct Turn {
+/// The exclusive right to change the membership, with the current roster.
+pub(super) struct ChangeLock {
     pub(super) roster: Roster,
     guard: OwnedMutexGuard<()>,
 }
 
-/// What openraft is to write, and what the journal says about it.
+/// The changes for openraft, and their journal note.
 pub(super) struct Step {
     pub(super) changes: Vec<Changes>,
     /// Voters that lose their vote stay as learners.
     pub(super) retain: bool,
-    pub(super) by: By,
+    pub(super) by: Actor,
     pub(super) note: String,
 }
 
 /// See [`Handle::change_members`](crate::Handle::change_members).
 pub(crate) async fn change(
     cluster: &Arc<Coordinator>,
-    asked: Asked,
+    request: ChangeRequest,
     within: Duration,
 ) -> Result<MembersChanged, ChangeError> {
     let deadline = Instant::now() + within;
-    let Asked { change, force, validate_only, by } = asked;
+    let ChangeRequest { change, force, validate_only, by } = request;
     if let MembershipChange::Add { peer_address } = &change {
         return enrollment::add(cluster, peer_address, validate_only, by, deadline).await;
     }
-    let turn = begin(cluster, deadline).await?;
+    let lock = begin(cluster, deadline).await?;
     let retired = |node| cluster.retired_at_ms(node).is_some();
-    let goal = rules::goal(&turn.roster, retired, &change).map_err(refused)?;
-    let overridden = allowed(rules::broken(&turn.roster, &goal), force)?;
-    let changes = changes(&turn.roster, &goal);
+    let goal = rules::goal(&lock.roster, retired, &change).map_err(refused)?;
+    let overridden = allowed(rules::violations(&lock.roster, &goal), force)?;
+    let changes = changes(&lock.roster, &goal);
     if changes.is_empty() || validate_only {
-        return Ok(MembersChanged { members: preview(&turn.roster, &goal), overridden });
+        return Ok(MembersChanged { members: preview(&lock.roster, &goal), overridden });
     }
-    let mine = cluster.raft.id;
-    if turn.roster.voters().contains(&mine)
-        && !goal.voters.contains(&mine)
-        && let Some(successor) = successor(&turn.roster, &goal)
+    let own_id = cluster.raft.id;
+    if lock.roster.voters().contains(&own_id)
+        && !goal.voters.contains(&own_id)
+        && let Some(successor) = successor(&lock.roster, &goal)
     {
-        return Err(give_way(cluster, successor, deadline).await);
+        return Err(step_down(cluster, successor, deadline).await);
     }
     let note = note(&change, &overridden);
     let step = Step { changes, retain: goal.leaving.is_empty(), by, note };
-    write(cluster, turn, step, deadline).await?;
+    write(cluster, lock, step, deadline).await?;
     Ok(MembersChanged { members: cluster.roster().listed(), overridden })
 }
 
-fn refused(broken: Vec<Broken>) -> ChangeError {
-    ChangeError::Refused(broken.iter().map(Broken::to_string).collect())
+fn refused(violations: Vec<RuleError>) -> ChangeError {
+    ChangeError::Refused(violations.iter().map(RuleError::to_string).collect())
 }
 
-/// The rules that `force` overrides, or why it is refused.
-fn allowed(broken: Vec<Broken>, force: bool) -> Result<Vec<String>, ChangeError> {
-    if broken.iter().all(|rule| force && rule.can_be_forced()) {
-        return Ok(broken.iter().map(Broken::to_string).collect());
+/// Returns the rules that `force` overrides, or refuses the change.
+fn allowed(violations: Vec<RuleError>, force: bool) -> Result<Vec<String>, ChangeError> {
+    if violations.iter().all(|rule| force && rule.can_be_forced()) {
+        return Ok(violations.iter().map(RuleError::to_string).collect());
     }
-    let say = |rule: &Broken| match rule.can_be_forced() && !force {
+    let say = |rule: &RuleError| match rule.can_be_forced() && !force {
         true => format!("{rule} (can be forced)"),
         false => rule.to_string(),
     };
-    Err(ChangeError::Refused(broken.iter().map(say).collect()))
+    Err(ChangeError::Refused(violations.iter().map(say).collect()))
 }
 
-/// What openraft is to do for this goal; nothing if it is reached.
+/// Translates a goal for openraft. Empty if the goal is already reached.
 fn changes(roster: &Roster, goal: &Goal) -> Vec<Changes> {
     let voters = roster.voters();
     let mut changes = Vec::new();
-    // Also of those that leave: should the change break off between its two entries, they are learners for a while.
-    let eager = roster.members.iter().filter(|(node, seen)| {
-        seen.member.wants_vote
-            && (goal.content.contains(node) || voters.contains(node) && goal.leaving.contains(node))
+    // Leaving voters lose `wants_vote` too, because an interrupted change leaves them as learners.
+    let eager = roster.members.iter().filter(|(node, progress)| {
+        progress.member.wants_vote
+            && (goal.stay_learners.contains(node) || voters.contains(node) && goal.leaving.contains(node))
     });
-    let content: BTreeMap<u64, Member> =
-        eager.map(|(node, seen)| (*node, Member { wants_vote: false, ..seen.member.clone() })).collect();
-    if !content.is_empty() {
-        changes.push(ChangeMembers::SetNodes(content));
+    let stay_learners: BTreeMap<u64, Member> = eager
+        .map(|(node, progress)| (*node, Member { wants_vote: false, ..progress.member.clone() }))
+        .collect();
+    if !stay_learners.is_empty() {
+        changes.push(ChangeMembers::SetNodes(stay_learners));
     }
     let learners: BTreeSet<u64> = goal.leaving.difference(&voters).copied().collect();
     if !learners.is_empty() {
@@ -155,7 +152,7 @@ fn preview(roster: &Roster, goal: &Goal) -> Vec<ListedMember> {
     let staying = roster.listed().into_iter().filter(|listed| !goal.leaving.contains(&listed.node_id));
     let after = staying.map(|mut listed| {
         listed.voter = goal.voters.contains(&listed.node_id);
-        listed.member.wants_vote &= !goal.content.contains(&listed.node_id);
+        listed.member.wants_vote &= !goal.stay_learners.contains(&listed.node_id);
         listed
     });
     after.collect()
@@ -175,17 +172,17 @@ fn note(change: &MembershipChange, overridden: &[String]) -> String {
     }
 }
 
-/// Who takes over from a leader that loses its vote: of those that keep theirs and answer, the one with the longest log.
+/// Picks the responding voter with the longest log among those that keep their vote.
 fn successor(roster: &Roster, goal: &Goal) -> Option<u64> {
     let staying = goal.voters.iter().filter_map(|node| Some((*node, roster.members.get(node)?)));
-    let staying = staying.filter(|(_, seen)| seen.voter && seen.answers);
-    staying.min_by_key(|(_, seen)| seen.behind.entries).map(|(node, _)| node)
+    let staying = staying.filter(|(_, progress)| progress.voter && progress.answers);
+    staying.min_by_key(|(_, progress)| progress.behind.entries).map(|(node, _)| node)
 }
 
-/// Lets another voter lead, and answers where to ask again.
-async fn give_way(cluster: &Coordinator, successor: u64, deadline: Instant) -> ChangeError {
+/// Transfers leadership, and returns the error that redirects the caller.
+async fn step_down(cluster: &Coordinator, successor: u64, deadline: Instant) -> ChangeError {
     let within = HANDOVER_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()));
-    match leadership::hand_to(cluster, successor, within).await {
+    match leadership::transfer_to(cluster, successor, within).await {
         Ok(_) => not_leader(cluster),
         Err(error) => ChangeError::Refused(vec![format!(
             "node {} leads and has to hand over to node {successor} first, but {error}: ask again",
@@ -194,8 +191,8 @@ async fn give_way(cluster: &Coordinator, successor: u64, deadline: Instant) -> C
     }
 }
 
-/// Takes the turn, once nothing is under way any more: not here, not from an earlier leader.
-pub(super) async fn begin(cluster: &Arc<Coordinator>, deadline: Instant) -> Result<Turn, ChangeError> {
+/// Takes the lock once no change is pending, including one of an earlier leader.
+pub(super) async fn begin(cluster: &Arc<Coordinator>, deadline: Instant) -> Result<ChangeLock, ChangeError> {
     if cluster.raft.is_stopping() {
         return Err(ChangeError::Stopping);
     }
@@ -205,30 +202,30 @@ pub(super) async fn begin(cluster: &Arc<Coordinator>, deadline: Instant) -> Resu
     let guard = timeout_at(deadline, cluster.changing.clone().lock_owned()).await;
     let guard = guard.map_err(|_| ChangeError::Busy)?;
     let roster = settled(cluster, deadline).await?;
-    let turn = Turn { roster, guard };
-    if !turn.roster.joint {
-        return Ok(turn);
+    let lock = ChangeLock { roster, guard };
+    if !lock.roster.joint {
+        return Ok(lock);
     }
-    let guard = write(cluster, turn, finishing(), deadline).await?;
-    Ok(Turn { roster: settled(cluster, deadline).await?, guard })
+    let guard = write(cluster, lock, finishing(), deadline).await?;
+    Ok(ChangeLock { roster: settled(cluster, deadline).await?, guard })
 }
 
-/// The second entry of a change whose leader was lost after the first. Who was to lose its vote becomes a learner, also
-/// if it was to leave: the one who asked does not know the outcome, and asks again.
+/// Leaves the joint configuration of a lost leader. Outgoing voters become learners even if they were to be
+/// removed, which the operator's retry completes.
 fn finishing() -> Step {
     Step {
         changes: vec![ChangeMembers::AddVoterIds(BTreeSet::new())],
         retain: true,
-        by: By::itself(CLUSTER),
+        by: Actor::internal(CLUSTER),
         note: "members: finished a change whose leader was lost".to_owned(),
     }
 }
 
-/// Who acts when nobody asked.
+/// The actor of automatic changes.
 pub(crate) const CLUSTER: &str = "cluster";
 
-/// The roster, once its membership is committed and this leader has applied everything from before its time: it knows
-/// then who left for good.
+/// Waits until the membership is committed and this leader has applied all earlier terms, so that it knows
+/// every retired node.
 async fn settled(cluster: &Coordinator, deadline: Instant) -> Result<Roster, ChangeError> {
     loop {
         if !cluster.raft.is_leader() {
@@ -248,16 +245,16 @@ async fn settled(cluster: &Coordinator, deadline: Instant) -> Result<Roster, Cha
     }
 }
 
-/// Writes a step and its note. Gives the turn back; it stays taken while a step goes on whose caller gave up.
+/// Writes a step and its note, and returns the lock. After a timeout the step keeps the lock until it ends.
 pub(super) async fn write(
     cluster: &Arc<Coordinator>,
-    turn: Turn,
+    lock: ChangeLock,
     step: Step,
     deadline: Instant,
 ) -> Result<OwnedMutexGuard<()>, ChangeError> {
     let cluster = cluster.clone();
     let written = tokio::spawn(async move {
-        let Turn { roster, guard } = turn;
+        let ChangeLock { roster, guard } = lock;
         let Step { changes, retain, by, note } = step;
         let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: roster.log_id };
         let changes = ChangeMembers::Batch(changes);
@@ -281,7 +278,7 @@ fn failed(
     error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>,
 ) -> ChangeError {
     tracing::warn!(%error, "the members did not change, or not to the end");
-    // Whatever the error is about: an entry was written, so it may live on.
+    // An entry was appended, so it may still be committed.
     if cluster.roster().log_id != roster.log_id {
         return ChangeError::Unknown;
     }
@@ -300,8 +297,8 @@ fn failed(
     }
 }
 
-/// Adds to the cluster's journal. One that fails is told in this node's log only.
-pub(crate) async fn write_note(cluster: &Coordinator, by: By, text: String) {
+/// Writes a note to the cluster's journal. A failure is only logged.
+pub(crate) async fn write_note(cluster: &Coordinator, by: Actor, text: String) {
     if let Err(error) =
         cluster.raft.commit(&by.actor, &by.origin, Mutation::Note { text }, NOTE_TIMEOUT).await
     {

@@ -1,10 +1,9 @@
-//! A node's own part in being a member: getting in, saying where it is reached, leaving, and finding out that it was
-//! removed.
+//! A node's side of joining, changing its address, leaving, and learning of its removal.
 //!
-//! A node that no membership names asks its seeds who leads, and the leader to let it in, again and again, until it is
-//! told that asking is of no use. A member that is reached elsewhere than the membership says asks in the same way to have
-//! that corrected. A member that can prove no freshness for a while asks whether it was removed: the others do not speak
-//! to it any more, but they tell it that much. Its vote was never in their way, because they refuse to be asked for one.
+//! A node outside the membership asks its seeds for the leader, and sends the leader join requests until it
+//! is accepted or refused for good. A member whose address changed uses the same request. A member that
+//! cannot prove its freshness asks its peers whether it was removed. A removed node cannot disturb elections,
+//! because peers refuse its vote requests.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,36 +15,33 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::Coordinator;
-use super::enrollment::{self, Refusal};
+use super::enrollment::{self, JoinError};
 use crate::error::Fatal;
-use crate::network::identify::{Unmet, meet};
+use crate::network::identify::{IdentifyError, identify_peer};
 use crate::network::peer::member_of;
 use crate::reads::freshness::Prover;
 use crate::types::Member;
 use crate::wire::Wire as _;
 
-/// How often a member looks whether all is well.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Between two attempts to get in: from the first to the second, doubling to the second one. People wait for it, and a
-/// fleet may start at once.
-const FIRST_PAUSE: Duration = Duration::from_millis(200);
-/// See [`FIRST_PAUSE`].
-const LONGEST_PAUSE: Duration = Duration::from_secs(3);
+/// Retries back off exponentially, because operators wait for a join but a whole fleet may start at once.
+const MIN_BACKOFF: Duration = Duration::from_millis(200);
+const MAX_BACKOFF: Duration = Duration::from_secs(3);
 
-/// A refusal that a member survives is repeated so often, so that it is seen in the log.
-const REFUSED_PAUSE: Duration = Duration::from_secs(60);
+/// A refused address change is retried at this interval, so that it stays visible in the log.
+const REFUSED_RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Without proof of freshness for so long, a member asks whether it still is one. Longer than any election.
-const SILENCE: Duration = Duration::from_secs(3);
+/// A member that is staler than this asks whether it was removed. Longer than any election.
+const MAX_STALENESS: Duration = Duration::from_secs(3);
 
-/// Nodes asked at once. Any of them that has heard of it can tell.
-const ASKED: usize = 8;
+/// A sample is enough, because any informed peer can answer.
+const MAX_PEERS_ASKED: usize = 8;
 
-/// For the leader's answer: it calls back, and waits for a majority.
+/// The leader calls back and waits for a majority before it responds.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// For leaving. A leader that is lost is replaced in less, and whoever ends the process need not wait for long.
+/// Longer than an election, but short enough for a shutdown.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// This node as its configuration describes it, whether or not it is a member yet.
@@ -58,75 +54,68 @@ pub(crate) struct LocalNode {
     pub(crate) waiting_for: Mutex<Vec<String>>,
 }
 
-/// How this node stands towards the membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Standing {
-    /// A member, reached where the membership says.
+    /// The membership describes this node correctly.
     Member,
-    /// No membership names it.
+    /// The membership does not have this node.
     Outside,
-    /// Reached elsewhere, or described otherwise.
+    /// Its address or zone differs from the membership.
     Moved,
-    /// A member as far as it knows, but nobody proves it fresh.
+    /// It is a member as far as it knows, but cannot prove its freshness.
     Silent,
-    /// It has applied its own removal, at this time.
+    /// It has applied its own removal, at these Unix milliseconds.
     Removed(u64),
 }
 
-/// What an attempt came to.
 #[derive(Debug)]
 enum Outcome {
-    /// Let in, or still in.
     In,
-    /// Not now.
-    Later(String),
-    /// Not ever.
+    Retry(String),
     Never(Fatal),
 }
 
-/// Runs as long as the member does, or until it turns out that this node has no place in the cluster: that rings the
-/// alarm.
+/// Returns only if the cluster has refused or removed this node.
 pub(crate) async fn run(node: &LocalNode, prover: &Prover) -> Fatal {
     let since = Instant::now();
-    let mut pause = FIRST_PAUSE;
-    let mut told = String::new();
+    let mut pause = MIN_BACKOFF;
+    let mut logged = String::new();
     loop {
         let standing = standing(node, prover.staleness().unwrap_or(since.elapsed()));
         let outcome = match standing {
             Standing::Member => Outcome::In,
             Standing::Removed(at_ms) => Outcome::Never(removed(node, at_ms)),
-            Standing::Outside => get_in(node).await,
-            Standing::Moved if node.cluster.raft.is_leader() => correct_own(node).await,
-            Standing::Moved => get_in(node).await,
-            Standing::Silent => why_silent(node).await,
+            Standing::Outside => request_join(node).await,
+            Standing::Moved if node.cluster.raft.is_leader() => update_own_entry(node).await,
+            Standing::Moved => request_join(node).await,
+            Standing::Silent => diagnose_silence(node).await,
         };
         let why = match outcome {
             Outcome::In => match standing {
                 Standing::Outside => "it is let in, and waits for its log".to_owned(),
                 _ => String::new(),
             },
-            Outcome::Later(why) => why,
-            // What the leader does not let into the membership is no reason to end a member.
+            Outcome::Retry(why) => why,
+            // A refused address change must not stop a member.
             Outcome::Never(Fatal::NotLetIn(why)) if standing == Standing::Moved => {
                 tracing::warn!("the membership does not say where this node is: {why}");
-                sleep(jittered(REFUSED_PAUSE)).await;
+                sleep(jittered(REFUSED_RETRY_INTERVAL)).await;
                 continue;
             }
             Outcome::Never(fatal) => return fatal,
         };
-        if !why.is_empty() && why != told {
+        if !why.is_empty() && why != logged {
             tracing::info!("waiting to be let in: {why}");
         }
         if standing == Standing::Outside {
             *node.waiting_for.lock() = vec![format!("the cluster to let this node in: {why}")];
         }
-        told = why;
-        pause = if standing == Standing::Member { FIRST_PAUSE } else { (pause * 2).min(LONGEST_PAUSE) };
-        sleep(if standing == Standing::Member { LOOK_INTERVAL } else { jittered(pause) }).await;
+        logged = why;
+        pause = if standing == Standing::Member { MIN_BACKOFF } else { (pause * 2).min(MAX_BACKOFF) };
+        sleep(if standing == Standing::Member { CHECK_INTERVAL } else { jittered(pause) }).await;
     }
 }
 
-/// Between half of it and all of it.
 fn jittered(pause: Duration) -> Duration {
     pause.mul_f64(0.5 + fastrand::f64() / 2.0)
 }
@@ -136,10 +125,10 @@ fn standing(node: &LocalNode, staleness: Duration) -> Standing {
         return Standing::Removed(at_ms);
     }
     let Some(known) = node.cluster.raft.member(node.id) else { return Standing::Outside };
-    if staleness > SILENCE {
+    if staleness > MAX_STALENESS {
         return Standing::Silent;
     }
-    // Both are asked once, when it joins.
+    // These two count only when the node joins.
     let (wants_vote, forget_after_ms) = (known.wants_vote, known.forget_after_ms);
     let own = Member { wants_vote, forget_after_ms, ..node.member.clone() };
     if known == own { Standing::Member } else { Standing::Moved }
@@ -149,18 +138,18 @@ fn removed(node: &LocalNode, at_ms: u64) -> Fatal {
     Fatal::Removed { node_id: node.id, at_ms }
 }
 
-async fn correct_own(node: &LocalNode) -> Outcome {
-    match enrollment::correct_own(&node.cluster, node.member.clone()).await {
+async fn update_own_entry(node: &LocalNode) -> Outcome {
+    match enrollment::update_own_entry(&node.cluster, node.member.clone()).await {
         Ok(()) => Outcome::In,
-        Err(Refusal::Later(why)) => Outcome::Later(why),
-        Err(Refusal::Final(why)) => Outcome::Never(Fatal::NotLetIn(why)),
+        Err(JoinError::Retry(why)) => Outcome::Retry(why),
+        Err(JoinError::Final(why)) => Outcome::Never(Fatal::NotLetIn(why)),
     }
 }
 
-/// Asks the leader to let this node in, or to write down where it is.
-async fn get_in(node: &LocalNode) -> Outcome {
-    let answers = ask_around(node).await;
-    if let Some(fatal) = told_removed(node, &answers).or_else(|| misplaced(&answers)) {
+/// Asks the leader to add this node, or to update its address.
+async fn request_join(node: &LocalNode) -> Outcome {
+    let answers = identify_peers(node).await;
+    if let Some(fatal) = reported_removal(node, &answers).or_else(|| wrong_cluster(&answers)) {
         return Outcome::Never(fatal);
     }
     let leaders: BTreeSet<&str> = answers
@@ -169,92 +158,91 @@ async fn get_in(node: &LocalNode) -> Outcome {
         .map(|answer| answer.leader_peer_address.as_str())
         .filter(|address| !address.is_empty())
         .collect();
-    let mut why = nobody_leads(node, &answers);
+    let mut why = no_leader_reason(node, &answers);
     for address in leaders {
         match ask_leader(node, address).await {
-            Outcome::Later(later) => why = later,
+            Outcome::Retry(later) => why = later,
             decided => return decided,
         }
     }
-    Outcome::Later(why)
+    Outcome::Retry(why)
 }
 
 async fn ask_leader(node: &LocalNode, address: &str) -> Outcome {
-    let leader = match meet(&node.cluster.peers, address).await {
+    let leader = match identify_peer(&node.cluster.peers, address).await {
         Ok(leader) => leader,
-        Err(unmet) => return Outcome::Later(format!("the leader does not answer: {unmet}")),
+        Err(error) => return Outcome::Retry(format!("the leader does not answer: {error}")),
     };
-    let mut client = node.cluster.peers.stranger(leader.node_id, address);
+    let mut client = node.cluster.peers.by_address(leader.node_id, address);
     let member = (node.id, node.member.clone()).into_message();
     let token = node.cluster.join.token.clone().unwrap_or_default();
-    let asked = client.join(proto::JoinRequest { member: Some(member), token });
-    let answer = match timeout(JOIN_TIMEOUT, asked).await {
+    let request = client.join(proto::JoinRequest { member: Some(member), token });
+    let answer = match timeout(JOIN_TIMEOUT, request).await {
         Ok(Ok(answer)) => answer.into_inner(),
-        Ok(Err(status)) => return Outcome::Later(format!("{address}: {}", status.message())),
-        Err(_) => return Outcome::Later(format!("{address}: no answer within {JOIN_TIMEOUT:?}")),
+        Ok(Err(status)) => return Outcome::Retry(format!("{address}: {}", status.message())),
+        Err(_) => return Outcome::Retry(format!("{address}: no answer within {JOIN_TIMEOUT:?}")),
     };
     match answer.refused {
         refused if refused.is_empty() => Outcome::In,
-        refused if answer.try_again => Outcome::Later(refused),
+        refused if answer.try_again => Outcome::Retry(refused),
         refused => Outcome::Never(Fatal::NotLetIn(refused)),
     }
 }
 
-/// Asks others whether this node was removed; and the leader to let it in again, where that one does not know it: it was
-/// let in by a leader that was lost before a majority heard of it. Or to correct where it is, where the leader looks for
-/// it elsewhere: then it is silent for that reason.
-async fn why_silent(node: &LocalNode) -> Outcome {
-    let answers = ask_around(node).await;
-    if let Some(fatal) = told_removed(node, &answers) {
+/// Finds out why no leader contacts this node. It may have been removed. It joins again if the leader has an
+/// old address, or does not know it because its join was never committed.
+async fn diagnose_silence(node: &LocalNode) -> Outcome {
+    let answers = identify_peers(node).await;
+    if let Some(fatal) = reported_removal(node, &answers) {
         return Outcome::Never(fatal);
     }
-    let mine = node.id;
+    let own_id = node.id;
     let leads = |answer: &&proto::IdentifyResponse| {
         let own = member_of(answer, answer.node_id);
         own.is_some_and(|own| own.peer_address == answer.leader_peer_address)
     };
-    let mut known = answers.iter().flatten().filter(leads).map(|leader| member_of(leader, mine));
+    let mut known = answers.iter().flatten().filter(leads).map(|leader| member_of(leader, own_id));
     if known.clone().any(|known| known.is_none()) {
-        return get_in(node).await;
+        return request_join(node).await;
     }
     if known.any(|known| known.is_some_and(|known| known.peer_address != node.member.peer_address)) {
-        return match get_in(node).await {
-            Outcome::Never(Fatal::NotLetIn(why)) => Outcome::Later(why),
+        return match request_join(node).await {
+            Outcome::Never(Fatal::NotLetIn(why)) => Outcome::Retry(why),
             outcome => outcome,
         };
     }
-    Outcome::Later("this node has not heard from a leader".to_owned())
+    Outcome::Retry("this node has not heard from a leader".to_owned())
 }
 
-type Answers = Vec<Result<proto::IdentifyResponse, Unmet>>;
+type Answers = Vec<Result<proto::IdentifyResponse, IdentifyError>>;
 
-/// Asks some of the seeds and known members who they are, who leads, and what became of this node.
-async fn ask_around(node: &LocalNode) -> Answers {
+/// Sends `Identify` to a random sample of the seeds and known members.
+async fn identify_peers(node: &LocalNode) -> Answers {
     let mut addresses: BTreeSet<String> = node.cluster.join.seeds.iter().cloned().collect();
     addresses.extend(node.cluster.raft.membership().nodes().map(|(_, member)| member.peer_address.clone()));
     addresses.remove(&node.member.peer_address);
     let mut addresses: Vec<String> = addresses.into_iter().collect();
     fastrand::shuffle(&mut addresses);
-    addresses.truncate(ASKED);
-    join_all(addresses.iter().map(|address| meet(&node.cluster.peers, address))).await
+    addresses.truncate(MAX_PEERS_ASKED);
+    join_all(addresses.iter().map(|address| identify_peer(&node.cluster.peers, address))).await
 }
 
-fn told_removed(node: &LocalNode, answers: &Answers) -> Option<Fatal> {
+fn reported_removal(node: &LocalNode, answers: &Answers) -> Option<Fatal> {
     let removed_at = answers.iter().flatten().map(|answer| answer.caller_removed_at_ms);
     removed_at.filter(|at_ms| *at_ms > 0).min().map(|at_ms| removed(node, at_ms))
 }
 
-/// Everybody says that this node is in the wrong place: another cluster, by its id.
-fn misplaced(answers: &Answers) -> Option<Fatal> {
+/// Returns an error if all peers report that this node belongs to another cluster.
+fn wrong_cluster(answers: &Answers) -> Option<Fatal> {
     let why = answers.iter().map(|answer| match answer {
-        Err(unmet @ Unmet::Refused { .. }) => Some(unmet.to_string()),
+        Err(error @ IdentifyError::Refused { .. }) => Some(error.to_string()),
         _ => None,
     });
     let why: Vec<String> = why.collect::<Option<_>>()?;
     (!why.is_empty()).then(|| Fatal::NotLetIn(why.join("; ")))
 }
 
-fn nobody_leads(node: &LocalNode, answers: &Answers) -> String {
+fn no_leader_reason(node: &LocalNode, answers: &Answers) -> String {
     if answers.is_empty() {
         return format!(
             "no `join.seeds` to ask: set them, or let it in with `meridian member add {}`",
@@ -284,7 +272,7 @@ pub(crate) async fn leave(cluster: &Coordinator) {
             }
             Ok(proto::LeaveResponse { refused: later, .. }) | Err(later) => why = later,
         }
-        sleep(FIRST_PAUSE).await;
+        sleep(MIN_BACKOFF).await;
     }
     tracing::warn!("this node is still a member: {why}");
 }
@@ -302,18 +290,18 @@ async fn ask_to_leave(cluster: &Coordinator) -> Result<proto::LeaveResponse, Str
 mod tests {
     use super::*;
 
-    fn refused() -> Result<proto::IdentifyResponse, Unmet> {
-        Err(Unmet::Refused { address: "a:1".to_owned(), why: "belongs to cluster \"b\"".to_owned() })
+    fn refused() -> Result<proto::IdentifyResponse, IdentifyError> {
+        Err(IdentifyError::Refused { address: "a:1".to_owned(), why: "belongs to cluster \"b\"".to_owned() })
     }
 
-    fn silent() -> Result<proto::IdentifyResponse, Unmet> {
-        Err(Unmet::Silent { address: "a:2".to_owned(), why: "refused".to_owned() })
+    fn silent() -> Result<proto::IdentifyResponse, IdentifyError> {
+        Err(IdentifyError::Silent { address: "a:2".to_owned(), why: "refused".to_owned() })
     }
 
     #[test]
-    fn a_node_is_misplaced_only_if_everybody_says_so() {
+    fn wrong_cluster_is_fatal_only_if_all_peers_agree() {
         let check = |answers: Answers, expected: bool| {
-            assert_eq!(misplaced(&answers).is_some(), expected, "{answers:?}")
+            assert_eq!(wrong_cluster(&answers).is_some(), expected, "{answers:?}")
         };
         check(vec![], false);
         check(vec![refused()], true);
@@ -323,10 +311,10 @@ mod tests {
     }
 
     #[test]
-    fn pauses_are_spread_over_their_second_half() {
+    fn jitter_stays_in_upper_half() {
         for _ in 0..100 {
-            let pause = jittered(LONGEST_PAUSE);
-            assert!((LONGEST_PAUSE / 2..=LONGEST_PAUSE).contains(&pause), "{pause:?}");
+            let pause = jittered(MAX_BACKOFF);
+            assert!((MAX_BACKOFF / 2..=MAX_BACKOFF).contains(&pause), "{pause:?}");
         }
     }
 }

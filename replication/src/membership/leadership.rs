@@ -1,8 +1,8 @@
-//! Who leads: handing leadership to a node that was chosen, and saying how firmly this one leads.
+//! Leadership transfer.
 //!
-//! openraft's transfer is fire and forget, and a leader that has begun one leads no more, whether or not the other takes
-//! over: it writes nothing, and sends no heartbeats, until somebody is elected. So only a voter that has the log, and
-//! answers a question right before, is asked; and what the metrics say afterwards counts.
+//! openraft's transfer is fire and forget: the leader stops writing and sending heartbeats until the next
+//! election, even if the target never takes over. The target must therefore have caught up and answer a probe
+//! first. Raft's metrics show the result.
 
 use std::time::{Duration, Instant};
 
@@ -13,26 +13,19 @@ use super::roster::Roster;
 use super::{Coordinator, list_ids, placement};
 use crate::error::Leader;
 
-/// For handing leadership over when stopping; an election would take about as long.
+/// Bounds the transfer before a stop. An election would take about as long.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// For the answer of the one that is to lead.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Why leadership did not move.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
-    /// Ask there.
     #[error("this node does not lead")]
-    NotLeader {
-        /// Who does, where known.
-        leader: Option<Leader>,
-    },
-    /// The node cannot lead, and why.
+    NotLeader { leader: Option<Leader> },
+    /// The target cannot lead.
     #[error("{0}")]
     Refused(String),
-    /// Nobody else took over in time.
-    #[error("nobody took over in time: this node may lead still")]
+    #[error("no voter took over in time: this node may still lead")]
     TimedOut,
 }
 
@@ -45,53 +38,53 @@ pub(crate) async fn transfer(
     if !cluster.raft.is_leader() {
         return Err(TransferError::NotLeader { leader: cluster.raft.other_leader() });
     }
-    let mine = cluster.raft.id;
-    if to == Some(mine) {
-        return Ok(mine);
+    let own_id = cluster.raft.id;
+    if to == Some(own_id) {
+        return Ok(own_id);
     }
     let roster = cluster.roster();
     let view = cluster.catalog.view();
     let fleet = view.directory.fleet();
     let to = match to {
-        Some(to) => match unfit(to, &roster, fleet) {
+        Some(to) => match ineligible(to, &roster, fleet) {
             Some(why) => return Err(TransferError::Refused(why)),
             None => to,
         },
-        None => placement::successors(mine, &roster, fleet).next().ok_or_else(|| {
+        None => placement::successors(own_id, &roster, fleet).next().ok_or_else(|| {
             TransferError::Refused(
                 "no other voter answers, has the log and is in service: see the cluster's status".to_owned(),
             )
         })?,
     };
-    hand_to(cluster, to, timeout).await
+    transfer_to(cluster, to, timeout).await
 }
 
-/// Why a node cannot lead now, with the way out.
-fn unfit(node: NodeId, roster: &Roster, fleet: &Fleet) -> Option<String> {
-    let Some(seen) = roster.members.get(&node) else {
-        return Some(format!("node {node} is no member: members are {}", list_ids(roster.members.keys())));
+/// Returns the reason why a node cannot lead now, with the remedy.
+fn ineligible(node: NodeId, roster: &Roster, fleet: &Fleet) -> Option<String> {
+    let Some(progress) = roster.members.get(&node) else {
+        return Some(format!("node {node} is not a member: members are {}", list_ids(roster.members.keys())));
     };
-    if !seen.voter {
+    if !progress.voter {
         Some(format!("node {node} is a learner: promote it first"))
     } else if fleet.drained_since_ms(node).is_some() {
         Some(format!("node {node} is drained: put it back into service first"))
-    } else if !seen.answers {
+    } else if !progress.answers {
         Some(format!("node {node} does not answer"))
-    } else if !seen.behind.caught_up() {
-        Some(format!("node {node} is {}: wait until it has caught up", seen.behind))
+    } else if !progress.behind.caught_up() {
+        Some(format!("node {node} is {}: wait until it has caught up", progress.behind))
     } else {
         None
     }
 }
 
-/// Hands leadership to a voter that was found fit, and waits until another node leads. Asks it first whether it is there:
-/// what the leader saw last may be two seconds old.
-pub(crate) async fn hand_to(
+/// Transfers leadership to an eligible voter, and waits until another node leads. Probes the voter first,
+/// because the roster may be two seconds old.
+pub(crate) async fn transfer_to(
     cluster: &Coordinator,
     to: NodeId,
     timeout: Duration,
 ) -> Result<NodeId, TransferError> {
-    let mine = cluster.raft.id;
+    let own_id = cluster.raft.id;
     let deadline = Instant::now() + timeout;
     follows(cluster, to).await.map_err(TransferError::Refused)?;
     if let Err(error) = cluster.raft.trigger().transfer_leader(to).await {
@@ -100,20 +93,20 @@ pub(crate) async fn hand_to(
     }
     let wait = cluster.raft.wait(Some(deadline.saturating_duration_since(Instant::now())));
     let led_by_other = wait.metrics(
-        |metrics| metrics.current_leader.is_some_and(|leader| leader != mine),
+        |metrics| metrics.current_leader.is_some_and(|leader| leader != own_id),
         "leadership handed over",
     );
-    // openraft's error holds all of its metrics.
+    // openraft's error is dropped, because it prints all metrics.
     let metrics = led_by_other.await.map_err(|_| TransferError::TimedOut)?;
     let leader = metrics.current_leader.ok_or(TransferError::TimedOut)?;
     tracing::info!(to, leader, "leadership handed over");
     Ok(leader)
 }
 
-/// Whether a voter answers and follows this leader: one that has not heard of it yet would not take over from it.
+/// Checks that a voter follows this leader, because it would otherwise ignore the transfer.
 async fn follows(cluster: &Coordinator, to: NodeId) -> Result<(), String> {
     let term = cluster.raft.with_metrics(|metrics| metrics.current_term);
-    let member = cluster.raft.member(to).ok_or_else(|| format!("node {to} is no member any more"))?;
+    let member = cluster.raft.member(to).ok_or_else(|| format!("node {to} is no longer a member"))?;
     let mut client = cluster.peers.control(to, &member);
     match tokio::time::timeout(PROBE_TIMEOUT, client.status(proto::StatusRequest {})).await {
         Err(_) => Err(format!("node {to} does not answer")),
@@ -128,22 +121,22 @@ async fn follows(cluster: &Coordinator, to: NodeId) -> Result<(), String> {
     }
 }
 
-/// Lets another voter lead if this node does, because it is about to stop: the one that the placement prefers, or, where
-/// none is fit, the one with the longest log. Bounded by [`LEAVE_TIMEOUT`]; the log tells whether it worked.
+/// Transfers leadership before a stop: to the voter that the placement prefers, or else to the one with the
+/// longest log.
 pub(crate) async fn leave(cluster: &Coordinator) {
     if !cluster.raft.is_leader() {
         return;
     }
-    let mine = cluster.raft.id;
+    let own_id = cluster.raft.id;
     let roster = cluster.roster();
     let view = cluster.catalog.view();
-    let others = roster.members.iter().filter(|(node, seen)| **node != mine && seen.voter);
-    let longest = others.min_by_key(|(_, seen)| seen.behind.entries).map(|(node, _)| *node);
+    let others = roster.members.iter().filter(|(node, progress)| **node != own_id && progress.voter);
+    let longest = others.min_by_key(|(_, progress)| progress.behind.entries).map(|(node, _)| *node);
     let deadline = Instant::now() + LEAVE_TIMEOUT;
-    for to in placement::successors(mine, &roster, view.directory.fleet()).chain(longest) {
-        match hand_to(cluster, to, deadline.saturating_duration_since(Instant::now())).await {
+    for to in placement::successors(own_id, &roster, view.directory.fleet()).chain(longest) {
+        match transfer_to(cluster, to, deadline.saturating_duration_since(Instant::now())).await {
             Ok(_) => return,
-            // Another one may be there.
+            // Try the next candidate.
             Err(TransferError::Refused(_)) if Instant::now() < deadline => {}
             Err(error) => return tracing::warn!(to, %error, "leadership not handed over"),
         }
@@ -157,14 +150,14 @@ mod tests {
     use crate::membership::testing::{fleet, roster};
 
     #[test]
-    fn a_node_that_cannot_lead_is_refused_with_the_reason() {
+    fn transfer_to_ineligible_node_names_reason() {
         let mut roster = roster("abcdef", "");
         let mut alter = |node: u64, change: fn(&mut crate::membership::roster::Progress)| {
             roster.members.entry(node).and_modify(change);
         };
-        alter(3, |seen| seen.voter = false);
-        alter(4, |seen| seen.answers = false);
-        alter(5, |seen| seen.behind = Lag { entries: 5_000, bytes: 12 << 20 });
+        alter(3, |progress| progress.voter = false);
+        alter(4, |progress| progress.answers = false);
+        alter(5, |progress| progress.behind = Lag { entries: 5_000, bytes: 12 << 20 });
         let fleet = fleet(&[], &[6]);
         let cases = [
             (2, None),
@@ -172,10 +165,10 @@ mod tests {
             (4, Some("does not answer")),
             (5, Some("5000 entries")),
             (6, Some("is drained")),
-            (7, Some("no member: members are 1, 2, 3, 4, 5, 6")),
+            (7, Some("not a member: members are 1, 2, 3, 4, 5, 6")),
         ];
         for (node, expected) in cases {
-            let why = unfit(node, &roster, &fleet);
+            let why = ineligible(node, &roster, &fleet);
             match expected {
                 None => assert_eq!(why, None, "node {node}"),
                 Some(text) => {

@@ -1,10 +1,8 @@
-//! Keeps the leader where the cluster agreed that it should be: in the most preferred region that has a voter for it, and
-//! never on a node that is drained.
+//! Keeps the leader in the most preferred region that has an eligible voter, and off drained nodes.
 //!
-//! Only the leader acts, on what it sees itself. It hands over to a more preferred voter when that one was there, caught
-//! up and in service for [`STEADY`] on end; after each attempt it bears the next wish for longer, up to
-//! [`PAUSE_MAX`]. Two leaders cannot throw leadership to and fro, because both order the voters alike; a voter that comes
-//! and goes is followed at most once a minute. A leader that is drained does not wait.
+//! The leader transfers to a preferred voter that has been eligible for [`MIN_STABLE_TIME`]. Attempts back
+//! off up to [`MAX_BACKOFF`], which bounds the effect of a flapping voter. Leadership cannot bounce, because
+//! all nodes rank the voters alike. A drained leader transfers at once.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,118 +13,115 @@ use super::roster::Roster;
 use super::{Coordinator, leadership};
 use crate::time::ticker;
 
-/// How soon a drained leader notices that it is.
-const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+/// Bounds how long a leader takes to notice that it is drained.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How long a better leader must have been there.
-const STEADY: Duration = Duration::from_secs(5);
+const MIN_STABLE_TIME: Duration = Duration::from_secs(5);
 
-/// Between the first two attempts, and from then on doubled.
-const PAUSE_MIN: Duration = Duration::from_secs(5);
-const PAUSE_MAX: Duration = Duration::from_secs(60);
+const MIN_BACKOFF: Duration = Duration::from_secs(5);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
-/// Between two attempts of a drained leader.
-const URGENT_PAUSE: Duration = Duration::from_secs(2);
+const URGENT_BACKOFF: Duration = Duration::from_secs(2);
 
-/// After so long without an attempt, pauses begin small again.
-const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
+const BACKOFF_RESET_TIME: Duration = Duration::from_secs(600);
 
-/// For one handover. One over a slow link takes 0.7 s.
+/// A transfer over a slow link takes 0.7 s.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Somebody else ought to lead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Wish {
+pub(crate) struct Transfer {
     pub(crate) to: NodeId,
-    /// This leader is out of service: no reason to wait.
+    /// Whether the leader is drained.
     pub(crate) urgent: bool,
 }
 
-/// Voters in service that could lead instead of `mine` now, best first.
-pub(crate) fn successors(mine: NodeId, roster: &Roster, fleet: &Fleet) -> impl Iterator<Item = NodeId> {
-    let others = roster.available(fleet).filter(|(node, seen)| **node != mine && seen.voter);
-    let mut others: Vec<_> = others.map(|(node, seen)| (rank(&seen.member.region, fleet), *node)).collect();
+/// Lists the voters that could take over from `own_id`, best first.
+pub(crate) fn successors(own_id: NodeId, roster: &Roster, fleet: &Fleet) -> impl Iterator<Item = NodeId> {
+    let others = roster.available(fleet).filter(|(node, progress)| **node != own_id && progress.voter);
+    let mut others: Vec<_> =
+        others.map(|(node, progress)| (rank(&progress.member.region, fleet), *node)).collect();
     others.sort_unstable();
     others.into_iter().map(|(_, node)| node)
 }
 
-/// Whether the leader `mine` should hand over, and to whom.
-pub(crate) fn decide(mine: NodeId, roster: &Roster, fleet: &Fleet) -> Option<Wish> {
-    // Who votes is about to be settled: let that be first.
+/// Returns the transfer that the leader `own_id` should make, if any.
+pub(crate) fn decide(own_id: NodeId, roster: &Roster, fleet: &Fleet) -> Option<Transfer> {
     if roster.is_changing() {
         return None;
     }
-    let to = successors(mine, roster, fleet).next()?;
-    if fleet.drained_since_ms(mine).is_some() {
-        return Some(Wish { to, urgent: true });
+    let to = successors(own_id, roster, fleet).next()?;
+    if fleet.drained_since_ms(own_id).is_some() {
+        return Some(Transfer { to, urgent: true });
     }
     let rank_of = |node: NodeId| Some(rank(&roster.members.get(&node)?.member.region, fleet));
-    (rank_of(to)? < rank_of(mine)?).then_some(Wish { to, urgent: false })
+    (rank_of(to)? < rank_of(own_id)?).then_some(Transfer { to, urgent: false })
 }
 
-/// Place in the order of preference. Regions that are not in it are last, and equal.
+/// Lower is better. Regions outside the placement share the last rank.
 fn rank(region: &str, fleet: &Fleet) -> usize {
     let regions = &fleet.placement().regions;
     regions.iter().position(|preferred| preferred.as_str() == region).unwrap_or(regions.len())
 }
 
-/// Turns wishes into attempts that are far enough apart.
+/// Spaces out transfer attempts.
 #[derive(Debug, Default)]
-struct Patience {
-    wanted: Option<(Wish, Instant)>,
+struct Backoff {
+    wanted: Option<(Transfer, Instant)>,
     tried: Option<(Instant, Duration)>,
 }
 
-impl Patience {
-    /// Whether to act now. Told of every look, also of those that saw nothing to wish for.
-    fn admits(&mut self, wish: Option<Wish>, now: Instant) -> Option<NodeId> {
+impl Backoff {
+    /// Returns the target if an attempt is due. Must be called on every check, also without a transfer.
+    fn admits(&mut self, transfer: Option<Transfer>, now: Instant) -> Option<NodeId> {
         let since = |at: Instant| now.saturating_duration_since(at);
-        self.wanted = wish.map(|wish| match self.wanted {
-            Some((before, at)) if before == wish => (wish, at),
-            _ => (wish, now),
+        self.wanted = transfer.map(|transfer| match self.wanted {
+            Some((before, at)) if before == transfer => (transfer, at),
+            _ => (transfer, now),
         });
-        let (wish, at) = self.wanted?;
-        let (steady, pause) = match (wish.urgent, self.tried) {
-            (true, _) => (Duration::ZERO, URGENT_PAUSE),
-            (false, tried) => (STEADY, tried.map_or(Duration::ZERO, |(_, pause)| pause)),
+        let (transfer, at) = self.wanted?;
+        let (steady, pause) = match (transfer.urgent, self.tried) {
+            (true, _) => (Duration::ZERO, URGENT_BACKOFF),
+            (false, tried) => (MIN_STABLE_TIME, tried.map_or(Duration::ZERO, |(_, pause)| pause)),
         };
         let rested = self.tried.is_none_or(|(tried_at, _)| since(tried_at) >= pause);
         if since(at) < steady || !rested {
             return None;
         }
         let pause = match self.tried {
-            Some((tried_at, pause)) if since(tried_at) < FORGOTTEN_AFTER => (pause * 2).min(PAUSE_MAX),
-            _ => PAUSE_MIN,
+            Some((tried_at, pause)) if since(tried_at) < BACKOFF_RESET_TIME => (pause * 2).min(MAX_BACKOFF),
+            _ => MIN_BACKOFF,
         };
         self.tried = Some((now, pause));
-        Some(wish.to)
+        Some(transfer.to)
     }
 }
 
-/// Runs as long as the member does; idle unless it leads.
 pub(crate) async fn run(cluster: Arc<Coordinator>) {
-    let mut interval = ticker(LOOK_INTERVAL);
-    let mut patience = Patience::default();
+    let mut interval = ticker(CHECK_INTERVAL);
+    let mut backoff = Backoff::default();
     loop {
         interval.tick().await;
-        let wish =
-            if cluster.raft.is_leader() && !cluster.raft.is_stopping() { look(&cluster) } else { None };
-        let Some(to) = patience.admits(wish, Instant::now()) else { continue };
+        let transfer = if cluster.raft.is_leader() && !cluster.raft.is_stopping() {
+            wanted_transfer(&cluster)
+        } else {
+            None
+        };
+        let Some(to) = backoff.admits(transfer, Instant::now()) else { continue };
         tracing::info!(to, "handing leadership over, as the placement and the drained nodes have it");
-        if let Err(error) = leadership::hand_to(&cluster, to, TRANSFER_TIMEOUT).await {
+        if let Err(error) = leadership::transfer_to(&cluster, to, TRANSFER_TIMEOUT).await {
             tracing::warn!(to, %error, "leadership not handed over");
         }
     }
 }
 
-fn look(cluster: &Coordinator) -> Option<Wish> {
+fn wanted_transfer(cluster: &Coordinator) -> Option<Transfer> {
     let view = cluster.catalog.view();
     let fleet = view.directory.fleet();
-    let mine = cluster.raft.id;
-    if fleet.placement().regions.is_empty() && fleet.drained_since_ms(mine).is_none() {
+    let own_id = cluster.raft.id;
+    if fleet.placement().regions.is_empty() && fleet.drained_since_ms(own_id).is_none() {
         return None;
     }
-    decide(mine, &cluster.roster(), fleet)
+    decide(own_id, &cluster.roster(), fleet)
 }
 
 #[cfg(test)]
@@ -135,69 +130,73 @@ mod tests {
     use crate::membership::roster::{Lag, Progress};
     use crate::membership::testing::{fleet, roster};
 
-    fn wish(to: NodeId, urgent: bool) -> Option<Wish> {
-        Some(Wish { to, urgent })
+    fn transfer(to: NodeId, urgent: bool) -> Option<Transfer> {
+        Some(Transfer { to, urgent })
     }
 
     #[test]
-    fn the_most_preferred_fit_voter_leads() {
+    fn placement_picks_most_preferred_eligible_voter() {
         // Node 1 in a, 2 in b, 3 and 4 in c.
-        let check = |regions: &[&str], drained: &[NodeId], unfit: &[NodeId], mine, expected: Option<Wish>| {
+        let check = |regions: &[&str],
+                     drained: &[NodeId],
+                     ineligible: &[NodeId],
+                     own_id,
+                     expected: Option<Transfer>| {
             type Flaw = fn(&mut Progress);
             let flaws: [Flaw; 3] = [
-                |seen| seen.voter = false,
-                |seen| seen.answers = false,
-                |seen| seen.behind = Lag { entries: 9_999, bytes: 0 },
+                |progress| progress.voter = false,
+                |progress| progress.answers = false,
+                |progress| progress.behind = Lag { entries: 9_999, bytes: 0 },
             ];
             for flaw in flaws {
                 let mut roster = roster("abcc", "");
-                for node in unfit {
+                for node in ineligible {
                     roster.members.entry(*node).and_modify(flaw);
                 }
-                let decided = decide(mine, &roster, &fleet(regions, drained));
+                let decided = decide(own_id, &roster, &fleet(regions, drained));
                 assert_eq!(
                     decided, expected,
-                    "{regions:?} drained {drained:?} unfit {unfit:?} led by {mine}"
+                    "{regions:?} drained {drained:?} unfit {ineligible:?} led by {own_id}"
                 );
             }
         };
         // No preference, no reason to move.
         check(&[], &[], &[], 1, None);
         check(&["a", "b"], &[], &[], 1, None);
-        check(&["a", "b"], &[], &[], 2, wish(1, false));
-        check(&["a", "b"], &[], &[], 3, wish(1, false));
-        check(&["a", "b"], &[], &[1], 3, wish(2, false));
-        check(&["a", "b"], &[1], &[], 3, wish(2, false));
-        // All that is left is no better, or not fit.
+        check(&["a", "b"], &[], &[], 2, transfer(1, false));
+        check(&["a", "b"], &[], &[], 3, transfer(1, false));
+        check(&["a", "b"], &[], &[1], 3, transfer(2, false));
+        check(&["a", "b"], &[1], &[], 3, transfer(2, false));
+        // The remaining voters are not better, or not eligible.
         check(&["a", "b"], &[], &[1], 2, None);
         check(&["a", "b"], &[1, 2], &[], 3, None);
         check(&["a", "b"], &[], &[1, 2], 3, None);
-        // Within a region nobody is better.
+        // Voters of one region rank equally.
         check(&["c"], &[], &[], 4, None);
-        check(&["c"], &[], &[], 1, wish(3, false));
-        check(&["c"], &[3], &[], 1, wish(4, false));
-        // A region that nobody knows prefers nobody.
+        check(&["c"], &[], &[], 1, transfer(3, false));
+        check(&["c"], &[3], &[], 1, transfer(4, false));
+        // A region without members has no effect.
         check(&["x"], &[], &[], 1, None);
-        // A drained leader goes at once, also to a less preferred one; where all are drained it stays.
-        check(&["a", "b"], &[1], &[], 1, wish(2, true));
-        check(&["a", "b"], &[1, 2], &[], 1, wish(3, true));
-        check(&[], &[1], &[], 1, wish(2, true));
+        // A drained leader transfers at once, even to a worse region, unless all voters are drained.
+        check(&["a", "b"], &[1], &[], 1, transfer(2, true));
+        check(&["a", "b"], &[1, 2], &[], 1, transfer(3, true));
+        check(&[], &[1], &[], 1, transfer(2, true));
         check(&["a", "b"], &[1, 2], &[3, 4], 1, None);
         check(&["a"], &[1, 2, 3, 4], &[], 1, None);
     }
 
     #[test]
-    fn nothing_moves_while_the_members_change() {
+    fn placement_waits_during_membership_change() {
         let settled = roster("abc", "");
         let fleet = fleet(&["a"], &[]);
-        assert_eq!(decide(2, &settled, &fleet), wish(1, false));
+        assert_eq!(decide(2, &settled, &fleet), transfer(1, false));
         assert_eq!(decide(2, &Roster { joint: true, ..settled.clone() }, &fleet), None);
         assert_eq!(decide(2, &Roster { uncommitted: true, ..settled }, &fleet), None);
     }
 
-    /// What each leader wishes for has a better rank than itself: no chain of wishes comes back to where it began.
+    /// Each target ranks better than its leader, so transfers cannot form a cycle.
     #[test]
-    fn two_leaders_never_want_each_other() {
+    fn placement_converges_after_one_transfer() {
         let roster = roster("abcca", "");
         let orders: [&[&str]; 5] = [&[], &["a"], &["c", "a"], &["b", "c", "a"], &["x", "c"]];
         for regions in orders {
@@ -207,8 +206,8 @@ mod tests {
                 for start in 1..=5 {
                     let mut leader = start;
                     let mut moves = 0;
-                    while let Some(wish) = decide(leader, &roster, &fleet) {
-                        leader = wish.to;
+                    while let Some(transfer) = decide(leader, &roster, &fleet) {
+                        leader = transfer.to;
                         moves += 1;
                         assert!(moves <= 1, "{regions:?} drained {drained:?} from {start}");
                     }
@@ -217,44 +216,44 @@ mod tests {
         }
     }
 
-    /// Looks once a second, and says at which of them something was done.
-    fn attempts(wishes: impl IntoIterator<Item = Option<Wish>>) -> Vec<usize> {
-        let mut patience = Patience::default();
+    /// Checks once a second, and returns the seconds with an attempt.
+    fn attempts(transfers: impl IntoIterator<Item = Option<Transfer>>) -> Vec<usize> {
+        let mut backoff = Backoff::default();
         let start = Instant::now();
-        let looks = wishes.into_iter().enumerate();
-        let acted = looks.filter_map(|(second, wish)| {
+        let looks = transfers.into_iter().enumerate();
+        let acted = looks.filter_map(|(second, transfer)| {
             let now = start + Duration::from_secs(second as u64);
-            patience.admits(wish, now).map(|_| second)
+            backoff.admits(transfer, now).map(|_| second)
         });
         acted.collect()
     }
 
     #[test]
-    fn a_better_leader_must_be_there_for_a_while() {
-        let there = |seconds| std::iter::repeat_n(wish(1, false), seconds);
+    fn transfer_waits_for_stable_target() {
+        let there = |seconds| std::iter::repeat_n(transfer(1, false), seconds);
         assert_eq!(attempts(there(7)), [5]);
-        // It goes away for a moment: the wait begins anew.
+        // An interruption restarts the wait.
         assert_eq!(attempts(there(4).chain([None]).chain(there(7))), [10]);
-        // Another one in its place is another wish.
-        assert_eq!(attempts(there(4).chain(std::iter::repeat_n(wish(2, false), 7))), [9]);
-        // Coming and going it is never steady enough.
-        let flapping = (0..600).map(|second| wish(1, false).filter(|_| second % 5 != 0));
+        // So does another target.
+        assert_eq!(attempts(there(4).chain(std::iter::repeat_n(transfer(2, false), 7))), [9]);
+        // A flapping voter never qualifies.
+        let flapping = (0..600).map(|second| transfer(1, false).filter(|_| second % 5 != 0));
         assert_eq!(attempts(flapping), [] as [usize; 0]);
     }
 
     #[test]
-    fn attempts_become_rare() {
-        let always = attempts(std::iter::repeat_n(wish(1, false), 300));
+    fn transfer_attempts_back_off() {
+        let always = attempts(std::iter::repeat_n(transfer(1, false), 300));
         let pauses: Vec<usize> = always.windows(2).map(|pair| pair[1] - pair[0]).collect();
         assert_eq!(pauses, [5, 10, 20, 40, 60, 60, 60]);
-        // Long ago does not count.
-        let again = std::iter::repeat_n(wish(1, false), 20).chain(std::iter::repeat_n(None, 600));
-        let again = attempts(again.chain(std::iter::repeat_n(wish(1, false), 13)));
+        // The back-off resets after a long pause.
+        let again = std::iter::repeat_n(transfer(1, false), 20).chain(std::iter::repeat_n(None, 600));
+        let again = attempts(again.chain(std::iter::repeat_n(transfer(1, false), 13)));
         assert_eq!(again, [5, 10, 625, 630]);
     }
 
     #[test]
-    fn a_drained_leader_does_not_wait() {
-        assert_eq!(attempts(std::iter::repeat_n(wish(1, true), 6)), [0, 2, 4]);
+    fn urgent_transfer_skips_stable_time() {
+        assert_eq!(attempts(std::iter::repeat_n(transfer(1, true), 6)), [0, 2, 4]);
     }
 }

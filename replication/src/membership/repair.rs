@@ -1,16 +1,13 @@
-//! Replaces voters that are lost, where the cluster agreed to that: `repair_after_ms` of its placement, off unless set.
+//! Self-repair: replaces lost voters if the placement sets `repair_after_ms`.
 //!
-//! Only the leader acts, and only one that has a majority and has led for at least as long as the lost one must have been
-//! silent, so that it speaks of what it saw itself. A learner that answers and has caught up gets the vote, in one step
-//! with the lost one leaving for good; so the number of voters stays, and below [`VOTERS_MIN`] nothing is done. Which
-//! learner may, the rules about members decide as they would for an operator without `force`: no region gets a majority.
-//! A drained voter is in an operator's hands, and left alone; so are all while an operator drills.
+//! The leader acts only if it has a majority and has observed the whole silence itself. A caught-up learner
+//! takes the vote in the same change that removes the lost voter, under the rules for an operator without
+//! `force`. Drained nodes are left to the operator, and so are all nodes during a drill.
 //!
-//! It also removes learners that said, when they joined, that they do not come back: machines of a group that scales, which
-//! were lost without leaving. Only while others of their region answer: a region that is cut off is to find its nodes members.
+//! Silent learners that joined with `forget_after_ms` are removed too. That requires another responding node
+//! in their region, so that a partitioned region keeps its members.
 //!
-//! Every step is in the cluster's journal, by the actor [`ACTOR`], and in this node's log; what stays as it is, is told
-//! once.
+//! Each step goes to the cluster's journal and to this node's log, once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,99 +18,97 @@ use openraft::Instant as _;
 
 use super::Coordinator;
 use super::change::{ChangeError, MembershipChange};
-use super::execute::{self, Asked, By};
+use super::execute::{self, Actor, ChangeRequest};
 use super::roster::Roster;
 use crate::time::ticker;
 
-/// In whose name it is done.
+/// The actor in the journal and the audit log.
 const ACTOR: &str = "self-repair";
 
-/// With fewer voters one more loss stops all writing, and an operator must look.
-const VOTERS_MIN: usize = 3;
+/// With fewer voters, a loss stops all writes and needs an operator.
+const MIN_VOTERS: usize = 3;
 
-/// How often the leader looks. Bounds for a loss are longer.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A leader that has not looked for so long begins to count anew.
-const STOOD_STILL: Duration = Duration::from_secs(5);
+/// A longer gap between checks means that this process stalled.
+const MAX_CHECK_GAP: Duration = Duration::from_secs(5);
 
-/// After a step, whatever came of it: what was wrong for one may be wrong for all.
-const PAUSE: Duration = Duration::from_secs(15);
+/// Follows every step, because a wrong verdict about one node may repeat for the others.
+const COOLDOWN: Duration = Duration::from_secs(15);
 
-/// For one change of the members.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Lines about one node that are remembered, so that reasons that alternate are not told again and again.
-const TOLD_LINES: usize = 8;
+/// Several notes are remembered, so that alternating reasons are not repeated.
+const MAX_NOTES_PER_NODE: usize = 8;
 
-/// A voter that is to be replaced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Loss {
     lost: NodeId,
-    /// What its silence is longer than.
+    /// The configured silence that it exceeded.
     bound: Duration,
     /// Learners that could vote in its place, best first.
     candidates: Vec<NodeId>,
 }
 
-/// What the leader saw.
-struct Sight<'a> {
-    mine: NodeId,
+struct Observation<'a> {
+    own_id: NodeId,
     roster: &'a Roster,
     fleet: &'a Fleet,
-    /// For how long this node has led.
     led_for: Duration,
-    /// For how long each node has not answered; one that never did, since this leader knows it.
+    /// The time since each node's last response, or since this leader first saw it.
     silences: BTreeMap<NodeId, Duration>,
 }
 
-/// A learner that is gone for good, with how long it has been silent.
-fn forgotten(sight: &Sight<'_>) -> Option<(NodeId, Duration)> {
-    let Sight { mine: _, roster, fleet, led_for, silences } = sight;
+/// Picks a learner to remove, and returns it with its silence.
+fn expired_learner(observation: &Observation<'_>) -> Option<(NodeId, Duration)> {
+    let Observation { own_id: _, roster, fleet, led_for, silences } = observation;
     if roster.is_changing() {
         return None;
     }
-    let region_answers =
-        |region: &str| roster.members.values().any(|seen| seen.answers && seen.member.region == region);
-    let gone = roster.members.iter().filter_map(|(node, seen)| {
-        let bound = Duration::from_millis(seen.member.forget_after_ms?);
+    let region_answers = |region: &str| {
+        roster.members.values().any(|progress| progress.answers && progress.member.region == region)
+    };
+    let gone = roster.members.iter().filter_map(|(node, progress)| {
+        let bound = Duration::from_millis(progress.member.forget_after_ms?);
         let silence = *silences.get(node)?;
-        let silent = !seen.answers && silence.min(*led_for) >= bound;
-        let gone = !seen.voter && silent && fleet.drained_since_ms(*node).is_none();
-        (gone && region_answers(&seen.member.region)).then_some((*node, silence))
+        let silent = !progress.answers && silence.min(*led_for) >= bound;
+        let gone = !progress.voter && silent && fleet.drained_since_ms(*node).is_none();
+        (gone && region_answers(&progress.member.region)).then_some((*node, silence))
     });
     gone.max_by_key(|(_, silence)| *silence)
 }
 
-/// The voter that was lost first, if there is one to replace.
-fn decide(sight: &Sight<'_>) -> Option<Loss> {
-    let Sight { mine, roster, fleet, led_for, silences } = sight;
+/// Picks the voter that has been silent the longest, if one is due for replacement.
+fn decide(observation: &Observation<'_>) -> Option<Loss> {
+    let Observation { own_id, roster, fleet, led_for, silences } = observation;
     let bound = Duration::from_millis(fleet.placement().repair_after_ms?);
-    let voters = roster.members.iter().filter(|(_, seen)| seen.voter);
+    let voters = roster.members.iter().filter(|(_, progress)| progress.voter);
     let (count, answering) =
-        (voters.clone().count(), voters.clone().filter(|(_, seen)| seen.answers).count());
-    if *led_for < bound || count < VOTERS_MIN || answering * 2 <= count || roster.is_changing() {
+        (voters.clone().count(), voters.clone().filter(|(_, progress)| progress.answers).count());
+    if *led_for < bound || count < MIN_VOTERS || answering * 2 <= count || roster.is_changing() {
         return None;
     }
-    let silent = voters.filter_map(|(node, seen)| {
+    let silent = voters.filter_map(|(node, progress)| {
         let silence = silences.get(node).copied().unwrap_or(*led_for);
-        let lost =
-            node != mine && !seen.answers && silence >= bound && fleet.drained_since_ms(*node).is_none();
-        lost.then_some((silence, *node, seen))
+        let lost = node != own_id
+            && !progress.answers
+            && silence >= bound
+            && fleet.drained_since_ms(*node).is_none();
+        lost.then_some((silence, *node, progress))
     });
-    // Of two that are lost since the same heartbeat, the lower id.
-    let (_, lost, seen) = silent.max_by_key(|(silence, node, _)| (*silence, std::cmp::Reverse(*node)))?;
-    let region = &seen.member.region;
-    let learners = roster.available(fleet).filter(|(_, seen)| !seen.voter);
+    // The lower id wins a tie.
+    let (_, lost, progress) = silent.max_by_key(|(silence, node, _)| (*silence, std::cmp::Reverse(*node)))?;
+    let region = &progress.member.region;
+    let learners = roster.available(fleet).filter(|(_, progress)| !progress.voter);
     let mut candidates: Vec<_> = learners
-        .map(|(node, seen)| (seen.member.region != *region, !seen.member.wants_vote, *node))
+        .map(|(node, progress)| (progress.member.region != *region, !progress.member.wants_vote, *node))
         .collect();
     candidates.sort_unstable();
     Some(Loss { lost, bound, candidates: candidates.into_iter().map(|(_, _, node)| node).collect() })
 }
 
 pub(crate) async fn run(cluster: Arc<Coordinator>) {
-    let mut interval = ticker(LOOK_INTERVAL);
+    let mut interval = ticker(CHECK_INTERVAL);
     let mut tenure: Option<Tenure<'_>> = None;
     loop {
         let idle_since = Instant::now();
@@ -126,7 +121,7 @@ pub(crate) async fn run(cluster: Arc<Coordinator>) {
         }
         let Some(tenure) = &mut tenure else { continue };
         // Silence proves nothing after a stall of this process, or during a drill.
-        if idle_since.elapsed() > STOOD_STILL || cluster.peers.drills.now().is_some() {
+        if idle_since.elapsed() > MAX_CHECK_GAP || cluster.peers.drills.now().is_some() {
             tenure.observing_since = Instant::now();
             tenure.unheard.clear();
         }
@@ -162,19 +157,19 @@ impl<'a> Tenure<'a> {
             None => (node, self.unheard.entry(node).or_insert_with(Instant::now).elapsed()),
         });
         let (roster, view) = (self.cluster.roster(), self.cluster.catalog.view());
-        let sight = Sight {
-            mine: self.cluster.raft.id,
+        let observation = Observation {
+            own_id: self.cluster.raft.id,
             roster: &roster,
             fleet: view.directory.fleet(),
             led_for: self.observing_since.elapsed(),
             silences: silences.collect(),
         };
-        match (decide(&sight), forgotten(&sight)) {
+        match (decide(&observation), expired_learner(&observation)) {
             (Some(loss), _) => self.replace(loss).await,
             (None, Some((learner, silence))) => self.remove(learner, silence).await,
             (None, None) => return,
         }
-        self.next_step = Instant::now() + PAUSE;
+        self.next_step = Instant::now() + COOLDOWN;
     }
 
     async fn remove(&mut self, learner: NodeId, silence: Duration) {
@@ -188,7 +183,7 @@ impl<'a> Tenure<'a> {
         }
     }
 
-    /// Takes one step: a change of the members, or the reason why there is none.
+    /// Replaces a voter by the first allowed candidate, or notes why there is none.
     async fn replace(&mut self, loss: Loss) {
         let Loss { lost, bound, candidates } = loss;
         self.note(lost, format!("node {lost} has not answered for {bound:?}: it is to be replaced")).await;
@@ -200,11 +195,11 @@ impl<'a> Tenure<'a> {
                     reasons.push(format!("node {new}: {error}"));
                     continue;
                 }
-                // Another change is under way, or another leader: that goes first.
+                // Another change or another leader takes precedence.
                 Err(error) => return tracing::info!(lost, new, %error, "self-repair waits"),
             }
             self.note(lost, format!("node {new} is to vote in the place of node {lost}")).await;
-            // One that succeeds is in the journal as every change of the members is.
+            // A successful change writes its own journal note.
             if let Err(error) = self.change(MembershipChange::Replace { old: lost, new }, false).await {
                 self.note(lost, format!("node {new} did not get the vote of node {lost}: {error}")).await;
             }
@@ -214,12 +209,12 @@ impl<'a> Tenure<'a> {
             true => "no learner that is in service answers and has caught up".to_owned(),
             false => reasons.join("; "),
         };
-        self.note(lost, format!("nobody can take the place of node {lost}: {why}")).await;
+        self.note(lost, format!("no learner can take the place of node {lost}: {why}")).await;
     }
 
     async fn change(&self, change: MembershipChange, validate_only: bool) -> Result<(), ChangeError> {
-        let asked = Asked { validate_only, ..Asked::automatic(change, ACTOR) };
-        execute::change(self.cluster, asked, CHANGE_TIMEOUT).await.map(drop)
+        let request = ChangeRequest { validate_only, ..ChangeRequest::automatic(change, ACTOR) };
+        execute::change(self.cluster, request, CHANGE_TIMEOUT).await.map(drop)
     }
 
     /// Writes a note to the cluster's journal, unless it repeats a recent one.
@@ -230,10 +225,10 @@ impl<'a> Tenure<'a> {
         }
         tracing::warn!(node, "self-repair: {text}");
         notes.push(text.clone());
-        if notes.len() > TOLD_LINES {
+        if notes.len() > MAX_NOTES_PER_NODE {
             notes.remove(0);
         }
-        execute::write_note(self.cluster, By::itself(ACTOR), text).await;
+        execute::write_note(self.cluster, Actor::internal(ACTOR), text).await;
     }
 }
 
@@ -248,8 +243,7 @@ mod tests {
 
     const BOUND: Duration = Duration::from_secs(60);
 
-    /// A cluster where all is well: three voters led by node 1, and a learner in each region. Each case takes something
-    /// away.
+    /// A healthy cluster: three voters led by node 1, and a learner in each region.
     struct Case {
         roster: Roster,
         led_for: Duration,
@@ -269,7 +263,7 @@ mod tests {
             }
         }
 
-        fn seen(mut self, node: NodeId, change: impl FnOnce(&mut Progress)) -> Self {
+        fn progress(mut self, node: NodeId, change: impl FnOnce(&mut Progress)) -> Self {
             self.roster.members.entry(node).and_modify(change);
             self
         }
@@ -277,21 +271,22 @@ mod tests {
         fn silent(mut self, node: NodeId, silence: Option<Duration>) -> Self {
             self.silences.remove(&node);
             self.silences.extend(silence.map(|silence| (node, silence)));
-            self.seen(node, |seen| seen.answers = false)
+            self.progress(node, |progress| progress.answers = false)
         }
 
         fn decides(self, expected: Option<(NodeId, &[NodeId])>) {
             let drain = Mutation::Drain { nodes: self.drained, undrain: false };
             let fleet = fleet_after(&[], self.repair_after.map(crate::time::millis), drain);
             let (led_for, silences) = (self.led_for, self.silences);
-            let sight = Sight { mine: 1, roster: &self.roster, fleet: &fleet, led_for, silences };
-            let decided = decide(&sight).map(|loss| (loss.lost, loss.candidates));
+            let observation =
+                Observation { own_id: 1, roster: &self.roster, fleet: &fleet, led_for, silences };
+            let decided = decide(&observation).map(|loss| (loss.lost, loss.candidates));
             assert_eq!(decided, expected.map(|(lost, candidates)| (lost, candidates.to_vec())));
         }
     }
 
     #[test]
-    fn a_voter_that_is_silent_for_long_enough_is_lost() {
+    fn repair_picks_voter_after_configured_silence() {
         Case::new().decides(None);
         let lost = || Case::new().silent(3, Some(BOUND));
         lost().decides(Some((3, &[6, 4, 5])));
@@ -299,58 +294,61 @@ mod tests {
         // It never answered this leader.
         Case::new().silent(3, None).decides(Some((3, &[6, 4, 5])));
         Case { led_for: BOUND - Duration::from_secs(1), ..Case::new().silent(3, None) }.decides(None);
-        // Off, or not seen by this leader for long enough.
+        // Repair is off, or this leader has not observed for long enough.
         Case { repair_after: None, ..lost() }.decides(None);
         Case { led_for: BOUND - Duration::from_secs(1), ..lost() }.decides(None);
-        // In an operator's hands.
+        // A drained voter is left to the operator.
         Case { drained: vec![3], ..lost() }.decides(None);
         // A lost learner is not replaced.
         Case::new().silent(6, Some(BOUND)).decides(None);
     }
 
     #[test]
-    fn a_learner_that_does_not_come_back_is_forgotten() {
+    fn ephemeral_learner_is_removed_after_silence() {
         let check = |case: Case, expected: Option<NodeId>| {
             let Case { roster, led_for, silences, drained, .. } = case;
             let fleet = fleet(&[], &drained);
-            let sight = Sight { mine: 1, roster: &roster, fleet: &fleet, led_for, silences };
-            assert_eq!(forgotten(&sight).map(|(node, _)| node), expected);
+            let observation = Observation { own_id: 1, roster: &roster, fleet: &fleet, led_for, silences };
+            assert_eq!(expired_learner(&observation).map(|(node, _)| node), expected);
         };
-        let passing = |seen: &mut Progress| seen.member.forget_after_ms = Some(BOUND.as_millis() as u64);
-        let lost = || Case::new().seen(6, passing).silent(6, Some(BOUND));
+        let passing =
+            |progress: &mut Progress| progress.member.forget_after_ms = Some(BOUND.as_millis() as u64);
+        let lost = || Case::new().progress(6, passing).silent(6, Some(BOUND));
         check(lost(), Some(6));
         check(Case::new().silent(6, Some(BOUND)), None);
-        check(Case::new().seen(6, passing).silent(6, Some(BOUND - Duration::from_millis(1))), None);
-        // Nobody of its region answers: that one may be cut off, and then nobody there may find that it was removed.
+        check(Case::new().progress(6, passing).silent(6, Some(BOUND - Duration::from_millis(1))), None);
+        // Its whole region is silent, and may only be partitioned.
         check(lost().silent(3, Some(BOUND)), None);
         // It joined just now, and was not heard yet.
-        check(Case::new().seen(6, passing).silent(6, None), None);
-        // Not seen by this leader for long enough, in an operator's hands, with a vote.
+        check(Case::new().progress(6, passing).silent(6, None), None);
+        // Observed too briefly, drained, or a voter.
         check(Case { led_for: BOUND - Duration::from_secs(1), ..lost() }, None);
         check(Case { drained: vec![6], ..lost() }, None);
-        check(lost().seen(6, |seen| seen.voter = true), None);
+        check(lost().progress(6, |progress| progress.voter = true), None);
         let mut changing = lost();
         changing.roster.uncommitted = true;
         check(changing, None);
     }
 
     #[test]
-    fn who_may_take_the_place() {
+    fn repair_prefers_available_learner_of_same_region() {
         let lost = || Case::new().silent(2, Some(BOUND));
         lost().decides(Some((2, &[5, 4, 6])));
-        lost().seen(6, |seen| seen.member.wants_vote = true).decides(Some((2, &[5, 6, 4])));
-        lost().seen(5, |seen| seen.answers = false).decides(Some((2, &[4, 6])));
-        lost().seen(5, |seen| seen.behind = Lag { entries: 99_999, bytes: 0 }).decides(Some((2, &[4, 6])));
+        lost().progress(6, |progress| progress.member.wants_vote = true).decides(Some((2, &[5, 6, 4])));
+        lost().progress(5, |progress| progress.answers = false).decides(Some((2, &[4, 6])));
+        lost()
+            .progress(5, |progress| progress.behind = Lag { entries: 99_999, bytes: 0 })
+            .decides(Some((2, &[4, 6])));
         Case { drained: vec![4, 5, 6], ..lost() }.decides(Some((2, &[])));
     }
 
     #[test]
-    fn nothing_is_done_where_it_could_do_harm() {
+    fn repair_waits_without_stable_majority() {
         let lost = || Case::new().silent(3, Some(BOUND));
-        // No majority: this node may lead no more.
+        // Without a majority this node may be deposed.
         lost().silent(2, Some(BOUND)).decides(None);
         // Two voters are too few.
-        lost().seen(2, |seen| seen.voter = false).decides(None);
+        lost().progress(2, |progress| progress.voter = false).decides(None);
         let mut changing = lost();
         changing.roster.joint = true;
         changing.decides(None);
@@ -360,8 +358,10 @@ mod tests {
     }
 
     #[test]
-    fn one_at_a_time_and_the_longest_lost_first() {
-        let five = |case: Case| case.seen(4, |seen| seen.voter = true).seen(5, |seen| seen.voter = true);
+    fn repair_picks_longest_silence_first() {
+        let five = |case: Case| {
+            case.progress(4, |progress| progress.voter = true).progress(5, |progress| progress.voter = true)
+        };
         let lost =
             |longer, shorter| five(Case::new().silent(longer, Some(BOUND * 2)).silent(shorter, Some(BOUND)));
         lost(2, 3).decides(Some((2, &[6])));

@@ -1,4 +1,4 @@
-//! The members as the leader sees them at one instant: what rules about them are decided on.
+//! The leader's view of the members at one instant, on which membership rules are decided.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -11,40 +11,36 @@ use super::Coordinator;
 use super::change::ListedMember;
 use crate::types::{LogId, Member};
 
-/// A member that answered the leader within this is there. Heartbeats come many times in it, on every profile.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(2);
+/// Spans many heartbeats in every timing profile.
+const MAX_SILENCE: Duration = Duration::from_secs(2);
 
-/// A learner that lacks no more than this has caught up: less than a second of writing at any rate that three disks
-/// bear, so that a quorum which needs it does not wait.
-const CAUGHT_UP_ENTRIES: u64 = 1_000;
+/// Less than a second of writes, so that a quorum that needs a promoted learner does not wait.
+const MAX_LAG_ENTRIES: u64 = 1_000;
 
-/// The same in bytes: a second of a slow link.
-const CAUGHT_UP_BYTES: u64 = 4 << 20;
+/// One second on a slow link.
+const MAX_LAG_BYTES: u64 = 4 << 20;
 
-/// Everybody, at one instant.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Roster {
-    /// By id.
     pub(crate) members: BTreeMap<u64, Progress>,
-    /// Where in the log this membership is.
     pub(crate) log_id: Option<LogId>,
-    /// There are two sets of voters: a change was not finished.
+    /// Whether an unfinished change left two sets of voters.
     pub(crate) joint: bool,
     /// A majority may not have this membership yet.
     pub(crate) uncommitted: bool,
 }
 
-/// One member.
+/// A member's replication progress, as the leader sees it.
 #[derive(Clone, Debug)]
 pub struct Progress {
     pub member: Member,
     pub voter: bool,
-    /// It answered just now.
+    /// Whether it answered within the last two seconds.
     pub answers: bool,
     pub behind: Lag,
 }
 
-/// What a member lacks of the leader's log.
+/// The part of the leader's log that a member lacks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lag {
     pub entries: u64,
@@ -52,9 +48,8 @@ pub struct Lag {
 }
 
 impl Lag {
-    /// Whether it lacks so little that it may vote.
     pub(crate) fn caught_up(self) -> bool {
-        self.entries <= CAUGHT_UP_ENTRIES && self.bytes <= CAUGHT_UP_BYTES
+        self.entries <= MAX_LAG_ENTRIES && self.bytes <= MAX_LAG_BYTES
     }
 }
 
@@ -80,7 +75,7 @@ impl Coordinator {
                     let matched = matched.map_or(0, |log_id| log_id.index);
                     let entries = last.saturating_sub(matched);
                     let bytes = if entries == 0 { 0 } else { self.log.bytes_since(matched) };
-                    (answered.is_some_and(|at| at.elapsed() < ANSWERED_WITHIN), Lag { entries, bytes })
+                    (answered.is_some_and(|at| at.elapsed() < MAX_SILENCE), Lag { entries, bytes })
                 };
                 let voter = voters.contains(node_id);
                 (*node_id, Progress { member: member.clone(), voter, answers, behind })
@@ -98,8 +93,8 @@ impl Coordinator {
 impl Roster {
     /// Returns the members that answer, have caught up and are not drained.
     pub(crate) fn available(&self, fleet: &Fleet) -> impl Iterator<Item = (&u64, &Progress)> {
-        self.members.iter().filter(|(node, seen)| {
-            seen.answers && seen.behind.caught_up() && fleet.drained_since_ms(**node).is_none()
+        self.members.iter().filter(|(node, progress)| {
+            progress.answers && progress.behind.caught_up() && fleet.drained_since_ms(**node).is_none()
         })
     }
 
@@ -107,17 +102,15 @@ impl Roster {
         self.joint || self.uncommitted
     }
 
-    /// Who votes.
     pub(crate) fn voters(&self) -> BTreeSet<u64> {
-        self.members.iter().filter(|(_, seen)| seen.voter).map(|(node_id, _)| *node_id).collect()
+        self.members.iter().filter(|(_, progress)| progress.voter).map(|(node_id, _)| *node_id).collect()
     }
 
-    /// As others see it.
     pub(crate) fn listed(&self) -> Vec<ListedMember> {
-        let listed = self.members.iter().map(|(node_id, seen)| ListedMember {
+        let listed = self.members.iter().map(|(node_id, progress)| ListedMember {
             node_id: *node_id,
-            member: seen.member.clone(),
-            voter: seen.voter,
+            member: progress.member.clone(),
+            voter: progress.voter,
         });
         listed.collect()
     }

@@ -1,8 +1,7 @@
-//! Which changes of the members are allowed. Decided from what the leader sees, and nothing else.
+//! Pure rules that decide which membership changes are allowed.
 //!
-//! A change becomes a [`Goal`]; [`broken`] says which rules speak against that. The rules about voters are asked only
-//! when the voters change. `force` overrides those that an operator may know better about
-//! ([`Broken::can_be_forced`]); the others protect from what nobody can want.
+//! A change becomes a [`Goal`], and [`violations`] lists the rules that it breaks. Rules about voters apply
+//! only if the voters change. `force` overrides some of them, see [`RuleError::can_be_forced`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,23 +9,21 @@ use super::change::MembershipChange;
 use super::list_ids;
 use super::roster::{Lag, Roster};
 
-/// Where a change leads.
+/// The membership after a change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Goal {
-    /// Who votes then.
     pub(crate) voters: BTreeSet<u64>,
-    /// Who is no member then.
     pub(crate) leaving: BTreeSet<u64>,
-    /// Learners that are not to be promoted by themselves.
-    pub(crate) content: BTreeSet<u64>,
+    /// Learners that must not be promoted automatically.
+    pub(crate) stay_learners: BTreeSet<u64>,
 }
 
-/// A rule that a change breaks, with the way out.
+/// A violated rule. Each message names the remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Broken {
-    #[error("node {node} is no member: members are {}", list_ids(.members))]
+pub(crate) enum RuleError {
+    #[error("node {node} is not a member: members are {}", list_ids(.members))]
     UnknownNode { node: u64, members: Vec<u64> },
-    #[error("nobody would have a vote: promote another node first")]
+    #[error("no voter would remain: promote another node first")]
     NoVoters,
     #[error("node {node} has no vote that node {new} could get: promote {new}, and remove {node}")]
     NoVoteToGive { node: u64, new: u64 },
@@ -37,22 +34,21 @@ pub(crate) enum Broken {
     #[error("node {node} is {behind}: wait until it has caught up")]
     Lagging { node: u64, behind: Lag },
     #[error(
-        "region {region} would have {votes} of {voters} votes, a majority: nobody could publish without it; give \
+        "region {region} would have {votes} of {voters} votes, a majority: publishing would stop without it; give \
          votes to other regions first"
     )]
     RegionMajority { region: String, votes: usize, voters: usize },
-    #[error("{voters} voters bear no more losses than {}: change one more or one less", voters - 1)]
+    #[error("{voters} voters tolerate no more failures than {}: use an odd number of voters", voters - 1)]
     EvenCount { voters: usize },
     #[error(
-        "{answering} of {voters} voters would answer now, a majority is needed: nobody could publish until {} \
+        "{answering} of {voters} voters would answer now, a majority is needed: publishing would stop until {} \
          answer{}",
         list_ids(.silent), if .silent.len() == 1 { "s" } else { "" }
     )]
     NoQuorum { answering: usize, voters: usize, silent: Vec<u64> },
 }
 
-impl Broken {
-    /// Whether `force` overrides it.
+impl RuleError {
     pub(crate) fn can_be_forced(&self) -> bool {
         match self {
             Self::RegionMajority { .. } | Self::EvenCount { .. } | Self::NoQuorum { .. } => true,
@@ -66,20 +62,20 @@ impl Broken {
     }
 }
 
-/// Where a change of known members leads. `retired` says who left for good: removing them again changes nothing.
-/// Adding has no goal of this kind; it breaks no rule about voters.
+/// Computes the goal of a change. Removing a `retired` node again changes nothing. `Add` leaves the voters as
+/// they are.
 pub(crate) fn goal(
     roster: &Roster,
     retired: impl Fn(u64) -> bool,
     change: &MembershipChange,
-) -> Result<Goal, Vec<Broken>> {
+) -> Result<Goal, Vec<RuleError>> {
     let mut goal = Goal { voters: roster.voters(), ..Goal::default() };
     let known = |node: u64| roster.members.contains_key(&node);
     let unknown = |node: u64| {
         let members = roster.members.keys().copied().collect();
-        Broken::UnknownNode { node, members }
+        RuleError::UnknownNode { node, members }
     };
-    let strangers = |nodes: &[u64]| -> Vec<Broken> {
+    let strangers = |nodes: &[u64]| -> Vec<RuleError> {
         nodes.iter().filter(|node| !known(**node)).map(|node| unknown(*node)).collect()
     };
     let mut problems = Vec::new();
@@ -92,22 +88,23 @@ pub(crate) fn goal(
         MembershipChange::Demote(nodes) => {
             problems = strangers(nodes);
             goal.voters.retain(|node| !nodes.contains(node));
-            goal.content.extend(nodes);
+            goal.stay_learners.extend(nodes);
         }
         MembershipChange::Remove(nodes) => {
             problems = strangers(nodes);
-            problems.retain(|problem| !matches!(problem, Broken::UnknownNode { node, .. } if retired(*node)));
+            problems
+                .retain(|problem| !matches!(problem, RuleError::UnknownNode { node, .. } if retired(*node)));
             goal.voters.retain(|node| !nodes.contains(node));
             goal.leaving = nodes.iter().copied().filter(|node| known(*node)).collect();
         }
         MembershipChange::Replace { old, new } => {
             let done = !known(*old) && retired(*old) && goal.voters.contains(new);
             if old == new {
-                problems.push(Broken::OwnPlace { node: *old });
+                problems.push(RuleError::OwnPlace { node: *old });
             } else if !done {
                 problems = strangers(&[*old, *new]);
                 if problems.is_empty() && !goal.voters.contains(old) {
-                    problems.push(Broken::NoVoteToGive { node: *old, new: *new });
+                    problems.push(RuleError::NoVoteToGive { node: *old, new: *new });
                 }
                 goal.voters.remove(old);
                 goal.voters.insert(*new);
@@ -118,53 +115,52 @@ pub(crate) fn goal(
     if problems.is_empty() { Ok(goal) } else { Err(problems) }
 }
 
-/// Every rule that speaks against a goal.
-pub(crate) fn broken(roster: &Roster, goal: &Goal) -> Vec<Broken> {
+pub(crate) fn violations(roster: &Roster, goal: &Goal) -> Vec<RuleError> {
     let before = roster.voters();
-    let mut broken = Vec::new();
+    let mut violations = Vec::new();
     if goal.voters == before {
-        return broken;
+        return violations;
     }
     if goal.voters.is_empty() {
-        return vec![Broken::NoVoters];
+        return vec![RuleError::NoVoters];
     }
     for node in goal.voters.difference(&before) {
         match roster.members.get(node) {
-            Some(seen) if !seen.answers => broken.push(Broken::Silent { node: *node }),
-            Some(seen) if !seen.behind.caught_up() => {
-                broken.push(Broken::Lagging { node: *node, behind: seen.behind });
+            Some(progress) if !progress.answers => violations.push(RuleError::Silent { node: *node }),
+            Some(progress) if !progress.behind.caught_up() => {
+                violations.push(RuleError::Lagging { node: *node, behind: progress.behind });
             }
             _ => {}
         }
     }
-    broken.extend(region_majority(roster, goal));
+    violations.extend(region_majority(roster, goal));
     let voters = goal.voters.len();
     if voters.is_multiple_of(2) {
-        broken.push(Broken::EvenCount { voters });
+        violations.push(RuleError::EvenCount { voters });
     }
-    let answers = |node: &u64| roster.members.get(node).is_some_and(|seen| seen.answers);
+    let answers = |node: &u64| roster.members.get(node).is_some_and(|progress| progress.answers);
     let (answering, silent): (Vec<u64>, Vec<u64>) = goal.voters.iter().partition(|node| answers(node));
     if answering.len() * 2 <= voters {
-        broken.push(Broken::NoQuorum { answering: answering.len(), voters, silent });
+        violations.push(RuleError::NoQuorum { answering: answering.len(), voters, silent });
     }
-    broken
+    violations
 }
 
-/// A region that could stop everybody by going away. Where all members stand in one region there is nothing to spread,
-/// and fewer than three votes cannot be.
-fn region_majority(roster: &Roster, goal: &Goal) -> Option<Broken> {
+/// Finds a region whose loss would take the quorum. Does not apply to one region, or to fewer than three
+/// voters.
+fn region_majority(roster: &Roster, goal: &Goal) -> Option<RuleError> {
     let staying = roster.members.iter().filter(|(node, _)| !goal.leaving.contains(node));
-    let regions: BTreeSet<&str> = staying.map(|(_, seen)| seen.member.region.as_str()).collect();
+    let regions: BTreeSet<&str> = staying.map(|(_, progress)| progress.member.region.as_str()).collect();
     let voters = goal.voters.len();
     if voters < 3 || regions.len() < 2 {
         return None;
     }
     let mut votes = BTreeMap::<&str, usize>::new();
-    for seen in goal.voters.iter().filter_map(|node| roster.members.get(node)) {
-        *votes.entry(&seen.member.region).or_default() += 1;
+    for progress in goal.voters.iter().filter_map(|node| roster.members.get(node)) {
+        *votes.entry(&progress.member.region).or_default() += 1;
     }
     let (region, votes) = votes.into_iter().find(|(_, votes)| votes * 2 > voters)?;
-    Some(Broken::RegionMajority { region: region.to_owned(), votes, voters })
+    Some(RuleError::RegionMajority { region: region.to_owned(), votes, voters })
 }
 
 #[cfg(test)]

@@ -5,8 +5,7 @@ use meridian_model::{Command, Fleet, Mutation, State};
 use super::roster::{Lag, Progress, Roster};
 use crate::types::Member;
 
-/// A voter for each letter of `voters` and a learner for each of `learners`, in the region of that letter, with ids
-/// from 1. All of them answer and have the log.
+/// Builds healthy members with ids from 1. Each letter is the region of one member.
 pub(crate) fn roster(voters: &str, learners: &str) -> Roster {
     let letters =
         voters.chars().map(|letter| (letter, true)).chain(learners.chars().map(|letter| (letter, false)));

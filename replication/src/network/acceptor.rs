@@ -1,8 +1,7 @@
-//! Connections from peers: whose address is admitted, and who has shown a certificate.
+//! Accepts connections from peers: address filter and TLS handshake.
 //!
-//! A handshake costs a signature or two, and this runs on Raft's own thread. So only so many are under way at a time, in
-//! all and from one address, each has a deadline, and none holds up another. Who may come at all is best said by an
-//! allow list: it costs nothing to refuse by it.
+//! Handshakes run concurrently on Raft's thread, so they have a deadline and are bounded in total and per
+//! address. The address filter comes first, because it costs almost nothing.
 
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
@@ -22,19 +21,19 @@ use super::certificate::Certificate;
 use super::tls::PeerTls;
 use crate::platform::{TcpListener, TcpStream};
 
-/// Handshakes under way. While there are as many, nobody else is accepted.
-const HANDSHAKES_MAX: usize = 64;
+/// Accepting pauses at this many concurrent handshakes.
+const MAX_HANDSHAKES: usize = 64;
 
-/// Of these from one address: several nodes on one machine, each with its few connections. More are closed unheard.
-const HANDSHAKES_PER_ADDRESS_MAX: usize = 16;
+/// Enough for several nodes on one machine. Further connections are closed.
+const MAX_HANDSHAKES_PER_ADDRESS: usize = 16;
 
 /// A peer gives up after one second.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Out of file descriptors, accepting fails at once, again and again: it must not spin, beside Raft.
-const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(200);
+/// Keeps the loop from spinning on Raft's thread when file descriptors run out.
+const ERROR_BACKOFF: Duration = Duration::from_millis(200);
 
-/// Decides by its address who may connect. Asked once for each connection, before anything is read from it.
+/// Filters incoming connections by address, before anything is read from them.
 #[derive(Clone)]
 pub struct AddressFilter(Arc<dyn Fn(IpAddr) -> bool + Send + Sync>);
 
@@ -55,46 +54,45 @@ impl fmt::Debug for AddressFilter {
     }
 }
 
-/// Who may come in, and how.
 #[derive(Clone, Debug)]
-pub(crate) struct Door {
+pub(crate) struct Acceptor {
     pub(crate) tls: Option<PeerTls>,
     pub(crate) admits: Option<AddressFilter>,
 }
 
-impl Door {
-    /// Connections as they become usable, for as long as they are taken. Never an error: those are dealt with here.
+impl Acceptor {
+    /// Yields established connections. Errors are handled here and never yielded.
     pub(crate) fn incoming(
         self,
         listener: TcpListener,
     ) -> impl Stream<Item = io::Result<Connection>> + Send + 'static {
-        let under_way = FuturesUnordered::<Handshake>::new();
-        stream::unfold((self, listener, under_way), |(door, listener, mut under_way)| async move {
+        let pending = FuturesUnordered::<Handshake>::new();
+        stream::unfold((self, listener, pending), |(acceptor, listener, mut pending)| async move {
             loop {
-                let may_accept = under_way.len() < HANDSHAKES_MAX;
+                let may_accept = pending.len() < MAX_HANDSHAKES;
                 tokio::select! {
-                    Some(ready) = under_way.next(), if !under_way.is_empty() => {
+                    Some(ready) = pending.next(), if !pending.is_empty() => {
                         if let Some(connection) = ready {
-                            return Some((Ok(connection), (door, listener, under_way)));
+                            return Some((Ok(connection), (acceptor, listener, pending)));
                         }
                     }
                     accepted = accept(&listener), if may_accept => {
                         let Some((stream, from)) = accepted else { continue };
                         let ip = from.ip().to_canonical();
-                        if door.admits.as_ref().is_some_and(|admits| !admits.admits(ip)) {
+                        if acceptor.admits.as_ref().is_some_and(|admits| !admits.admits(ip)) {
                             tracing::debug!(%from, "a connection to the peer listener is not admitted");
                             continue;
                         }
-                        let Some(tls) = door.tls.clone() else {
+                        let Some(tls) = acceptor.tls.clone() else {
                             let connection = Connection { stream: Box::pin(stream), certificate: None };
-                            return Some((Ok(connection), (door, listener, under_way)));
+                            return Some((Ok(connection), (acceptor, listener, pending)));
                         };
-                        let same = under_way.iter().filter(|other| other.ip == ip).count();
-                        if same >= HANDSHAKES_PER_ADDRESS_MAX {
+                        let same = pending.iter().filter(|other| other.ip == ip).count();
+                        if same >= MAX_HANDSHAKES_PER_ADDRESS {
                             tls.count_refused();
                             continue;
                         }
-                        under_way.push(Handshake { ip, running: Box::pin(handshake(tls, stream, from)) });
+                        pending.push(Handshake { ip, running: Box::pin(handshake(tls, stream, from)) });
                     }
                 }
             }
@@ -102,7 +100,7 @@ impl Door {
     }
 }
 
-/// `None` after an error, which was logged and waited out.
+/// Logs an error, pauses, and returns `None`.
 async fn accept(listener: &TcpListener) -> Option<(TcpStream, SocketAddr)> {
     let accepted = listener.accept().await.and_then(|(stream, from)| {
         stream.set_nodelay(true)?;
@@ -112,13 +110,12 @@ async fn accept(listener: &TcpListener) -> Option<(TcpStream, SocketAddr)> {
         Ok(accepted) => Some(accepted),
         Err(error) => {
             tracing::warn!(%error, "could not accept a peer");
-            tokio::time::sleep(PAUSE_AFTER_ERROR).await;
+            tokio::time::sleep(ERROR_BACKOFF).await;
             None
         }
     }
 }
 
-/// One handshake and where it comes from.
 struct Handshake {
     ip: IpAddr,
     running: Pin<Box<dyn Future<Output = Option<Connection>> + Send>>,
@@ -132,9 +129,9 @@ impl Future for Handshake {
     }
 }
 
-/// `None` for who was refused, which was counted.
+/// Counts a failure and returns `None`.
 async fn handshake(tls: PeerTls, stream: TcpStream, from: SocketAddr) -> Option<Connection> {
-    let acceptor = TlsAcceptor::from(tls.sides().accept.clone());
+    let acceptor = TlsAcceptor::from(tls.configs().accept.clone());
     let shaken = timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await;
     match shaken.unwrap_or_else(|elapsed| Err(elapsed.into())) {
         Ok(stream) => {
@@ -150,14 +147,13 @@ async fn handshake(tls: PeerTls, stream: TcpStream, from: SocketAddr) -> Option<
     }
 }
 
-/// What a call came in on. In the extensions of each request.
+/// Describes the connection in the extensions of each request.
 #[derive(Clone, Debug)]
-pub(crate) struct Arrival {
-    /// What the caller has shown; `None` without TLS.
+pub(crate) struct PeerInfo {
+    /// `None` without TLS.
     pub(crate) certificate: Option<Certificate>,
 }
 
-/// A connection from a peer.
 pub(crate) struct Connection {
     stream: Pin<Box<dyn Socket>>,
     certificate: Option<Certificate>,
@@ -168,10 +164,10 @@ trait Socket: AsyncRead + AsyncWrite + Send {}
 impl<T: AsyncRead + AsyncWrite + Send> Socket for T {}
 
 impl Connected for Connection {
-    type ConnectInfo = Arrival;
+    type ConnectInfo = PeerInfo;
 
-    fn connect_info(&self) -> Arrival {
-        Arrival { certificate: self.certificate.clone() }
+    fn connect_info(&self) -> PeerInfo {
+        PeerInfo { certificate: self.certificate.clone() }
     }
 }
 

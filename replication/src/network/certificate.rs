@@ -1,4 +1,4 @@
-//! Who a certificate is of. Trust is decided by `rustls`; what is here names nodes in it.
+//! Maps certificates to nodes. `rustls` verifies the chains.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ use rustls::{
 
 use super::tls::peer_name;
 
-/// A certificate that was verified up to an authority of the cluster, with the key that belongs to it.
+/// A peer certificate that the handshake verified against an authority of the cluster.
 #[derive(Clone, Debug)]
 pub(crate) struct Certificate(Arc<CertificateDer<'static>>);
 
@@ -32,7 +32,7 @@ impl Certificate {
         *self.0 == *certificate
     }
 
-    /// Whether it is of this node; if not, a text that tells both.
+    /// Checks that the certificate names this node. The error shows the actual and the expected names.
     pub(crate) fn check(&self, cluster_id: &str, node_id: u64) -> Result<(), String> {
         let expected = peer_name(cluster_id, node_id);
         let refused = |names: String| {
@@ -44,15 +44,14 @@ impl Certificate {
     }
 }
 
-/// Names are told up to here: whoever is refused may have put thousands into a certificate, and tells them again and
-/// again.
-const NAMES_CHARACTERS: usize = 400;
+/// Bounds error messages, because a refused certificate may have thousands of names.
+const MAX_NAMES_CHARS: usize = 400;
 
-/// The names in a certificate, for people.
+/// Lists the names in a certificate, which rustls exposes only in the error for a mismatch.
 fn names(certificate: &CertificateDer<'_>) -> String {
-    let nobody = ServerName::try_from("nobody.invalid").expect("a DNS name");
+    let unmatched = ServerName::try_from("nobody.invalid").expect("a DNS name");
     let checked = ParsedCertificate::try_from(certificate)
-        .and_then(|certificate| verify_server_name(&certificate, &nobody));
+        .and_then(|certificate| verify_server_name(&certificate, &unmatched));
     match checked {
         Err(Error::InvalidCertificate(CertificateError::NotValidForNameContext { presented, .. }))
             if !presented.is_empty() =>
@@ -61,24 +60,23 @@ fn names(certificate: &CertificateDer<'_>) -> String {
                 let quoted = name.strip_prefix("DnsName(\"").and_then(|name| name.strip_suffix("\")"));
                 quoted.unwrap_or(name)
             });
-            plain.collect::<Vec<_>>().join(", ").chars().take(NAMES_CHARACTERS).collect()
+            plain.collect::<Vec<_>>().join(", ").chars().take(MAX_NAMES_CHARS).collect()
         }
-        _ => "nobody".to_owned(),
+        _ => "no name".to_owned(),
     }
 }
 
-/// What every node shows, whatever name is in it: a certificate that leads to an authority of the cluster, and is good
-/// for both ends of a connection. That tells it from others of the same authority: a client's is good for asking only, and
-/// that of a public listener for answering only.
+/// Requires a certificate of the cluster's authority that is valid for both server and client authentication.
+/// That excludes the certificates of clients and of public listeners, which allow only one of the two.
 #[derive(Clone, Debug)]
-pub(super) struct OfNode {
+pub(super) struct NodeVerifier {
     authorities: Arc<RootCertStore>,
     algorithms: WebPkiSupportedAlgorithms,
     as_client: Arc<dyn ClientCertVerifier>,
 }
 
-impl OfNode {
-    /// Fails where there is no authority.
+impl NodeVerifier {
+    /// Fails without an authority.
     pub(super) fn new(
         authorities: Arc<RootCertStore>,
         provider: &Arc<CryptoProvider>,
@@ -107,11 +105,11 @@ impl OfNode {
     }
 }
 
-/// Takes any node of the cluster that answers.
+/// Accepts any node of the cluster as a server.
 #[derive(Debug)]
-pub(super) struct AnyNode(pub(super) OfNode);
+pub(super) struct ServerVerifier(pub(super) NodeVerifier);
 
-impl ServerCertVerifier for AnyNode {
+impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -147,31 +145,32 @@ impl ServerCertVerifier for AnyNode {
     }
 }
 
-/// A node whose certificate is refused tries again every second or so, and so do its connections.
-const TOLD_INTERVAL: Duration = Duration::from_secs(10);
+/// Rate-limits the warning, because a refused node retries about every second.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Takes any node of the cluster that calls. Says in the log whose certificate was refused and why: nobody else sees both.
+/// Accepts any node of the cluster as a client. Logs refusals, because only the verifier sees both the
+/// certificate and the reason.
 #[derive(Debug)]
-pub(super) struct Callers {
-    node: OfNode,
-    told: Mutex<Option<Instant>>,
+pub(super) struct ClientVerifier {
+    node: NodeVerifier,
+    warned_at: Mutex<Option<Instant>>,
 }
 
-impl Callers {
-    pub(super) fn new(node: OfNode) -> Self {
-        Self { node, told: Mutex::default() }
+impl ClientVerifier {
+    pub(super) fn new(node: NodeVerifier) -> Self {
+        Self { node, warned_at: Mutex::default() }
     }
 
-    fn tell(&self, certificate: &CertificateDer<'_>, error: &Error) {
-        let mut told = self.told.lock();
-        if told.is_none_or(|told| told.elapsed() >= TOLD_INTERVAL) {
-            *told = Some(Instant::now());
+    fn warn(&self, certificate: &CertificateDer<'_>, error: &Error) {
+        let mut warned_at = self.warned_at.lock();
+        if warned_at.is_none_or(|warned_at| warned_at.elapsed() >= WARNING_INTERVAL) {
+            *warned_at = Some(Instant::now());
             tracing::warn!(certificate = names(certificate), %error, "the certificate of a peer is refused");
         }
     }
 }
 
-impl ClientCertVerifier for Callers {
+impl ClientCertVerifier for ClientVerifier {
     fn verify_client_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -179,7 +178,7 @@ impl ClientCertVerifier for Callers {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let verified = self.node.verify(end_entity, intermediates, now);
-        verified.inspect_err(|error| self.tell(end_entity, error))
+        verified.inspect_err(|error| self.warn(end_entity, error))
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
@@ -215,14 +214,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_told_within_bounds() {
-        for (count, told) in
+    fn certificate_error_bounds_listed_names() {
+        for (count, expected) in
             [(1, "of host-0.test, but"), (2, "of host-0.test, host-1.test, but"), (2_000, "of host-0.test, ")]
         {
             let names = (0..count).map(|n| format!("host-{n}.test")).collect::<Vec<_>>();
             let made = rcgen::generate_simple_self_signed(names).unwrap();
             let refused = Certificate::new(made.cert.der()).check("shop", 1).unwrap_err();
-            assert!(refused.contains(told) && refused.len() < 600, "{refused}");
+            assert!(refused.contains(expected) && refused.len() < 600, "{refused}");
         }
     }
 }

@@ -1,7 +1,7 @@
-//! Connections to peers, made when they are first used, and made again when they were lost.
+//! Lazy, reconnecting channels to peers.
 //!
-//! With TLS a connection is up once each side has accepted the other's certificate, not before: the error that a caller
-//! sees then says which one was refused, and by whom.
+//! A TLS connection counts as established only after both sides have accepted the other's certificate, so
+//! that errors can say which side refused.
 
 use std::fmt;
 use std::io;
@@ -29,16 +29,16 @@ use super::{
 /// From the first packet to an established connection, handshakes included.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long a connection may be silent, and then how long a ping may stay unanswered.
-pub(super) type Patience = (Duration, Duration);
-pub(super) const CONTROL: Patience = (CONTROL_KEEPALIVE, CONTROL_KEEPALIVE);
-pub(super) const BULK: Patience = (KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT);
+/// The interval and the timeout of pings.
+pub(super) type Keepalive = (Duration, Duration);
+pub(super) const CONTROL: Keepalive = (CONTROL_KEEPALIVE, CONTROL_KEEPALIVE);
+pub(super) const BULK: Keepalive = (KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT);
 
-/// What the other end has shown on the newest connection to it. Empty without TLS.
+/// The peer's certificate on the newest connection. Empty without TLS.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Shown(Arc<Mutex<Option<Certificate>>>);
+pub(crate) struct CertificateSlot(Arc<Mutex<Option<Certificate>>>);
 
-impl Shown {
+impl CertificateSlot {
     pub(crate) fn certificate(&self) -> Option<Certificate> {
         self.0.lock().clone()
     }
@@ -48,16 +48,13 @@ impl Shown {
     }
 }
 
-/// Who is expected at an address.
 #[derive(Clone, Debug)]
 pub(super) enum Expected {
-    /// This node of the cluster, and nobody else.
     Node(u64),
-    /// Any node of the cluster. Whoever asks compares what it says with what it has shown.
-    Anyone(Shown),
+    /// Any node of the cluster. The caller must compare the claimed id with the certificate.
+    AnyNode(CertificateSlot),
 }
 
-/// How this node reaches others.
 #[derive(Clone, Debug)]
 pub(super) struct Dialler {
     pub(super) cluster_id: String,
@@ -66,8 +63,8 @@ pub(super) struct Dialler {
 
 impl Dialler {
     /// Dials when first used.
-    pub(super) fn channel(&self, address: &str, expected: Expected, (silence, ping): Patience) -> Channel {
-        // A text that is no URI becomes one that cannot be reached, so that the error shows where it is used.
+    pub(super) fn channel(&self, address: &str, expected: Expected, (silence, ping): Keepalive) -> Channel {
+        // A malformed address becomes an unreachable one, so that the error surfaces in calls.
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .unwrap_or_else(|_| Endpoint::from_static("http://malformed-peer-address.invalid"));
         let endpoint = endpoint
@@ -100,13 +97,12 @@ fn plain(endpoint: &Endpoint) -> Channel {
     }))
 }
 
-/// Why there is no connection, in words that name the other end.
 #[derive(Debug, thiserror::Error)]
-enum Unconnected {
+enum ConnectError {
     #[error(transparent)]
     Unreached(Box<dyn std::error::Error + Send + Sync>),
     #[error("no TLS with {0}: {1}")]
-    Untrusted(String, Reason),
+    Untrusted(String, HandshakeError),
 }
 
 async fn secure(
@@ -114,32 +110,32 @@ async fn secure(
     tls: &PeerTls,
     expected: &Expected,
     cluster_id: &str,
-) -> Result<TlsStream<TcpStream>, Unconnected> {
+) -> Result<TlsStream<TcpStream>, ConnectError> {
     let mut connector = HttpConnector::new();
     connector.set_nodelay(true);
     connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
     let address = uri.authority().map(ToString::to_string).unwrap_or_default();
     let stream =
-        connector.call(uri).await.map_err(|error| Unconnected::Unreached(error.into()))?.into_inner();
+        connector.call(uri).await.map_err(|error| ConnectError::Unreached(error.into()))?.into_inner();
 
-    let sides = tls.sides();
+    let configs = tls.configs();
     let (config, name) = match expected {
-        Expected::Node(node_id) => (sides.dial.clone(), peer_name(cluster_id, *node_id)),
-        // Sent along, and not compared with anything.
-        Expected::Anyone(_) => (sides.meet.clone(), format!("{cluster_id}.meridian")),
+        Expected::Node(node_id) => (configs.dial.clone(), peer_name(cluster_id, *node_id)),
+        // Sent as SNI, but not verified.
+        Expected::AnyNode(_) => (configs.identify.clone(), format!("{cluster_id}.meridian")),
     };
     let who = match expected {
         Expected::Node(_) => format!("{name} at {address}"),
-        Expected::Anyone(_) => address,
+        Expected::AnyNode(_) => address,
     };
-    let untrusted = |error: io::Error| Unconnected::Untrusted(who.clone(), Reason(error));
+    let untrusted = |error: io::Error| ConnectError::Untrusted(who.clone(), HandshakeError(error));
     let server_name = ServerName::try_from(name).map_err(|error| untrusted(io::Error::other(error)))?;
     let mut stream = TlsConnector::from(config).connect(server_name, stream).await.map_err(untrusted)?;
-    // It looks at our certificate last, and says nothing if all is well. Its settings are the first thing it sends then.
+    // The server verifies our certificate last. Its HTTP/2 settings are the first sign that it accepted.
     if stream.fill_buf().await.map_err(untrusted)?.is_empty() {
         return Err(untrusted(io::ErrorKind::UnexpectedEof.into()));
     }
-    if let Expected::Anyone(shown) = expected {
+    if let Expected::AnyNode(shown) = expected {
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
         let own = chain.first().ok_or_else(|| untrusted(io::Error::other("it shows no certificate")))?;
         shown.put(Certificate::new(own));
@@ -147,11 +143,11 @@ async fn secure(
     Ok(stream)
 }
 
-/// What a handshake failed of, and what that means where it is not plain.
+/// Explains a failed handshake to an operator.
 #[derive(Debug)]
-struct Reason(io::Error);
+struct HandshakeError(io::Error);
 
-impl fmt::Display for Reason {
+impl fmt::Display for HandshakeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let error = self.0.get_ref().and_then(|error| error.downcast_ref::<rustls::Error>());
         match error {

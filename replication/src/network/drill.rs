@@ -1,11 +1,11 @@
-//! This member's part in a drill: a fault that an operator makes on purpose, for as long as their tool is there to end it.
+//! The lease of a drill: a fault that an operator injects on purpose.
 //!
-//! A drill holds a lease of a few seconds on each node, and renews it. While it does, nothing but questions of who one is
-//! and how one is passes between this node and the peers that the drill names. When the lease runs out, or after
-//! [`LONGEST`], the cut is over, and whoever leads puts back into service what the drill took out of it.
+//! A drill holds a lease of a few seconds on each node and renews it. Meanwhile only `Identify` and `Status`
+//! calls go to the peers that the drill names. The cut ends when the lease expires, or after
+//! [`MAX_DURATION`].
 //!
-//! By this node's monotonic clock alone, and in memory alone: a restart ends its part. Left to others: who may ask for a
-//! drill, and whether it is a good moment.
+//! The lease uses the monotonic clock and lives in memory, so a restart ends it. The caller checks
+//! permissions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,76 +18,55 @@ use tonic::{GrpcMethod, Status};
 
 use crate::time::millis;
 
-/// No drill holds a node for longer, whoever renews it: what takes longer is no drill.
-const LONGEST: Duration = Duration::from_secs(600);
+/// Renewals cannot extend a drill beyond this.
+const MAX_DURATION: Duration = Duration::from_secs(600);
 
-/// What a drill asks of a node.
+/// One node's part in a drill.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Drill {
     /// The same on all nodes.
     pub id: [u8; 16],
-    /// For people.
     pub purpose: String,
-    /// Who drills.
     pub operator: String,
-    /// Members that this node neither speaks to nor hears meanwhile.
+    /// Members with which this node exchanges no Raft traffic.
     pub cut_from: BTreeSet<u64>,
-    /// Members that go back into service when the lease runs out.
+    /// Members that return to service if the lease expires.
     pub undrain: BTreeSet<u64>,
 }
 
-/// Why a node takes no part in a drill. Nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DrillError {
-    /// One at a time.
     #[error("node {node} takes part in another drill, of {operator}: {purpose}; wait until it is over")]
-    Busy {
-        /// This node.
-        node: u64,
-        /// Who drills.
-        operator: String,
-        /// What for.
-        purpose: String,
-    },
-    /// The lease was not renewed in time, it has lasted for [`LONGEST`], or it was ended: this does not go on.
+    Busy { node: u64, operator: String, purpose: String },
+    /// The drill expired or was ended, and cannot be renewed.
     #[error("this drill is over on node {0}: begin a new one")]
     Over(u64),
-    /// The cut makes no sense.
-    #[error("node {0} is no other member: a node can be cut off from its peers only")]
+    #[error("node {0} is not another member: a node can be cut off from its peers only")]
     NoPeer(u64),
-    /// Publishing would end, and it is not known when.
+    /// The cut would stop publishing.
     #[error(
         "without node {node}, {left} of {voters} voters would be left that answer, and {majority} are needed: bring the \
          others back first"
     )]
-    NoMajority {
-        /// This node.
-        node: u64,
-        /// Voters that would be left.
-        left: usize,
-        /// All of them.
-        voters: usize,
-        /// How many are needed.
-        majority: usize,
-    },
+    NoMajority { node: u64, left: usize, voters: usize, majority: usize },
 }
 
-/// The drill that this member takes part in, or took part in last. Cheap to clone; all clones are one.
+/// The current or last drill of this member. Clones share their state.
 #[derive(Clone, Debug)]
 pub(crate) struct Drills {
     node_id: u64,
-    held: Arc<watch::Sender<Option<Held>>>,
+    held: Arc<watch::Sender<Option<Lease>>>,
 }
 
 #[derive(Clone, Debug)]
-struct Held {
+struct Lease {
     drill: Drill,
     began: Instant,
     until: Instant,
 }
 
-impl Held {
-    fn is_on(&self) -> bool {
+impl Lease {
+    fn is_active(&self) -> bool {
         Instant::now() < self.until
     }
 }
@@ -97,13 +76,13 @@ impl Drills {
         Self { node_id, held: Arc::new(watch::Sender::new(None)) }
     }
 
-    /// Begins a part, or renews it; true if it begins.
+    /// Begins or renews a lease. Returns whether it began.
     pub(crate) fn hold(&self, drill: Drill, lease: Duration) -> Result<bool, DrillError> {
         let mut answer = Ok(true);
         self.held.send_if_modified(|held| {
             let now = Instant::now();
             let began = match held {
-                Some(last) if last.drill.id == drill.id && last.is_on() => {
+                Some(last) if last.drill.id == drill.id && last.is_active() => {
                     answer = Ok(false);
                     last.began
                 }
@@ -111,23 +90,23 @@ impl Drills {
                     answer = Err(DrillError::Over(self.node_id));
                     return false;
                 }
-                Some(last) if last.is_on() => {
+                Some(last) if last.is_active() => {
                     let Drill { operator, purpose, .. } = last.drill.clone();
                     answer = Err(DrillError::Busy { node: self.node_id, operator, purpose });
                     return false;
                 }
                 Some(_) | None => now,
             };
-            *held = Some(Held { drill, began, until: (now + lease).min(began + LONGEST) });
+            *held = Some(Lease { drill, began, until: (now + lease).min(began + MAX_DURATION) });
             true
         });
         answer
     }
 
-    /// Ends a part in the planned way: what was taken out of service is for who drills to put back. False if it was over.
+    /// Ends a lease as planned, so the operator undrains the nodes. Returns `false` if it was already over.
     pub(crate) fn end(&self, id: [u8; 16]) -> bool {
         self.held.send_if_modified(|held| match held {
-            Some(last) if last.drill.id == id && last.is_on() => {
+            Some(last) if last.drill.id == id && last.is_active() => {
                 last.until = Instant::now();
                 last.drill.undrain.clear();
                 true
@@ -136,15 +115,15 @@ impl Drills {
         })
     }
 
-    /// Leaves a part as if it had never begun, so that it may begin.
+    /// Drops a lease, so that the same drill may begin again.
     pub(crate) fn forget(&self, id: [u8; 16]) {
         self.held.send_if_modified(|held| held.take_if(|last| last.drill.id == id).is_some());
     }
 
-    /// The part that this node has now.
+    /// Describes the active drill for this node's status.
     pub(crate) fn now(&self) -> Option<proto::Drill> {
         let held = self.held.borrow();
-        let held = held.as_ref().filter(|held| held.is_on())?;
+        let held = held.as_ref().filter(|held| held.is_active())?;
         Some(proto::Drill {
             id: held.drill.id.to_vec().into(),
             purpose: held.drill.purpose.clone(),
@@ -154,21 +133,23 @@ impl Drills {
         })
     }
 
-    /// The way between this node and a peer.
-    pub(crate) fn way(&self, peer: u64) -> Way {
-        Way { drills: self.clone(), peer }
+    pub(crate) fn gate(&self, peer: u64) -> PeerGate {
+        PeerGate { drills: self.clone(), peer }
     }
 
-    /// What a drill took out of service whose lease ran out.
-    pub(crate) fn left_behind(&self) -> BTreeSet<u64> {
+    /// Returns the nodes that an expired drill drained.
+    pub(crate) fn abandoned_drains(&self) -> BTreeSet<u64> {
         let held = self.held.borrow();
-        held.as_ref().filter(|held| !held.is_on()).map(|held| held.drill.undrain.clone()).unwrap_or_default()
+        held.as_ref()
+            .filter(|held| !held.is_active())
+            .map(|held| held.drill.undrain.clone())
+            .unwrap_or_default()
     }
 
-    pub(crate) fn cleaned_up(&self) {
+    pub(crate) fn clear_abandoned_drains(&self) {
         self.held.send_if_modified(|held| {
-            // Another one may have begun meanwhile.
-            if let Some(last) = held.as_mut().filter(|held| !held.is_on()) {
+            // Another drill may have begun meanwhile.
+            if let Some(last) = held.as_mut().filter(|held| !held.is_active()) {
                 last.drill.undrain.clear();
             }
             false
@@ -176,15 +157,15 @@ impl Drills {
     }
 }
 
-/// The way between this node and one peer, which a drill may close.
+/// Blocks the traffic with one peer during a drill.
 #[derive(Clone, Debug)]
-pub(crate) struct Way {
+pub(crate) struct PeerGate {
     drills: Drills,
     peer: u64,
 }
 
-impl Way {
-    /// Whether anything may pass.
+impl PeerGate {
+    /// Fails while the gate is closed.
     pub(crate) fn open(&self) -> Result<(), Status> {
         let held = self.drills.held.borrow();
         match held.as_ref().is_some_and(|held| self.is_closed_by(held)) {
@@ -193,8 +174,7 @@ impl Way {
         }
     }
 
-    /// Whether a call to the peer may go out. Who one is and how one is may always be asked: a drill is watched while it
-    /// lasts.
+    /// Checks an outgoing call. `Identify` and `Status` always pass, so that operators can observe the drill.
     pub(crate) fn admits(&self, method: Option<&GrpcMethod<'_>>) -> Result<(), Status> {
         match method.map(GrpcMethod::method) {
             Some("Identify" | "Status") => Ok(()),
@@ -202,7 +182,6 @@ impl Way {
         }
     }
 
-    /// Waits until the way is closed.
     pub(crate) async fn closed(&self) -> Status {
         let mut held = self.drills.held.subscribe();
         let closed = held.wait_for(|held| held.as_ref().is_some_and(|held| self.is_closed_by(held)));
@@ -211,8 +190,8 @@ impl Way {
         self.cut()
     }
 
-    fn is_closed_by(&self, held: &Held) -> bool {
-        held.drill.cut_from.contains(&self.peer) && held.is_on()
+    fn is_closed_by(&self, held: &Lease) -> bool {
+        held.drill.cut_from.contains(&self.peer) && held.is_active()
     }
 
     fn cut(&self) -> Status {

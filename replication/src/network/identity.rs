@@ -1,12 +1,12 @@
-//! Who calls whom. Every call between peers carries it in its metadata, and is refused before its body is looked at
-//! when it came to the wrong cluster, node or incarnation.
+//! The identities of caller and callee in the metadata of every peer call. A call for the wrong cluster, node
+//! or incarnation is refused before its body is read.
 
 use tonic::metadata::{Ascii, MetadataKey, MetadataMap, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
-use super::acceptor::Arrival;
-use crate::network::drill::Way;
+use super::acceptor::PeerInfo;
+use crate::network::drill::PeerGate;
 use crate::trace::{self, TRACEPARENT};
 
 const CLUSTER: &str = "meridian-cluster-bin";
@@ -16,41 +16,37 @@ const FROM_INCARNATION: &str = "meridian-from-incarnation";
 const TO: &str = "meridian-to";
 const TO_INCARNATION: &str = "meridian-to-incarnation";
 
-/// There is one Raft group. It has a number from the first day, so that there may be more.
+/// There is only one Raft group. The id leaves room for more.
 pub(crate) const GROUP_ID: u64 = 1;
 
-/// This node's side of every call.
 #[derive(Clone, Debug)]
-pub(crate) struct Home {
+pub(crate) struct LocalIdentity {
     pub(crate) cluster_id: String,
     pub(crate) node_id: u64,
     pub(crate) incarnation: [u8; 16],
 }
 
-/// The caller, as a receiver sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Caller {
     pub(crate) node_id: u64,
     pub(crate) incarnation: [u8; 16],
-    /// Whether the caller knew this node's id. Only asking who one is needs no knowledge.
-    pub(crate) names_us: bool,
-    /// Whether the caller knew this node's incarnation too. Only a stranger who wants in need not.
-    pub(crate) knows_us: bool,
+    /// Whether the call names this node's id. Only `Identify` may omit it.
+    pub(crate) names_id: bool,
+    /// Whether it also names this node's incarnation. Only `Identify` and `Join` may omit it.
+    pub(crate) names_incarnation: bool,
 }
 
-/// Stamps outgoing calls to one peer.
+/// Adds both identities to the calls to one peer.
 #[derive(Clone, Debug)]
-pub(crate) struct Stamp {
+pub(crate) struct IdentityInterceptor {
     cluster_id: MetadataValue<tonic::metadata::Binary>,
     texts: Vec<(MetadataKey<Ascii>, MetadataValue<Ascii>)>,
-    /// Between members a drill may stand in the way.
-    way: Option<Way>,
+    gate: Option<PeerGate>,
 }
 
-impl Stamp {
-    /// For calls from this node to that one. Without an incarnation only `Identify` and `Join` will be answered; without
-    /// an id, only `Identify`.
-    pub(crate) fn new(home: &Home, to: Option<u64>, to_incarnation: Option<[u8; 16]>) -> Self {
+impl IdentityInterceptor {
+    /// See [`Caller`] for the calls that work without `to` or `to_incarnation`.
+    pub(crate) fn new(home: &LocalIdentity, to: Option<u64>, to_incarnation: Option<[u8; 16]>) -> Self {
         let mut texts = vec![
             (GROUP, GROUP_ID.to_string()),
             (FROM, home.node_id.to_string()),
@@ -65,19 +61,19 @@ impl Stamp {
                 (MetadataKey::from_static(key), value)
             })
             .collect();
-        Self { cluster_id: MetadataValue::from_bytes(home.cluster_id.as_bytes()), texts, way: None }
+        Self { cluster_id: MetadataValue::from_bytes(home.cluster_id.as_bytes()), texts, gate: None }
     }
 
-    /// Lets through what a drill lets through.
-    pub(crate) fn over(self, way: Way) -> Self {
-        Self { way: Some(way), ..self }
+    /// Lets a drill block the calls.
+    pub(crate) fn with_gate(self, gate: PeerGate) -> Self {
+        Self { gate: Some(gate), ..self }
     }
 }
 
-impl Interceptor for Stamp {
+impl Interceptor for IdentityInterceptor {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if let Some(way) = &self.way {
-            way.admits(request.extensions().get())?;
+        if let Some(gate) = &self.gate {
+            gate.admits(request.extensions().get())?;
         }
         let metadata = request.metadata_mut();
         metadata.insert_bin(CLUSTER, self.cluster_id.clone());
@@ -93,25 +89,27 @@ impl Interceptor for Stamp {
 
 /// Checks incoming calls and leaves the [`Caller`] in their extensions.
 #[derive(Clone, Debug)]
-pub(crate) struct Control {
-    home: Home,
-    /// Callers must be who their certificate says.
-    certified: bool,
+pub(crate) struct IdentityCheck {
+    home: LocalIdentity,
+    /// Whether callers must present a certificate.
+    requires_certificate: bool,
 }
 
-impl Control {
-    pub(crate) fn new(home: Home, certified: bool) -> Self {
-        Self { home, certified }
+impl IdentityCheck {
+    pub(crate) fn new(home: LocalIdentity, requires_certificate: bool) -> Self {
+        Self { home, requires_certificate }
     }
 
-    /// Whoever has a certificate of the cluster is one of its nodes; which one, the certificate says, not the caller.
-    fn check_certificate(&self, arrival: Option<&Arrival>, node_id: u64) -> Result<(), Status> {
-        let certificate = arrival.and_then(|arrival| arrival.certificate.as_ref());
+    /// Checks the caller's claimed id against its certificate.
+    fn check_certificate(&self, peer: Option<&PeerInfo>, node_id: u64) -> Result<(), Status> {
+        let certificate = peer.and_then(|peer| peer.certificate.as_ref());
         match certificate {
             Some(certificate) => certificate.check(&self.home.cluster_id, node_id).map_err(|why| {
                 Status::permission_denied(format!("node {} refuses the caller: {why}", self.home.node_id))
             }),
-            None if self.certified => Err(Status::unauthenticated("peers show a certificate here")),
+            None if self.requires_certificate => {
+                Err(Status::unauthenticated("peers show a certificate here"))
+            }
             None => Ok(()),
         }
     }
@@ -145,7 +143,7 @@ impl Control {
                 )));
             }
         }
-        let knows_us = match metadata.get(TO_INCARNATION) {
+        let names_incarnation = match metadata.get(TO_INCARNATION) {
             None => false,
             Some(value) if value.as_bytes() == hex::encode(home.incarnation).as_bytes() => named,
             Some(_) => {
@@ -158,11 +156,11 @@ impl Control {
         let mut incarnation = [0; 16];
         let text = metadata.get(FROM_INCARNATION).map(|value| value.as_bytes()).unwrap_or_default();
         hex::decode_to_slice(text, &mut incarnation).map_err(|_| malformed(FROM_INCARNATION))?;
-        Ok(Caller { node_id: number(metadata, FROM)?, incarnation, names_us: named, knows_us })
+        Ok(Caller { node_id: number(metadata, FROM)?, incarnation, names_id: named, names_incarnation })
     }
 }
 
-impl Interceptor for Control {
+impl Interceptor for IdentityCheck {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         let caller = self.check(request.metadata())?;
         self.check_certificate(request.extensions().get(), caller.node_id)?;
@@ -185,24 +183,28 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    fn home(cluster_id: &str, node_id: u64, incarnation: u8) -> Home {
-        Home { cluster_id: cluster_id.to_owned(), node_id, incarnation: [incarnation; 16] }
+    fn home(cluster_id: &str, node_id: u64, incarnation: u8) -> LocalIdentity {
+        LocalIdentity { cluster_id: cluster_id.to_owned(), node_id, incarnation: [incarnation; 16] }
     }
 
-    /// What node 2 of cluster `c`, incarnation 2, says to a call.
-    fn check(from: Home, to: Option<u64>, to_incarnation: Option<[u8; 16]>) -> Result<Caller, String> {
-        let request = Stamp::new(&from, to, to_incarnation).call(Request::new(())).unwrap();
+    /// Sends a call to node 2 of cluster `c`, incarnation 2.
+    fn check(
+        from: LocalIdentity,
+        to: Option<u64>,
+        to_incarnation: Option<[u8; 16]>,
+    ) -> Result<Caller, String> {
+        let request = IdentityInterceptor::new(&from, to, to_incarnation).call(Request::new(())).unwrap();
         let admitted =
-            Control::new(home("c", 2, 2), false).call(request).map_err(|s| s.message().to_owned())?;
+            IdentityCheck::new(home("c", 2, 2), false).call(request).map_err(|s| s.message().to_owned())?;
         Ok(*admitted.extensions().get::<Caller>().unwrap())
     }
 
     #[test]
-    fn only_the_right_cluster_node_and_incarnation_is_let_in() {
-        let caller = Caller { node_id: 1, incarnation: [1; 16], names_us: true, knows_us: true };
+    fn identity_check_refuses_wrong_cluster_node_or_incarnation() {
+        let caller = Caller { node_id: 1, incarnation: [1; 16], names_id: true, names_incarnation: true };
         assert_eq!(check(home("c", 1, 1), Some(2), Some([2; 16])), Ok(caller));
-        assert_eq!(check(home("c", 1, 1), Some(2), None), Ok(Caller { knows_us: false, ..caller }));
-        let lost = Caller { names_us: false, knows_us: false, ..caller };
+        assert_eq!(check(home("c", 1, 1), Some(2), None), Ok(Caller { names_incarnation: false, ..caller }));
+        let lost = Caller { names_id: false, names_incarnation: false, ..caller };
         assert_eq!(check(home("c", 1, 1), None, None), Ok(lost));
         assert_eq!(
             check(home("c", 1, 1), None, Some([2; 16])),
@@ -216,8 +218,8 @@ mod tests {
     }
 
     #[test]
-    fn a_call_without_a_passport_is_sent_to_the_right_port() {
-        let refused = Control::new(home("c", 2, 2), false).call(Request::new(())).unwrap_err();
+    fn call_without_identity_is_pointed_to_public_port() {
+        let refused = IdentityCheck::new(home("c", 2, 2), false).call(Request::new(())).unwrap_err();
         assert!(refused.message().contains("public gRPC port"));
     }
 }

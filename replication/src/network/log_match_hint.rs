@@ -1,15 +1,15 @@
 //! Spares a new leader the search for the end of each follower's log.
 //!
-//! openraft begins to lead without knowing what the others hold, and finds out by halving: one append, and so one
-//! round trip, for each halving of the log. With 100,000 entries and 80 ms that is a second in which nothing can be
-//! committed. But whoever granted the vote said in its answer where its log ends, so most of these questions are
-//! answered here, without asking.
+//! openraft finds the matching index by binary search, with one round trip per step. With 100,000 entries and
+//! 80 ms that is a second without commits. A granted vote already names the end of the voter's log, so most
+//! probes are answered locally.
 //!
-//! Nothing is claimed that is not so. The granter's log ends with an entry of the same leader as ours does, and not
-//! beyond ours: then our log holds that entry too, and all before it are equal. They are on its disk, since its vote
-//! was, which it writes after them. But the answers carry no news of the follower, so they must not count for the leader's
-//! lease. openraft takes none of them for a sign of life: they confirm no more than the entry *before* those that it would
-//! have sent, and name a conflict that lies before that entry.
+//! This is safe if the voter's last entry has the same leader as ours and no higher index. Our log then
+//! contains it, and all earlier entries match. They are durable, because the voter synced its vote after
+//! them.
+//!
+//! Local answers must not renew the leader's lease. openraft does not count them, because they confirm at
+//! most the entry *before* the probe, or name a conflict before that entry.
 
 use openraft::raft::{
     AppendEntriesRequest, StreamAppendError, StreamAppendResult, VoteRequest, VoteResponse,
@@ -18,7 +18,7 @@ use openraft::vote::RaftLeaderId as _;
 
 use crate::types::{LeaderId, LogId, TypeConfig};
 
-/// What a granted vote says of the granter's log.
+/// The end of a voter's log, taken from its granted vote.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Granted {
     /// The term, and the candidate, for which it was granted.
@@ -32,11 +32,11 @@ pub(super) struct Granted {
 pub(super) struct Search {
     /// The newest entry that was confirmed here.
     confirmed: Option<LogId>,
-    over: bool,
+    finished: bool,
 }
 
 impl Granted {
-    /// `None` if the vote was refused, or where the logs part cannot be told.
+    /// Returns `None` if the vote was refused, or the logs may diverge.
     pub(super) fn of(request: &VoteRequest<TypeConfig>, response: &VoteResponse<TypeConfig>) -> Option<Self> {
         if !response.vote_granted || response.vote != request.vote {
             return None;
@@ -48,30 +48,29 @@ impl Granted {
 }
 
 impl Search {
-    /// The answer to an append, if it can be given here. To be asked with each one until the first `None`: then it, and
-    /// all after it, are the follower's to answer.
+    /// Answers an append locally if possible. After the first `None`, the follower answers all appends.
     pub(super) fn answer(
         &mut self,
         request: &AppendEntriesRequest<TypeConfig>,
         granted: Option<&Granted>,
     ) -> Option<StreamAppendResult<TypeConfig>> {
-        let granted = granted.filter(|granted| !self.over && granted.leader == request.vote.leader_id);
+        let granted = granted.filter(|granted| !self.finished && granted.leader == request.vote.leader_id);
         let (Some(granted), Some(before), false) = (granted, request.prev_log_id, request.entries.is_empty())
         else {
-            // One without entries only looks whether the follower is there.
-            self.over = true;
+            // An empty append is a heartbeat, which only the follower may answer.
+            self.finished = true;
             return None;
         };
         if before <= granted.upto && Some(before) > self.confirmed {
             self.confirmed = Some(before);
             return Some(Ok(Some(before)));
         }
-        // Halving has come near the end. A few entries sent twice cost less than another round trip: so this ends the
-        // search, as if the follower's log ended with what is confirmed, and all after it is sent.
-        self.over = true;
+        // The search is near its end. A conflict makes openraft send everything after the confirmed entry,
+        // which costs less than another round trip.
+        self.finished = true;
         let index = self.confirmed?.index + 1;
-        // Only the index says where. The leader is none, so that the id is less than that of any entry that was sent: at
-        // or after the one before them, openraft would count it as an answer of the follower, and renew the lease.
+        // Only the index matters. Leader 0 orders the id before every sent entry, so that openraft does not
+        // renew the lease.
         let leader_id = LeaderId { term: 0, node_id: 0 }.to_committed();
         Some(Err(StreamAppendError::Conflict(LogId { leader_id, index })))
     }
@@ -101,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_grant_by_a_log_that_is_part_of_ours_says_something() {
+    fn hint_requires_granted_vote_with_prefix_log() {
         let granted = |ours, response| Granted::of(&vote(ours), &response).map(|granted| granted.upto);
         let ours = Some(log_id(4, 100));
         assert_eq!(granted(ours, answer(true, 5, ours)), ours);
@@ -129,7 +128,7 @@ mod tests {
         }
     }
 
-    /// What comes of appends after these entries, the granter's log ending with 100: how far each is answered here.
+    /// Returns the local answers to probes after these entries. The voter's log ends at 100.
     fn answers(term: u64, befores: &[Option<u64>]) -> Vec<Option<Result<u64, u64>>> {
         let granted = Granted { leader: leader(5), upto: log_id(4, 100) };
         let mut search = Search::default();
@@ -137,7 +136,7 @@ mod tests {
             let request = append(term, *before);
             search.answer(&request, Some(&granted)).map(|answer| match answer {
                 Ok(confirmed) => {
-                    // More would be a sign of life.
+                    // A later id would renew the lease.
                     assert_eq!(confirmed, request.prev_log_id);
                     Ok(confirmed.unwrap().index)
                 }
@@ -152,21 +151,21 @@ mod tests {
     }
 
     #[test]
-    fn whether_the_follower_is_there_is_not_answered_here() {
+    fn heartbeat_is_not_answered_locally() {
         let granted = Granted { leader: leader(5), upto: log_id(4, 100) };
         let heartbeat = AppendEntriesRequest { entries: Vec::new(), ..append(5, Some(51)) };
         assert!(Search::default().answer(&heartbeat, Some(&granted)).is_none());
     }
 
     #[test]
-    fn the_search_runs_here_and_then_ends() {
+    fn probes_are_answered_locally_until_search_ends() {
         let (one, end) = (|index| Some(Ok(index)), |index| Some(Err(index)));
         let cases: &[(u64, &[Option<u64>], Vec<_>)] = &[
-            // Openraft has nowhere farther to look, then sends what is missing.
+            // openraft ends its search, and sends the missing entries.
             (5, &[Some(51), Some(75), Some(75), Some(75)], vec![one(51), one(75), end(76), None]),
-            // It looks beyond what the granter holds.
+            // A probe beyond the voter's log.
             (5, &[Some(51), Some(101), Some(51)], vec![one(51), end(52), None]),
-            // Nothing is claimed for a follower that was not searched, or has answered.
+            // No local answer follows once a probe went to the follower.
             (5, &[Some(101), Some(51)], vec![None, None]),
             (5, &[None, Some(51)], vec![None, None]),
             // The vote was for another term.

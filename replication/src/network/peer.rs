@@ -1,4 +1,4 @@
-//! This node's end towards the others: what openraft calls to reach a peer.
+//! The peer client: openraft's network traits over gRPC.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -22,9 +22,9 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use super::MAX_MESSAGE_BYTES;
-use super::dial::{BULK, CONTROL, Dialler, Expected, Shown};
+use super::dial::{BULK, CONTROL, CertificateSlot, Dialler, Expected};
 use super::drill::{self, Drills};
-use super::identity::{Home, Stamp};
+use super::identity::{IdentityInterceptor, LocalIdentity};
 use super::log_match_hint::{Granted, Search};
 use super::piggyback::piggyback_commits;
 use super::rtt::RoundTrips;
@@ -35,7 +35,7 @@ use crate::state::machine::SnapshotFile;
 use crate::types::{Member, Snapshot, TypeConfig, Vote};
 use crate::wire::{Malformed, Wire};
 
-pub(crate) type Client = PeerServiceClient<InterceptedService<Channel, Stamp>>;
+pub(crate) type Client = PeerServiceClient<InterceptedService<Channel, IdentityInterceptor>>;
 
 type RpcError = RPCError<TypeConfig>;
 
@@ -49,22 +49,20 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 /// All connections to other nodes, kept open between uses. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Peers {
-    home: Home,
+    home: LocalIdentity,
     dialler: Dialler,
-    /// One per member this node spoke to; [`Peers::follow`] drops those who left.
+    /// One for each contacted member. [`Peers::update`] drops members that left.
     links: Arc<Mutex<HashMap<u64, Arc<Link>>>>,
-    /// The snapshot that is on its way to one of them.
     pub(crate) sending: Sending,
-    /// Whether one of them is not to be spoken with for now.
     pub(crate) drills: Drills,
     pub(crate) round_trips: Arc<RoundTrips>,
 }
 
-/// One peer, wherever it is reached: whoever has a link to it is taken along when it moves.
+/// The connections to one peer. Holders of a link follow the peer to a new address.
 #[derive(Debug)]
 struct Link {
     incarnation: [u8; 16],
-    drilled: drill::Way,
+    gate: drill::PeerGate,
     connections: Mutex<Connections>,
     /// The newest vote that the peer granted to this node.
     granted: Mutex<Option<Granted>>,
@@ -80,7 +78,7 @@ struct Connections {
 }
 
 impl Peers {
-    pub(crate) fn new(home: Home, tls: Option<PeerTls>) -> Self {
+    pub(crate) fn new(home: LocalIdentity, tls: Option<PeerTls>) -> Self {
         let dialler = Dialler { cluster_id: home.cluster_id.clone(), tls };
         let drills = Drills::new(home.node_id);
         Self {
@@ -97,23 +95,20 @@ impl Peers {
         &self.home.cluster_id
     }
 
-    /// A client for status questions.
     pub(crate) fn control(&self, node_id: u64, member: &Member) -> Client {
         self.link(node_id, member).connections.lock().control.clone()
     }
 
-    /// A client for the connection that the log goes over.
     pub(super) fn append(&self, node_id: u64, member: &Member) -> Client {
         self.link(node_id, member).connections.lock().append.clone()
     }
 
-    /// Takes over where the members are, for those that this node has spoken to, and forgets everybody else. A connection
-    /// ends with its last user.
-    pub(super) fn follow<'m>(&self, member: impl Fn(u64) -> Option<&'m Member>) {
+    /// Applies address changes and drops the links to former members. A connection closes with its last user.
+    pub(super) fn update<'m>(&self, member: impl Fn(u64) -> Option<&'m Member>) {
         let mut links = self.links.lock();
         links.retain(|node_id, link| match member(*node_id) {
             Some(member) if member.incarnation == link.incarnation => {
-                self.aim(link, *node_id, member);
+                self.update_address(link, *node_id, member);
                 true
             }
             _ => false,
@@ -125,31 +120,32 @@ impl Peers {
         Peer { link, pipelined, search: Search::default(), sending: self.sending.clone() }
     }
 
-    fn aim(&self, link: &Link, node_id: u64, member: &Member) {
+    fn update_address(&self, link: &Link, node_id: u64, member: &Member) {
         let mut connections = link.connections.lock();
         if connections.address != member.peer_address {
             *connections = self.connect(node_id, member);
         }
     }
 
-    /// A client for a node whose incarnation is not known yet: it may ask who is there, and to be let in.
-    pub(crate) fn stranger(&self, node_id: u64, address: &str) -> Client {
-        let stamp = Stamp::new(&self.home, Some(node_id), None);
-        client(self.dialler.channel(address, Expected::Node(node_id), CONTROL), stamp)
+    /// Returns a client for a node of unknown incarnation, which accepts only `Identify` and `Join`.
+    pub(crate) fn by_address(&self, node_id: u64, address: &str) -> Client {
+        let interceptor = IdentityInterceptor::new(&self.home, Some(node_id), None);
+        client(self.dialler.channel(address, Expected::Node(node_id), CONTROL), interceptor)
     }
 
-    /// A client for whoever is at that address, who may be asked for its name; and what it shows for it.
-    pub(crate) fn anyone(&self, address: &str) -> (Client, Shown) {
-        let (stamp, shown) = (Stamp::new(&self.home, None, None), Shown::default());
-        (client(self.dialler.channel(address, Expected::Anyone(shown.clone()), CONTROL), stamp), shown)
+    /// Returns a client for an unknown node, which accepts only `Identify`, and the slot for its certificate.
+    pub(crate) fn unidentified(&self, address: &str) -> (Client, CertificateSlot) {
+        let (interceptor, shown) =
+            (IdentityInterceptor::new(&self.home, None, None), CertificateSlot::default());
+        (client(self.dialler.channel(address, Expected::AnyNode(shown.clone()), CONTROL), interceptor), shown)
     }
 
     fn connect(&self, node_id: u64, member: &Member) -> Connections {
-        let stamp = Stamp::new(&self.home, Some(node_id), Some(member.incarnation));
-        let stamp = stamp.over(self.drills.way(node_id));
+        let interceptor = IdentityInterceptor::new(&self.home, Some(node_id), Some(member.incarnation));
+        let interceptor = interceptor.with_gate(self.drills.gate(node_id));
         let address = &member.peer_address;
-        let connect = |patience| {
-            client(self.dialler.channel(address, Expected::Node(node_id), patience), stamp.clone())
+        let connect = |keepalive| {
+            client(self.dialler.channel(address, Expected::Node(node_id), keepalive), interceptor.clone())
         };
         Connections {
             address: address.clone(),
@@ -164,12 +160,12 @@ impl Peers {
         if let Some(link) = links.get(&node_id)
             && link.incarnation == member.incarnation
         {
-            self.aim(link, node_id, member);
+            self.update_address(link, node_id, member);
             return link.clone();
         }
         let link = Arc::new(Link {
             incarnation: member.incarnation,
-            drilled: self.drills.way(node_id),
+            gate: self.drills.gate(node_id),
             connections: Mutex::new(self.connect(node_id, member)),
             granted: Mutex::default(),
         });
@@ -178,8 +174,8 @@ impl Peers {
     }
 }
 
-fn client(channel: Channel, stamp: Stamp) -> Client {
-    PeerServiceClient::with_interceptor(channel, stamp)
+fn client(channel: Channel, interceptor: IdentityInterceptor) -> Client {
+    PeerServiceClient::with_interceptor(channel, interceptor)
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_MESSAGE_BYTES)
 }
@@ -196,7 +192,7 @@ impl RaftNetworkFactory<TypeConfig> for Peers {
     }
 }
 
-/// One of openraft's ends of a [`Link`]. Each kind of call has its own connection.
+/// openraft's handle to a [`Link`].
 #[derive(Debug)]
 pub(crate) struct Peer {
     link: Arc<Link>,
@@ -239,8 +235,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let mut client = self.link.connections.lock().append.clone();
         Box::pin(async move {
             let mut requests = requests;
-            // openraft waits out its back-off inside this stream. A call to a dead peer fails before it reads its
-            // requests, so one must be taken before the call, or nothing slows the next attempt down.
+            // openraft applies its back-off inside this stream. A call to a dead peer fails without reading
+            // the stream, so the first request is taken here. Otherwise retries would spin.
             let Some(first) = requests.next().await else {
                 return Ok(Box::pin(stream::empty()) as BoxStream<'s, _>);
             };
@@ -251,7 +247,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             let requests = stream::once(std::future::ready(first)).chain(piggyback_commits(requests));
             let call = client.append_stream(requests.map(Wire::into_message));
             let responses = within(OPEN_STREAM_TIMEOUT, call).await?;
-            let gate = &self.link.drilled;
+            let gate = &self.link.gate;
             let results = stream::try_unfold(responses, move |mut responses| async move {
                 let response = tokio::select! {
                     response = responses.message() => response,
@@ -311,14 +307,14 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let client = self.link.connections.lock().snapshot.clone();
         tokio::select! {
             closed = cancel => Err(closed.into()),
-            cut = self.link.drilled.closed() => Err(rpc_error(cut).into()),
+            cut = self.link.gate.closed() => Err(rpc_error(cut).into()),
             sent = snapshot::send(client, vote, snapshot, &self.sending) => {
                 Ok(SnapshotResponse::new(sent.map_err(rpc_error)?))
             }
         }
     }
 
-    /// Short at first, for a peer that restarts; at most once a second, for one that is gone.
+    /// Starts short for a restarting peer, and grows to one second for a dead one.
     fn backoff(&self) -> Option<Backoff> {
         let growing = [50, 100, 200, 400].into_iter().chain(std::iter::repeat(1_000));
         Some(Backoff::new(growing.map(Duration::from_millis)))
@@ -335,10 +331,10 @@ async fn within<T>(
     }
 }
 
-/// What openraft does next hangs on this: *unreachable* backs off, *network* tries again soon.
+/// openraft backs off after `Unreachable`, and retries soon after `Network`.
 fn rpc_error(status: Status) -> RpcError {
     match status.code() {
-        // Not there, or there and not willing to talk to us: neither changes at once.
+        // The peer is down or refuses this node. Neither changes quickly.
         Code::Unavailable
         | Code::FailedPrecondition
         | Code::InvalidArgument
@@ -352,7 +348,7 @@ fn malformed(error: Malformed) -> RpcError {
     RPCError::Network(NetworkError::new(&error))
 }
 
-/// The membership entry of a peer that answered [`proto::IdentifyResponse`].
+/// Finds a node in the membership that a peer reported.
 pub(crate) fn member_of(answer: &proto::IdentifyResponse, node_id: u64) -> Option<&proto::Member> {
     answer.members.iter().find(|member| member.id == node_id)
 }

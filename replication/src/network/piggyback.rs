@@ -1,11 +1,9 @@
-//! Lets the news of a commit travel with the next entries.
+//! Piggybacks commit notifications on the next entries.
 //!
-//! openraft tells followers of each commit at once, in an append without entries. Where one change follows another, the next
-//! append would have told them too: then the first is one more message for each follower, to be sent, answered and counted,
-//! just when the next change is on its way. So it waits a little for company.
+//! openraft announces each commit at once in an empty append. During consecutive publishes that costs each
+//! follower an extra message just when the next entry is due, so empty appends wait briefly.
 //!
-//! Nothing is lost with an append that is left out: each append says how far the log is committed by then, and an answer
-//! confirms all entries up to the one it names.
+//! Dropping one is safe, because every append carries the commit index and acknowledgements are cumulative.
 
 use std::time::Duration;
 
@@ -15,16 +13,16 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::types::TypeConfig;
 
-/// How long followers may hear later of a commit that no entries follow.
-const COMPANY_TIME: Duration = Duration::from_millis(1);
+/// The delay of a commit notification that no entries follow.
+const MAX_DELAY: Duration = Duration::from_millis(1);
 
-/// The same appends, without those that only tell of a commit and are overtaken by others within [`COMPANY_TIME`].
+/// Drops each empty append that another append follows within [`MAX_DELAY`].
 pub(super) fn piggyback_commits(
     requests: impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
 ) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>> {
     stream::unfold(requests.fuse(), async |mut requests| {
         let mut request = requests.next().await?;
-        let deadline = Instant::now() + COMPANY_TIME;
+        let deadline = Instant::now() + MAX_DELAY;
         while request.entries.is_empty()
             && let Ok(Some(next)) = timeout_at(deadline, requests.next()).await
         {
@@ -39,7 +37,7 @@ mod tests {
     use super::*;
     use crate::types::{Entry, EntryPayload, LeaderId, LogId, Vote};
 
-    /// Ends with `last`, and carries that entry or only says that it is committed.
+    /// Builds an append that either carries entry `last` or announces its commit.
     fn append(last: u64, carries: bool) -> AppendEntriesRequest<TypeConfig> {
         let leader_id = LeaderId { term: 1, node_id: 1 };
         let log_id = |index| LogId { leader_id, index };
@@ -53,10 +51,10 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_commit_waits_briefly_for_entries() {
+    async fn commit_notification_waits_briefly_for_entries() {
         const ENTRY: bool = true;
         const COMMIT: bool = false;
-        // Each append with the pause before it, and those that are sent, with when.
+        // Inputs begin with the pause before them, outputs with the time of sending.
         type Appends = &'static [(u64, u64, bool)];
         let cases: [(&str, Appends, Appends); 5] = [
             ("entries never wait", &[(0, 5, ENTRY), (0, 6, ENTRY)], &[(0, 5, ENTRY), (0, 6, ENTRY)]),

@@ -1,11 +1,10 @@
-//! How far the log is committed, as only its leader can say: both ends of the question.
+//! Both ends of the read-index call, which asks the leader for its commit index.
 //!
-//! The answer is an index. Whoever has applied it has applied everything that was committed before the question was
-//! asked. The leader gives it after it has made sure that nobody leads in its place; [`Certainty`] says how.
+//! A node that has applied the index holds everything that was committed before the request. The leader first
+//! verifies its leadership, by its lease or with a majority.
 //!
-//! The index may be that of the leader's first entry, which is not committed yet, and may end up in another one's log
-//! with other content. That does no harm: everything that was committed before the question lies below it or at it, in
-//! whichever log wins.
+//! The index may be that of the leader's first, uncommitted entry, which another leader may replace. That is
+//! harmless, because all earlier commits lie at or below it in either log.
 
 use std::time::Duration;
 
@@ -20,7 +19,7 @@ use crate::reads::barrier::BarrierError;
 use crate::reads::freshness::{Proof, ProofSource};
 use crate::time::now_ms;
 
-/// How long a leader waits for a majority before it says that it cannot tell. More than a heartbeat interval.
+/// Longer than a heartbeat interval.
 const MAJORITY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The delay after a refusal. It is short, because a newly elected leader can answer soon.

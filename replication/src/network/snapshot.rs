@@ -1,8 +1,7 @@
-//! A snapshot file on its way to another node: resumable, and given up only when nothing moves.
+//! Resumable snapshot transfer, which times out only without progress.
 //!
-//! The sender names the file; the receiver says how much of it it already holds; chunks follow from there, each
-//! acknowledged. A connection that breaks costs what was not acknowledged. Names are derived from the content, so
-//! a resumed file is the same file.
+//! The sender names the file, the receiver returns the offset that it has, and acknowledged chunks follow.
+//! File names derive from the content, so a resumed file is the same file.
 
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom};
@@ -34,37 +33,37 @@ const CHUNKS_AHEAD: usize = 4;
 /// A transfer in which the other side was silent for this long has failed.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How often a receiver says that it is still there while it verifies and installs what has arrived.
-const STILL_HERE_INTERVAL: Duration = Duration::from_secs(5);
+/// The receiver reports progress at this interval while it verifies and installs the file.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
-/// For verifying and installing: about ten times what the largest snapshot takes on a slow disk. Beyond it the receiver
-/// hangs, and only says that it does not.
+/// About ten times what the largest snapshot takes on a slow disk. Catches a receiver that hangs but still
+/// reports.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(3_600);
 
-/// A receiver that goes away is waited for so long, and what it was being sent is kept ready. A restart takes less.
-const RESUMED_WITHIN: Duration = Duration::from_secs(60);
+/// Keeps a snapshot available for a disconnected receiver. Longer than a restart.
+const RESUME_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The snapshot that is on its way to somebody. While it is, neither it nor the log after it should go: the receiver
-/// would have to begin again, with a newer one. Cheap to clone.
+/// Tracks the snapshot in transfer. It and the log after it must stay, or the receiver has to start again.
+/// Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sending(Arc<Mutex<Option<(u64, Instant)>>>);
 
 impl Sending {
-    /// The receiver of the snapshot at this index was heard from. Not to be called for an attempt alone: openraft tries
-    /// again for as long as the receiver is a member, and one that is gone for good would hold the log for ever.
+    /// Records a response of the receiver. Mere attempts must not count, because openraft retries forever and
+    /// a dead member would pin the log.
     fn note(&self, index: u64) {
         let held = self.index().unwrap_or(index);
         *self.0.lock() = Some((held.min(index), Instant::now()));
     }
 
-    /// Where in the log the snapshot is that is being sent, or was until lately; the oldest, if there are several.
+    /// Returns the index of the oldest snapshot that is or recently was in transfer.
     pub(crate) fn index(&self) -> Option<u64> {
         let noted = *self.0.lock();
-        noted.filter(|(_, at)| at.elapsed() < RESUMED_WITHIN).map(|(index, _)| index)
+        noted.filter(|(_, at)| at.elapsed() < RESUME_TIMEOUT).map(|(index, _)| index)
     }
 }
 
-/// Sends a snapshot and waits until it is installed. Answers the receiver's vote.
+/// Sends a snapshot, waits until it is installed, and returns the receiver's vote.
 pub(crate) async fn send(
     mut client: Client,
     vote: Vote,
@@ -110,8 +109,7 @@ pub(crate) async fn send(
     }
 }
 
-/// Sends the file from an offset on. Ends early when the transfer does; a file that cannot be read ends the transfer,
-/// and the receiver's check finds it short.
+/// Sends the file from an offset. A read error ends the stream, which the receiver detects as a short file.
 async fn send_chunks(file: Durable, offset: u64, parts: mpsc::Sender<proto::SnapshotPart>) {
     let send = async {
         let path = file.path().to_owned();
@@ -142,14 +140,13 @@ fn read_chunk(mut input: File) -> io::Result<(File, Bytes)> {
     Ok((input, Bytes::from(chunk)))
 }
 
-/// What a receiver made of a transfer.
 pub(crate) struct Received {
     pub(crate) vote: Vote,
     pub(crate) meta: SnapshotMeta,
     pub(crate) file: SnapshotFile,
 }
 
-/// Takes a snapshot in, acknowledging each chunk. The file is verified and durable when this returns.
+/// Receives a snapshot. The file is verified and durable on return.
 pub(crate) async fn receive(
     snapshots: &Snapshots,
     parts: &mut Streaming<proto::SnapshotPart>,
@@ -186,21 +183,21 @@ pub(crate) async fn receive(
         .await?;
         acknowledge(incoming.offset()).await?;
     }
-    let file = meanwhile(progress, size_bytes, blocking(move || incoming.finish())).await?;
+    let file = with_progress(progress, size_bytes, blocking(move || incoming.finish())).await?;
     check_header(&meta, &file)?;
     Ok(Received { vote, meta, file: SnapshotFile(file) })
 }
 
-/// Does what takes long, and lets the sender know meanwhile that the receiver is there.
-pub(crate) async fn meanwhile<T>(
+/// Runs slow work, and meanwhile sends progress messages so that the sender does not time out.
+pub(crate) async fn with_progress<T>(
     progress: &mpsc::Sender<Result<proto::SnapshotProgress, Status>>,
     offset: u64,
     work: impl Future<Output = T>,
 ) -> T {
-    saying_so(progress, offset, STILL_HERE_INTERVAL, work).await
+    with_progress_every(progress, offset, PROGRESS_INTERVAL, work).await
 }
 
-async fn saying_so<T>(
+async fn with_progress_every<T>(
     progress: &mpsc::Sender<Result<proto::SnapshotProgress, Status>>,
     offset: u64,
     every: Duration,
@@ -211,14 +208,15 @@ async fn saying_so<T>(
         tokio::select! {
             done = &mut work => return done,
             () = tokio::time::sleep(every) => {
-                // One that does not fit is one too many. A sender that is gone does not stop what has begun.
+                // Neither a full queue nor a lost sender may interrupt the work.
                 let _ = progress.try_send(Ok(proto::SnapshotProgress { offset, installed: None }));
             }
         }
     }
 }
 
-/// openraft believes the header, readers get the file: they have to speak of the same place in the log.
+/// Header and file must name the same log position, because openraft trusts the header and readers get the
+/// file.
 fn check_header(announced: &SnapshotMeta, file: &Durable) -> Result<(), Status> {
     match rows::snapshot_meta(file) {
         Ok(held) if held == *announced => Ok(()),
@@ -248,7 +246,7 @@ mod tests {
     use std::iter::empty;
 
     use super::*;
-    use crate::network::identity::Home;
+    use crate::network::identity::LocalIdentity;
     use crate::network::peer::Peers;
     use crate::state::rows::Located;
     use crate::storage::snapshot::Meta;
@@ -258,7 +256,7 @@ mod tests {
         LogId { leader_id: LeaderId { term, node_id: 1 }, index }
     }
 
-    /// A snapshot of nothing.
+    /// Writes an empty snapshot.
     fn file_at(last: LogId, dir: &std::path::Path) -> Durable {
         let applied = Located { last: Some(last), ..Located::default() }.applied().unwrap();
         let meta = Meta {
@@ -273,12 +271,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_attempt_to_reach_a_receiver_holds_nothing() {
+    async fn unreachable_receiver_does_not_pin_snapshot() {
         let temp = tempfile::tempdir().unwrap();
         let file = file_at(at(3, 7), temp.path());
-        let home = Home { cluster_id: "test".to_owned(), node_id: 1, incarnation: [1; 16] };
-        // Nobody has port 1.
-        let client = Peers::new(home, None).stranger(2, "127.0.0.1:1");
+        let home = LocalIdentity { cluster_id: "test".to_owned(), node_id: 1, incarnation: [1; 16] };
+        // Port 1 is closed.
+        let client = Peers::new(home, None).by_address(2, "127.0.0.1:1");
         let vote = Vote { leader_id: LeaderId { term: 3, node_id: 1 }, committed: true };
         let snapshot = Snapshot { meta: rows::snapshot_meta(&file).unwrap(), snapshot: SnapshotFile(file) };
         let sending = Sending::default();
@@ -287,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_that_speaks_of_another_snapshot_is_refused() {
+    fn snapshot_with_mismatched_header_is_refused() {
         let temp = tempfile::tempdir().unwrap();
         let file = file_at(at(3, 7), temp.path());
         let announce = |last| SnapshotMeta { last_log_id: last, ..SnapshotMeta::default() };
@@ -298,14 +296,13 @@ mod tests {
         }
     }
 
-    /// A receiver that installs for longer than a sender bears silence is not given up, and one whose sender is gone
-    /// finishes all the same.
+    /// The work also completes after the sender is gone.
     #[tokio::test]
-    async fn a_receiver_that_is_busy_says_so() {
-        assert!(STILL_HERE_INTERVAL * 3 < PROGRESS_TIMEOUT);
+    async fn busy_receiver_reports_progress() {
+        assert!(PROGRESS_INTERVAL * 3 < PROGRESS_TIMEOUT);
         let (progress, mut heard) = mpsc::channel(1);
         let (finish, finished) = tokio::sync::oneshot::channel();
-        let work = saying_so(&progress, 7, Duration::from_millis(1), finished);
+        let work = with_progress_every(&progress, 7, Duration::from_millis(1), finished);
         let listen = async {
             for _ in 0..3 {
                 let step = heard.recv().await.unwrap().unwrap();

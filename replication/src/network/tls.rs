@@ -1,10 +1,8 @@
-//! Mutual TLS between nodes: what this node shows, and by what it knows the others.
+//! Mutual TLS between nodes.
 //!
-//! Peers speak TLS 1.3 and nothing else, and both sides show a certificate of the cluster's authority that carries the
-//! name of their node, see [`peer_name`]. Each connection is verified in full: sessions are not resumed, which would
-//! save no round trip, and would let a certificate pass that has expired since.
-//!
-//! A replacement holds for new connections; those that are open stay as they are.
+//! Peers use TLS 1.3 only. Both sides present a certificate of the cluster's authority with their
+//! [`peer_name`]. Sessions are not resumed, because that saves no round trip and would accept a certificate
+//! that has since expired.
 
 use std::fmt;
 use std::sync::Arc;
@@ -18,7 +16,7 @@ use rustls::server::NoServerSessionStorage;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
-use super::certificate::{AnyNode, Callers, OfNode};
+use super::certificate::{ClientVerifier, NodeVerifier, ServerVerifier};
 
 /// The only protocol on the peer port.
 const ALPN: &[u8] = b"h2";
@@ -28,10 +26,8 @@ pub fn peer_name(cluster_id: &str, node_id: u64) -> String {
     format!("node-{node_id}.{cluster_id}.meridian")
 }
 
-/// Why certificates cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    /// The others could not be verified.
     #[error("there is no certificate of an authority to know the other nodes by")]
     NoAuthority,
     /// The certificate and its key do not fit, or are of a kind that is not supported.
@@ -46,45 +42,43 @@ pub struct PeerTls {
 }
 
 struct Shared {
-    sides: ArcSwap<Sides>,
+    configs: ArcSwap<TlsConfigs>,
     refused: AtomicU64,
 }
 
-/// Both ends of a connection, as they are set up now.
-pub(crate) struct Sides {
+pub(crate) struct TlsConfigs {
     pub(crate) accept: Arc<ServerConfig>,
-    /// Towards a node whose id is known: the name is verified with the rest.
+    /// For a known node id. Verifies the name too.
     pub(crate) dial: Arc<ClientConfig>,
-    /// Towards whoever is at an address: a node of this cluster, that has yet to say which.
-    pub(crate) meet: Arc<ClientConfig>,
+    /// For an unknown node of this cluster.
+    pub(crate) identify: Arc<ClientConfig>,
 }
 
 impl PeerTls {
-    /// `chain` begins with this node's certificate, which must be good for servers and for clients. A certificate is
-    /// taken from others if it leads to one of `authorities`: more than one while they are being exchanged.
-    ///
-    /// Looks at nothing that changes with time: an expired certificate is for the others to refuse.
+    /// `chain` begins with this node's certificate, which must be valid for servers and clients.
+    /// `authorities` has several entries during a rotation. Expiry is not checked here, because peers check
+    /// it.
     pub fn new(
         chain: Vec<CertificateDer<'static>>,
         key: PrivateKeyDer<'static>,
         authorities: RootCertStore,
     ) -> Result<Self, TlsError> {
-        let sides = ArcSwap::from_pointee(Sides::new(chain, key, authorities)?);
-        Ok(Self { shared: Arc::new(Shared { sides, refused: AtomicU64::new(0) }) })
+        let configs = ArcSwap::from_pointee(TlsConfigs::new(chain, key, authorities)?);
+        Ok(Self { shared: Arc::new(Shared { configs, refused: AtomicU64::new(0) }) })
     }
 
-    /// Takes this for all connections from now on. After an error, everything is as before.
+    /// Applies to new connections only. An error changes nothing.
     pub fn replace(
         &self,
         chain: Vec<CertificateDer<'static>>,
         key: PrivateKeyDer<'static>,
         authorities: RootCertStore,
     ) -> Result<(), TlsError> {
-        self.shared.sides.store(Arc::new(Sides::new(chain, key, authorities)?));
+        self.shared.configs.store(Arc::new(TlsConfigs::new(chain, key, authorities)?));
         Ok(())
     }
 
-    /// Connections that ended before a peer had shown who it is, or because it had not. Only rises.
+    /// Counts the incoming connections that failed before or in the handshake.
     pub fn refused(&self) -> u64 {
         self.shared.refused.load(Ordering::Relaxed)
     }
@@ -93,19 +87,19 @@ impl PeerTls {
         self.shared.refused.fetch_add(1, Ordering::Relaxed);
     }
 
-    pub(crate) fn sides(&self) -> Arc<Sides> {
-        self.shared.sides.load_full()
+    pub(crate) fn configs(&self) -> Arc<TlsConfigs> {
+        self.shared.configs.load_full()
     }
 }
 
-/// Without what is secret.
+/// Omits the key.
 impl fmt::Debug for PeerTls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("PeerTls").field("refused", &self.refused()).finish_non_exhaustive()
     }
 }
 
-impl Sides {
+impl TlsConfigs {
     fn new(
         chain: Vec<CertificateDer<'static>>,
         key: PrivateKeyDer<'static>,
@@ -114,10 +108,10 @@ impl Sides {
         let (provider, authorities) = (Arc::new(aws_lc_rs::default_provider()), Arc::new(authorities));
         let no_authority = |_| TlsError::NoAuthority;
 
-        let node = OfNode::new(authorities.clone(), &provider).map_err(no_authority)?;
+        let node = NodeVerifier::new(authorities.clone(), &provider).map_err(no_authority)?;
         let mut accept = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&[&TLS13])?
-            .with_client_cert_verifier(Arc::new(Callers::new(node.clone())))
+            .with_client_cert_verifier(Arc::new(ClientVerifier::new(node.clone())))
             .with_single_cert(chain.clone(), key.clone_key())?;
         accept.alpn_protocols = vec![ALPN.to_vec()];
         accept.session_storage = Arc::new(NoServerSessionStorage {});
@@ -131,9 +125,9 @@ impl Sides {
         dial.alpn_protocols = vec![ALPN.to_vec()];
         dial.resumption = Resumption::disabled();
 
-        let mut meet = dial.clone();
-        meet.dangerous().set_certificate_verifier(Arc::new(AnyNode(node)));
-        Ok(Self { accept: Arc::new(accept), dial: Arc::new(dial), meet: Arc::new(meet) })
+        let mut identify = dial.clone();
+        identify.dangerous().set_certificate_verifier(Arc::new(ServerVerifier(node)));
+        Ok(Self { accept: Arc::new(accept), dial: Arc::new(dial), identify: Arc::new(identify) })
     }
 }
 

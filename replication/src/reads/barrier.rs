@@ -1,8 +1,8 @@
-//! Reading what is certain to be complete: waits until the view holds all that was committed before the call.
+//! Shares read-index requests between concurrent linearizable reads.
 //!
-//! One question to the leader is under way at a time. Whoever calls meanwhile waits for the next one, because the answer
-//! that is on its way may be older than the call; and the next one is for all who came until it was sent. So a node asks
-//! at most once per round trip, however many readers it has.
+//! One request is in flight at a time. A caller that arrives meanwhile waits for the next request, because
+//! the pending response may predate its call. A node therefore sends at most one request per round trip,
+//! however many readers it has.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
@@ -10,63 +10,59 @@ use std::time::Instant;
 use tokio::sync::Mutex;
 use tokio::time::timeout_at;
 
-/// Why it could not be proved that nothing is missing.
+/// The node could not prove that its view is complete.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BarrierError {
-    /// Nobody leads, as far as this node knows.
     #[error("no leader is known")]
     NoLeader,
-    /// The leader did not answer, or what it knows did not arrive, in time.
     #[error("the leader did not confirm in time")]
     TimedOut,
-    /// Whoever tells this copy the state did not confirm it.
+    /// The upstream of an edge gave no proof.
     #[error("upstream did not confirm it: {0}")]
     Upstream(String),
-    /// This node is stopping.
     #[error("this node is stopping")]
     Stopping,
 }
 
-/// What a view must have applied to hold everything that was committed at an instant.
+/// A view that has applied `index` holds everything that was committed at `asked_at`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ReadPoint {
     pub(crate) index: u64,
     pub(crate) asked_at: Instant,
 }
 
-/// The question that is shared by all who need its answer.
+/// The request that concurrent callers share.
 #[derive(Debug, Default)]
 pub(crate) struct Barriers {
-    /// Calls so far, each of which has its number.
+    /// Numbers the calls.
     arrivals: AtomicU64,
-    /// Held by whoever asks.
+    /// Locked while a request is in flight.
     last: Mutex<Option<Shared>>,
 }
 
-/// An answer, and for whom it is.
 #[derive(Debug)]
 struct Shared {
-    /// Number of the last call that came before the question was sent.
+    /// The number of the last call that arrived before the request was sent.
     covers: u64,
     answer: Result<ReadPoint, BarrierError>,
 }
 
 impl Barriers {
-    /// The answer to a question that was sent after this call began: somebody else's, or to an own one.
+    /// Returns the response to a request that was sent after this call began, by this caller or another.
     pub(crate) async fn share(
         &self,
         deadline: Instant,
         ask: impl AsyncFnOnce() -> Result<ReadPoint, BarrierError>,
     ) -> Result<ReadPoint, BarrierError> {
-        let mine = self.arrivals.fetch_add(1, Ordering::SeqCst) + 1;
+        let number = self.arrivals.fetch_add(1, Ordering::SeqCst) + 1;
         let last = timeout_at(deadline.into(), self.last.lock()).await;
         let mut last = last.map_err(|_| BarrierError::TimedOut)?;
-        if let Some(shared) = last.as_ref().filter(|shared| shared.covers >= mine) {
+        if let Some(shared) = last.as_ref().filter(|shared| shared.covers >= number) {
             return shared.answer.clone();
         }
         let covers = self.arrivals.load(Ordering::SeqCst);
         let answer = timeout_at(deadline.into(), ask()).await.unwrap_or(Err(BarrierError::TimedOut));
-        // This caller's patience says nothing about that of others.
+        // A timeout is not shared, because other callers may have later deadlines.
         if answer != Err(BarrierError::TimedOut) {
             *last = Some(Shared { covers, answer: answer.clone() });
         }
@@ -84,7 +80,7 @@ mod tests {
 
     use super::*;
 
-    /// Callers in front of a leader that answers when it is let.
+    /// Callers, and a leader that answers once for each permit.
     #[derive(Clone)]
     struct Rig {
         barriers: Arc<Barriers>,
@@ -97,9 +93,9 @@ mod tests {
             Self { barriers: Arc::default(), asked: Arc::default(), answers: Arc::new(Semaphore::new(0)) }
         }
 
-        /// One call; the answer's index is the number of the question.
-        async fn call(&self, patience: Duration) -> Result<u64, BarrierError> {
-            let deadline = Instant::now() + patience;
+        /// Returns the number of the request that answered this call.
+        async fn call(&self, timeout: Duration) -> Result<u64, BarrierError> {
+            let deadline = Instant::now() + timeout;
             let answer = self.barriers.share(deadline, async || {
                 let asked_at = Instant::now();
                 let index = self.asked.fetch_add(1, Ordering::SeqCst) + 1;
@@ -124,7 +120,7 @@ mod tests {
     const LONG: Duration = Duration::from_secs(30);
 
     #[tokio::test]
-    async fn calls_that_came_too_late_share_the_next_question() {
+    async fn barrier_late_callers_share_next_request() {
         let rig = Rig::new();
         let first = rig.spawn(1);
         rig.arrived(1).await;
@@ -142,7 +138,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_gives_up_leaves_the_others_their_own_patience() {
+    async fn barrier_timeout_does_not_fail_other_callers() {
         let rig = Rig::new();
         assert_eq!(rig.call(Duration::from_millis(1)).await, Err(BarrierError::TimedOut));
         let waiting = rig.spawn(1);

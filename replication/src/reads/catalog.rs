@@ -1,7 +1,7 @@
-//! The immutable view that every reader looks at, and how readers hear that there is a newer one.
+//! The immutable view that readers use, and notifications of newer views.
 //!
-//! Applying commands publishes a new [`View`]; a reader takes the current one and goes. Nothing here waits, locks
-//! out a writer, or touches the disk (invariant I7).
+//! Applying commands publishes a new [`View`]. Loading the current one never waits, blocks a writer, or
+//! touches the disk (invariant I7).
 
 mod watchers;
 
@@ -23,40 +23,39 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::failpoint::planted;
-use crate::reads::changelog::Recent;
+use crate::reads::changelog::Changelog;
 use crate::trace::Cause;
 
 pub use watchers::Subscription;
-use watchers::Watched;
+use watchers::Watchers;
 
 /// The published state of this node.
 #[derive(Debug)]
 pub struct Catalog {
     region: Name,
     view: ArcSwap<View>,
-    /// Of the view, for those who wait for it to rise. Never ahead of the view.
+    /// Lets tasks wait for a revision. Never ahead of the view.
     revision: watch::Sender<u64>,
-    watched: Watched,
+    watchers: Watchers,
     arrivals: Mutex<Arrivals>,
-    /// For relays.
-    recent: Mutex<Recent>,
+    changelog: Mutex<Changelog>,
 }
 
-/// Releases that readers of this node began to see since they were last asked for.
+/// Releases that became visible since the last [`Catalog::take_arrivals`].
 #[derive(Debug, Default)]
 pub struct Arrivals {
-    /// The last of them, 1,024 at most.
+    /// The newest 1,024.
     pub last: VecDeque<Arrival>,
-    /// How many more there were.
+    /// The number of older ones that were dropped.
     pub forgotten: u64,
 }
 
-/// A release that came as an entry of the log, not with what was on the disk or in a snapshot.
+/// A release that arrived through replication of the log, not from the disk or in a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Arrival {
-    /// When it was published, by the leader's clock, in Unix milliseconds.
+    /// Unix milliseconds by the leader's clock.
     pub published_ms: u64,
-    /// When readers could see it here.
+    /// The time at which it became visible on this node.
     pub seen_at: Instant,
 }
 
@@ -65,10 +64,9 @@ pub struct Arrival {
 pub struct View {
     /// Index of the last applied log entry.
     pub revision: u64,
-    /// Projects, environments, releases, keys, clock.
     pub directory: Directory,
-    /// What this node's region serves. By hash, since each fetch looks here: a tree of ten thousand names is fourteen steps deep,
-    /// and none of them is in the processor's cache.
+    /// The releases that this node's region serves. A hash map, because every fetch looks here and a tree of
+    /// ten thousand names costs fourteen cache misses.
     pub(crate) served: HashTrieMapSync<EnvironmentRef, Arc<Served>, RandomState>,
     /// Index of the last tick, and the tally of the whole state after it.
     pub(crate) tallied: Option<(u64, Tally)>,
@@ -77,24 +75,21 @@ pub struct View {
 /// A release that is served, with its document in memory.
 #[derive(Clone, Debug)]
 pub struct Served {
-    /// The release.
     pub release: Arc<Release>,
-    /// Its document, compressed unless it is small.
+    /// Compressed unless it is small.
     pub document: Document,
-    /// Whether the bytes of a small one are those that were published, once somebody asked.
+    /// Caches the digest check of a small document.
     is_intact: OnceLock<bool>,
-    /// What is said of the release in each answer, encoded for the first reader.
+    /// Caches the encoded release metadata that every response carries.
     pub described: OnceLock<Bytes>,
 }
 
 impl Served {
-    /// A release and its document.
     pub fn new(release: Arc<Release>, document: Document) -> Self {
         Self { release, document, is_intact: OnceLock::new(), described: OnceLock::new() }
     }
 
-    /// The document as published, if it is small and lies here as it is. Otherwise, and if it is damaged,
-    /// [`Document::open`] tells more.
+    /// Returns the document if it is small, uncompressed and intact. Otherwise use [`Document::open`].
     pub fn plain(&self) -> Option<&Bytes> {
         let document = &self.document;
         let is_plain =
@@ -104,12 +99,12 @@ impl Served {
 }
 
 impl View {
-    /// What this node's region serves in an environment.
+    /// Returns the release that this node's region serves in an environment.
     pub fn served(&self, at: &EnvironmentRef) -> Option<&Arc<Served>> {
         self.served.get(at)
     }
 
-    /// Keys of the rows in which another view serves something else.
+    /// Returns the keys of the rows that edges receive and that differ between the views.
     pub(crate) fn difference(&self, other: &Self) -> BTreeSet<Vec<u8>> {
         let keys = self.directory.excerpt(None).chain(other.directory.excerpt(None));
         let differs = |key: &RowKey| self.directory.excerpt_row(key) != other.directory.excerpt_row(key);
@@ -125,9 +120,9 @@ impl View {
 impl Catalog {
     pub(crate) fn new(region: Name, view: View) -> Self {
         let revision = watch::Sender::new(view.revision);
-        let recent = Mutex::new(Recent::after(view.revision));
+        let changelog = Mutex::new(Changelog::after(view.revision));
         let view = ArcSwap::from_pointee(view);
-        Self { region, view, revision, watched: Watched::new(), arrivals: Mutex::default(), recent }
+        Self { region, view, revision, watchers: Watchers::new(), arrivals: Mutex::default(), changelog }
     }
 
     /// The region whose pointer this node follows.
@@ -135,30 +130,30 @@ impl Catalog {
         &self.region
     }
 
-    /// The newest view.
     pub fn view(&self) -> Arc<View> {
         self.view.load_full()
     }
 
-    /// Its revision, without holding on to it.
+    /// Cheaper than loading the view.
     pub(crate) fn revision(&self) -> u64 {
         self.view.load().revision
     }
 
-    /// Waits until the view has at least this revision, for ever if it never does.
+    /// Waits, without a timeout, until the view has at least this revision.
     pub(crate) async fn reached(&self, revision: u64) {
-        // An error means that the catalog is gone, and this borrows it.
+        // This cannot fail, because `self` owns the sender.
         let _ = self.revision.subscribe().wait_for(|published| *published >= revision).await;
     }
 
-    /// Tells about changes in one environment: publishes, moved pointers, revoked keys. Subscribe first, then look
-    /// at the view: a change between the two is not lost. Only the newest change is remembered. Those with the same
-    /// `place`, such as a connection, are woken right after each other.
+    /// Subscribes to publishes, pointer moves and key revocations in one environment. Changes are coalesced.
+    ///
+    /// Subscribe before loading the view, so that no change is missed. Subscribers with the same `place`,
+    /// such as a connection, are woken together.
     pub fn subscribe(&self, at: &EnvironmentRef, place: impl Hash) -> Subscription {
-        self.watched.subscribe(at, place)
+        self.watchers.subscribe(at, place)
     }
 
-    /// Publishes a newer view and wakes those who watch what changed. `rows` are the keys of those that did.
+    /// Publishes a newer view and wakes the watchers of `touched`. `rows` are the keys of the changed rows.
     pub(crate) fn publish<'a>(
         &self,
         view: View,
@@ -166,37 +161,37 @@ impl Catalog {
         rows: impl IntoIterator<Item = &'a [u8]>,
     ) {
         let revision = view.revision;
-        // Before the view: whoever sees that finds all that led to it.
-        self.recent.lock().note(revision, rows);
+        // Recorded first, so that a reader of the view finds every change that led to it.
+        self.changelog.lock().note(revision, rows);
         self.view.store(Arc::new(view));
         self.revision.send_replace(revision);
         if planted("drop-wake-ups") && revision.is_multiple_of(4) {
             return;
         }
-        self.watched.wake(touched);
+        self.watchers.wake(touched);
     }
 
-    /// Publishes a view of which it is not known how it differs, and wakes everybody.
+    /// Publishes a view whose changes are unknown, and wakes all watchers.
     pub(crate) fn replace(&self, view: View) {
         let revision = view.revision;
-        *self.recent.lock() = Recent::after(revision);
+        *self.changelog.lock() = Changelog::after(revision);
         self.view.store(Arc::new(view));
         self.revision.send_replace(revision);
-        // Only now: who subscribed until here is woken, and who subscribes later finds the new view.
-        self.watched.wake_all();
+        // Last, so that each subscriber is either woken or finds the new view.
+        self.watchers.wake_all();
     }
 
-    /// Takes note of releases that readers see from now on, by when they were published.
+    /// Records the publish times of releases that just became visible.
     pub(crate) fn arrived(&self, published_ms: &[u64]) {
-        /// Some seconds of the fastest publishing: more says nothing more about how long it takes.
-        const REMEMBERED: usize = 1_024;
+        /// Enough samples to estimate the propagation time.
+        const MAX_ENTRIES: usize = 1_024;
         if published_ms.is_empty() {
             return;
         }
         let seen_at = Instant::now();
         let mut arrivals = self.arrivals.lock();
         for &published_ms in published_ms {
-            if arrivals.last.len() == REMEMBERED {
+            if arrivals.last.len() == MAX_ENTRIES {
                 arrivals.last.pop_front();
                 arrivals.forgotten += 1;
             }
@@ -204,13 +199,13 @@ impl Catalog {
         }
     }
 
-    /// What arrived since this was last asked. For one asker: nobody is told twice.
+    /// Drains the recorded arrivals. Meant for a single consumer.
     pub fn take_arrivals(&self) -> Arrivals {
         mem::take(&mut *self.arrivals.lock())
     }
 
-    /// Keys of the rows that changed after this revision, and that serving takes. `None` if that is more than is remembered.
+    /// See [`Changelog::since`].
     pub(crate) fn changed_since(&self, revision: u64) -> Option<BTreeSet<Vec<u8>>> {
-        self.recent.lock().since(revision)
+        self.changelog.lock().since(revision)
     }
 }

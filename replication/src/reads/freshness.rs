@@ -1,26 +1,24 @@
-//! How fresh this node's view is, proved by its own stopwatch.
+//! Proves how fresh a view is, using only the local monotonic clock.
 //!
-//! About twice a second a node starts its stopwatch, *then* asks the leader how far the log is committed, and waits until
-//! its view has got there. From that moment on it knows: this view held everything that was committed when the stopwatch
-//! was started. How old that proof is, is the node's staleness. No wall clock has a part in it, so a clock that is set an
-//! hour forth or back, on whichever node, changes nothing: unlike [`crate::reads::catalog::View::fresh_as_of_ms`], which is for
-//! people.
+//! Twice a second a node records the time `t0`, *then* asks the leader for the commit index, and waits until
+//! its view has reached that index. The view then holds everything that was committed before `t0`. The node's
+//! staleness is the time since `t0`. Wall clocks play no part. An edge asks its upstream instead, and adds
+//! the upstream's staleness.
 //!
-//! Why it holds. Let the stopwatch start at `t0`. If another leader had committed anything before `t0` that the asked one
-//! does not have, it would have been elected before `t0`, thus before the asked one looked at its lease. But a lease is
-//! valid only while a majority is bound to elect nobody, counted from before they were asked to be. And however long the
-//! way takes:
+//! A newer leader that committed anything before `t0` was elected before the asked leader checked its lease.
+//! That is impossible while the lease is valid, because a majority refuses to vote until it ends. Delays do
+//! no harm:
 //!
-//! - the asking node sleeps after asking, or the answer is slow: the proof is as old as `t0` says, and is told so;
-//! - the leader sleeps before it looks at its lease: the lease has run out, and it says that it cannot tell;
-//! - the leader sleeps after it has looked: its answer is about `t0` and stays true, whoever leads when it arrives;
-//! - the log under the answer is replaced by a new leader's: see [`crate::network::read_index`].
+//! - If the node pauses or the response is slow, the proof still dates from `t0`.
+//! - If the leader pauses before it checks its lease, the lease expires and the leader refuses.
+//! - If the leader pauses after the check, its response stays true for `t0`.
+//! - If a new leader replaces the log, see [`crate::network::read_index`].
 //!
-//! What it trusts: that no clock runs *faster* than another by much, that a machine's monotonic clock goes on while its
-//! processes are stopped (SIGSTOP) or starved, and that a voter takes longer to restart than an election timeout. A
-//! machine whose monotonic clock itself is frozen (suspend to RAM, a paused virtual machine) does not see that time pass:
-//! it may claim to be fresher by the length of its sleep until its next answer, half a second after it wakes up; a leader
-//! that slept so until it is told of its successor. Who can bear neither asks for a [`crate::Handle::barrier`].
+//! The proof assumes that clocks run at similar rates, that the monotonic clock advances while a process is
+//! stopped (SIGSTOP) or starved, and that a voter's restart takes longer than an election timeout. A machine
+//! whose monotonic clock freezes (suspend to RAM, a paused virtual machine) may understate its staleness by
+//! the length of the pause. That lasts until its next proof, or on a leader until it learns of its successor.
+//! Readers that cannot accept this use [`crate::Handle::barrier`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -34,13 +32,12 @@ use super::catalog::Catalog;
 use super::leader_clock::LeaderClock;
 use crate::time::ticker;
 
-/// Between two questions: staleness is up to this, and the way to the leader, while all is well.
-const QUESTION_INTERVAL: Duration = Duration::from_millis(500);
+/// A healthy node's staleness is at most this plus the round trip to the leader.
+const PROOF_INTERVAL: Duration = Duration::from_millis(500);
 
-/// For one answer. A leader that takes longer is asked anew.
-const QUESTION_TIMEOUT: Duration = Duration::from_secs(1);
+const PROOF_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// For the view to get as far as the answer says, before the leader is asked anew.
+/// Bounds the wait for the proved revision, because a new leader's shorter log may not have it.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Requests a [`Proof`]: a member from the leader, an edge from its upstream. Must honor the timeout.
@@ -85,11 +82,11 @@ impl Prover {
 
     /// Proves freshness periodically, and calls `on_proof` after each proof until it fails.
     pub(crate) async fn run<E>(&self, on_proof: impl Fn() -> Result<(), E>) -> E {
-        let mut interval = ticker(QUESTION_INTERVAL);
+        let mut interval = ticker(PROOF_INTERVAL);
         loop {
             interval.tick().await;
             let asked_at = Instant::now();
-            let request = ProofRequest { confirm: false, timeout: QUESTION_TIMEOUT };
+            let request = ProofRequest { confirm: false, timeout: PROOF_TIMEOUT };
             let Ok(proof) = (self.source)(request).await else { continue };
             self.leader_clock.note(asked_at.into(), asked_at.elapsed(), proof.leader_clock_ms);
             if timeout(CATCH_UP_TIMEOUT, self.catalog.reached(proof.revision)).await.is_ok() {
@@ -118,32 +115,31 @@ impl Prover {
     }
 }
 
-/// When the view was last proved to be complete. One atomic number: asked by every request.
+/// The time at which the view was last known to be complete. Atomic, because every request reads it.
 #[derive(Debug)]
 struct Freshness {
     origin: Instant,
-    /// Microseconds after `origin`, and [`BEFORE_US`] more; 0 for never.
+    /// Microseconds since `origin` plus [`OFFSET_US`], or 0 for never.
     proved: AtomicU64,
 }
 
-/// A year. A proof may be of a moment before the process started, where somebody else's stopwatch says so.
-const BEFORE_US: u64 = 365 * 24 * 3_600 * 1_000_000;
+/// One year. An upstream's staleness can date a proof before the start of this process.
+const OFFSET_US: u64 = 365 * 24 * 3_600 * 1_000_000;
 
 impl Freshness {
     fn new() -> Self {
         Self { origin: Instant::now(), proved: AtomicU64::new(0) }
     }
 
-    /// The view holds everything that was committed so long before `asked_at`.
+    /// Records that the view was complete `staleness` before `asked_at`. Ignores older proofs.
     fn prove(&self, asked_at: Instant, staleness: Duration) {
-        let after = micros(asked_at.saturating_duration_since(self.origin)).saturating_add(BEFORE_US);
+        let after = micros(asked_at.saturating_duration_since(self.origin)).saturating_add(OFFSET_US);
         self.proved.fetch_max(after.saturating_sub(micros(staleness)), Ordering::AcqRel);
     }
 
-    /// For how long the view may have missed something, by now.
     fn staleness(&self) -> Option<Duration> {
         let proved = Some(self.proved.load(Ordering::Acquire)).filter(|proved| *proved > 0)?;
-        let now = self.origin.elapsed() + Duration::from_micros(BEFORE_US);
+        let now = self.origin.elapsed() + Duration::from_micros(OFFSET_US);
         Some(now.saturating_sub(Duration::from_micros(proved)))
     }
 }
@@ -158,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_older_proof_takes_nothing_back() {
+    fn freshness_ignores_older_proof() {
         let freshness = Freshness::new();
         assert_eq!(freshness.staleness(), None);
         let at = |seconds| freshness.origin + Duration::from_secs(seconds);
@@ -166,18 +162,18 @@ mod tests {
         // The origin itself is a proof, and not "never".
         freshness.prove(at(0), Duration::ZERO);
         assert!(freshness.staleness().is_some_and(|age| age <= upper(freshness.origin)));
-        // In the future, so that what is compared does not depend on how fast this runs.
+        // Future times keep the result independent of the test's speed.
         freshness.prove(at(7_200), Duration::ZERO);
         freshness.prove(at(3_600), Duration::ZERO);
         assert_eq!(freshness.staleness(), Some(Duration::ZERO));
-        assert_eq!(freshness.proved.load(Ordering::Acquire), BEFORE_US + 7_200_000_000);
+        assert_eq!(freshness.proved.load(Ordering::Acquire), OFFSET_US + 7_200_000_000);
     }
 
     #[test]
-    fn what_somebody_else_may_have_missed_counts() {
+    fn freshness_includes_upstream_staleness() {
         let freshness = Freshness::new();
         let hours = |count: u64| Duration::from_secs(3_600 * count);
-        // Before this process was there.
+        // A time before the start of this process.
         freshness.prove(freshness.origin, hours(2));
         let known = freshness.staleness().unwrap();
         assert!(known >= hours(2) && known < hours(3), "{known:?}");

@@ -1,9 +1,7 @@
-//! What the leader's clock shows, as far as this node can tell: releases are stamped with it, and how long ago that was is
-//! to be known on every node.
+//! Estimates the leader's wall clock, so that every node can tell the age of a release.
 //!
-//! The leader says it with each proof of freshness, twice a second; from there on this node's own stopwatch counts. So no
-//! two clocks are compared, however far they are apart. A clock that jumps is noticed at the next answer: see
-//! [`Reading::foretold`].
+//! Each freshness proof carries a reading, which the local monotonic clock extrapolates. Wall clocks of
+//! different machines are never compared. The next reading reveals a jump, see [`Reading::foretold`].
 
 use std::time::Duration;
 
@@ -16,17 +14,17 @@ use crate::time::millis;
 #[derive(Debug, Default)]
 pub(crate) struct LeaderClock(Mutex<Option<Reading>>);
 
-/// What the leader's clock showed at one moment.
+/// The leader's clock at one local instant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reading {
     at: Instant,
     clock_ms: u64,
-    /// It may have been so much earlier or later.
+    /// The uncertainty of `at`, in both directions.
     within: Duration,
 }
 
 impl LeaderClock {
-    /// Takes note of an answer: its clock was read somewhere between the question and its arrival. 0 is no reading.
+    /// Records a clock that was read at some point during a call. Ignores 0, which means unknown.
     pub(crate) fn note(&self, asked_at: Instant, took: Duration, clock_ms: u64) {
         if clock_ms > 0 {
             let reading = Reading { at: asked_at + took / 2, clock_ms, within: took / 2 };
@@ -40,28 +38,26 @@ impl LeaderClock {
 }
 
 impl Reading {
-    /// Without a doubt about the moment.
     pub fn exact(at: Instant, clock_ms: u64) -> Self {
         Self { at, clock_ms, within: Duration::ZERO }
     }
 
-    /// How long before `at` the leader's clock showed this. `None`: it has not shown it by then, so that it was another
-    /// clock, or has jumped.
+    /// Returns how long before `at` the leader's clock showed `shown_ms`. `None` if that time is still in the
+    /// future, because the clock jumped or the leader changed.
     pub fn since(&self, shown_ms: u64, at: Instant) -> Option<Duration> {
         let latest = self.at(at).saturating_add(millis(self.within)).saturating_add(1);
         let since = latest.checked_sub(shown_ms)?;
         Some(Duration::from_millis(since.saturating_sub(millis(self.within) + 1)))
     }
 
-    /// Whether a later reading is what this one led to expect: it is of the same clock, or of one that is in step, and that
-    /// has not jumped.
+    /// Returns whether `later` agrees with this reading, so that the clock has not jumped between them.
     pub fn foretold(&self, later: &Self) -> bool {
-        /// Two clocks that are kept in step differ by a few milliseconds.
-        const APART_MS: u64 = 50;
-        self.at(later.at).abs_diff(later.clock_ms) <= millis(self.within + later.within) + APART_MS
+        /// Synchronized clocks differ by a few milliseconds.
+        const MAX_SKEW_MS: u64 = 50;
+        self.at(later.at).abs_diff(later.clock_ms) <= millis(self.within + later.within) + MAX_SKEW_MS
     }
 
-    /// What it shows at a moment, give or take, in Unix milliseconds.
+    /// Estimates the clock at an instant, in Unix milliseconds.
     pub fn at(&self, moment: Instant) -> u64 {
         match moment.checked_duration_since(self.at) {
             Some(after) => self.clock_ms.saturating_add(millis(after)),
@@ -81,14 +77,14 @@ mod tests {
     }
 
     #[test]
-    fn the_stopwatch_goes_on_from_the_last_reading() {
+    fn leader_clock_extrapolates_from_last_reading() {
         let now = Instant::now();
         let reading = Reading { at: now, clock_ms: HOUR_MS, within: ms(40) };
         for (shown_ms, at, expected) in [
             (HOUR_MS - 7, now, Some(ms(7))),
             (HOUR_MS - 7, now + ms(500), Some(ms(507))),
             (HOUR_MS + 300, now + ms(500), Some(ms(200))),
-            // Within what is not known for sure.
+            // Within the uncertainty.
             (HOUR_MS + 30, now, Some(ms(0))),
             (HOUR_MS + 42, now, None),
             (2 * HOUR_MS, now, None),
@@ -99,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_jump_is_not_foretold() {
+    fn leader_clock_detects_jump() {
         let now = Instant::now();
         let reading = Reading { at: now, clock_ms: HOUR_MS, within: ms(1) };
         for (clock_ms, expected) in [

@@ -1,41 +1,28 @@
-//! What a node says about itself.
+//! Readiness: whether a node may serve readers.
 
-/// Whether this node may serve.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Readiness {
     /// It holds data and has applied what it may have served before it started.
     Ready,
-    /// Why not.
     NotReady(NotReady),
 }
 
-/// Why a node may not serve.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotReady {
     /// No cluster was formed yet, or this node has not heard from it.
-    #[error("no membership yet: waiting for {}", founders(.waiting_for))]
+    #[error("not a membership yet: waiting for {}", founders(.waiting_for))]
     NoMembership {
         /// Founders that have not answered, each with the reason.
         waiting_for: Vec<String>,
     },
     /// It may have served more than it has applied.
     #[error("catching up: applied {applied} of {target}")]
-    CatchingUp {
-        /// Newest entry applied.
-        applied: u64,
-        /// What it may have served before it started.
-        target: u64,
-    },
-    /// It takes no part in the cluster, and nobody gave it a copy of the state yet.
+    CatchingUp { applied: u64, target: u64 },
+    /// An edge that has not received a copy yet.
     #[error("no copy of the state yet: {why}")]
-    NoCopy {
-        /// What it waits for.
-        why: String,
-    },
-    /// It is stopping.
+    NoCopy { why: String },
     #[error("stopping")]
     Stopping,
-    /// It failed.
     #[error("failed: {0}")]
     Failed(String),
 }
@@ -48,7 +35,6 @@ fn founders(waiting_for: &[String]) -> String {
 }
 
 impl Readiness {
-    /// Whether it is [`Readiness::Ready`].
     pub fn is_ready(&self) -> bool {
         matches!(self, Self::Ready)
     }

@@ -1,4 +1,4 @@
-//! What readers are served from: a copy of the state, whoever keeps it.
+//! The interface through which readers are served, by a member or by an edge.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -13,28 +13,26 @@ use super::leader_clock::Reading;
 use super::readiness::Readiness;
 use crate::error::ReadError;
 
-/// A copy of the state that is kept up to date, and what is known about how well. Nothing waits but what returns a future.
+/// A copy of the state, and its freshness. Only the methods that return futures wait.
 pub trait Replica: Debug + Send + Sync {
-    /// What readers look at.
     fn catalog(&self) -> &Arc<Catalog>;
 
-    /// The id of the member that keeps it.
+    /// 0 for an edge.
     fn node_id(&self) -> u64;
 
-    /// Whether it may be shown.
     fn readiness(&self) -> Readiness;
 
-    /// For how long it may have missed something, by this process's own stopwatch. `None`: it was not proved to be complete
-    /// since the process started.
+    /// Returns the time since the view was last known to be complete, normally about half a second. `None`
+    /// before the first proof. Cheap enough for every request.
     fn staleness(&self) -> Option<Duration>;
 
     /// The newest reading of the leader's clock; `None` until there is one.
     fn leader_clock(&self) -> Option<Reading>;
 
-    /// The document of a kept release, off the request path. `None` where it was forgotten, and where only what is served is
-    /// kept.
+    /// Loads the document of a kept release. Returns `None` if it has expired, and always on an edge.
     fn document<'a>(&'a self, release: &'a Release) -> BoxFuture<'a, Result<Option<Document>, ReadError>>;
 
-    /// Waits until the view holds everything that was committed before this call, and answers its revision.
+    /// Waits until the view holds everything that was committed before this call, and returns its revision.
+    /// Concurrent calls share one request, which the leader confirms with a majority.
     fn barrier(&self, timeout: Duration) -> BoxFuture<'_, Result<u64, BarrierError>>;
 }

@@ -47,7 +47,7 @@ fn append(prev_log_id: Option<LogId>, entries: Vec<Entry>) -> AppendEntriesReque
     AppendEntriesRequest { vote: vote(5, true), prev_log_id, entries, leader_commit: Some(id(2, 3)) }
 }
 
-/// Through bytes and back; compared as text, because not every openraft type can be compared.
+/// Compares `Debug` output, because some openraft types lack `PartialEq`.
 fn round_trip<T: Wire<Message: Message + Default> + Clone + Debug>(value: &T) -> T {
     let bytes = value.clone().into_message().encode_to_vec();
     let back = T::from_message(T::Message::decode(Bytes::from(bytes)).unwrap()).unwrap();
@@ -56,7 +56,7 @@ fn round_trip<T: Wire<Message: Message + Default> + Clone + Debug>(value: &T) ->
 }
 
 #[test]
-fn every_type_survives_the_wire() {
+fn raft_types_round_trip() {
     round_trip(&id(3, u64::MAX));
     round_trip(&vote(3, true));
     round_trip(&(9, member("z")));
@@ -109,14 +109,14 @@ fn every_type_survives_the_wire() {
 }
 
 #[test]
-fn a_command_is_a_slice_of_the_received_buffer() {
+fn command_decodes_without_copy() {
     let received = Bytes::from(command(id(1, 1), &[9; 1000]).into_message().encode_to_vec());
     let entry = Entry::from_message(proto::Entry::decode(received.clone()).unwrap()).unwrap();
     let Payload::Normal(EncodedCommand(bytes)) = entry.payload else { panic!("not a command") };
     assert!(received.as_ptr_range().contains(&bytes.as_ptr()));
 }
 
-/// What `spoil` does to a good message must be refused, and the refusal must name `field`.
+/// Expects that the spoiled message is rejected with an error that names `field`.
 fn refused<T: Wire + Debug>(good: T, field: &str, spoil: impl FnOnce(&mut T::Message)) {
     let mut message = good.into_message();
     spoil(&mut message);
@@ -125,7 +125,7 @@ fn refused<T: Wire + Debug>(good: T, field: &str, spoil: impl FnOnce(&mut T::Mes
 }
 
 #[test]
-fn what_is_missing_is_named() {
+fn missing_field_is_named_in_error() {
     refused(id(1, 1), "LogId.leader", |m| m.leader = None);
     refused(vote(1, true), "Vote.leader", |m| m.leader = None);
     refused(StoredMembership::default(), "StoredMembership.membership", |m| m.membership = None);
@@ -145,7 +145,7 @@ fn what_is_missing_is_named() {
 }
 
 #[test]
-fn what_openraft_would_panic_on_is_refused() {
+fn message_that_would_panic_openraft_is_refused() {
     refused((1, member("z")), "Member.incarnation", |m| m.incarnation = Bytes::from_static(b"short"));
     refused(joint(), "VoterSet.ids", |m| m.configs[0].ids.clear());
     refused(joint(), "VoterSet.ids", |m| m.configs[1].ids.push(99));
@@ -184,7 +184,7 @@ fn what_openraft_would_panic_on_is_refused() {
 }
 
 #[test]
-fn a_snapshot_comes_from_its_leader_or_a_later_one() {
+fn snapshot_from_candidate_or_older_leader_is_refused() {
     let meta = SnapshotMeta { last_log_id: Some(id(5, 9)), last_membership: StoredMembership::default() };
     for (sender, allowed) in [(vote(4, true), false), (vote(5, false), false), (vote(5, true), true)] {
         assert_eq!(check_snapshot_sender(&sender, &meta).is_ok(), allowed, "{sender}");
@@ -208,7 +208,7 @@ proptest! {
 
     /// Real messages with one byte changed reach deeper than random ones.
     #[test]
-    fn a_changed_byte_never_panics(at in any::<prop::sample::Index>(), byte in any::<u8>()) {
+    fn append_with_changed_byte_never_panics(at in any::<prop::sample::Index>(), byte in any::<u8>()) {
         let entries = vec![
             command(id(2, 8), b"abc"),
             Entry { log_id: id(5, 9), payload: Payload::Membership(joint()) },

@@ -1,4 +1,4 @@
-//! Authorities that exist for the length of a test, and certificates that they sign.
+//! Certificate authorities for tests.
 #![allow(clippy::unwrap_used, dead_code, unreachable_pub)]
 
 use rcgen::{
@@ -8,13 +8,11 @@ use rcgen::{
 use rustls::RootCertStore;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-/// Signs certificates.
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
     certificate: CertificateDer<'static>,
 }
 
-/// What a node shows.
 pub struct Identity {
     pub chain: Vec<CertificateDer<'static>>,
     pub key: PrivateKeyDer<'static>,
@@ -23,7 +21,6 @@ pub struct Identity {
 /// The years in which a certificate is valid.
 pub type Years = std::ops::Range<i32>;
 
-/// The test does not live to see its end.
 pub const VALID: Years = 2000..4000;
 
 impl Authority {

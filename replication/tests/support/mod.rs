@@ -1,4 +1,4 @@
-//! Members in one process, over real sockets and real disks.
+//! Replication, restarts and snapshots in clusters of real members.
 #![allow(clippy::unwrap_used, dead_code, unreachable_pub)]
 
 use std::collections::BTreeMap;
@@ -19,14 +19,14 @@ pub const REGIONS: [&str; 3] = ["us-east", "eu-west", "ap-south"];
 pub struct Cluster {
     pub disks: Vec<TempDir>,
     pub founders: BTreeMap<u64, Founder>,
-    pub guests: BTreeMap<u64, Guest>,
+    pub guests: BTreeMap<u64, Joiner>,
     pub up: BTreeMap<u64, Handle>,
-    /// What the nodes speak with; those that are not in here speak plainly.
+    /// Nodes without an entry use plaintext.
     pub tls: BTreeMap<u64, PeerTls>,
 }
 
-/// A node that is no founder.
-pub struct Guest {
+/// A node that is not a founder.
+pub struct Joiner {
     pub disk: TempDir,
     pub own: Founder,
     pub join: Join,
@@ -38,7 +38,7 @@ impl Cluster {
         // `RUST_LOG=info` shows what the members say.
         let filter = tracing_subscriber::EnvFilter::from_default_env();
         let _ = tracing_subscriber::fmt().with_env_filter(filter).with_test_writer().try_init();
-        // Bound and let go: the nodes need each other's addresses before they start.
+        // The ports are released again, because nodes need each other's addresses before they start.
         let free: Vec<_> = (0..size).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
         let founders = (1..=size).zip(&free).map(|(id, listener)| {
             let founder = Founder {
@@ -61,7 +61,7 @@ impl Cluster {
         }
     }
 
-    /// A node that may be started, and then asks the founders to be let in.
+    /// Prepares a node that joins through the founders once it is started.
     pub fn invite(&mut self, id: u64, region: &str, token: Option<&str>, wants_vote: bool) {
         let own = Founder {
             region: region.to_owned(),
@@ -72,7 +72,7 @@ impl Cluster {
         let seeds = self.founders.values().map(|founder| founder.peer_address.clone()).collect();
         let join = Join { seeds, token: token.map(str::to_owned), wants_vote, ..Join::default() };
         let disk = TempDir::new().unwrap();
-        self.guests.insert(id, Guest { disk, own, join, cluster_id: "test".to_owned() });
+        self.guests.insert(id, Joiner { disk, own, join, cluster_id: "test".to_owned() });
     }
 
     pub fn options(&self, id: u64) -> Options {
@@ -124,7 +124,7 @@ impl Cluster {
         self.up.remove(&id).unwrap().stop().await;
     }
 
-    /// Proposes at whoever leads, as a client would: the same id until there is an outcome.
+    /// Retries a proposal with the same id until a leader decides it, as a client would.
     pub async fn propose(&self, mutation: Mutation) -> (u64, Outcome) {
         self.propose_as(fresh_id(), mutation).await
     }
@@ -180,7 +180,7 @@ impl Cluster {
     }
 
     pub async fn leader(&self) -> u64 {
-        eventually("somebody leads", async || {
+        eventually("a node leads", async || {
             let leaders: Vec<_> = self.up.values().map(|handle| handle.leader()).collect();
             leaders[0]
                 .filter(|leader| leaders.iter().all(|l| *l == Some(*leader)) && self.up.contains_key(leader))
@@ -203,19 +203,18 @@ impl Cluster {
     }
 }
 
-/// With this a guest is let in.
+/// The join token that the founders accept.
 pub const TOKEN: &str = "let me in";
 
 fn members_join() -> Join {
     Join { token_sha256: vec![Digest::of(TOKEN.as_bytes()).0], ..Join::default() }
 }
 
-/// Nobody listens there now.
+/// Returns an address without a listener.
 pub fn free_address() -> String {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
 }
 
-/// Where a founder stands.
 pub fn region_of(id: u64) -> &'static str {
     REGIONS[(id as usize - 1) % REGIONS.len()]
 }

@@ -16,19 +16,19 @@ fn newcomer(region: &str, node: u8) -> Member {
     }
 }
 
-/// Somebody who comes to voters 1 to 3 in regions a, b, c; 9 left.
+/// Checks a node against voters 1 to 3 in regions a, b and c. Node 9 is retired.
 fn check(regions: &[&str], node: u64, member: Member, expected: Result<Verdict, &str>) {
     let fleet = fleet_after(regions, None, Mutation::Retire { nodes: vec![9] });
-    let verdict = judge(&roster("abc", ""), &fleet, node, &member);
+    let verdict = classify(&roster("abc", ""), &fleet, node, &member);
     match (verdict, expected) {
         (Ok(verdict), Ok(expected)) => assert_eq!(verdict, expected, "{node} {member:?}"),
-        (Err(Refusal::Final(why)), Err(expected)) => assert!(why.contains(expected), "{why}"),
+        (Err(JoinError::Final(why)), Err(expected)) => assert!(why.contains(expected), "{why}"),
         (verdict, expected) => panic!("{verdict:?} instead of {expected:?}"),
     }
 }
 
 #[test]
-fn newcomers_are_told_from_members_and_from_impostors() {
+fn join_distinguishes_new_known_and_conflicting_nodes() {
     check(&[], 4, newcomer("d", 4), Ok(Verdict::New));
     check(&["a", "d"], 4, newcomer("d", 4), Ok(Verdict::New));
     check(&["a", "b"], 4, newcomer("d", 4), Err("region d is not in the placement, which has a, b"));
@@ -39,35 +39,35 @@ fn newcomers_are_told_from_members_and_from_impostors() {
     let known = Member { wants_vote: false, ..newcomer("c", 3) };
     check(&[], 3, known.clone(), Ok(Verdict::In));
     check(&["a", "b"], 3, known.clone(), Ok(Verdict::In));
-    // Its wish for a vote counts once.
+    // `wants_vote` counts only at the first join.
     check(&[], 3, Member { wants_vote: true, ..known.clone() }, Ok(Verdict::In));
     let moved = Member { peer_address: "10.9.9.9:7401".to_owned(), ..known.clone() };
     check(&[], 3, moved.clone(), Ok(Verdict::Moved(moved)));
-    check(&[], 3, Member { region: "a".to_owned(), ..known }, Err("stands in region c and not in a"));
+    check(&[], 3, Member { region: "a".to_owned(), ..known }, Err("is in region c and not in a"));
 }
 
 #[test]
-fn a_membership_is_not_let_grow_past_its_row() {
+fn join_is_refused_when_membership_is_full() {
     let mut roster = roster("abc", "");
-    let seen = roster.members[&3].clone();
+    let progress = roster.members[&3].clone();
     let mut node = 3;
     let refused = loop {
         node += 1;
-        match judge(&roster, &fleet(&[], &[]), node, &newcomer("d", 200)) {
+        match classify(&roster, &fleet(&[], &[]), node, &newcomer("d", 200)) {
             Ok(_) => {}
             Err(refused) => break refused,
         }
-        let mut seen = seen.clone();
-        seen.member.peer_address = format!("node-{node}.{}:7401", "x".repeat(200));
-        roster.members.insert(node, seen);
+        let mut progress = progress.clone();
+        progress.member.peer_address = format!("node-{node}.{}:7401", "x".repeat(200));
+        roster.members.insert(node, progress);
         assert!(node < 10_000);
     };
-    let Refusal::Final(why) = refused else { panic!("{refused:?}") };
+    let JoinError::Final(why) = refused else { panic!("{refused:?}") };
     assert!(why.contains("full") && node > 100, "{why} at {node}");
 }
 
 #[test]
-fn what_a_stranger_says_of_itself_is_bounded_and_parsed() {
+fn join_rejects_malformed_member() {
     let message = || (4, newcomer("eu-west", 4)).into_message();
     assert_eq!(candidate(message()), Ok((4, newcomer("eu-west", 4))));
     type Change = fn(&mut proto::Member);
@@ -77,17 +77,17 @@ fn what_a_stranger_says_of_itself_is_bounded_and_parsed() {
         candidate(message).unwrap_err()
     };
     let wrong: [(Change, &str); 8] = [
-        (|m| m.id = 0, "0 is none"),
-        (|m| m.region = "EU".to_owned(), "region of the node"),
-        (|m| m.region = "x".repeat(10_000), "region of the node"),
-        (|m| m.zone = String::new(), "zone of the node"),
+        (|m| m.id = 0, "0 is not a node id"),
+        (|m| m.region = "EU".to_owned(), "region of the joining node"),
+        (|m| m.region = "x".repeat(10_000), "region of the joining node"),
+        (|m| m.zone = String::new(), "zone of the joining node"),
         (|m| m.peer_address = "x".repeat(10_000), "the limit is 260"),
         (|m| m.peer_address = "host".to_owned(), "is not host:port"),
         (|m| m.grpc_address = "http://host/x:1".to_owned(), "is not host:port"),
         (|m| m.incarnation = bytes::Bytes::from_static(&[1]), "16"),
     ];
     for (change, expected) in wrong {
-        let Refusal::Final(why) = with(change) else { panic!("not final: {expected}") };
+        let JoinError::Final(why) = with(change) else { panic!("not final: {expected}") };
         assert!(why.contains(expected) && why.len() < 300, "{why}");
     }
     for (address, good) in [
@@ -105,16 +105,16 @@ fn what_a_stranger_says_of_itself_is_bounded_and_parsed() {
 }
 
 #[test]
-fn a_token_is_known_by_its_hash() {
+fn join_token_is_matched_by_hash() {
     let hash = |token: &str| -> [u8; 32] { Sha256::digest(token.as_bytes()).into() };
     let known = [hash("one"), hash("two")];
     let member = newcomer("a", 4);
     let check = |token: &str, known: &[[u8; 32]]| check_token(token, known, &member);
     assert_eq!(check("one", &known), Ok(()));
     assert_eq!(check("two", &known), Ok(()));
-    assert!(matches!(check("three", &known), Err(Refusal::Final(why)) if !why.contains("three")));
+    assert!(matches!(check("three", &known), Err(JoinError::Final(why)) if !why.contains("three")));
     assert!(
-        matches!(check("", &known), Err(Refusal::Later(why)) if why.contains("member add 10.0.0.4:7401"))
+        matches!(check("", &known), Err(JoinError::Retry(why)) if why.contains("member add 10.0.0.4:7401"))
     );
-    assert!(matches!(check("one", &[]), Err(Refusal::Later(_))));
+    assert!(matches!(check("one", &[]), Err(JoinError::Retry(_))));
 }

@@ -2,11 +2,11 @@ use super::*;
 use crate::membership::testing::roster;
 use MembershipChange::{Demote, Promote, Remove, Replace};
 
-/// What openraft is told for a change of three voters (1 to 3) and two learners (4 and 5) that want a vote.
+/// Voters are 1 to 3. Learners 4 and 5 want a vote.
 fn check(change: MembershipChange, expected: &[Changes], retain: bool) {
     let mut roster = roster("abc", "ab");
-    for seen in roster.members.values_mut() {
-        seen.member.wants_vote = !seen.voter;
+    for progress in roster.members.values_mut() {
+        progress.member.wants_vote = !progress.voter;
     }
     let goal = rules::goal(&roster, |_| false, &change).expect("all of them are known");
     assert_eq!(changes(&roster, &goal), expected, "{change:?}");
@@ -14,13 +14,13 @@ fn check(change: MembershipChange, expected: &[Changes], retain: bool) {
 }
 
 #[test]
-fn a_goal_becomes_what_openraft_understands() {
+fn goal_translates_to_openraft_changes() {
     let voters = |voters: &[u64]| ChangeMembers::ReplaceAllVoters(voters.iter().copied().collect());
     let node_4 = roster("abc", "ab").members[&4].member.clone();
     check(Promote(vec![1, 2]), &[], true);
     check(Promote(vec![4, 5]), &[voters(&[1, 2, 3, 4, 5])], true);
     check(Demote(vec![2, 3]), &[voters(&[1])], true);
-    // A learner that an operator demotes shall not be promoted by itself.
+    // A demoted learner must not be promoted automatically.
     check(Demote(vec![4]), &[ChangeMembers::SetNodes([(4, node_4)].into())], true);
     check(Remove(vec![3]), &[voters(&[1, 2])], false);
     check(Remove(vec![4]), &[ChangeMembers::RemoveNodes([4].into())], false);
@@ -29,9 +29,9 @@ fn a_goal_becomes_what_openraft_understands() {
 }
 
 #[test]
-fn the_rules_that_may_be_forced_are_told_apart() {
-    let even = || vec![Broken::EvenCount { voters: 4 }];
-    let none = || vec![Broken::NoVoters];
+fn force_overrides_only_forceable_rules() {
+    let even = || vec![RuleError::EvenCount { voters: 4 }];
+    let none = || vec![RuleError::NoVoters];
     let both = || [even(), none()].concat();
     assert_eq!(allowed(vec![], false), Ok(vec![]));
     assert_eq!(allowed(even(), true), Ok(vec![even()[0].to_string()]));
@@ -43,7 +43,7 @@ fn the_rules_that_may_be_forced_are_told_apart() {
 }
 
 #[test]
-fn leadership_goes_to_a_voter_that_keeps_its_vote_and_answers() {
+fn successor_is_remaining_voter_that_answers() {
     let mut roster = roster("abcab", "");
     roster.members.get_mut(&3).expect("it is there").answers = false;
     roster.members.get_mut(&4).expect("it is there").behind.entries = 7;

@@ -4,9 +4,9 @@ use super::*;
 use crate::membership::testing::roster;
 use MembershipChange::{Demote, Promote, Remove, Replace};
 
-/// What the rules say to a change: beginnings of their names, in order.
+/// Returns the names of the violated rules.
 fn verdict(roster: &Roster, change: &MembershipChange) -> Vec<String> {
-    let name = |rule: &Broken| {
+    let name = |rule: &RuleError| {
         let debug = format!("{rule:?}");
         debug.split([' ', '{']).next().unwrap_or_default().to_owned()
     };
@@ -14,8 +14,8 @@ fn verdict(roster: &Roster, change: &MembershipChange) -> Vec<String> {
 }
 
 /// Node 99 is retired.
-fn violated(roster: &Roster, change: &MembershipChange) -> Vec<Broken> {
-    goal(roster, |node| node == 99, change).map_or_else(|errors| errors, |goal| broken(roster, &goal))
+fn violated(roster: &Roster, change: &MembershipChange) -> Vec<RuleError> {
+    goal(roster, |node| node == 99, change).map_or_else(|errors| errors, |goal| violations(roster, &goal))
 }
 
 fn check(voters: &str, learners: &str, change: MembershipChange, expected: &[&str]) {
@@ -24,7 +24,7 @@ fn check(voters: &str, learners: &str, change: MembershipChange, expected: &[&st
 }
 
 #[test]
-fn votes_stay_spread_odd_and_there() {
+fn rules_require_odd_voters_spread_over_regions() {
     check("abc", "ab", Promote(vec![4, 5]), &[]);
     check("abc", "a", Promote(vec![4]), &["EvenCount"]);
     check("abc", "aa", Promote(vec![4, 5]), &["RegionMajority"]);
@@ -40,12 +40,12 @@ fn votes_stay_spread_odd_and_there() {
     check("abc", "", Remove(vec![2, 3]), &[]);
     check("abc", "c", Replace { old: 3, new: 4 }, &[]);
     check("abc", "a", Replace { old: 3, new: 4 }, &["RegionMajority"]);
-    // The region that is left has no vote any more, and nobody to spread to.
+    // Only one region remains, so votes cannot be spread.
     check("aab", "a", Replace { old: 3, new: 4 }, &[]);
 }
 
 #[test]
-fn what_is_so_already_breaks_no_rule() {
+fn change_that_keeps_voters_violates_no_rule() {
     check("aab", "", Promote(vec![1, 2, 3]), &[]);
     check("aabb", "a", Demote(vec![5]), &[]);
     check("aabb", "a", Remove(vec![5]), &[]);
@@ -55,7 +55,7 @@ fn what_is_so_already_breaks_no_rule() {
 }
 
 #[test]
-fn what_nobody_can_want_is_refused_whatever_is_forced() {
+fn invalid_change_cannot_be_forced() {
     for (voters, learners, change, expected) in [
         ("a", "", Remove(vec![1]), "NoVoters"),
         ("abc", "", Demote(vec![1, 2, 3]), "NoVoters"),
@@ -74,7 +74,7 @@ fn what_nobody_can_want_is_refused_whatever_is_forced() {
 }
 
 #[test]
-fn a_vote_goes_to_who_answers_and_has_the_log() {
+fn promotion_requires_responding_caught_up_learner() {
     let behind = |entries, bytes| Lag { entries, bytes };
     for (answers, lag, expected) in [
         (true, behind(0, 0), None),
@@ -84,15 +84,15 @@ fn a_vote_goes_to_who_answers_and_has_the_log() {
         (false, behind(0, 0), Some("Silent")),
     ] {
         let mut roster = roster("abc", "ab");
-        let seen = roster.members.get_mut(&4).expect("it is there");
-        (seen.answers, seen.behind) = (answers, lag);
+        let progress = roster.members.get_mut(&4).expect("it is there");
+        (progress.answers, progress.behind) = (answers, lag);
         let expected: Vec<&str> = expected.into_iter().collect();
         assert_eq!(verdict(&roster, &Promote(vec![4, 5])), expected, "{answers} {lag}");
     }
 }
 
 #[test]
-fn a_majority_of_the_new_voters_must_answer_now() {
+fn change_requires_responding_majority_of_new_voters() {
     let mut roster = roster("abcde", "f");
     for node in [4, 5] {
         roster.members.get_mut(&node).expect("it is there").answers = false;
@@ -103,35 +103,40 @@ fn a_majority_of_the_new_voters_must_answer_now() {
     let lost = rules_of(&roster, &Remove(vec![2, 3]));
     assert_eq!(
         lost,
-        "1 of 3 voters would answer now, a majority is needed: nobody could publish until 4, 5 answer"
+        "1 of 3 voters would answer now, a majority is needed: publishing would stop until 4, 5 answer"
     );
 }
 
 fn rules_of(roster: &Roster, change: &MembershipChange) -> String {
-    violated(roster, change).iter().map(Broken::to_string).collect::<Vec<_>>().join("; ")
+    violated(roster, change).iter().map(RuleError::to_string).collect::<Vec<_>>().join("; ")
 }
 
 #[test]
-fn a_refusal_says_what_would_be_and_the_way_out() {
+fn rule_error_names_consequence_and_remedy() {
     for (voters, learners, change, expected) in [
         (
             "abc",
             "aa",
             Promote(vec![4, 5]),
-            "region a would have 3 of 5 votes, a majority: nobody could publish without it; give votes to other regions \
+            "region a would have 3 of 5 votes, a majority: publishing would stop without it; give votes to other regions \
              first",
         ),
-        ("abc", "a", Promote(vec![4]), "4 voters bear no more losses than 3: change one more or one less"),
+        (
+            "abc",
+            "a",
+            Promote(vec![4]),
+            "4 voters tolerate no more failures than 3: use an odd number of voters",
+        ),
     ] {
         assert_eq!(rules_of(&roster(voters, learners), &change), expected);
     }
 }
 
 proptest! {
-    /// Whatever is asked: a change that no rule speaks against leaves an odd number of voters, all of them members, a
-    /// majority of which answers, and no region that can stop the others.
+    /// An allowed change leaves an odd number of voters, a responding majority, and no region with a
+    /// majority.
     #[test]
-    fn what_is_allowed_is_good(
+    fn allowed_change_keeps_voter_invariants(
         voters in "[abc]{1,7}",
         learners in "[abc]{0,4}",
         silent in proptest::collection::btree_set(1u64..12, 0..5),
@@ -139,8 +144,8 @@ proptest! {
         kind in 0..4,
     ) {
         let mut roster = roster(&voters, &learners);
-        for (node, seen) in &mut roster.members {
-            seen.answers = !silent.contains(node);
+        for (node, progress) in &mut roster.members {
+            progress.answers = !silent.contains(node);
         }
         let change = match kind {
             0 => Promote(picked),
@@ -150,20 +155,20 @@ proptest! {
         };
         let Ok(goal) = goal(&roster, |_| false, &change) else { return Ok(()) };
         prop_assume!(goal.voters != roster.voters());
-        prop_assume!(broken(&roster, &goal).is_empty());
+        prop_assume!(violations(&roster, &goal).is_empty());
         prop_assert_eq!(goal.voters.len() % 2, 1);
         prop_assert!(goal.voters.is_disjoint(&goal.leaving));
-        let seen: Vec<_> = goal.voters.iter().map(|node| &roster.members[node]).collect();
-        prop_assert!(seen.iter().filter(|seen| seen.answers).count() * 2 > seen.len());
+        let progress: Vec<_> = goal.voters.iter().map(|node| &roster.members[node]).collect();
+        prop_assert!(progress.iter().filter(|progress| progress.answers).count() * 2 > progress.len());
         let regions: BTreeSet<&str> = roster
             .members
             .iter()
             .filter(|(node, _)| !goal.leaving.contains(node))
-            .map(|(_, seen)| seen.member.region.as_str())
+            .map(|(_, progress)| progress.member.region.as_str())
             .collect();
         for region in &regions {
-            let votes = seen.iter().filter(|seen| seen.member.region == *region).count();
-            prop_assert!(votes * 2 <= seen.len() || seen.len() < 3 || regions.len() == 1);
+            let votes = progress.iter().filter(|progress| progress.member.region == *region).count();
+            prop_assert!(votes * 2 <= progress.len() || progress.len() < 3 || regions.len() == 1);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Who gets through to whom: a member on one side, this node's own dialler or a bare connection on the other.
+//! Handshakes between a running member and a peer client or a bare socket.
 
 #![allow(clippy::unwrap_used)]
 
@@ -13,8 +13,8 @@ use tokio_rustls::TlsConnector;
 
 use super::*;
 use crate::network::acceptor::AddressFilter;
-use crate::network::identify::meet;
-use crate::network::identity::Home;
+use crate::network::identify::identify_peer;
+use crate::network::identity::LocalIdentity;
 use crate::network::peer::Peers;
 use crate::{Handle, Options};
 
@@ -34,7 +34,7 @@ fn node(authority: &Authority, node_id: u64) -> PeerTls {
     tls(authority, &peer_name("test", node_id), VALID, &[authority])
 }
 
-/// Node 1, alone.
+/// Node 1, in a cluster of one.
 struct Member {
     handle: Handle,
     address: SocketAddr,
@@ -50,10 +50,10 @@ impl Member {
         Self { handle: crate::start(options, listener).unwrap(), address, _disk: disk }
     }
 
-    /// What node 2 hears when it calls this node by its id, dialling for it.
+    /// Calls this node as node 2, on a new connection.
     async fn answers(&self, tls: Option<PeerTls>) -> Result<(), String> {
         let peers = node_2(tls);
-        let mut client = peers.stranger(1, &self.address.to_string());
+        let mut client = peers.by_address(1, &self.address.to_string());
         let answer = tokio::time::timeout(DEADLINE, client.identify(IdentifyRequest {})).await.unwrap();
         answer.map(|_| ()).map_err(|status| format!("{:?}: {}", status.code(), status.message()))
     }
@@ -65,7 +65,7 @@ async fn assert_closed(mut stream: TcpStream) {
 }
 
 fn node_2(tls: Option<PeerTls>) -> Peers {
-    let home = Home { cluster_id: "test".to_owned(), node_id: 2, incarnation: [2; 16] };
+    let home = LocalIdentity { cluster_id: "test".to_owned(), node_id: 2, incarnation: [2; 16] };
     Peers::new(home, tls)
 }
 
@@ -78,7 +78,7 @@ async fn counted(tls: &PeerTls, expected: u64) {
     }
 }
 
-/// A call that is refused, and what the caller is told.
+/// Expects a refusal that contains these texts.
 async fn check(what: &str, member: &Member, tls: Option<PeerTls>, expected: &[&str]) {
     let refusal = member.answers(tls).await.expect_err(what);
     for text in expected {
@@ -88,7 +88,7 @@ async fn check(what: &str, member: &Member, tls: Option<PeerTls>, expected: &[&s
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_caller_needs_a_certificate_with_its_own_name() {
+async fn caller_with_wrong_certificate_is_refused() {
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
     let ours_and = |name: &str, years| Some(tls(&ours, name, years, &[&ours]));
     let member = Member::start(Some(node(&ours, 1)), None);
@@ -111,7 +111,7 @@ async fn a_caller_needs_a_certificate_with_its_own_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_is_called_by_its_certificate() {
+async fn server_with_wrong_certificate_is_refused() {
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
     let caller = || Some(node(&ours, 2));
     let first = peer_name("test", 1);
@@ -129,15 +129,15 @@ async fn a_node_is_called_by_its_certificate() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_says_who_it_is_has_to_have_shown_it() {
+async fn identify_checks_claimed_id_against_certificate() {
     let ours = Authority::new("ours");
     let peers = node_2(Some(node(&ours, 2)));
     let honest = Member::start(Some(node(&ours, 1)), None);
-    assert_eq!(meet(&peers, &honest.address.to_string()).await.unwrap().node_id, 1);
+    assert_eq!(identify_peer(&peers, &honest.address.to_string()).await.unwrap().node_id, 1);
     honest.handle.stop().await;
 
     let impostor = Member::start(Some(node(&ours, 3)), None);
-    let refused = meet(&peers, &impostor.address.to_string()).await.unwrap_err().to_string();
+    let refused = identify_peer(&peers, &impostor.address.to_string()).await.unwrap_err().to_string();
     assert!(
         refused.contains("node-3.test.meridian") && refused.contains("node-1.test.meridian"),
         "{refused}"
@@ -146,7 +146,7 @@ async fn whoever_says_who_it_is_has_to_have_shown_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_the_authority_signed_for_others_is_no_nodes() {
+async fn single_purpose_certificate_is_refused() {
     let ours = Authority::new("ours");
     let signed_for = |name: &str, end: ExtendedKeyUsagePurpose| {
         let identity = ours.sign_for(name, VALID, &[end]);
@@ -154,7 +154,7 @@ async fn what_the_authority_signed_for_others_is_no_nodes() {
     };
     let own = node(&ours, 1);
     let member = Member::start(Some(own.clone()), None);
-    // Even with a node's name in it: each ends in the handshake, before a call could be made.
+    // The handshake fails even if the certificate has a node's name.
     for (refused, name) in [(1, "an-sdk.test"), (2, &peer_name("test", 2))] {
         let client = signed_for(name, ExtendedKeyUsagePurpose::ClientAuth);
         let refuses = "it refuses this node's certificate";
@@ -166,18 +166,18 @@ async fn what_the_authority_signed_for_others_is_no_nodes() {
     let peers = node_2(Some(node(&ours, 2)));
     for name in ["node1.example", &peer_name("test", 1)] {
         let public = Member::start(Some(signed_for(name, ExtendedKeyUsagePurpose::ServerAuth)), None);
-        let refused = meet(&peers, &public.address.to_string()).await.unwrap_err().to_string();
+        let refused = identify_peer(&peers, &public.address.to_string()).await.unwrap_err().to_string();
         assert!(refused.contains("no TLS with"), "{refused}");
         public.handle.stop().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_shows_nothing_is_turned_away_and_counted() {
+async fn caller_without_certificate_is_refused_and_counted() {
     let ours = Authority::new("ours");
     let own = node(&ours, 1);
     let member = Member::start(Some(own.clone()), None);
-    // A client that would take any certificate of the cluster, and has none.
+    // A client that trusts the cluster, but has no certificate.
     let provider = Arc::new(aws_lc_rs::default_provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
@@ -200,11 +200,11 @@ async fn who_shows_nothing_is_turned_away_and_counted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn silent_connections_hold_nobody_up_and_end() {
+async fn idle_handshakes_time_out_without_blocking_peers() {
     let ours = Authority::new("ours");
     let own = node(&ours, 1);
     let member = Member::start(Some(own.clone()), None);
-    // Fewer than one address may have, so that a peer from the same one still gets in.
+    // Below the bound per address, so that a peer from the same address still connects.
     let mut silent = Vec::new();
     for _ in 0..12 {
         silent.push(TcpStream::connect(member.address).await.unwrap());
@@ -233,7 +233,7 @@ async fn silent_connections_hold_nobody_up_and_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_is_not_admitted_is_not_even_heard() {
+async fn filtered_address_is_closed_before_handshake() {
     let ours = Authority::new("ours");
     let own = node(&ours, 1);
     let admits = AddressFilter::new(|address| address != std::net::Ipv4Addr::LOCALHOST);
@@ -245,27 +245,27 @@ async fn who_is_not_admitted_is_not_even_heard() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replacement_holds_for_new_connections_and_ends_none() {
+async fn replaced_certificate_affects_only_new_connections() {
     let (old, new) = (Authority::new("old"), Authority::new("new"));
     let own = node(&old, 1);
     let member = Member::start(Some(own.clone()), None);
     let caller = node(&old, 2);
     let peers = node_2(Some(caller.clone()));
     let address = member.address.to_string();
-    let mut open = peers.stranger(1, &address);
+    let mut open = peers.by_address(1, &address);
     open.identify(IdentifyRequest {}).await.unwrap();
 
-    // The member is the first that is renewed, and goes on trusting those who are not.
+    // The member is renewed first, and still trusts the old authority.
     let renewed = new.sign(&peer_name("test", 1), VALID);
     let certificate = renewed.chain[0].clone();
     own.replace(renewed.chain, renewed.key, trust(&[&old, &new])).unwrap();
     open.identify(IdentifyRequest {}).await.expect("the connection is still there");
-    let refused = meet(&peers, &address).await.unwrap_err().to_string();
+    let refused = identify_peer(&peers, &address).await.unwrap_err().to_string();
     assert!(refused.contains("UnknownIssuer"), "a new connection shows the new one: {refused}");
 
     let identity = old.sign(&peer_name("test", 2), VALID);
     caller.replace(identity.chain, identity.key, trust(&[&old, &new])).unwrap();
-    let (mut client, shown) = peers.anyone(&address);
+    let (mut client, shown) = peers.unidentified(&address);
     client.identify(IdentifyRequest {}).await.unwrap();
     assert!(shown.certificate().unwrap().is(&certificate), "the renewed certificate is what a caller sees");
     open.identify(IdentifyRequest {}).await.expect("and the old connection is there all the same");
@@ -273,16 +273,16 @@ async fn a_replacement_holds_for_new_connections_and_ends_none() {
 }
 
 #[test]
-fn what_cannot_be_used_is_refused_and_changes_nothing() {
+fn unusable_certificate_keeps_previous_one() {
     let (ours, name) = (Authority::new("ours"), peer_name("test", 1));
     let own = node(&ours, 1);
-    let before = own.sides();
+    let before = own.configs();
     let (one, other) = (ours.sign(&name, VALID), ours.sign(&name, VALID));
     let mismatched = own.replace(one.chain, other.key, trust(&[&ours]));
     assert!(matches!(mismatched, Err(TlsError::Unusable(_))), "{mismatched:?}");
     let identity = ours.sign(&name, VALID);
-    let nobody = own.replace(identity.chain, identity.key, RootCertStore::empty());
-    assert!(matches!(nobody, Err(TlsError::NoAuthority)), "{nobody:?}");
-    assert!(Arc::ptr_eq(&before, &own.sides()));
+    let refused = own.replace(identity.chain, identity.key, RootCertStore::empty());
+    assert!(matches!(refused, Err(TlsError::NoAuthority)), "{refused:?}");
+    assert!(Arc::ptr_eq(&before, &own.configs()));
     assert!(!format!("{own:?}").contains("key"));
 }

@@ -186,7 +186,7 @@ impl Handle {
             let decided = machine.decided(request);
             Box::pin(async move { decided })
         });
-        match timeout_at(deadline.into(), decided).await {
+        match timeout_at(deadline, decided).await {
             Ok(Ok(decided)) => Ok(decided),
             Ok(Err(_)) => Err(BarrierError::Stopping),
             Err(_) => Err(BarrierError::TimedOut),

@@ -34,8 +34,8 @@ fn hint(leader: &Option<Leader>) -> String {
 
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// The bytes on disk are damaged. The node stops and rebuilds its catalog.
-    #[error("the catalog on disk is damaged: {0}")]
+    /// The node stops, and restores its state from intact files at its next start.
+    #[error("{0}")]
     Damaged(String),
     /// Another export or audit check is running.
     #[error("another one of these is under way, or the disk has too much to do: try again later")]
@@ -56,7 +56,7 @@ pub enum StartError {
     Timing(String),
     #[error("founders: {0}")]
     Founders(String),
-    /// The data directory, the log or the catalog.
+    /// The data directory, the log or a snapshot.
     #[error("{0}")]
     Storage(String),
     /// A thread, a runtime or a socket could not be created.

@@ -1,5 +1,6 @@
 //! The handle through which the daemon reads and changes the replicated state.
 
+use std::fs::File;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -18,6 +19,7 @@ use crate::reads::catalog::Catalog;
 use crate::reads::leader_clock::Reading;
 use crate::reads::readiness::Readiness;
 use crate::reads::replica::Replica;
+use crate::state::compaction;
 use crate::storage;
 use crate::time::now_ms;
 use crate::trace::Step;
@@ -49,6 +51,18 @@ pub struct Committed {
     /// The log index. A view with at least this revision shows the change.
     pub revision: u64,
     pub outcome: Outcome,
+}
+
+/// A backup: a verified snapshot file.
+#[derive(Debug)]
+pub struct Export {
+    /// Index of the last log entry in the file.
+    pub revision: u64,
+    /// Unix milliseconds.
+    pub fresh_as_of_ms: u64,
+    pub size_bytes: u64,
+    /// Stays readable when newer snapshots replace it.
+    pub file: File,
 }
 
 impl Handle {
@@ -128,31 +142,36 @@ impl Handle {
         }
     }
 
-    /// The document of a kept release. Served ones are in memory, others come from the disk, off the request
-    /// path. `None` when it was forgotten meanwhile.
+    /// Reads the document of a release from disk. `None` if the release is not kept any more.
     pub async fn document(&self, release: &Release) -> Result<Option<Document>, ReadError> {
-        let (projection, digest) = (self.state.projection.clone(), release.digest);
-        let read = offload(move || projection.document(&digest));
-        match read.await.map_err(|_| ReadError::Stopping)? {
-            Ok(None) => Ok(None),
-            Ok(Some(stored)) => {
-                let document =
-                    wire::decode_document(stored).map_err(|error| self.damaged(error.to_string()))?;
-                Ok(Some(Document { format: release.format, ..document }))
-            }
-            Err(_) if self.state.is_stopping() => Err(ReadError::Stopping),
-            Err(error @ storage::Error::Refused { .. }) => {
-                tracing::warn!(%error, "document not read");
-                Err(ReadError::Stopping)
-            }
-            Err(error) => Err(self.damaged(error.to_string())),
-        }
+        let (store, release) = (self.state.store.clone(), release.clone());
+        let read = offload(move || store.document(&release)).await.map_err(|_| ReadError::Stopping)?;
+        read.map_err(|error| self.read_error(&error))
     }
 
-    /// Damage is healed at the next start: what is in memory is right and is served until then.
-    fn damaged(&self, why: String) -> ReadError {
-        self.state.alarm.ring(Fatal::Storage(why.clone()));
-        ReadError::Damaged(why)
+    /// Writes a snapshot with everything that the view shows now. Clients are served meanwhile.
+    pub async fn export(&self) -> Result<Export, ReadError> {
+        let _permit = self.state.exporting.try_acquire().map_err(|_| ReadError::Busy)?;
+        if self.catalog().revision() == 0 {
+            return Err(ReadError::Empty);
+        }
+        let fresh_as_of_ms = self.catalog().view().fresh_as_of_ms();
+        let snapshot = compaction::snapshot(&self.state.raft, &self.state.store).await;
+        let snapshot = snapshot.map_err(|error| self.read_error(&error))?;
+        let file = File::open(snapshot.path()).map_err(|error| ReadError::Machine(error.to_string()))?;
+        Ok(Export { revision: snapshot.index(), fresh_as_of_ms, size_bytes: snapshot.size_bytes(), file })
+    }
+
+    /// Damage also fails the member, because only a start switches to the older snapshot.
+    fn read_error(&self, error: &storage::Error) -> ReadError {
+        if matches!(error, storage::Error::Closed) {
+            ReadError::Stopping
+        } else if error.is_damage() {
+            self.state.alarm.ring(Fatal::Storage(error.to_string()));
+            ReadError::Damaged(error.to_string())
+        } else {
+            ReadError::Machine(error.with_cause())
+        }
     }
 
     /// See [`Replica::staleness`].
@@ -214,23 +233,8 @@ impl Handle {
         self.state.status()
     }
 
-    /// Numbers about this node's disk, whose directories it walks: a few system calls. `None` while it cannot
-    /// be asked.
-    pub fn storage(&self) -> Option<StorageMetrics> {
-        let catalog = self.state.projection.stats().ok()?;
-        let log = self.state.log.stats();
-        let entries = log.last_index.map_or(0, |last| (last + 1).saturating_sub(log.first_index));
-        Some(StorageMetrics {
-            log_bytes: log.disk_bytes,
-            log_entries: entries,
-            snapshot_index: self.state.files.floor.index().unwrap_or(0),
-            catalog_bytes: catalog.disk_bytes,
-            documents: catalog.documents,
-            document_bytes: catalog.document_bytes,
-            blob_files: catalog.blob_files,
-            catalog_syncs: catalog.sync_calls,
-            checkpoint_age: catalog.checkpoint_age,
-        })
+    pub fn storage(&self) -> StorageMetrics {
+        self.state.store.metrics()
     }
 
     /// Returns once Raft's thread has run a new task, so never if it hangs. Does not touch the disk.
@@ -244,8 +248,8 @@ impl Handle {
         self.state.alarm.wait().await
     }
 
-    /// Hands leadership over if this node leads, stops Raft, and makes the catalog durable. After it returns
-    /// the data directory is free. Bounded by about five seconds.
+    /// Transfers leadership, stops Raft, syncs the log and unlocks the data directory. Takes about seven
+    /// seconds at most.
     pub async fn stop(&self) {
         self.shutdown.stop.send_replace(true);
         let mut stopped = self.shutdown.stopped.clone();

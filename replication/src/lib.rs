@@ -4,7 +4,7 @@
 //! [`meridian_model::State::apply`] decides. Readers load a view from the [`Catalog`] and never touch Raft.
 //! No type of openraft or `raft-log` is public.
 
-#![deny(unsafe_code)] // one exception, argued in `storage::fsync_shim`
+#![forbid(unsafe_code)]
 
 mod cluster;
 pub mod edge;
@@ -34,7 +34,7 @@ mod wire;
 
 pub use cluster::NodeReport;
 pub use error::{Fatal, Leader, ProposeError, ReadError, StartError};
-pub use handle::{Committed, Handle};
+pub use handle::{Committed, Export, Handle};
 pub use member::NodeStatus;
 pub use membership::change::{ChangeError, ListedMember, MembersChanged, MembershipChange};
 pub use membership::leadership::TransferError;
@@ -51,12 +51,11 @@ pub use reads::freshness::{Proof, ProofRequest, ProofSource};
 pub use reads::leader_clock::Reading as LeaderClockReading;
 pub use reads::readiness::{NotReady, Readiness};
 pub use reads::replica::Replica;
-pub use state::export::Export;
 pub use time::utc;
 pub use trace::Cause;
 pub use types::Member;
 
-/// Brings this node up: opens its data directory, rebuilds its catalog if it must, joins the others.
+/// Starts a member: restores its state from the data directory, and joins the others.
 ///
 /// Returns as soon as what is on disk can be served, whether or not any peer is there. `peer_listener` is
 /// already bound: a port in use is the caller's to report. Blocks while the log is replayed: about 3 s for 1

@@ -8,7 +8,6 @@ use futures::future::BoxFuture;
 use meridian_proto::admin::node::Service;
 use meridian_proto::raft as proto;
 use openraft::Config;
-use openraft::storage::RaftLogStorage as _;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
@@ -23,23 +22,21 @@ use crate::network::peer::Peers;
 use crate::network::{keepalive, read_index};
 use crate::options::{Founder, Join, Options, Timing};
 use crate::platform::{self, block_in_place};
-use crate::raft::{Raft, quorum_age};
+use crate::raft::{self, Raft, quorum_age};
 use crate::reads::catalog::Catalog;
 use crate::reads::freshness::Prover;
 use crate::reads::readiness::{NotReady, Readiness};
-use crate::state::disk::{Disk, refuse};
-use crate::state::machine::{Machine, SnapshotFiles};
-use crate::state::maintenance;
-use crate::state::projection::Projection;
-use crate::state::restart_floor::ServedBefore;
+use crate::state::compaction;
+use crate::state::disk::Disk;
+use crate::state::machine::StateMachine;
+use crate::state::restart_floor::RestartFloor;
+use crate::state::store::Store;
 use crate::storage::identity::DataDir;
-use crate::storage::log::{FlushTimes, LogUsage};
-use crate::time::millis;
+use crate::storage::log::FlushTimes;
+use crate::time::{millis, now_ms};
 use crate::types::Member;
 
 mod peer_service;
-
-pub(crate) use crate::time::now_ms;
 
 /// Raft has one thread of its own. Its tasks pass each entry to one another, and waking a second thread each
 /// time would cost a publish 0.1 ms. Blocking work runs on additional threads.
@@ -55,18 +52,16 @@ pub(crate) struct MemberState {
     pub(crate) home: LocalIdentity,
     local: LocalNode,
     pub(crate) coordinator: Arc<Coordinator>,
-    /// One export at a time: each writes the whole state.
+    /// One export at a time, because each writes the whole state.
     pub(crate) exporting: Semaphore,
-    /// One verification of the audit records at a time: each copies the catalog.
+    /// See [`crate::Handle::verify_audit`].
     pub(crate) verifying: Arc<Semaphore>,
     pub(crate) raft: Raft,
     pub(crate) peers: Peers,
-    pub(crate) log: LogUsage,
     pub(crate) flushes: FlushTimes,
-    pub(crate) files: SnapshotFiles,
+    pub(crate) store: Arc<Store>,
     pub(crate) alarm: Alarm,
     pub(crate) catalog: Arc<Catalog>,
-    pub(crate) projection: Projection,
     /// Dropped after the stop, which unlocks the directory.
     pub(crate) data_dir: Mutex<Option<DataDir>>,
     initialized: AtomicBool,
@@ -74,7 +69,7 @@ pub(crate) struct MemberState {
     complete: AtomicBool,
     /// Latched: a membership is never taken away.
     has_membership: AtomicBool,
-    served_before: ServedBefore,
+    restart_floor: RestartFloor,
     pub(crate) prover: Prover,
     pub(crate) daemon: Daemon,
 }
@@ -166,7 +161,7 @@ impl MemberState {
             NotReady::Stopping
         } else if !self.has_membership() {
             NotReady::NoMembership { waiting_for: self.local.waiting_for.lock().clone() }
-        } else if let Some(target) = self.served_before.missing(applied) {
+        } else if let Some(target) = self.restart_floor.missing(applied) {
             NotReady::CatchingUp { applied, target }
         } else if !self.complete.load(Ordering::Acquire) {
             // The node started empty, so it may hold only a part of the state.
@@ -300,9 +295,9 @@ async fn run(
     tasks.spawn(peer_service::serve(state.clone(), acceptor, listener));
     tasks.spawn(stay_member(state.clone(), founders));
     tasks.spawn(promotion::run(coordinator.clone()));
-    tasks.spawn(maintenance::tick(state.clone()));
-    tasks.spawn(maintenance::bound_the_log(state.clone()));
-    tasks.spawn(maintenance::watch_raft(state.clone()));
+    tasks.spawn(raft::tick(raft.clone()));
+    tasks.spawn(compact_log(state.clone()));
+    tasks.spawn(raft::watch(raft.clone(), state.alarm.clone()));
     tasks.spawn(keepalive::run(raft.clone(), peers.clone()));
     tasks.spawn(prove_freshness(state.clone()));
     tasks.spawn(placement::run(coordinator.clone()));
@@ -315,12 +310,13 @@ async fn run(
     let _ = stop.wait_for(|stop| *stop).await;
     state.raft.begin_stop();
     leadership::leave(coordinator).await;
+    compaction::before_stop(raft, &state.store).await;
     if let Err(error) = state.raft.shutdown().await {
         tracing::warn!(%error, "raft did not end in order");
     }
     // This closes the peer listener too.
     tasks.shutdown().await;
-    state.projection.close().await;
+    state.store.close().await;
     drop(state.data_dir.lock().take());
 }
 
@@ -334,11 +330,16 @@ async fn stay_member(state: Arc<MemberState>, founders: BTreeMap<u64, Founder>) 
     state.alarm.ring(join::run(&state.local, &state.prover).await);
 }
 
+async fn compact_log(state: Arc<MemberState>) {
+    let damage = compaction::run(&state.raft, &state.store, || state.peers.sending.index()).await;
+    state.alarm.ring(Fatal::Storage(damage.to_string()));
+}
+
 async fn prove_freshness(state: Arc<MemberState>) {
     state.alarm.ring(state.prover.run(|| state.mark_complete()).await);
 }
 
-/// Opens everything on disk, rebuilds what has to be, and starts Raft on it.
+/// Restores the state from the data directory, and starts Raft on it.
 async fn open(options: Options) -> Result<Arc<MemberState>, StartError> {
     let Options { cluster_id, node_id, own, join, data_dir, timing, software_version, tls, .. } = options;
     let config = config(&cluster_id, timing)?;
@@ -346,16 +347,12 @@ async fn open(options: Options) -> Result<Arc<MemberState>, StartError> {
         .region
         .parse()
         .map_err(|_| StartError::Founders(format!("{:?} is not a region name", own.region)))?;
-    let Disk { data_dir, mut log, files, catalog, store, located } =
-        block_in_place(|| Disk::open(DataDir::open(&data_dir, &cluster_id, node_id).map_err(refuse)?))?;
-    let (usage, flushes) = (log.usage(), log.flushes());
-    let committed = log.read_committed().await.map_err(|source| machine("read the log", source))?;
-    let last_index = usage.stats().last_index;
-    let alarm = Alarm::new();
-    let projection = Projection::start(catalog, store, alarm.clone());
-    let projection = projection.map_err(|source| machine("start the catalog thread", source))?;
-    let (state_machine, catalog) =
-        Machine::new(located, region, projection.clone(), files.clone()).map_err(refuse)?;
+    let Disk { data_dir, log, store, applied } =
+        block_in_place(|| Disk::open(DataDir::open(&data_dir, &cluster_id, node_id)?))?;
+    store.remove_obsolete_files();
+    let (store, usage, flushes) = (Arc::new(store), log.usage(), log.flushes());
+    let (committed, last_index) = (applied.last, usage.stats().last_index);
+    let (state_machine, catalog) = StateMachine::new(applied, region, store.clone())?;
 
     let home = LocalIdentity { cluster_id, node_id, incarnation: data_dir.incarnation() };
     let peers = Peers::new(home.clone(), tls);
@@ -363,8 +360,7 @@ async fn open(options: Options) -> Result<Arc<MemberState>, StartError> {
     let raft = Raft::new(node_id, raft.map_err(|error| StartError::Storage(error.to_string()))?);
     let Join { wants_vote, forget_after_ms, .. } = join;
     let member = Member { wants_vote, forget_after_ms, ..Member::founding(&own, home.incarnation) };
-    let coordinator =
-        Arc::new(Coordinator::new(raft.clone(), peers.clone(), catalog.clone(), usage.clone(), join));
+    let coordinator = Arc::new(Coordinator::new(raft.clone(), peers.clone(), catalog.clone(), usage, join));
     let prover = Prover::new(catalog.clone(), read_index::proof_source(raft.clone(), peers.clone()));
     let initialized = AtomicBool::new(data_dir.initialized());
     let complete = AtomicBool::new(data_dir.was_complete());
@@ -376,17 +372,15 @@ async fn open(options: Options) -> Result<Arc<MemberState>, StartError> {
         verifying: Arc::new(Semaphore::new(1)),
         raft,
         peers,
-        log: usage,
         flushes,
-        files,
-        alarm,
+        store,
+        alarm: Alarm::new(),
         catalog,
-        projection,
         data_dir: Mutex::new(Some(data_dir)),
         initialized,
         complete,
         has_membership: AtomicBool::new(false),
-        served_before: ServedBefore::new(committed.map(|id| id.index), last_index),
+        restart_floor: RestartFloor::new(committed.map(|id| id.index), last_index),
         prover,
         daemon: Daemon::new(software_version),
     }))

@@ -14,25 +14,18 @@ pub struct Flushes {
     pub sum: Duration,
 }
 
-/// What this node keeps on disk, at one instant.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StorageMetrics {
-    /// Files of the log, purged entries included until their whole chunk goes.
+    /// Purged entries count until their whole chunk is deleted.
     pub log_bytes: u64,
-    /// Entries in the log.
     pub log_entries: u64,
-    /// Last index of the newest snapshot; 0 without one. The log may be purged up to here.
+    /// Of the newest snapshot; 0 without one.
     pub snapshot_index: u64,
-    /// Files of the catalog.
-    pub catalog_bytes: u64,
-    /// Documents in the catalog.
+    pub snapshot_bytes: u64,
+    /// The last attempt to write a snapshot failed.
+    pub snapshot_postponed: bool,
+    /// Documents of all kept releases.
     pub documents: u64,
-    /// What they take, compressed.
+    /// Their compressed size.
     pub document_bytes: u64,
-    /// Files that the catalog's engine must never make. Above zero its guards have failed.
-    pub blob_files: u64,
-    /// fsyncs that the catalog's engine asked for since the process started.
-    pub catalog_syncs: u64,
-    /// Since the last catalog checkpoint. Small while ticks are applied.
-    pub checkpoint_age: Duration,
 }

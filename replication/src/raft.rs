@@ -5,25 +5,35 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use meridian_model::{Command, Mutation, wire};
 use openraft::async_runtime::watch::WatchReceiver as _;
+use openraft::errors::Fatal as RaftFatal;
 use openraft::{Instant as _, RaftMetrics};
+use tokio::time::{MissedTickBehavior, interval};
 
-use crate::error::Leader;
-use crate::state::machine::Machine;
+use crate::error::{Fatal, Leader};
+use crate::fatal_signal::Alarm;
+use crate::state::machine::StateMachine;
 use crate::time::now_ms;
 use crate::types::{EncodedCommand, Member, StoredMembership, TypeConfig};
+
+/// How often the leader commits its clock. The `fresh_as_of` of a response is older by up to this.
+const TICK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long a stopped Raft may go unnoticed.
+const WATCH_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A handle to this node's Raft. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Raft {
     pub(crate) id: u64,
-    inner: openraft::Raft<TypeConfig, Machine>,
+    inner: openraft::Raft<TypeConfig, StateMachine>,
     stopping: Arc<AtomicBool>,
 }
 
 impl Deref for Raft {
-    type Target = openraft::Raft<TypeConfig, Machine>;
+    type Target = openraft::Raft<TypeConfig, StateMachine>;
 
     fn deref(&self) -> &Self::Target {
         &self.inner
@@ -31,7 +41,7 @@ impl Deref for Raft {
 }
 
 impl Raft {
-    pub(crate) fn new(id: u64, inner: openraft::Raft<TypeConfig, Machine>) -> Self {
+    pub(crate) fn new(id: u64, inner: openraft::Raft<TypeConfig, StateMachine>) -> Self {
         Self { id, inner, stopping: Arc::default() }
     }
 
@@ -107,4 +117,37 @@ pub(crate) fn quorum_age(metrics: &RaftMetrics<TypeConfig>) -> Option<Duration> 
         return Some(Duration::ZERO);
     }
     metrics.last_quorum_acked.map(|acked| acked.elapsed())
+}
+
+/// Commits the leader's clock. A failed tick is not repeated, because the next one replaces it.
+pub(crate) async fn tick(raft: Raft) {
+    let mut interval = interval(TICK_INTERVAL);
+    interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        interval.tick().await;
+        if raft.is_leader()
+            && let Err(error) = raft.commit("", "", Mutation::Tick, TICK_INTERVAL).await
+        {
+            tracing::debug!(error, "tick not committed");
+        }
+    }
+}
+
+/// Fails the member when openraft has stopped, which its handle does not show.
+pub(crate) async fn watch(raft: Raft, alarm: Alarm) {
+    // Polls, because the metrics change with each entry and would wake this task each time.
+    let mut interval = interval(WATCH_INTERVAL);
+    let mut metrics = raft.metrics();
+    alarm.ring(loop {
+        interval.tick().await;
+        // A core that panics only drops the sender.
+        let panicked = matches!(metrics.changed().now_or_never(), Some(Err(_)));
+        match raft.with_metrics(|metrics| metrics.running_state.clone()) {
+            Ok(()) if panicked => break Fatal::Raft("it panicked; the log says where".to_owned()),
+            Ok(()) => {}
+            Err(RaftFatal::StorageError(error)) => break Fatal::Storage(error.to_string()),
+            Err(RaftFatal::Stopped) if raft.is_stopping() => return,
+            Err(error) => break Fatal::Raft(error.to_string()),
+        }
+    });
 }

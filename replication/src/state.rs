@@ -1,9 +1,12 @@
 //! The Raft state machine, and how it is saved and restored.
 
+pub(crate) mod applied;
+pub(crate) mod compaction;
 pub(crate) mod disk;
-pub(crate) mod export;
+pub(crate) mod documents;
+mod legacy_catalog;
 pub(crate) mod machine;
-pub(crate) mod maintenance;
-pub(crate) mod projection;
 pub(crate) mod restart_floor;
-pub(crate) mod rows;
+pub(crate) mod store;
+#[cfg(test)]
+mod tests;

@@ -1,4 +1,4 @@
-//! Life after a loss: a majority of the voters gone, or everything but a backup.
+//! Recovery after the loss of most voters, and restore from a backup.
 #![allow(clippy::print_stdout, clippy::unwrap_used)]
 
 mod support;
@@ -21,7 +21,7 @@ fn shop() -> EnvironmentRef {
     EnvironmentRef::parse("shop", "live").unwrap()
 }
 
-/// What a stopped node says of itself, through the form in which operators pass it on.
+/// Inspects a stopped node, by way of the JSON that operators pass on.
 async fn inspect(dir: &Path) -> Inspection {
     on_disk(dir, |stopped| {
         let text = serde_json::to_string(stopped.inspection()).unwrap();
@@ -41,7 +41,7 @@ async fn recover(dir: &Path, verdict: Verdict) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_goes_on_from_the_survivor_that_holds_most() {
+async fn cluster_recovers_from_the_newest_survivor() {
     let mut cluster = Cluster::started(5).await;
     let at = shop();
     cluster.create(&at).await;
@@ -113,7 +113,7 @@ async fn an_interrupted_recovery_is_repeated() {
     cluster.served(1, &at, "2").await;
 }
 
-/// The users to whom something in a directory belongs.
+/// The owners of all files in a directory.
 fn owners(dir: &Path) -> BTreeSet<u32> {
     let mut users = BTreeSet::from([fs::symlink_metadata(dir).unwrap().uid()]);
     if dir.is_dir() {
@@ -131,7 +131,7 @@ fn give(dir: &Path, user: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_root_writes_belongs_to_the_owner_of_the_data() {
+async fn files_written_by_root_go_to_the_data_owner() {
     if !rustix::process::geteuid().is_root() {
         println!("SKIPPED: only root can write what belongs to another user");
         return;
@@ -173,7 +173,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_running_node_and_a_place_without_one_are_not_touched() {
+async fn inspection_refuses_running_node_and_empty_dir() {
     let mut cluster = Cluster::started(1).await;
     let at = shop();
     cluster.create(&at).await;
@@ -220,7 +220,7 @@ async fn restored(path: PathBuf, plan: Restore) -> Result<(), String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_backup_begins_a_cluster() {
+async fn restored_backup_starts_a_cluster() {
     let (_dir, path, at) = backup().await;
     let mut cluster = Cluster::new(1);
     let plan = into(cluster.disk(1), 1, cluster.founders[&1].clone());

@@ -31,9 +31,9 @@ fn each_file(from: &Path, to: &Path, change: &dyn Fn(File, File)) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_goes_on_from_the_disk_of_every_version() {
+async fn node_opens_the_data_dir_of_every_release() {
     for version in 1..=formats::DATA_DIRECTORY {
-        // With the catalog of that version, and with one that is made anew from its snapshot and its log.
+        // The catalog of 31027b3 is not needed while the snapshot is intact.
         for catalog in [true, false] {
             let mut cluster = Cluster::new(1);
             let disk = cluster.disk(1).to_owned();

@@ -70,7 +70,7 @@ enum Read {
     Replica(fn(&dyn Replica) -> f64),
 }
 
-const NUMBERS: [Number; 39] = [
+const NUMBERS: [Number; 41] = [
     Number {
         name: "meridian_ready",
         unit: None,
@@ -175,15 +175,27 @@ const NUMBERS: [Number; 39] = [
         read: Read::Storage(|storage| storage.snapshot_index as f64),
     },
     Number {
+        name: "meridian_snapshot",
+        unit: Some(Unit::Bytes),
+        meaning: "Size of the newest snapshot file",
+        read: Read::Storage(|storage| storage.snapshot_bytes as f64),
+    },
+    Number {
+        name: "meridian_snapshot_postponed",
+        unit: None,
+        meaning: "1 while the node cannot write a snapshot and its log keeps growing",
+        read: Read::Storage(|storage| storage.snapshot_postponed.into()),
+    },
+    Number {
         name: "meridian_catalog",
         unit: Some(Unit::Bytes),
-        meaning: "Files of the catalog on disk",
-        read: Read::Storage(|storage| storage.catalog_bytes as f64),
+        meaning: "Always 0; kept for existing dashboards",
+        read: Read::Storage(|_| 0.0),
     },
     Number {
         name: "meridian_documents",
         unit: None,
-        meaning: "Documents in the catalog, those of old releases included",
+        meaning: "Stored documents, those of old releases included",
         read: Read::Storage(|storage| storage.documents as f64),
     },
     Number {
@@ -195,20 +207,20 @@ const NUMBERS: [Number; 39] = [
     Number {
         name: "meridian_catalog_blob_files",
         unit: None,
-        meaning: "Files that the catalog's engine must never make; above 0 its guards have failed",
-        read: Read::Storage(|storage| storage.blob_files as f64),
+        meaning: "Always 0; kept for existing dashboards",
+        read: Read::Storage(|_| 0.0),
     },
     Number {
         name: "meridian_catalog_syncs",
         unit: None,
-        meaning: "Syncs of the catalog since the process started",
-        read: Read::Storage(|storage| storage.catalog_syncs as f64),
+        meaning: "Always 0; kept for existing dashboards",
+        read: Read::Storage(|_| 0.0),
     },
     Number {
         name: "meridian_catalog_checkpoint_age",
         unit: Some(Unit::Seconds),
-        meaning: "Since the catalog on disk was last made durable",
-        read: Read::Storage(|storage| storage.checkpoint_age.as_secs_f64()),
+        meaning: "Always 0; kept for existing dashboards",
+        read: Read::Storage(|_| 0.0),
     },
     Number {
         name: "meridian_render_cache",
@@ -376,7 +388,7 @@ impl Collector for Numbers {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let status = self.health.handle().map(Handle::status);
         let view = self.health.replica().map(|replica| replica.catalog().view());
-        let storage = self.health.handle().and_then(Handle::storage);
+        let storage = self.health.handle().map(Handle::storage);
         let process = Process::read();
         for Number { name, unit, meaning, read } in &NUMBERS {
             let number = match read {

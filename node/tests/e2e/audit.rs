@@ -96,21 +96,19 @@ fn each_change_is_shown_with_who_did_it_and_how_it_ended() {
     assert_eq!((&verified["holds"], &verified["nodes"][0]["hash"]), (&json!(true), &shown[6]["hash"]));
 }
 
-/// Changes one byte of the refused publish's record in this node's catalog.
+/// Makes the node write a snapshot, and changes one byte of the refused publish's record in it.
 fn tamper(node: &Node) {
-    let catalog = node.data_dir.join("group-1/catalog");
-    let current = fs::read_to_string(catalog.join("CURRENT")).unwrap();
-    let path = catalog.join(current.trim()).join("db");
+    let backups = tempfile::tempdir().unwrap();
+    node.meridian(&["backup", backups.path().join("backup").to_str().unwrap()]).ok();
+    let path = fs::read_dir(node.data_dir.join("group-1/snapshots")).unwrap().next().unwrap().unwrap().path();
     let bytes = fs::read(&path).unwrap();
     let message = REFUSED_MESSAGE.as_bytes();
-    let mut copies = bytes.windows(message.len()).enumerate().filter(|(_, text)| *text == message);
-    // The engine appends: the last copy is the newest.
-    let (at, _) = copies.next_back().expect("the record is on the disk");
+    let at = bytes.windows(message.len()).position(|text| text == message).unwrap();
     File::options().write(true).open(path).unwrap().write_all_at(b"A", at as u64).unwrap();
 }
 
 #[test]
-fn a_byte_changed_on_one_disk_is_found_and_the_next_start_mends_it() {
+fn audit_verify_finds_a_changed_byte_and_restart_heals_it() {
     let mut cluster = Handmade::new(3).start();
     cluster.with_a_release("1");
     let refused = publish(&cluster, OPERATOR_TOKEN, REFUSED_MESSAGE, &["--expect-version", "7"]);
@@ -139,27 +137,29 @@ fn a_byte_changed_on_one_disk_is_found_and_the_next_start_mends_it() {
         &["node 1: records 1 to", &found, "node 3: records 1 to", "NOT as they were written"],
     );
 
-    // What is on the disk is made anew.
-    assert!(cluster.nodes[1].stop().success());
-    check(&cluster, 7, &["node 2: could not be asked", "the others agree"]);
-    cluster.nodes[1].start();
-    cluster.nodes[1].wait_ready();
-    check(&cluster, 0, &["the same on all 3 nodes"]);
-
     // While it is stopped.
     assert!(cluster.nodes[1].stop().success());
+    check(&cluster, 7, &["node 2: could not be asked", "the others agree"]);
     let data_dir = cluster.nodes[1].data_dir.to_str().unwrap().to_owned();
     let verify_stopped = || meridian(&["audit", "verify", "--data-dir", &data_dir]);
-    let whole = verify_stopped().ok();
-    assert!(whole.starts_with("node 2, catalog: records 1 to"), "{whole}");
-    tamper(&cluster.nodes[1]);
     let ran = verify_stopped();
-    // Without a snapshot it cannot say which: the engine goes back to before the damage.
-    assert_eq!((ran.code, ran.stdout.contains("cannot be read")), (10, true), "{ran:#?}");
+    assert!(ran.stdout.starts_with("node 2, catalog: records 1 to"), "{ran:#?}");
+    assert_eq!(
+        (ran.code, ran.stdout.contains(&format!(".snapshot: record {changed} "))),
+        (10, true),
+        "{ran:#?}"
+    );
+
+    // The start sets the snapshot aside and replays the log.
     cluster.nodes[1].start();
     cluster.nodes[1].wait_ready();
     check(&cluster, 0, &["the same on all 3 nodes"]);
-    assert_eq!(cluster.nodes[1].meridian(&["audit", "tail", "--output", "json"]).ok(), written);
+    assert_eq!(
+        cluster.nodes[1].meridian(&["audit", "tail", "--output", "json"]).ok()[..written.len()],
+        written
+    );
+    assert!(cluster.nodes[1].stop().success());
+    verify_stopped().ok();
 }
 
 #[test]

@@ -228,30 +228,20 @@ fn a_damaged_log_is_refused_and_left_as_it_is() {
 }
 
 #[test]
-fn a_damaged_catalog_is_rebuilt() {
+fn damaged_snapshot_is_set_aside_at_start() {
     let (mut cluster, document) = stopped_with_data();
     let node = &mut cluster.nodes[0];
-    let catalog = node.data_dir.join("group-1/catalog");
-    let is_set_aside = |path: &PathBuf| path.to_string_lossy().contains("/damaged-");
-    for part in ["db", "snap.", "conf"] {
-        let is_part = |path: &PathBuf| path.file_name().unwrap().to_string_lossy().starts_with(part);
-        let in_use = |path: &PathBuf| is_part(path) && !is_set_aside(path);
-        let damaged =
-            files(&catalog).into_iter().find(in_use).unwrap_or_else(|| panic!("no {part} to damage"));
-        damage(&damaged);
-        node.start();
-        node.wait_ready();
-        assert_eq!(node.meridian(&["get", "shop/live"]).ok(), document, "{part}");
-        assert_eq!(node.meridian(&["get", "shop/live", "--version", "1"]).ok(), numbered(1), "{part}");
-        // Ready before it leads: reads wait for nobody.
-        eventually("the node leads itself", SOON, || {
-            let status = node.meridian(&["status", "--output", "json"]).json();
-            (status["nodes"][0]["healthy"] == true).then_some(())
-        });
-        assert_eq!(node.stop().code(), Some(0), "{part}");
-    }
-    // The engine mends some damage by forgetting the newest rows, which the log then brings again; not all of it.
-    assert!(files(&catalog).iter().any(is_set_aside), "no damage was ever noticed");
+    let (backups, snapshots) = (tempfile::tempdir().unwrap(), node.data_dir.join("group-1/snapshots"));
+    node.start();
+    node.wait_ready();
+    node.meridian(&["backup", backups.path().join("backup").to_str().unwrap()]).ok();
+    assert_eq!(node.stop().code(), Some(0));
+    damage(&largest_file(&snapshots));
+    node.start();
+    node.wait_ready();
+    assert_eq!(node.meridian(&["get", "shop/live"]).ok(), document);
+    assert_eq!(node.meridian(&["get", "shop/live", "--version", "1"]).ok(), numbered(1));
+    assert_eq!(largest_file(&snapshots).extension().unwrap(), "damaged");
 }
 
 /// A node that was stopped after some releases, and the newest document.

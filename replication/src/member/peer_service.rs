@@ -231,9 +231,10 @@ impl PeerService for Service {
         tokio::spawn(async move {
             let _receiving = receiving;
             let installed = async {
-                let received = snapshot::receive(&state.files.snapshots, &mut parts, &progress).await?;
-                let offset = received.file.0.size_bytes();
-                let snapshot = crate::types::Snapshot { meta: received.meta, snapshot: received.file };
+                let received = snapshot::receive(&state.store.snapshots, &mut parts, &progress).await?;
+                let offset = received.file.size_bytes();
+                let snapshot =
+                    crate::storage::snapshot::Snapshot { meta: received.meta, snapshot: received.file };
                 let installing = state.raft.install_full_snapshot(received.vote, snapshot);
                 let answer = snapshot::with_progress(&progress, offset, installing).await.map_err(stopped)?;
                 Ok(proto::SnapshotProgress { offset, installed: Some(answer.vote.into_message()) })

@@ -21,8 +21,7 @@ use super::roster::Roster;
 use crate::network::identify::{IdentifyError, identify_peer};
 use crate::network::identity::Caller;
 use crate::raft;
-use crate::state::rows::encode_membership;
-use crate::storage::store::MAX_MEMBERSHIP_BYTES;
+use crate::storage::snapshot::{MAX_MEMBERSHIP_BYTES, Meta};
 use crate::types::{Member, Membership, StoredMembership};
 use crate::wire::Wire as _;
 
@@ -256,7 +255,7 @@ fn membership_bytes(roster: &Roster, node_id: u64, member: &Member) -> usize {
     let voters: BTreeSet<u64> = roster.voters();
     let membership = Membership::new(vec![voters], members.collect::<BTreeMap<_, _>>());
     membership.map_or(usize::MAX, |membership| {
-        encode_membership(&StoredMembership::new(roster.log_id, membership)).len()
+        Meta::encode_membership(&StoredMembership::new(roster.log_id, membership)).len()
     })
 }
 

@@ -31,8 +31,8 @@ use super::rtt::RoundTrips;
 use super::snapshot::{self, Sending};
 use super::tls::PeerTls;
 use crate::failpoint::planted;
-use crate::state::machine::SnapshotFile;
-use crate::types::{Member, Snapshot, TypeConfig, Vote};
+use crate::storage::snapshot::{Snapshot, SnapshotFile};
+use crate::types::{Member, TypeConfig, Vote};
 use crate::wire::{Malformed, Wire};
 
 pub(crate) type Client = PeerServiceClient<InterceptedService<Channel, IdentityInterceptor>>;

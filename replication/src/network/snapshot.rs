@@ -18,10 +18,8 @@ use tonic::{Status, Streaming};
 
 use super::peer::Client;
 use crate::platform::offload;
-use crate::state::machine::SnapshotFile;
-use crate::state::rows;
-use crate::storage::snapshot::{Durable, Incoming, Snapshots};
-use crate::types::{Snapshot, SnapshotMeta, Vote};
+use crate::storage::snapshot::{Incoming, Snapshot, SnapshotDir, SnapshotFile};
+use crate::types::{SnapshotMeta, Vote};
 use crate::wire::{Wire, check_snapshot_sender};
 
 /// One chunk. Small enough to acknowledge often, large enough to cost little.
@@ -51,7 +49,7 @@ pub(crate) struct Sending(Arc<Mutex<Option<(u64, Instant)>>>);
 impl Sending {
     /// Records a response of the receiver. Mere attempts must not count, because openraft retries forever and
     /// a dead member would pin the log.
-    fn note(&self, index: u64) {
+    pub(crate) fn note(&self, index: u64) {
         let held = self.index().unwrap_or(index);
         *self.0.lock() = Some((held.min(index), Instant::now()));
     }
@@ -70,8 +68,8 @@ pub(crate) async fn send(
     snapshot: Snapshot,
     sending: &Sending,
 ) -> Result<Vote, Status> {
-    let Snapshot { meta, snapshot: SnapshotFile(file) } = snapshot;
-    let index = file.position().index;
+    let Snapshot { meta, snapshot: file } = snapshot;
+    let index = file.index();
     let (parts, outgoing) = mpsc::channel(CHUNKS_AHEAD);
     let header = proto::SnapshotHeader {
         vote: Some(vote.into_message()),
@@ -110,7 +108,7 @@ pub(crate) async fn send(
 }
 
 /// Sends the file from an offset. A read error ends the stream, which the receiver detects as a short file.
-async fn send_chunks(file: Durable, offset: u64, parts: mpsc::Sender<proto::SnapshotPart>) {
+async fn send_chunks(file: SnapshotFile, offset: u64, parts: mpsc::Sender<proto::SnapshotPart>) {
     let send = async {
         let path = file.path().to_owned();
         let open = move || {
@@ -148,7 +146,7 @@ pub(crate) struct Received {
 
 /// Receives a snapshot. The file is verified and durable on return.
 pub(crate) async fn receive(
-    snapshots: &Snapshots,
+    snapshots: &SnapshotDir,
     parts: &mut Streaming<proto::SnapshotPart>,
     progress: &mpsc::Sender<Result<proto::SnapshotProgress, Status>>,
 ) -> Result<Received, Status> {
@@ -185,7 +183,7 @@ pub(crate) async fn receive(
     }
     let file = with_progress(progress, size_bytes, blocking(move || incoming.finish())).await?;
     check_header(&meta, &file)?;
-    Ok(Received { vote, meta, file: SnapshotFile(file) })
+    Ok(Received { vote, meta, file })
 }
 
 /// Runs slow work, and meanwhile sends progress messages so that the sender does not time out.
@@ -217,8 +215,8 @@ async fn with_progress_every<T>(
 
 /// Header and file must name the same log position, because openraft trusts the header and readers get the
 /// file.
-fn check_header(announced: &SnapshotMeta, file: &Durable) -> Result<(), Status> {
-    match rows::snapshot_meta(file) {
+fn check_header(announced: &SnapshotMeta, file: &SnapshotFile) -> Result<(), Status> {
+    match file.meta().to_raft() {
         Ok(held) if held == *announced => Ok(()),
         Ok(held) => Err(Status::invalid_argument(format!("the file holds snapshot {held}, not {announced}"))),
         Err(error) => Err(Status::invalid_argument(format!("the file's membership is malformed: {error}"))),
@@ -243,13 +241,10 @@ fn stalled(_: tokio::time::error::Elapsed) -> Status {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use std::iter::empty;
-
     use super::*;
     use crate::network::identity::LocalIdentity;
     use crate::network::peer::Peers;
-    use crate::state::rows::Located;
-    use crate::storage::snapshot::Meta;
+    use crate::state::applied::AppliedState;
     use crate::types::{LeaderId, LogId};
 
     fn at(term: u64, index: u64) -> LogId {
@@ -257,17 +252,9 @@ mod tests {
     }
 
     /// Writes an empty snapshot.
-    fn file_at(last: LogId, dir: &std::path::Path) -> Durable {
-        let applied = Located { last: Some(last), ..Located::default() }.applied().unwrap();
-        let meta = Meta {
-            position: applied.position,
-            membership: applied.membership,
-            digest: applied.digest,
-            rows: applied.rows,
-            model_version: meridian_proto::formats::STATE,
-        };
-        let snapshots = Snapshots::open(dir, "test").unwrap();
-        snapshots.write(&meta, applied.position, empty(), empty()).unwrap()
+    fn file_at(last: LogId, dir: &std::path::Path) -> SnapshotFile {
+        let applied = AppliedState { last: Some(last), ..AppliedState::default() };
+        applied.save(&SnapshotDir::open(dir, "test").unwrap(), |_| unreachable!()).unwrap()
     }
 
     #[tokio::test]
@@ -278,7 +265,7 @@ mod tests {
         // Port 1 is closed.
         let client = Peers::new(home, None).by_address(2, "127.0.0.1:1");
         let vote = Vote { leader_id: LeaderId { term: 3, node_id: 1 }, committed: true };
-        let snapshot = Snapshot { meta: rows::snapshot_meta(&file).unwrap(), snapshot: SnapshotFile(file) };
+        let snapshot = file.into_raft().unwrap();
         let sending = Sending::default();
         send(client, vote, snapshot, &sending).await.unwrap_err();
         assert_eq!(sending.index(), None);

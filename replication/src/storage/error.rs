@@ -1,66 +1,51 @@
-//! What can go wrong with a node's disk, sorted by what has to be done about it.
+//! Errors of a member's disk, by what the operator has to do.
 //!
-//! The line that matters most runs between [`Error::Damaged`] and [`Error::Machine`]: damage is healed by rebuilding,
-//! but a machine which is out of space or out of file handles holds perfectly good data, and a rebuild would throw it
-//! away.
+//! [`Error::Damaged`] and [`Error::Machine`] must not be confused: a damaged file is set aside, but a machine that
+//! is out of space or file descriptors holds good data.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Why storage cannot go on.
+use crate::error::StartError;
+
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
-    /// The operating system refused. The data is presumed good and was not touched.
-    #[error("cannot {doing} {}: free space, fix permissions or the disk, then start again; nothing was removed", path.display())]
-    Machine {
-        /// A verb phrase which the path completes.
-        doing: &'static str,
-        path: PathBuf,
-        source: io::Error,
-    },
-    /// What is on disk is not what was written.
+    /// The operating system refused. The data is presumed good.
+    #[error("cannot {doing} {}: free space, fix permissions or the disk, then try again; nothing was removed", path.display())]
+    Machine { doing: &'static str, path: PathBuf, source: io::Error },
+    #[error("{} needs {} MB of free disk space and has {} MB: free space or enlarge the disk", path.display(), needed / 1_000_000, free / 1_000_000)]
+    NoSpace { path: PathBuf, needed: u64, free: u64 },
     #[error("{} is damaged: {why}; a restart rebuilds it from a verified copy", path.display())]
     Damaged { path: PathBuf, why: String },
-    /// Somebody else has it open.
     #[error("{} is in use by another process: stop that one, or give each node a data directory of its own", path.display())]
     Locked { path: PathBuf },
-    /// The directory belongs to somebody else.
+    /// The directory or file belongs to another node or cluster.
     #[error("{} {why}: use an empty directory or the one this node was created with", path.display())]
     Foreign { path: PathBuf, why: String },
-    /// The identity file cannot be believed.
     #[error("identity file {} is malformed: {why}; restore it, or remove the data directory and join under a new node id", path.display())]
     Identity { path: PathBuf, why: String },
-    /// The node took part in Raft, and what it promised is gone.
-    #[error(
-        "the log in {} is gone though this node has voted: remove the data directory and join under a new node id",
-        path.display()
-    )]
+    #[error("the log in {} is gone though this node has voted: remove the data directory and join under a new node id", path.display())]
     LogLost { path: PathBuf },
-    /// The log can't be read back. Nothing rebuilds it, and with it the vote may be lost.
+    /// The log cannot be rebuilt, and the vote may be lost with it.
+    #[error("the log in {} is damaged: {why}; remove the data directory and join under a new node id", path.display())]
+    LogDamaged { path: PathBuf, why: String },
     #[error(
-        "the log in {} is damaged: {why}; remove the data directory and join under a new node id",
+        "no intact snapshot in {} reaches back to the log: remove this node with `meridian member remove {node_id}`, \
+         move the directory away, and start the node with a new id, so that it gets the state from the others",
         path.display()
     )]
-    LogDamaged { path: PathBuf, why: String },
-    /// Written by a newer program.
+    SnapshotLost { path: PathBuf, node_id: u64 },
     #[error("{} has format version {found}, this program knows {known}: run a newer meridian", path.display())]
     UnknownVersion { path: PathBuf, found: u32, known: u32 },
-    /// The caller, or the peer behind it, offers something storage does not take. Nothing changed.
+    /// The input is not acceptable. The files are unchanged.
     #[error("storage refuses {what}: {why}")]
     Refused { what: String, why: String },
-    /// An earlier write or sync failed. Retrying could report success for bytes the kernel has already dropped.
-    #[error("the catalog in {} stopped after a failed write: restart the node", path.display())]
-    Stopped { path: PathBuf },
-    /// The engine neither opened nor failed.
-    #[error("{} did not open within {limit_s} s: start again, or move it away to have it rebuilt", path.display())]
-    Stuck { path: PathBuf, limit_s: u64 },
-    /// The engine's flush does not reach the fsync shim, so nothing it calls durable is.
-    #[error("flushing {} does not call fsync: this build lacks the sync_file_range shim, use an official one", path.display())]
-    Unsynced { path: PathBuf },
+    #[error("this node is stopping")]
+    Closed,
 }
 
 impl Error {
-    /// For `map_err` on I/O.
+    /// For `map_err`. `doing` is a verb phrase that the path completes.
     pub(crate) fn machine(doing: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error {
         move |source| Error::Machine { doing, path: path.to_owned(), source }
     }
@@ -71,5 +56,20 @@ impl Error {
 
     pub(crate) fn refused(what: impl Into<String>, why: impl Into<String>) -> Error {
         Error::Refused { what: what.into(), why: why.into() }
+    }
+
+    pub(crate) fn is_damage(&self) -> bool {
+        matches!(self, Error::Damaged { .. } | Error::LogDamaged { .. })
+    }
+
+    /// The message, followed by the operating system's.
+    pub(crate) fn with_cause(&self) -> String {
+        std::error::Error::source(self).map_or_else(|| self.to_string(), |source| format!("{self}: {source}"))
+    }
+}
+
+impl From<Error> for StartError {
+    fn from(error: Error) -> Self {
+        Self::Storage(error.with_cause())
     }
 }

@@ -1,4 +1,4 @@
-//! Small files that are replaced whole, and the fsync of directories.
+//! File operations that are durable on return, or that tolerate a missing file.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::Error;
 
-/// What a temporary file's name ends in. Whoever owns a directory removes leftovers when it opens it.
+/// Suffix of temporary files. The owner of a directory removes them when it opens the directory.
 pub(crate) const TEMPORARY: &str = ".tmp";
 
 /// Replaces `path` by `bytes`: after a crash at any moment the file holds either the old bytes or the new ones.
@@ -51,7 +51,7 @@ pub(crate) fn create_dir(dir: &Path) -> Result<(), Error> {
     missing.into_iter().try_for_each(sync_parent)
 }
 
-/// The names in `dir`, in order. One that is not UTF-8 is none of ours, and shown as well as it can be.
+/// The names in `dir`, sorted. Names that are not UTF-8 are converted lossily.
 pub(crate) fn names(dir: &Path) -> Result<Vec<String>, Error> {
     let list = || -> io::Result<Vec<String>> {
         let mut names = Vec::new();
@@ -78,4 +78,14 @@ pub(crate) fn remove_dir(path: &Path) -> Result<(), Error> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::machine("remove", path)(error)),
         _ => Ok(()),
     }
+}
+
+pub(crate) fn remove_matching(dir: &Path, matches: impl Fn(&str) -> bool) -> Result<(), Error> {
+    names(dir)?.iter().filter(|name| matches(name)).try_for_each(|name| remove_file(&dir.join(name)))
+}
+
+pub(crate) fn require_free_space(dir: &Path, needed: u64) -> Result<(), Error> {
+    let disk = rustix::fs::statvfs(dir).map_err(|error| Error::machine("measure", dir)(error.into()))?;
+    let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+    if free < needed { Err(Error::NoSpace { path: dir.to_owned(), needed, free }) } else { Ok(()) }
 }

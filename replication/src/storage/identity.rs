@@ -1,16 +1,15 @@
-//! Whose data directory this is.
+//! The identity and the lock of a data directory.
 //!
-//! A node that starts on the wrong directory, on another cluster's, or on one that a second process uses, can break
-//! promises it never made. So the directory says whose it is, is locked while in use, and is refused when anything
-//! does not fit:
+//! A node that starts on the wrong directory, or shares one with another process, can violate Raft's
+//! guarantees. So the directory names its cluster and node, is locked while in use, and is refused on any
+//! mismatch.
 //!
 //! ```text
 //! <data_dir>/identity               cluster, node id, incarnation, whether Raft ran here
-//! <data_dir>/complete               here once everything that was committed by then was applied
+//! <data_dir>/complete               exists once the node has caught up for the first time
 //! <data_dir>/lock                   flock(2) of the process using it
-//! <data_dir>/group-1/log            the Raft log: what was acknowledged
-//! <data_dir>/group-1/catalog        rebuildable
-//! <data_dir>/group-1/snapshots      ground for purging the log
+//! <data_dir>/group-1/log            the Raft log and the vote
+//! <data_dir>/group-1/snapshots      the newest two snapshots
 //! ```
 //!
 //! The group id is in every path, although there is one group.
@@ -29,14 +28,13 @@ use super::{Error, files};
 /// The only Raft group.
 const GROUP: u64 = 1;
 
-/// Longest cluster id. It is in a file name's place in many logs and metadata headers.
+/// The cluster id appears in logs and in request headers, so it is short.
 const MAX_CLUSTER_ID_BYTES: usize = 64;
 
-/// What may be in a directory that counts as empty: the leavings of an interrupted first start, and what `mkfs` puts
-/// into the root of a file system.
+/// Entries that an empty directory may have: leftovers of an interrupted first start, and of `mkfs`.
 const IGNORED: [&str; 3] = ["lock", "identity.tmp", "lost+found"];
 
-/// Present while [`DataDir::fill`] is at work, or was when it broke off.
+/// Exists while [`DataDir::fill`] runs, and after it was interrupted.
 const UNFINISHED: &str = "unfinished";
 
 /// Present once this node held all that was committed. See [`DataDir::mark_complete`].
@@ -51,20 +49,20 @@ pub(crate) struct DataDir {
     _lock: File,
 }
 
-/// Where a group's parts are.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct GroupDirs {
     pub(crate) log: PathBuf,
-    pub(crate) catalog: PathBuf,
+    /// Written by release 31027b3 only.
+    pub(crate) legacy_catalog: PathBuf,
     pub(crate) snapshots: PathBuf,
 }
 
-/// What the identity file says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Identity {
     cluster_id: String,
     node_id: u64,
-    /// Made with the directory. A node that lost its disk has another one: its votes are gone, so it is another voter.
+    /// Random, and made with the directory. A node that lost its disk has lost its votes, so it must count as
+    /// a different voter.
     incarnation: [u8; 16],
     /// A vote or an entry was stored here.
     initialized: bool,
@@ -74,15 +72,14 @@ impl DataDir {
     /// Opens `path` for this node, creating it if it is missing or empty, and locks it.
     ///
     /// # Errors
-    /// [`Error::Foreign`] when it is somebody else's, [`Error::Locked`] when somebody uses it,
-    /// [`Error::LogLost`] when Raft ran here and its log is missing. None of them changes anything in the directory.
+    /// [`Error::Foreign`], [`Error::Locked`] and [`Error::LogLost`] leave the directory unchanged.
     pub(crate) fn open(path: &Path, cluster_id: &str, node_id: u64) -> Result<DataDir, Error> {
         check_cluster_id(cluster_id)?;
         if path.exists() && !path.is_dir() {
             return Err(foreign(path, "is not a directory"));
         }
         files::create_dir(path)?;
-        // Before the lock file is made: a foreign directory is not even littered.
+        // Before the lock, so that a foreign directory gets no lock file.
         refuse_foreign(path)?;
         let lock = lock(path)?;
 
@@ -102,7 +99,7 @@ impl DataDir {
         Self::with(path, identity, lock)
     }
 
-    /// Opens the directory of a node that was here before, whoever it is, and locks it. For work on a stopped node.
+    /// Opens and locks the directory of any stopped node.
     ///
     /// # Errors
     /// As [`open`](DataDir::open), and [`Error::Foreign`] where no node ever was.
@@ -117,12 +114,12 @@ impl DataDir {
         Self::with(path, identity, lock)
     }
 
-    /// Makes the directory of a node that begins with data from elsewhere: `build` puts it into the group's empty
-    /// directories, durably, for the incarnation it is told. Only after that does the directory say whose it is; what
-    /// an interrupted call left is cleared away by the next one, and opened by nobody.
+    /// Creates a directory from existing data, which `build` writes durably for the given incarnation. The
+    /// identity file comes last, so no node opens the result of an interrupted call, and the next call clears
+    /// it.
     ///
     /// # Errors
-    /// [`Error::Foreign`] where anything else is; whatever `build` fails with.
+    /// [`Error::Foreign`] if the directory is not empty, and the errors of `build`.
     pub(crate) fn fill(
         path: &Path,
         cluster_id: &str,
@@ -139,7 +136,7 @@ impl DataDir {
             refuse_occupied(path)?;
         }
         let lock = lock(path)?;
-        // Once more: whoever held the lock a moment ago may have finished.
+        // Checked again, because the previous holder of the lock may have just finished.
         if path.join("identity").exists() {
             return Err(foreign(path, "holds a node's data"));
         }
@@ -152,7 +149,7 @@ impl DataDir {
             Identity { cluster_id: cluster_id.to_owned(), node_id, incarnation, initialized: true };
         let data_dir = DataDir { path: path.to_owned(), identity, _lock: lock };
         let dirs = data_dir.dirs();
-        for dir in [&dirs.log, &dirs.catalog, &dirs.snapshots] {
+        for dir in [&dirs.log, &dirs.snapshots] {
             files::remove_dir(dir)?;
             files::create_dir(dir)?;
         }
@@ -169,7 +166,7 @@ impl DataDir {
         if data_dir.identity.initialized && !has_log(&dirs.log)? {
             return Err(Error::LogLost { path: dirs.log });
         }
-        for dir in [&dirs.log, &dirs.catalog, &dirs.snapshots] {
+        for dir in [&dirs.log, &dirs.snapshots] {
             files::create_dir(dir)?;
         }
         Ok(data_dir)
@@ -191,8 +188,7 @@ impl DataDir {
         self.identity.incarnation
     }
 
-    /// From here on this is another one than the node that the others knew: they neither reach it nor are let in under
-    /// what they know. Durable on return.
+    /// Cuts this node off from all peers that know its old incarnation. Durable on return.
     pub(crate) fn renew_incarnation(&mut self) -> Result<[u8; 16], Error> {
         let incarnation = uuid::Uuid::new_v4().into_bytes();
         let renewed = Identity { incarnation, ..self.identity.clone() };
@@ -206,8 +202,8 @@ impl DataDir {
         self.identity.initialized
     }
 
-    /// To be called before this node first promises anything to another one: from then on the directory does not open
-    /// without its log. Durable on return; later calls do nothing.
+    /// Call this before the first vote or append. From then on the directory does not open without its log.
+    /// Durable on return.
     pub(crate) fn mark_initialized(&mut self) -> Result<(), Error> {
         if self.identity.initialized {
             return Ok(());
@@ -218,13 +214,13 @@ impl DataDir {
         Ok(())
     }
 
-    /// Whether [`mark_complete`](DataDir::mark_complete) was ever called here. A node that never was complete may hold
-    /// any part of the whole, and must not tell anybody that a thing does not exist.
+    /// Whether the node has ever caught up. Before that it must not tell a client that a config does not
+    /// exist.
     pub(crate) fn was_complete(&self) -> bool {
         self.path.join(COMPLETE).exists()
     }
 
-    /// Says that this node has held everything that was committed. Durable on return.
+    /// Records that the node has applied everything that was committed. Durable on return.
     pub(crate) fn mark_complete(&self) -> Result<(), Error> {
         files::replace(&self.path.join(COMPLETE), b"this node has held everything that was committed\n")
     }
@@ -233,7 +229,7 @@ impl DataDir {
         let group = self.path.join(format!("group-{GROUP}"));
         GroupDirs {
             log: group.join("log"),
-            catalog: group.join("catalog"),
+            legacy_catalog: group.join("catalog"),
             snapshots: group.join("snapshots"),
         }
     }
@@ -356,5 +352,4 @@ fn has_log(dir: &Path) -> Result<bool, Error> {
 }
 
 #[cfg(test)]
-#[path = "identity_test.rs"]
 mod tests;

@@ -1,27 +1,27 @@
-//! The Raft log and the vote, on `raft-log`: the only place where an acknowledged command is sure to be.
+//! The Raft log and the vote, on `raft-log`.
 //!
-//! Guarantees: an append is readable when the call returns and reported durable only after its fdatasync; a vote is
-//! durable before [`save_vote`](RaftLogStorage::save_vote) returns; all writes reach the disk in the order of the
-//! calls, and are reported in that order. A failed write or sync ends all writing, and nothing is ever retried: the
-//! error makes openraft stop, and whoever watches it stops the process. Damage is an error at open. The exception is
-//! a torn tail, which is cut off: it was never reported durable.
+//! An append is readable when the call returns, and is reported durable after its fdatasync. A vote is
+//! durable before [`save_vote`](RaftLogStorage::save_vote) returns. Writes reach the disk and are reported in
+//! the order of the calls. A failed write or sync is never retried: it ends all writing, and openraft stops.
+//! Damage is an error at open, except for a torn tail, which is cut off because it was never reported
+//! durable.
 //!
-//! Left to others: how many entries and bytes are proposed at once. From 64 MB or 1,024 writes waiting for the disk,
-//! `append` blocks its thread. A file cut at the border of two records looks like one never written further; compare
-//! the last index with the snapshot and the catalog at start.
+//! Callers bound how much is proposed at once, because `append` blocks its thread when 64 MB or 1,024 writes
+//! wait for the disk. A file that is cut between two records looks like a complete one.
 
 mod codec;
 mod completion;
-mod floor;
 mod flushes;
 mod group_commit;
 mod read;
+mod scan;
 #[cfg(feature = "simulation")]
 mod simulated;
 mod usage;
 
 use std::io::{self, ErrorKind};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, RwLock, Weak};
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ use tokio::time::sleep;
 
 use self::codec::{Stored, Types};
 use self::completion::Completion;
-use self::group_commit::Gathered;
+use self::group_commit::UnsyncedWrites;
 #[cfg(feature = "simulation")]
 use self::simulated::RaftLog;
 use self::usage::Extent;
@@ -46,43 +46,47 @@ use crate::failpoint::planted;
 use crate::trace::Step;
 use crate::types::{Entry, EntryPayload, LogId, TypeConfig, Vote};
 
-pub(crate) use self::floor::PurgeFloor;
 pub(crate) use self::flushes::FlushTimes;
+pub(crate) use self::scan::scan;
 #[cfg(feature = "simulation")]
 pub(crate) use self::simulated::durable;
-pub(crate) use self::usage::LogUsage;
+pub(crate) use self::usage::{LogStats, LogUsage};
 
-/// Largest encoded command. Refuse larger ones before they are proposed: here it is too late, and stops the node.
+/// Largest encoded command. A larger one stops the node here, so refuse it before it is proposed.
 pub(crate) const MAX_ENTRY_BYTES: usize = 16 << 20;
 
-/// Entries are indexed by log id in memory; the cache beside it is bounded by bytes first.
+/// The payload cache usually reaches its bound in bytes first.
 const CACHE_ENTRIES: usize = 100_000;
 
-/// How long the note of a commit waits for an append that takes it along, instead of waking the log's thread once more. A node that
-/// dies meanwhile learns at its next start from the leader what it knew.
+/// How long a commit index waits for an append to carry it into the file, which saves a wake-up of the log's
+/// thread. A node that dies meanwhile learns the index from the leader.
 const COMMIT_DELAY: Duration = Duration::from_millis(50);
 
-/// One buffer, while the log opens.
+/// How long a written commit index waits for the sync of an append before it gets its own. A node that starts
+/// alone after a power cut replays up to that index. Longer than a tick, so a working cluster pays no extra sync.
+const COMMIT_SYNC_DELAY: Duration = Duration::from_millis(1_500);
+
+/// Allocated only while the log opens.
 const READ_BUFFER_BYTES: usize = 8 << 20;
 
-/// What may differ between production and tests.
+/// Sizes that tests make smaller.
 #[derive(Clone, Copy, Debug)]
-struct Limits {
-    /// Purging frees whole chunks, and the payloads of the open one can't leave memory: not too large. Each change of
-    /// chunk syncs a directory within an append: not too small.
+struct Bounds {
+    /// Not larger, because purging frees whole chunks and the open chunk stays in memory. Not smaller,
+    /// because each new chunk syncs the directory during an append.
     chunk_bytes: usize,
     /// Payloads held in memory beyond the open chunk, for followers that are not far behind.
     cache_bytes: usize,
 }
 
-impl Default for Limits {
+impl Default for Bounds {
     fn default() -> Self {
         Self { chunk_bytes: 64 << 20, cache_bytes: 64 << 20 }
     }
 }
 
-/// The log of one group on this node. Clones share it; the last one to go waits for the disk and unlocks the directory.
-/// Writes that were not reported by then may be lost, and are reported as failed.
+/// Clones share one log. Dropping the last one waits for the disk and unlocks the directory. Writes that are
+/// unreported by then are reported as failed.
 #[derive(Clone, Debug)]
 pub(crate) struct LogStore {
     shared: Arc<Shared>,
@@ -93,24 +97,26 @@ struct Shared {
     engine: RwLock<Engine>,
     usage: LogUsage,
     flushes: FlushTimes,
-    floor: PurgeFloor,
+    dir: PathBuf,
+    /// The first index that no durable snapshot covers.
+    keep_from: AtomicU64,
     cache_bytes: usize,
 }
 
 #[derive(Debug)]
 struct Engine {
     log: RaftLog<Types>,
-    gathered: Gathered,
-    /// Somebody writes it within [`COMMIT_DELAY`].
+    unsynced: UnsyncedWrites,
+    /// A task writes the commit index within [`COMMIT_DELAY`].
     commit_waits: bool,
-    /// A write failed: what is in memory and what is on disk may differ.
+    /// A write failed, so memory and disk may differ.
     failed: bool,
 }
 
 impl Drop for Engine {
     fn drop(&mut self) {
         if self.commit_waits && !self.failed {
-            // If it fails, the leader tells it at the next start.
+            // After a failure the next start learns the commit index from the leader.
             let _ = self.log.flush(false, None);
         }
     }
@@ -119,48 +125,80 @@ impl Drop for Engine {
 impl LogStore {
     /// Opens the log in `dir`, creating it if it is not there, and replays it: about 3 s for 1 GB. Blocks.
     ///
-    /// Raise `floor` to the newest verified snapshot before Raft starts: openraft may purge at start.
-    ///
     /// # Errors
     /// [`Error::Locked`] if another process has it open; [`Error::LogDamaged`] if a record can't be read back, in
     /// which case the vote may be lost too; [`Error::Machine`] if the operating system refuses.
-    pub(crate) fn open(dir: &Path, floor: PurgeFloor) -> Result<Self, Error> {
-        Self::open_with(dir, floor, Limits::default())
+    pub(crate) fn open(dir: &Path) -> Result<Self, Error> {
+        Self::open_with(dir, Bounds::default())
     }
 
-    fn open_with(dir: &Path, floor: PurgeFloor, limits: Limits) -> Result<Self, Error> {
+    fn open_with(dir: &Path, bounds: Bounds) -> Result<Self, Error> {
         files::create_dir(dir)?;
         let utf8 =
             dir.to_str().ok_or_else(|| Error::refused(dir.display().to_string(), "the path is not UTF-8"))?;
         let mut config = raft_log::Config::new(utf8);
         // The default waits 1 ms for company before each sync, also where there is none.
         config.wal.flush_batch_wait = Some(Duration::ZERO);
-        config.wal.chunk_max_size = Some(limits.chunk_bytes);
+        config.wal.chunk_max_size = Some(bounds.chunk_bytes);
         config.wal.read_buffer_size = Some(READ_BUFFER_BYTES);
         config.wal.truncate_incomplete_record = Some(true);
-        config.log_cache_capacity = Some(limits.cache_bytes);
+        config.log_cache_capacity = Some(bounds.cache_bytes);
         config.log_cache_max_items = Some(CACHE_ENTRIES);
 
-        let log = RaftLog::open(Arc::new(config)).map_err(|error| cannot_open(dir, error))?;
-        check_first(&log).map_err(|error| cannot_open(dir, error))?;
+        let log = RaftLog::open(Arc::new(config)).map_err(|error| read_error(dir, error))?;
+        check_first(&log).map_err(|error| read_error(dir, error))?;
 
         let usage = LogUsage::default();
         restore_usage(&usage, &log);
-        let engine =
-            RwLock::new(Engine { log, gathered: Gathered::default(), commit_waits: false, failed: false });
+        let engine = RwLock::new(Engine {
+            log,
+            unsynced: UnsyncedWrites::default(),
+            commit_waits: false,
+            failed: false,
+        });
         let flushes = FlushTimes::default();
-        let shared = Shared { engine, usage, flushes, floor, cache_bytes: limits.cache_bytes };
+        let shared = Shared {
+            engine,
+            usage,
+            flushes,
+            dir: dir.to_owned(),
+            keep_from: 0.into(),
+            cache_bytes: bounds.cache_bytes,
+        };
         Ok(Self { shared: Arc::new(shared) })
     }
 
-    /// The size of the log, for other tasks.
     pub(crate) fn usage(&self) -> LogUsage {
         self.shared.usage.clone()
     }
 
-    /// How long its writes take, for other tasks.
     pub(crate) fn flushes(&self) -> FlushTimes {
         self.shared.flushes.clone()
+    }
+
+    /// Permits purging up to `index`, because a durable snapshot covers it. openraft may purge when it starts.
+    pub(crate) fn allow_purge(&self, index: u64) {
+        self.shared.keep_from.fetch_max(index.saturating_add(1), Ordering::AcqRel);
+    }
+
+    /// Waits until all earlier writes are durable.
+    pub(crate) async fn sync(&self) -> io::Result<()> {
+        self.write_durably(|_| Ok(None)).await
+    }
+
+    async fn write_durably(
+        &self,
+        write: impl FnOnce(&mut Engine) -> io::Result<Option<Segment>>,
+    ) -> io::Result<()> {
+        let (sender, durable) = TypeConfig::oneshot();
+        let done = Completion::new(IOFlushed::signal(sender), self.flushes());
+        self.write(|engine| {
+            let written = write(engine)?;
+            engine.unsynced.add(done, 0);
+            self.schedule_sync(engine, true)?;
+            Ok(written)
+        })?;
+        durable.await.map_err(io::Error::other)?
     }
 
     /// Runs one write; `None` says that there was nothing to do. No write follows a failed one.
@@ -178,21 +216,20 @@ impl LogStore {
             }
             Err(error) => {
                 engine.failed = true;
-                engine.gathered.give_up();
+                engine.unsynced.fail_all();
                 Err(error)
             }
         }
     }
 
-    /// Sees to it that what was gathered becomes durable.
-    fn sync(&self, engine: &mut Engine, at_once: bool) -> io::Result<()> {
-        let Engine { log, gathered, .. } = engine;
-        if !gathered.is_followed {
-            let ended = gathered.sync(log)?;
-            gathered.is_followed = true;
+    fn schedule_sync(&self, engine: &mut Engine, at_once: bool) -> io::Result<()> {
+        let Engine { log, unsynced, .. } = engine;
+        if !unsynced.has_sync_task {
+            let ended = unsynced.sync(log)?;
+            unsynced.has_sync_task = true;
             tokio::spawn(keep_syncing(Arc::downgrade(&self.shared), ended));
-        } else if at_once || gathered.is_full() {
-            gathered.sync(log)?;
+        } else if at_once || unsynced.is_full() {
+            unsynced.sync(log)?;
         }
         Ok(())
     }
@@ -204,21 +241,21 @@ impl LogStore {
     }
 }
 
-/// Syncs what came while the disk was busy, until nothing did. Does not keep the log open.
+/// Syncs the writes that arrived during the previous sync, until there are none. Does not keep the log open.
 async fn keep_syncing(shared: Weak<Shared>, mut ended: oneshot::Receiver<()>) {
     loop {
-        // Nothing is sent: it ends when the other end is dropped.
+        // The sender is dropped when the sync has ended.
         let _ = ended.await;
         let Some(shared) = shared.upgrade() else { return };
         let mut next = None;
-        let synced = LogStore { shared }.write(|Engine { log, gathered, .. }| {
-            gathered.is_followed = !gathered.is_empty();
-            if gathered.is_followed {
-                next = Some(gathered.sync(log)?);
+        let synced = LogStore { shared }.write(|Engine { log, unsynced, .. }| {
+            unsynced.has_sync_task = !unsynced.is_empty();
+            if unsynced.has_sync_task {
+                next = Some(unsynced.sync(log)?);
             }
             Ok(None)
         });
-        // An error was told to all who wait.
+        // The waiting writes have received any error.
         match (synced, next) {
             (Ok(()), Some(next)) => ended = next,
             _ => return,
@@ -226,31 +263,43 @@ async fn keep_syncing(shared: Weak<Shared>, mut ended: oneshot::Receiver<()>) {
     }
 }
 
-/// Writes a commit that no append may have taken along. Does not keep the log open.
+/// Writes the commit index, and later syncs it unless another write has. Does not keep the log open.
 async fn write_commit(shared: Weak<Shared>) {
+    let store = || shared.upgrade().map(|shared| LogStore { shared });
+    let mut syncs = 0;
     sleep(COMMIT_DELAY).await;
-    let Some(shared) = shared.upgrade() else { return };
-    // After an error no other write succeeds: the next one tells openraft.
-    let _ = LogStore { shared }.write(|engine| {
-        engine.commit_waits = false;
-        engine.log.flush(false, None)?;
-        Ok(None)
+    // After an error every write fails, so the next one tells openraft.
+    let _ = store().map(|store| {
+        store.write(|engine| {
+            engine.commit_waits = false;
+            syncs = engine.unsynced.syncs;
+            engine.log.flush(false, None).map(|()| None)
+        })
+    });
+    sleep(COMMIT_SYNC_DELAY).await;
+    let _ = store().map(|store| {
+        store.write(|Engine { log, unsynced, .. }| {
+            if unsynced.syncs == syncs {
+                unsynced.sync(log)?;
+            }
+            Ok(None)
+        })
     });
 }
 
-/// Only damage is called damage: a log that the machine can't read just now holds perfectly good data.
-fn cannot_open(dir: &Path, error: io::Error) -> Error {
+/// Tells damage from errors of the operating system, behind which the data is good.
+fn read_error(dir: &Path, error: io::Error) -> Error {
     match error.kind() {
         ErrorKind::WouldBlock => Error::Locked { path: dir.to_owned() },
         // `Other` is a record that was read well and contradicts those before it.
         ErrorKind::InvalidData | ErrorKind::UnexpectedEof | ErrorKind::Other => {
             Error::LogDamaged { path: dir.to_owned(), why: error.to_string() }
         }
-        _ => Error::Machine { doing: "open the log in", path: dir.to_owned(), source: error },
+        _ => Error::Machine { doing: "read the log in", path: dir.to_owned(), source: error },
     }
 }
 
-/// raft-log misses a lost file between two others, but not the oldest one.
+/// raft-log notices a missing file between two others, but not a missing oldest one.
 fn check_first(log: &RaftLog<Types>) -> io::Result<()> {
     let Extent { first_index, next_index, .. } = extent(log, 0);
     if first_index == next_index {
@@ -309,19 +358,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        let (sender, durable) = TypeConfig::oneshot();
-        let done = Completion::new(IOFlushed::signal(sender), self.flushes());
-        self.write(|engine| {
-            let written = engine.log.save_vote(Stored(*vote))?;
-            engine.gathered.add(done, 0);
-            self.sync(engine, true)?;
-            Ok(Some(written))
-        })?;
-        durable.await.map_err(io::Error::other)?
+        self.write_durably(|engine| engine.log.save_vote(Stored(*vote)).map(Some)).await
     }
 
-    /// In the file with the next append, or after [`COMMIT_DELAY`], and durable with the next synced write: losing it costs a
-    /// replay, not an answer.
+    /// In the file within [`COMMIT_DELAY`], and durable [`COMMIT_SYNC_DELAY`] later at most.
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         let Some(committed) = committed else { return Ok(()) };
         self.write(|engine| {
@@ -334,7 +374,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
-        self.read(|log| Ok(log.log_state().committed().map(|id| id.0)))
+        self.committed().map_err(io::Error::other)
     }
 
     async fn append<I>(&mut self, entries: I, flushed: IOFlushed<TypeConfig>) -> io::Result<()>
@@ -356,8 +396,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 done.end(Ok(()));
                 return Ok(Some(written));
             }
-            engine.gathered.add(done, bytes);
-            self.sync(engine, false)?;
+            engine.unsynced.add(done, bytes);
+            self.schedule_sync(engine, false)?;
             Ok(Some(written))
         })
     }
@@ -375,14 +415,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
-        if !self.shared.floor.allows(upto.index) {
-            let floor = self
-                .shared
-                .floor
-                .index()
-                .map_or("no entry".to_owned(), |index| format!("entries up to {index}"));
-            let why =
-                format!("refusing to purge the log up to {}: durable snapshots cover {floor}", upto.index);
+        let keep_from = self.shared.keep_from.load(Ordering::Acquire);
+        if upto.index >= keep_from {
+            let why = format!("refusing to purge the log up to {upto}: no snapshot covers entry {keep_from}");
             return Err(io::Error::new(ErrorKind::InvalidInput, why));
         }
         self.write(|Engine { log, .. }| {
@@ -395,8 +430,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 }
 
-/// A snapshot may end in an earlier term than uncommitted entries it replaces: those of a leader that lost. raft-log
-/// would take their last id for the end of the log, being the greater one, and refuse what comes after the snapshot.
+/// Truncates uncommitted entries of a later term than the snapshot that replaces them. raft-log would keep
+/// their greater id as the end of the log, and refuse the entries after the snapshot.
 fn drop_contradicted(log: &mut RaftLog<Types>, upto: LogId) -> io::Result<()> {
     let state = log.log_state();
     match state.last() {

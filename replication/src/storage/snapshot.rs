@@ -1,250 +1,274 @@
-//! Snapshot files: the whole state at one position, checksummed, outside any engine.
+//! Snapshot files: the whole state at one position of the log, with a checksum.
 //!
-//! They are the floor for purging the log and the source of every rebuild, so nothing counts as a snapshot before it
-//! was written, synced, renamed into place and read back. The proof of that is a [`Durable`], which only
-//! [`Snapshots::write`], [`verify`] and [`Incoming::finish`] make.
-//!
-//! A file's name is derived from its content, so that a transfer broken off can go on with whoever has the same file.
-//! The directory keeps the newest two files, one transfer that is coming in, and the last file found damaged.
+//! A file counts as a snapshot only after it was synced and read back, because the log is purged on the
+//! strength of it. Its name is derived from its content, so that an interrupted transfer can continue from any
+//! member that has the same file. The directory holds the newest two snapshots, one incoming transfer, and the
+//! last file that was found damaged.
 
 mod format;
 mod incoming;
 
 use std::fs::{self, File};
-use std::io::{BufWriter, Write};
+use std::io::{self, BufWriter, Write};
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use meridian_model::Digest;
 
-pub(crate) use self::format::{Meta, Reader, Record};
-use self::format::{Seal, Writer};
+use self::format::Writer;
+pub(crate) use self::format::{MAX_MEMBERSHIP_BYTES, Meta, Reader, Record};
 pub(crate) use self::incoming::Incoming;
-use super::store::{Digest, Position};
 use super::{Error, files};
-
-/// The newest, and the one before it in case the newest is damaged.
-const KEPT: usize = 2;
+use crate::types::TypeConfig;
 
 const SUFFIX: &str = ".snapshot";
-const DAMAGED: &str = ".damaged";
+const DAMAGED_SUFFIX: &str = ".damaged";
 
-/// Largest file taken from a peer; beyond what a catalog can reach, and a bound on what a bad peer can fill.
-const MAX_SNAPSHOT_BYTES: u64 = 64 << 30;
+/// Buffer for reading and writing a whole file.
+const BUFFER_BYTES: usize = 256 << 10;
 
-/// The snapshots of one group of one cluster, in one directory.
+/// A snapshot as openraft passes it around.
+pub(crate) type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotFile>;
+
 #[derive(Clone, Debug)]
-pub(crate) struct Snapshots {
+pub(crate) struct SnapshotDir {
     dir: PathBuf,
     cluster_id: String,
 }
 
-/// A snapshot file that is whole and durable under its name.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Durable {
-    path: PathBuf,
+/// A verified snapshot file. Its documents stay readable after the file was removed. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct SnapshotFile {
+    path: Arc<Path>,
+    content: Arc<Content>,
+}
+
+struct Content {
+    file: File,
     name: Name,
+    cluster_id: String,
     meta: Meta,
     bytes: u64,
+    /// Ordered by digest. 48 bytes for each document.
+    documents: Box<[DocumentExtent]>,
+}
+
+struct DocumentExtent {
+    digest: Digest,
+    offset: u64,
+    length: u32,
+    /// Computed during verification, so that later damage is neither served nor copied into the next snapshot.
+    crc: u32,
 }
 
 /// `<index>-<term>-<first 8 bytes of the checksum>.snapshot`
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Name {
+struct Name {
     index: u64,
     term: u64,
     checksum: [u8; 8],
 }
 
-impl Snapshots {
-    /// Creates the directory if it is missing and clears away what an interrupted write left.
-    pub(crate) fn open(dir: &Path, cluster_id: &str) -> Result<Snapshots, Error> {
+impl SnapshotDir {
+    /// Creates the directory if it is missing, and removes the files of interrupted writes.
+    pub(crate) fn open(dir: &Path, cluster_id: &str) -> Result<Self, Error> {
         files::create_dir(dir)?;
-        for name in files::names(dir)? {
-            if name.ends_with(files::TEMPORARY) {
-                files::remove_file(&dir.join(name))?;
-            }
-        }
-        Ok(Snapshots { dir: dir.to_owned(), cluster_id: cluster_id.to_owned() })
+        files::remove_matching(dir, |name| name.ends_with(files::TEMPORARY))?;
+        Ok(Self { dir: dir.to_owned(), cluster_id: cluster_id.to_owned() })
     }
 
-    /// Writes the state at `meta.position`: rows in key order, then documents in digest order, all strictly rising.
-    /// An error of either iterator abandons the snapshot. Equal state gives an equal file.
-    ///
-    /// `checkpointed` is what the catalog's [`checkpoint`](super::store::Store::checkpoint) last answered. It must
-    /// not lie before the snapshot: a catalog behind its newest snapshot is taken for one that lost data, and rebuilt.
+    /// Writes a snapshot. Rows come in key order and documents in digest order. A failure leaves no file.
     pub(crate) fn write(
         &self,
         meta: &Meta,
-        checkpointed: Position,
-        rows: impl Iterator<Item = Result<(Vec<u8>, Vec<u8>), Error>>,
+        rows: impl Iterator<Item = (Vec<u8>, Vec<u8>)>,
         documents: impl Iterator<Item = Result<(Digest, Bytes), Error>>,
-    ) -> Result<Durable, Error> {
-        if checkpointed.index < meta.position.index {
-            return Err(Error::refused(
-                format!("snapshot at index {}", meta.position.index),
-                format!("the catalog is checkpointed at {} only", checkpointed.index),
-            ));
-        }
-        let temporary =
-            self.dir.join(format!("{}-{}{}", meta.position.index, meta.position.term, files::TEMPORARY));
-        let written = self.write_temporary(&temporary, meta, rows, documents).and_then(|seal| {
-            let name = Name::of(meta.position, &seal);
-            place(&temporary, &self.dir.join(name.to_string()))?;
-            verify(&self.dir.join(name.to_string()), &self.cluster_id)
-        });
-        if written.is_err() {
-            files::remove_file(&temporary)?;
-        }
-        written
+    ) -> Result<SnapshotFile, Error> {
+        let path = &self.dir.join(format!("{}{}", meta.last.index, files::TEMPORARY));
+        let write = || {
+            let file = File::create(path).map_err(Error::machine("create", path))?;
+            let mut writer =
+                Writer::begin(path, BufWriter::with_capacity(BUFFER_BYTES, file), &self.cluster_id, meta)?;
+            for (key, value) in rows {
+                writer.row(&key, &value)?;
+            }
+            for document in documents {
+                let (digest, stored) = document?;
+                writer.document(&digest, &stored)?;
+            }
+            let mut file = writer.finish()?;
+            file.flush().map_err(Error::machine("write", path))?;
+            file.get_ref().sync_all().map_err(Error::machine("sync", path))?;
+            SnapshotFile::open(path)?.rename_into_place()
+        };
+        write().or_else(|error| files::remove_file(path).and(Err(error)))
     }
 
-    fn write_temporary(
-        &self,
-        temporary: &Path,
-        meta: &Meta,
-        rows: impl Iterator<Item = Result<(Vec<u8>, Vec<u8>), Error>>,
-        documents: impl Iterator<Item = Result<(Digest, Bytes), Error>>,
-    ) -> Result<Seal, Error> {
-        let file = File::create(temporary).map_err(Error::machine("create", temporary))?;
-        let mut writer = Writer::begin(temporary, BufWriter::new(file), &self.cluster_id, meta)?;
-        for row in rows {
-            let (key, value) = row?;
-            writer.row(&key, &value)?;
-        }
-        for document in documents {
-            let (digest, stored) = document?;
-            writer.document(&digest, &stored)?;
-        }
-        let (mut file, seal) = writer.finish()?;
-        file.flush().map_err(Error::machine("write", temporary))?;
-        file.get_ref().sync_all().map_err(Error::machine("sync", temporary))?;
-        Ok(seal)
-    }
-
-    /// The newest file that verifies. Damaged ones are set aside on the way, of which the last is kept.
+    /// The newest intact snapshot. Sets damaged ones aside on the way.
     ///
     /// # Errors
-    /// Also [`Error::UnknownVersion`] and [`Error::Foreign`]: going on with an older file behind a newer one that
-    /// somebody else wrote would be going back.
-    pub(crate) fn newest(&self) -> Result<Option<Durable>, Error> {
-        for (_, path) in self.newest_first()? {
-            match verify(&path, &self.cluster_id) {
-                Ok(durable) => return Ok(Some(durable)),
+    /// Also for a file of a newer version or of another cluster, because skipping it would lose its state.
+    pub(crate) fn newest(&self) -> Result<Option<SnapshotFile>, Error> {
+        for path in newest_first(&self.dir)? {
+            match self.verify(&path) {
                 Err(damaged @ Error::Damaged { .. }) => {
                     tracing::error!(%damaged, "setting a snapshot aside");
-                    self.set_aside(&path)?;
+                    files::remove_matching(&self.dir, |name| name.ends_with(DAMAGED_SUFFIX))?;
+                    let mut aside = path.as_os_str().to_owned();
+                    aside.push(DAMAGED_SUFFIX);
+                    fs::rename(&path, &aside).map_err(Error::machine("rename", &path))?;
+                    files::sync_dir(&self.dir)?;
                 }
-                Err(error) => return Err(error),
+                verified => return verified.map(Some),
             }
         }
         Ok(None)
     }
 
-    /// Removes all but the newest two. A reader that has one of the others open can finish.
-    pub(crate) fn retain_newest(&self) -> Result<(), Error> {
-        for (_, path) in self.newest_first()?.into_iter().skip(KEPT) {
-            files::remove_file(&path)?;
-        }
-        files::sync_dir(&self.dir)
+    /// Index of the snapshot before the newest one, by its name.
+    pub(crate) fn previous_index(&self) -> Result<Option<u64>, Error> {
+        Ok(names(&self.dir)?.get(1).map(|name| name.index))
     }
 
-    /// Continues or begins taking the file `name` of `size_bytes` from a peer.
+    pub(crate) fn remove_before(&self, index: u64) -> Result<(), Error> {
+        files::remove_matching(&self.dir, |name| Name::parse(name).is_some_and(|name| name.index < index))
+    }
+
+    /// Begins or continues to receive the file `name` from a peer.
     pub(crate) fn incoming(&self, name: &str, size_bytes: u64) -> Result<Incoming, Error> {
-        Incoming::open(&self.dir, &self.cluster_id, name, size_bytes)
+        Incoming::open(self.clone(), name, size_bytes)
     }
 
-    fn newest_first(&self) -> Result<Vec<(Name, PathBuf)>, Error> {
-        newest_first(&self.dir)
-    }
-
-    fn set_aside(&self, path: &Path) -> Result<(), Error> {
-        for name in files::names(&self.dir)? {
-            if name.ends_with(DAMAGED) {
-                files::remove_file(&self.dir.join(name))?;
-            }
+    /// Reads the whole file, and compares it with its name and with the cluster id.
+    fn verify(&self, path: &Path) -> Result<SnapshotFile, Error> {
+        let file = SnapshotFile::open(path)?;
+        if file.cluster_id() != self.cluster_id {
+            let why = format!("is a snapshot of cluster {:?}, not {:?}", file.cluster_id(), self.cluster_id);
+            return Err(Error::Foreign { path: path.to_owned(), why });
         }
-        let mut aside = path.as_os_str().to_owned();
-        aside.push(DAMAGED);
-        fs::rename(path, &aside).map_err(Error::machine("rename", path))?;
-        files::sync_dir(&self.dir)
+        // The name of an incoming file contains its final name.
+        if !path.file_name().is_some_and(|found| found.to_string_lossy().contains(&file.name())) {
+            return Err(Error::damaged(path, format!("its content belongs under the name {}", file.name())));
+        }
+        Ok(file)
     }
 }
 
-impl Durable {
+impl SnapshotFile {
+    /// Reads the whole file, checks its checksum, and notes where each document is.
+    pub(crate) fn open(path: &Path) -> Result<Self, Error> {
+        let mut reader = Reader::open(path)?;
+        let mut documents = Vec::new();
+        while let Some(record) = reader.next()? {
+            if let Record::Document { digest, stored } = record {
+                let (length, crc) = (stored.len() as u32, crc32fast::hash(&stored));
+                documents.push(DocumentExtent {
+                    digest,
+                    offset: reader.offset() - u64::from(length),
+                    length,
+                    crc,
+                });
+            }
+        }
+        let bytes = reader.offset();
+        let Reader { file, cluster_id, meta, checksum, .. } = reader;
+        let checksum = std::array::from_fn(|at| checksum[at]);
+        let name = Name { index: meta.last.index, term: meta.last.leader_id.term, checksum };
+        let content =
+            Content { file: file.into_inner(), name, cluster_id, meta, bytes, documents: documents.into() };
+        Ok(Self { path: path.into(), content: Arc::new(content) })
+    }
+
+    /// Gives a synced file its final name, durably.
+    fn rename_into_place(self) -> Result<Self, Error> {
+        let path = self.path.with_file_name(self.name());
+        fs::rename(&self.path, &path).map_err(Error::machine("rename", &self.path))?;
+        files::sync_parent(&path)?;
+        Ok(Self { path: path.into(), ..self })
+    }
+
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
     /// Equal names mean equal bytes.
     pub(crate) fn name(&self) -> String {
-        self.name.to_string()
+        self.content.name.to_string()
+    }
+
+    pub(crate) fn cluster_id(&self) -> &str {
+        &self.content.cluster_id
     }
 
     pub(crate) fn meta(&self) -> &Meta {
-        &self.meta
+        &self.content.meta
     }
 
-    /// Up to here the log may be purged.
-    pub(crate) fn position(&self) -> Position {
-        self.meta.position
+    /// Index of the last log entry in the snapshot.
+    pub(crate) fn index(&self) -> u64 {
+        self.content.name.index
     }
 
-    /// Length of the file.
     pub(crate) fn size_bytes(&self) -> u64 {
-        self.bytes
+        self.content.bytes
     }
 
-    /// Reads the records in order. The file is hashed again on the way: the last call fails if it has changed since
-    /// it was verified, so nothing read may count before the reader has returned `None`.
-    pub(crate) fn read(&self) -> Result<Reader, Error> {
-        Reader::open(&self.path)
+    pub(crate) fn digests(&self) -> impl ExactSizeIterator<Item = Digest> {
+        self.content.documents.iter().map(|extent| extent.digest)
+    }
+
+    pub(crate) fn documents_bytes(&self) -> u64 {
+        self.content.documents.iter().map(|extent| u64::from(extent.length)).sum()
+    }
+
+    pub(crate) fn document_bytes(&self, digest: &Digest) -> Option<u64> {
+        self.extent(digest).map(|extent| extent.length.into())
+    }
+
+    pub(crate) fn document(&self, digest: &Digest) -> Result<Option<Bytes>, Error> {
+        let Some(extent) = self.extent(digest) else { return Ok(None) };
+        let mut stored = vec![0; extent.length as usize];
+        match self.content.file.read_exact_at(&mut stored, extent.offset) {
+            Ok(()) if crc32fast::hash(&stored) == extent.crc => Ok(Some(stored.into())),
+            Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => {
+                Err(Error::machine("read", &self.path)(error))
+            }
+            _ => Err(Error::damaged(&self.path, format!("document {digest} does not match its checksum"))),
+        }
+    }
+
+    fn extent(&self, digest: &Digest) -> Option<&DocumentExtent> {
+        let documents = &self.content.documents;
+        documents.binary_search_by(|extent| extent.digest.cmp(digest)).ok().map(|at| &documents[at])
+    }
+
+    pub(crate) fn into_raft(self) -> io::Result<Snapshot> {
+        Ok(Snapshot { meta: self.meta().to_raft().map_err(io::Error::other)?, snapshot: self })
     }
 }
 
-/// The newest file in this directory, whatever is in it. Changes nothing.
-pub(crate) fn newest_unverified(dir: &Path) -> Result<Option<PathBuf>, Error> {
-    Ok(newest_first(dir)?.into_iter().next().map(|(_, path)| path))
-}
-
-fn newest_first(dir: &Path) -> Result<Vec<(Name, PathBuf)>, Error> {
-    let mut found: Vec<(Name, PathBuf)> =
-        files::names(dir)?.iter().filter_map(|name| Some((Name::parse(name)?, dir.join(name)))).collect();
-    found.sort_by(|one, two| two.cmp(one));
-    Ok(found)
-}
-
-/// Reads the whole file, footer included, and compares it with its name and cluster.
-pub(crate) fn verify(path: &Path, cluster_id: &str) -> Result<Durable, Error> {
-    let mut reader = Reader::open(path)?;
-    if reader.cluster_id() != cluster_id {
-        let why = format!("is a snapshot of cluster {:?}, not {cluster_id:?}", reader.cluster_id());
-        // Only an intact file can say whose it is.
-        return reader.drain().and(Err(Error::Foreign { path: path.to_owned(), why }));
+impl std::fmt::Debug for SnapshotFile {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.path.fmt(f)
     }
-    let seal = reader.drain()?;
-    let meta = reader.meta().clone();
-    let name = Name::of(meta.position, &seal);
-    let named = path.file_name().and_then(|found| found.to_str());
-    // One that is still coming in has its final name inside another.
-    if !named.is_some_and(|found| found.contains(&name.to_string())) {
-        return Err(Error::damaged(path, format!("its content belongs under the name {name}")));
-    }
-    Ok(Durable { path: path.to_owned(), name, meta, bytes: seal.length })
 }
 
-/// Renames a synced file to its final name, durably.
-fn place(from: &Path, to: &Path) -> Result<(), Error> {
-    fs::rename(from, to).map_err(Error::machine("rename", from))?;
-    files::sync_parent(to)
+/// The snapshot files in `dir`, unverified.
+pub(crate) fn newest_first(dir: &Path) -> Result<Vec<PathBuf>, Error> {
+    Ok(names(dir)?.iter().map(|name| dir.join(name.to_string())).collect())
+}
+
+/// Newest first.
+fn names(dir: &Path) -> Result<Vec<Name>, Error> {
+    let mut names: Vec<Name> = files::names(dir)?.iter().filter_map(|name| Name::parse(name)).collect();
+    names.sort_by(|one, two| two.cmp(one));
+    Ok(names)
 }
 
 impl Name {
-    fn of(position: Position, seal: &Seal) -> Name {
-        let checksum = *seal.checksum.first_chunk().expect("a SHA-256 has more than 8 bytes");
-        Name { index: position.index, term: position.term, checksum }
-    }
-
-    /// Takes exactly what `to_string` gives: names come from peers, and become paths.
+    /// Accepts exactly the output of `to_string`, because names come from peers and become paths.
     fn parse(text: &str) -> Option<Name> {
         let mut parts = text.strip_suffix(SUFFIX)?.splitn(3, '-');
         let (index, term) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
@@ -262,5 +286,4 @@ impl std::fmt::Display for Name {
 }
 
 #[cfg(test)]
-#[path = "snapshot_test.rs"]
-pub(super) mod tests;
+mod tests;

@@ -170,10 +170,10 @@ impl Compared {
 
 /// What was found in the data directory of a stopped node, and whether all of it holds.
 pub(super) fn stopped(report: &Report, format: OutputFormat) -> (String, bool) {
-    let catalog = report.catalog.as_ref().map(|verdict| ("catalog".to_owned(), verdict));
+    let catalog = ("catalog".to_owned(), &report.catalog);
     let snapshot = report.snapshot.as_ref();
     let snapshot = snapshot.map(|(path, verdict)| (format!("snapshot {}", path.display()), verdict));
-    let found: Vec<(String, &Verdict)> = catalog.into_iter().chain(snapshot).collect();
+    let found: Vec<(String, &Verdict)> = std::iter::once(catalog).chain(snapshot).collect();
     let holds_all = found.iter().all(|(_, verdict)| verdict.problem.is_none());
     let shown = match format {
         OutputFormat::Json => json!({
@@ -191,12 +191,7 @@ pub(super) fn stopped(report: &Report, format: OutputFormat) -> (String, bool) {
                 };
                 format!("node {}, {place}: {said}", report.node_id)
             });
-            let lines: Vec<String> = lines.collect();
-            if lines.is_empty() {
-                format!("node {} keeps no records yet", report.node_id)
-            } else {
-                lines.join("\n")
-            }
+            lines.collect::<Vec<_>>().join("\n")
         }
     };
     (shown, holds_all)

@@ -3,9 +3,8 @@
 
 use std::fs;
 use std::net::TcpListener;
+use std::time::Duration;
 
-use futures::FutureExt as _;
-use meridian_model::audit::Link;
 use meridian_model::{Mutation, RequestId};
 use tempfile::TempDir;
 
@@ -18,7 +17,7 @@ const RECORDS: u64 = 24;
 async fn begin(temp: &TempDir) -> Handle {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let handle = crate::start(Options::lone(&listener, temp.path()), listener).unwrap();
-    while !handle.state.leads() {
+    while !handle.state.raft.is_leader() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     handle
@@ -36,7 +35,7 @@ async fn record(handle: &Handle) {
     }
 }
 
-/// A node that ran and was stopped, with all of its records in the catalog and in a snapshot file.
+/// A node that ran and was stopped, with all of its records in the log and in a snapshot file.
 async fn stopped() -> (TempDir, Directory) {
     let temp = tempfile::tempdir().unwrap();
     let handle = begin(&temp).await;
@@ -47,10 +46,8 @@ async fn stopped() -> (TempDir, Directory) {
     (temp, directory)
 }
 
-fn catalog_file(temp: &TempDir) -> PathBuf {
-    let catalog = temp.path().join("group-1/catalog");
-    let current = fs::read_to_string(catalog.join("CURRENT")).unwrap();
-    catalog.join(current.trim()).join("db")
+fn log_file(temp: &TempDir) -> PathBuf {
+    temp.path().join("group-1/log/r-00_000_000_000_000_000_000.wal")
 }
 
 fn find(haystack: &[u8], needle: &[u8]) -> Vec<usize> {
@@ -68,10 +65,10 @@ async fn a_running_node_reads_its_disk_and_not_its_memory() {
     assert_eq!((verdict.first_sequence, verdict.last_sequence), (1, head.sequence));
     assert_eq!(verdict.hash, Some(head.hash));
     let third = handle.verify_audit(3).await.unwrap().hash;
-    assert_eq!(third, handle.catalog().view().directory.audit_link(3).map(|link| link.hash()));
+    assert_eq!(third, handle.catalog().view().directory.audit(0).nth(2).map(|(_, link)| link.hash()));
     assert_eq!(handle.verify_audit(head.sequence + 9).await.unwrap().hash, None);
 
-    let file = catalog_file(&temp);
+    let file = log_file(&temp);
     let mut bytes = fs::read(&file).unwrap();
     let places = find(&bytes, b"note number 7,");
     assert!(!places.is_empty());
@@ -86,7 +83,7 @@ async fn a_running_node_reads_its_disk_and_not_its_memory() {
 
 /// Entries that are decided while it is checked raise no alarm.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_works_is_checked() {
+async fn check_during_writes_finds_no_problem() {
     let temp = tempfile::tempdir().unwrap();
     let handle = begin(&temp).await;
     let working = handle.clone();
@@ -96,100 +93,52 @@ async fn a_node_that_works_is_checked() {
         }
     });
     for _ in 0..3 {
-        let verdict = handle.verify_audit_once(0).await.unwrap();
+        let verdict = handle.verify_audit(0).await.unwrap();
         assert_eq!(verdict.problem, None);
     }
     work.abort();
     handle.stop().await;
 }
 
-/// Otherwise one could have a copy made for each call that is broken off.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_check_that_nobody_waits_for_keeps_its_turn() {
+async fn second_concurrent_check_is_refused() {
     let temp = tempfile::tempdir().unwrap();
     let handle = begin(&temp).await;
-    record(&handle).await;
-    assert!(handle.verify_audit(0).now_or_never().is_none());
-    let mut checked = handle.verify_audit(0).await;
-    assert!(matches!(checked, Err(ReadError::Busy)), "{checked:?}");
-    while matches!(checked, Err(ReadError::Busy)) {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-        checked = handle.verify_audit(0).await;
-    }
-    assert_eq!(checked.unwrap().problem, None);
+    let lock = handle.state.store.lock_snapshots().await;
+    let (first, second, ()) =
+        futures::join!(handle.verify_audit(0), handle.verify_audit(0), async { drop(lock) });
+    assert_eq!(first.unwrap().problem, None);
+    assert!(matches!(second, Err(ReadError::Busy)), "{second:?}");
     handle.stop().await;
 }
 
-fn problem_of(temp: &TempDir) -> Option<Problem> {
-    verify_stopped(temp.path()).unwrap().catalog.unwrap().problem
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_flipped_byte_of_a_stopped_node_is_found() {
-    let (temp, directory) = stopped().await;
-    let report = verify_stopped(temp.path()).unwrap();
-    let whole = report.catalog.unwrap();
-    assert_eq!((whole.problem, whole.last_sequence), (None, directory.audit_head().sequence));
-    assert_eq!(report.snapshot.unwrap().1.problem, None);
+async fn stopped_node_with_flipped_log_byte_names_the_record() {
+    let (temp, _) = stopped().await;
+    let handle = begin(&temp).await;
+    record(&handle).await;
+    let head = handle.catalog().view().directory.audit_head();
+    handle.stop().await;
+    let verdict = || verify_stopped(temp.path()).unwrap().catalog;
+    assert_eq!((verdict().problem, verdict().hash), (None, Some(head.hash)));
 
-    let file = catalog_file(&temp);
+    let file = log_file(&temp);
     let sound = fs::read(&file).unwrap();
-    for (sequence, link) in directory.audit(0) {
-        let row = wire::audit_row(link);
-        let copies = find(&sound, &row);
-        assert!(!copies.is_empty(), "record {sequence} is not in the file");
-        // Another copy and another byte each time: in the hash, in the record, at the ends.
-        let at = copies[sequence as usize % copies.len()] + (sequence as usize * 53) % row.len();
+    for sequence in head.sequence - RECORDS + 1..=head.sequence {
         let mut changed = sound.clone();
-        changed[at] ^= 1 << (sequence % 8);
+        changed[find(&sound, format!("note number {sequence},").as_bytes())[0] + 20] ^= 1 << (sequence % 8);
         fs::write(&file, &changed).unwrap();
-        let problem = problem_of(&temp).unwrap();
-        assert_eq!(problem.sequence, Some(sequence), "{problem}");
-        assert_eq!(fs::read(&file).unwrap(), changed, "nothing is repaired");
-    }
-    fs::write(&file, &sound).unwrap();
-    assert_eq!(problem_of(&temp), None);
-    let left = fs::read_dir(temp.path().join("group-1/catalog")).unwrap().count();
-    assert_eq!(left, 2, "the copy is gone: CURRENT and one generation are left");
-}
-
-/// The engine answers damage by going back to what it had before: whole, and less.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_engine_that_went_back_is_found_without_a_snapshot() {
-    let (temp, directory) = stopped().await;
-    fs::remove_dir_all(temp.path().join("group-1/snapshots")).unwrap();
-    assert_eq!(problem_of(&temp), None);
-    let file = catalog_file(&temp);
-    let sound = fs::read(&file).unwrap();
-    for (sequence, link) in directory.audit(0) {
-        for at in find(&sound, &wire::audit_row(link)) {
-            let mut changed = sound.clone();
-            changed[at + 40] ^= 1;
-            fs::write(&file, changed).unwrap();
-            let problem = problem_of(&temp);
-            assert!(problem.is_some(), "record {sequence} at {at}");
-        }
+        assert_eq!(verdict().problem.unwrap().sequence, Some(sequence));
+        assert_eq!(fs::read(&file).unwrap(), changed, "the check repairs nothing");
     }
 }
 
-/// A record that somebody wrote anew with all checksums right breaks the chain, whether or not a snapshot tells.
+/// Each file is intact by itself, so only the memory shows the difference.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_record_that_is_written_anew_is_found() {
-    let (temp, directory) = stopped().await;
-    let link = directory.audit_link(9).unwrap();
-    let needle = b"ada".as_slice();
-    let mut record = link.record.to_vec();
-    let at = find(&record, needle)[0];
-    record[at..at + 3].copy_from_slice(b"eve");
-    let changed = Link { previous_hash: link.previous_hash, record: record.into() };
-    let generation = catalog_file(&temp).parent().unwrap().to_owned();
-    sled::rewrite(&generation, &RowKey::Audit(9).encode(), &wire::audit_row(&changed));
-    let problem = problem_of(&temp).unwrap();
-    assert_eq!((problem.sequence, problem.why.contains("elsewhere")), (Some(9), true), "{problem}");
-
-    fs::remove_dir_all(temp.path().join("group-1/snapshots")).unwrap();
-    let problem = problem_of(&temp).unwrap();
-    assert_eq!((problem.sequence, problem.why.contains("the chain goes on")), (Some(9), true), "{problem}");
+async fn log_of_another_history_differs_from_memory() {
+    let ((_, memory), (other, _)) = (stopped().await, stopped().await);
+    let problem = verify_running(None, &other.path().join("group-1/log"), &memory, 0).problem.unwrap();
+    assert_eq!((problem.sequence, problem.why.contains("was changed")), (Some(1), true), "{problem}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,38 +1,33 @@
-//! What a stopped node's data says of itself.
+//! Summarises the data of a stopped node, so that an operator can compare survivors.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use futures::TryStreamExt as _;
-use meridian_model::{Command, Mutation, Outcome, wire};
+use meridian_model::{Command, Mutation, Outcome};
 use meridian_proto::formats;
-use openraft::EntryPayload;
 use openraft::storage::{RaftLogReader as _, RaftLogStorage as _};
 use serde::{Deserialize, Serialize};
 
 use super::owner::Owner;
 use super::{Error, wait};
+use crate::state::applied::AppliedState;
 use crate::state::disk::Disk;
-use crate::state::rows::{KeptMembership, Located, log_id};
 use crate::storage::identity::DataDir;
-use crate::types::{Entry, LogId, Membership, StoredMembership, Vote};
+use crate::types::{LogId, Membership, StoredMembership, Vote};
 
-/// Heads that are shown: enough to recognise what happened last.
-const HEADS: usize = 20;
+/// Enough environments to recognise the last changes.
+const MAX_HEADS: usize = 20;
 
-/// Changes after the last one known to be committed that are shown one by one; the rest is counted.
-const UNCONFIRMED: usize = 1_000;
+/// Further unconfirmed changes are only counted.
+const MAX_UNCONFIRMED: usize = 1_000;
 
-/// A place in the log. Of two logs the one with the greater last place holds all that the other one holds and that can
-/// have been committed.
+/// A position in the log. The log with the greater last position has every committed entry of the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct LogPoint {
-    /// In which it was written.
     pub term: u64,
-    /// Who led then. Ranks leaders of the same term, as votes do.
+    /// Ranks leaders of the same term, as votes do.
     pub leader: u64,
-    /// Counted from the beginning of the cluster.
     pub index: u64,
 }
 
@@ -42,15 +37,13 @@ impl LogPoint {
     }
 }
 
-/// What one stopped node knows. Made by [`Stopped::open`], written and read as JSON.
+/// The summary of one stopped node. Operators pass it between machines as JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Inspection {
     /// [`formats::INSPECTION`].
     pub format: u32,
-    /// Which cluster.
     pub cluster_id: String,
-    /// Which node.
     pub node_id: u64,
     /// Of its data directory, as hex digits.
     pub incarnation: String,
@@ -58,9 +51,9 @@ pub struct Inspection {
     pub term: u64,
     /// End of its log.
     pub last: Option<LogPoint>,
-    /// The last entry it knows to be committed. What comes after may be as well.
+    /// The last entry that the node knows to be committed. Later entries may be committed too.
     pub committed: Option<LogPoint>,
-    /// The last entry in its catalog.
+    /// The last entry that a start applies without a leader.
     pub applied: Option<LogPoint>,
     /// Its newest snapshot.
     pub snapshot: Option<LogPoint>,
@@ -72,45 +65,35 @@ pub struct Inspection {
     pub members: BTreeMap<u64, Standing>,
     /// Environments that changed last, newest first.
     pub heads: Vec<Head>,
-    /// What is in the log after `committed`, the first of it.
+    /// The first changes after `committed`.
     pub unconfirmed: Vec<Unconfirmed>,
-    /// How many changes that are altogether.
     pub unconfirmed_total: u64,
 }
 
 /// A member, as the newest membership in the log has it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Standing {
-    /// Where it stands.
     pub region: String,
-    /// Failure domain within the region.
     pub zone: String,
-    /// Its peer listener.
     pub peer_address: String,
 }
 
 /// The newest version of an environment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Head {
-    /// Which one.
     pub environment: String,
-    /// Its newest version.
     pub version: u64,
     /// When that was published, Unix milliseconds.
     pub time_ms: u64,
 }
 
-/// A change that is in the log and not known to be committed. It is kept in a recovery, whether or not anybody was told
-/// of its success.
+/// A change in the log that is not known to be committed. A recovery keeps it, acknowledged or not.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unconfirmed {
-    /// Where it is.
     pub index: u64,
     /// The leader's clock when it was proposed, Unix milliseconds.
     pub time_ms: u64,
-    /// Who asked for it.
     pub actor: String,
-    /// What it does.
     pub what: String,
 }
 
@@ -119,13 +102,13 @@ pub struct Stopped {
     pub(super) disk: Disk,
     pub(super) vote: Option<Vote>,
     pub(super) last: Option<LogId>,
-    pub(super) membership: KeptMembership,
+    pub(super) membership: StoredMembership,
     inspection: Inspection,
 }
 
 impl Stopped {
-    /// Opens it as a start would, which may rebuild a damaged catalog, and reads the log to its end. Files that root writes on the
-    /// way belong to the owner of the directory.
+    /// Opens the directory as a start does, and reads the log to its end. Files that root writes on the way
+    /// go to the owner of the directory.
     ///
     /// # Errors
     /// If there is no node's data, if the node runs, or if it could not start either.
@@ -135,9 +118,8 @@ impl Stopped {
         wait(async move {
             let vote = disk.log.read_vote().await.map_err(Error::log("read"))?;
             let last = disk.log.get_log_state().await.map_err(Error::log("read"))?.last_log_id;
-            let committed = disk.log.read_committed().await.map_err(Error::log("read"))?;
-            let committed = committed.max(disk.located.last);
-            let tail = Tail::read(&mut disk, committed).await?;
+            let committed = disk.applied.last;
+            let tail = Tail::read(&disk, last)?;
             let inspection = Inspection {
                 format: formats::INSPECTION,
                 cluster_id: disk.data_dir.cluster_id().to_owned(),
@@ -146,20 +128,19 @@ impl Stopped {
                 term: vote.map_or(0, |vote| vote.leader_id.term),
                 last: last.map(LogPoint::of),
                 committed: committed.map(LogPoint::of),
-                applied: disk.located.last.map(LogPoint::of),
-                snapshot: disk.files.newest().map(|file| LogPoint::of(log_id(file.position()))),
-                clock_ms: tail.located.state.directory().clock_ms(),
-                voter_sets: voter_sets(tail.located.membership.membership()),
-                members: members(tail.located.membership.membership()),
-                heads: heads(&tail.located),
+                applied: committed.map(LogPoint::of),
+                snapshot: disk.store.newest_snapshot().map(|file| LogPoint::of(file.meta().last)),
+                clock_ms: tail.applied.state.directory().clock_ms(),
+                voter_sets: voter_sets(tail.applied.membership.membership()),
+                members: members(tail.applied.membership.membership()),
+                heads: heads(&tail.applied),
                 unconfirmed: tail.unconfirmed,
                 unconfirmed_total: tail.unconfirmed_total,
             };
-            Ok(Self { disk, vote, last, membership: tail.located.membership, inspection })
+            Ok(Self { disk, vote, last, membership: tail.applied.membership, inspection })
         })
     }
 
-    /// What it says of itself.
     pub fn inspection(&self) -> &Inspection {
         &self.inspection
     }
@@ -171,61 +152,35 @@ impl std::fmt::Debug for Stopped {
     }
 }
 
-/// The state as it will be when all of the log is applied, and what of it is not known to be committed.
+/// The state after the whole log, and the changes that are not known to be committed.
 struct Tail {
-    located: Located,
+    applied: AppliedState,
     unconfirmed: Vec<Unconfirmed>,
     unconfirmed_total: u64,
 }
 
 impl Tail {
-    async fn read(disk: &mut Disk, committed: Option<LogId>) -> Result<Self, Error> {
-        let mut tail = Self { located: disk.located.clone(), unconfirmed: Vec::new(), unconfirmed_total: 0 };
-        let from = disk.located.last.map_or(0, |id| id.index.saturating_add(1));
-        let from = from.max(disk.log.usage().stats().first_index);
-        let entries = disk.log.entries_stream(from..).await;
-        let mut entries = std::pin::pin!(entries);
-        while let Some(entry) = entries.try_next().await.map_err(Error::log("read"))? {
-            tail.add(entry, committed)?;
+    fn read(disk: &Disk, last: Option<LogId>) -> Result<Self, Error> {
+        let mut tail = Self { applied: disk.applied.clone(), unconfirmed: Vec::new(), unconfirmed_total: 0 };
+        for entry in disk.log.entries_in(disk.applied.next_index()..last.map_or(0, |id| id.index + 1)) {
+            let mut change = None;
+            let result = tail.applied.apply(entry?, |command| change = describe(command))?;
+            let Some((mut change, result)) = change.zip(result) else { continue };
+            match result.outcome {
+                Outcome::Refused(_) => continue,
+                Outcome::Published { version, .. } => change.what += &format!(" as version {version}"),
+                _ => {}
+            }
+            tail.unconfirmed_total += 1;
+            if tail.unconfirmed.len() < MAX_UNCONFIRMED {
+                tail.unconfirmed.push(Unconfirmed { index: tail.applied.index(), ..change });
+            }
         }
         Ok(tail)
     }
-
-    fn add(&mut self, entry: Entry, committed: Option<LogId>) -> Result<(), Error> {
-        let log_id = entry.log_id;
-        self.located.last = Some(log_id);
-        match entry.payload {
-            EntryPayload::Blank => {}
-            EntryPayload::Membership(membership) => {
-                self.located.membership = StoredMembership::new(Some(log_id), membership).into();
-            }
-            EntryPayload::Normal(body) => {
-                let command = wire::decode_command(body.0)
-                    .map_err(|error| Error(format!("log entry {} cannot be read: {error}", log_id.index)))?;
-                let described = describe(&command);
-                let outcome = self.located.state.apply(command).outcome;
-                if let Some(described) = described
-                    && Some(log_id) > committed
-                    && !matches!(outcome, Outcome::Refused(_))
-                {
-                    self.unconfirmed_total += 1;
-                    if self.unconfirmed.len() < UNCONFIRMED {
-                        let what = match outcome {
-                            Outcome::Published { version, .. } => {
-                                format!("{} as version {version}", described.what)
-                            }
-                            _ => described.what,
-                        };
-                        self.unconfirmed.push(Unconfirmed { index: log_id.index, what, ..described });
-                    }
-                }
-            }
-        }
-        Ok(())
-    }
 }
 
-/// `None` for the clock, which nobody waits for.
+/// `None` for a tick.
 fn describe(command: &Command) -> Option<Unconfirmed> {
     let what = match &command.mutation {
         Mutation::Tick => return None,
@@ -267,8 +222,8 @@ fn members(membership: &Membership) -> BTreeMap<u64, Standing> {
     membership.nodes().map(|(id, member)| (*id, standing(member))).collect()
 }
 
-fn heads(located: &Located) -> Vec<Head> {
-    let published = located.state.directory().environments().filter(|(_, environment)| environment.head > 0);
+fn heads(applied: &AppliedState) -> Vec<Head> {
+    let published = applied.state.directory().environments().filter(|(_, environment)| environment.head > 0);
     let mut heads: Vec<Head> = published
         .map(|(at, environment)| Head {
             environment: at.to_string(),
@@ -277,6 +232,6 @@ fn heads(located: &Located) -> Vec<Head> {
         })
         .collect();
     heads.sort_by_key(|head| Reverse(head.time_ms));
-    heads.truncate(HEADS);
+    heads.truncate(MAX_HEADS);
     heads
 }

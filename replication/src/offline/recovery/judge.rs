@@ -1,27 +1,25 @@
-//! Whether a cluster may be recovered from a survivor, and at what price. Pure: looks at nothing but what the survivors
-//! say of themselves.
+//! Decides from the inspections of the survivors whether a cluster may be recovered from one of them.
 
 use std::collections::BTreeSet;
 
 use super::inspect::{Inspection, LogPoint};
 
-/// Leave to recover, given for one node at one place in its log. Made by [`judge`] only.
+/// Permission to recover one node at one position of its log. Only [`judge`] makes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verdict {
-    /// Which cluster.
     pub cluster_id: String,
     /// The node that goes on, as the only voter.
     pub node_id: u64,
     /// The end of its log. Changes that were acknowledged and stand after it are lost.
     pub last: LogPoint,
-    /// Members that nobody inspected. They are given up: none of them may come back with its data.
+    /// Members that were not inspected. They must never come back with their data.
     pub given_up: Vec<u64>,
     /// Inspected members that must be wiped, and join anew under new ids, with the ends of their logs.
     pub wiped: Vec<(u64, Option<LogPoint>)>,
 }
 
 impl Verdict {
-    /// What an operator types to agree. Names what cannot be taken back: the cluster, the node, the place.
+    /// The phrase that an operator types to confirm the recovery.
     pub fn phrase(&self) -> String {
         format!("recover {} from node {} at {}", self.cluster_id, self.node_id, self.last.index)
     }
@@ -30,68 +28,34 @@ impl Verdict {
 /// Why there is no recovery, and what to do instead.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// The inspections are not of one cluster.
     #[error(
         "node {node_id} is of cluster {found:?}, not {expected:?}: pass only inspections of the same cluster"
     )]
-    OtherCluster {
-        /// Whose inspection it is.
-        node_id: u64,
-        /// Its cluster.
-        found: String,
-        /// This node's.
-        expected: String,
-    },
-    /// Of another version of this program.
+    OtherCluster { node_id: u64, found: String, expected: String },
     #[error(
         "the inspection of node {node_id} has format {found}: make it with the version of meridian that is used here"
     )]
-    OtherFormat {
-        /// Whose inspection it is.
-        node_id: u64,
-        /// Its format.
-        found: u32,
-    },
-    /// One inspection too many.
+    OtherFormat { node_id: u64, found: u32 },
     #[error("node {0} was inspected twice: pass one inspection of each survivor, and none of this node")]
     Twice(u64),
-    /// There is nothing to recover.
     #[error("node {0} never belonged to a cluster: there is nothing to recover")]
     NoMembership(u64),
-    /// A node of which this one knows nothing.
     #[error("node {0} is no member: pass only inspections of members")]
     Stranger(u64),
-    /// It was done already, or never needed.
     #[error("node {0} is the only voter already: start it")]
     Alone(u64),
-    /// The protocol still works.
     #[error(
         "no recovery is needed: {} are left, a majority of the voters {}. start them: they go on by themselves, and \
          nothing is lost",
         nodes(.alive), nodes(.voters)
     )]
-    MajorityLeft {
-        /// Voters that were inspected.
-        alive: Vec<u64>,
-        /// All voters.
-        voters: Vec<u64>,
-    },
-    /// Another survivor holds more.
+    MajorityLeft { alive: Vec<u64>, voters: Vec<u64> },
     #[error(
         "node {furthest} holds more: its log ends at index {} of term {}, that of node {node_id} {}. recover node \
          {furthest} instead, with this node's inspection as --survivor",
         .at.index, .at.term, ends(.last)
     )]
-    NotFurthest {
-        /// This node.
-        node_id: u64,
-        /// Where its log ends.
-        last: Option<LogPoint>,
-        /// The one to recover.
-        furthest: u64,
-        /// Where that one's log ends.
-        at: LogPoint,
-    },
+    NotFurthest { node_id: u64, last: Option<LogPoint>, furthest: u64, at: LogPoint },
 }
 
 fn nodes(ids: &[u64]) -> String {

@@ -50,7 +50,7 @@ fn check(own: &Inspection, survivors: &[Inspection], expected: Result<&str, &str
 const FIVE: &[&[u64]] = &[&[1, 2, 3, 4, 5]];
 
 #[test]
-fn only_the_furthest_survivor_of_a_minority_is_recovered() {
+fn recovery_accepts_only_the_newest_survivor_of_a_minority() {
     let one = survivor(1, FIVE, at(3, 70));
     // Own, others, and what is said.
     let cases = [
@@ -80,7 +80,7 @@ fn only_the_furthest_survivor_of_a_minority_is_recovered() {
 }
 
 #[test]
-fn both_sets_of_voters_must_be_lost_for_nothing_to_go_on() {
+fn joint_membership_needs_a_majority_of_both_sets() {
     // 1 and 2 are a majority of the old voters only.
     let joint: &[&[u64]] = &[&[1, 2, 3], &[3, 4, 5]];
     let (one, two) = (survivor(1, joint, at(3, 70)), survivor(2, joint, at(3, 60)));
@@ -90,7 +90,7 @@ fn both_sets_of_voters_must_be_lost_for_nothing_to_go_on() {
 }
 
 #[test]
-fn the_furthest_membership_counts() {
+fn recovery_uses_the_newest_membership() {
     // Node 2 knows that the cluster has grown: 1 and 2 are no majority any more.
     let (one, two) = (survivor(1, &[&[1, 2, 3]], at(3, 70)), survivor(2, FIVE, at(3, 71)));
     check(&one, std::slice::from_ref(&two), Err("node 2 holds more"));
@@ -98,7 +98,7 @@ fn the_furthest_membership_counts() {
 }
 
 #[test]
-fn inspections_of_something_else_are_refused() {
+fn foreign_inspections_are_refused() {
     let own = survivor(1, FIVE, at(3, 70));
     let foreign = Inspection { cluster_id: "other".to_owned(), ..survivor(2, FIVE, at(3, 60)) };
     check(&own, &[foreign], Err("node 2 is of cluster \"other\", not \"acme\""));
@@ -109,7 +109,7 @@ fn inspections_of_something_else_are_refused() {
 }
 
 #[test]
-fn a_verdict_says_who_is_given_up_and_who_is_wiped() {
+fn verdict_lists_lost_and_wiped_members() {
     let verdict = judge(&survivor(1, FIVE, at(3, 70)), &[survivor(2, FIVE, at(3, 60))]).unwrap();
     assert_eq!(verdict.given_up, [3, 4, 5]);
     assert_eq!(verdict.wiped, [(2, Some(at(3, 60)))]);

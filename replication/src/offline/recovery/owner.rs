@@ -1,5 +1,5 @@
-//! Whose a stopped node's data is. Operators run `restore` and `recover` as root, while the node runs as another user and could not
-//! open what root wrote.
+//! Hands files to the owner of a data directory. Operators run `restore` and `recover` as root, and the
+//! node's user could not open root's files.
 
 use std::fs::{self, File};
 use std::io;
@@ -30,8 +30,8 @@ impl Owner {
         Ok(Self { user: Uid::from_raw(nearest.uid()), group: Gid::from_raw(nearest.gid()) })
     }
 
-    /// Becomes the owner of the directory and of all in it. Does nothing unless this process is root's: others cannot give files
-    /// away.
+    /// Changes the owner of the directory and of everything in it. Does nothing unless the process runs as
+    /// root.
     pub(super) fn take(self, data_dir: &Path) -> Result<(), Error> {
         if !geteuid().is_root() {
             return Ok(());
@@ -48,7 +48,7 @@ impl Owner {
         })
     }
 
-    /// Goes from one open directory to the next: a link that the owner puts there meanwhile must not lead root elsewhere.
+    /// Walks by file descriptor, so that a symbolic link that the owner adds meanwhile cannot redirect root.
     fn take_all_in(self, dir: BorrowedFd<'_>) -> Result<(), Errno> {
         for entry in Dir::read_from(dir)? {
             let entry = entry?;

@@ -1,13 +1,11 @@
-//! Makes a stopped node the only voter of what goes on.
+//! Makes a stopped node the only voter of its cluster.
 //!
-//! Three steps, each durable before the next; an interrupted recovery is repeated. From the second step on there is no other
-//! way: the members that are given up do not know this node any more.
+//! Each step is durable before the next, and an interrupted recovery is repeated. The second cannot be undone.
 //!
-//! 1. The vote: a term above all that this node has seen, for itself.
-//! 2. The incarnation: the members that are given up know this node by the old one. Should some of them still run, no
-//!    call of theirs is let in here, and none of this node's there, so they cannot take it back.
-//! 3. The log: a membership of this node alone, in that term, and a note for the journal. When the node starts it elects
-//!    itself and commits all of its log with them; applying the membership retires the ids of everybody else.
+//! 1. The node votes for itself in a term above all that it has seen.
+//! 2. It gets a new incarnation, so that it and any old member that still runs refuse each other.
+//! 3. Its log gets a membership of this node alone, and a note for the journal. At its next start the node
+//!    elects itself and commits its whole log, which retires the ids of all other members.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,14 +17,13 @@ use super::inspect::{LogPoint, Stopped};
 use super::judge::Verdict;
 use super::owner::Owner;
 use super::{Error, wait};
-use crate::member::now_ms;
 use crate::storage::log::LogStore;
+use crate::time::now_ms;
 use crate::types::{EncodedCommand, Entry, EntryPayload, LeaderId, LogId, Membership, TypeConfig, Vote};
 
-/// Who the journal says did it.
+/// The actor in the journal.
 const ACTOR: &str = "recover";
 
-/// A recovery that was done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Recovered {
     /// The only voter.
@@ -50,7 +47,7 @@ impl Stopped {
         };
         let term = self.vote.map_or(0, |vote| vote.leader_id.term).max(last.leader_id.term) + 1;
         let own = self.membership.membership().get_node(&node_id).cloned();
-        let own = own.ok_or_else(|| Error(format!("node {node_id} is no member of its own cluster")))?;
+        let own = own.ok_or_else(|| Error(format!("node {node_id} is not a member of its own cluster")))?;
 
         let recovered = wait(async {
             let log = &mut self.disk.log;
@@ -58,7 +55,7 @@ impl Stopped {
             let incarnation = self.disk.data_dir.renew_incarnation()?;
             let alone = crate::Member { incarnation, wants_vote: false, ..own };
             let membership = sole_voter(node_id, alone)?;
-            // It is all that is left to serve; on one that is not drained, also not by the end of its log, this does nothing.
+            // The only node must serve. For a node that is not drained this changes nothing.
             let undrain = Mutation::Drain { nodes: vec![node_id], undrain: true };
             let commands = [Mutation::Note { text: note(verdict) }, undrain];
             let payloads = std::iter::once(EntryPayload::Membership(membership))
@@ -93,12 +90,11 @@ pub(super) fn sole_voter(node_id: u64, member: crate::Member) -> Result<Membersh
 }
 
 pub(super) fn command(actor: &str, mutation: Mutation) -> EntryPayload {
-    let (actor, origin) = (actor.to_owned(), String::new());
-    let command = Command { request_id: None, actor, origin, time_ms: now_ms(), mutation };
+    let command = Command::by_cluster(actor, mutation, now_ms());
     EntryPayload::Normal(EncodedCommand(wire::encode_command(&command)))
 }
 
-/// Appends what a leader of this term would have, durably; answers where the first of it stands.
+/// Appends entries durably, as the leader of `term` would. Returns the position of the first.
 pub(super) async fn append(
     log: &mut LogStore,
     after: u64,

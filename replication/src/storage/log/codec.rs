@@ -20,10 +20,9 @@ use crate::wire::{Malformed, Wire};
 /// A log id or a vote is three numbers; a frame that claims more is damaged.
 const MAX_SMALL_BYTES: usize = 64;
 
-/// What a cached entry costs beside its bytes: tree node, log id, enum. Keeps the cache bound true for small entries.
+/// Memory of a cached entry beside its payload. It keeps the cache within its bound for small entries.
 pub(super) const CACHED_ENTRY_OVERHEAD_BYTES: u64 = 128;
 
-/// The types of our log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Types;
 
@@ -56,7 +55,6 @@ pub(super) fn payload_bytes(payload: &EntryPayload) -> usize {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Stored<T>(pub(super) T);
 
-/// What can be put into a frame.
 pub(super) trait Framed: Sized {
     /// Differs between the types, and from 0, 1 and raft-log's small numbers: a decoder that has lost its place, say
     /// by a damaged record type, meets a wrong tag instead of a plausible length.

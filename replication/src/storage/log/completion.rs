@@ -1,4 +1,4 @@
-//! Telling openraft that a write is on disk.
+//! Reports to openraft that a write is durable.
 
 use std::io;
 use std::time::Instant;
@@ -15,19 +15,17 @@ use crate::types::TypeConfig;
 /// ever, so being dropped counts as failure.
 pub(super) struct Completion {
     flushed: Option<IOFlushed<TypeConfig>>,
-    /// Of those entries that are followed. They end with the write.
+    /// Spans of sampled entries. They end with the write.
     steps: Vec<Step>,
     begun: Instant,
     times: FlushTimes,
 }
 
 impl Completion {
-    /// Of a write that begins now.
     pub(super) fn new(flushed: IOFlushed<TypeConfig>, times: FlushTimes) -> Self {
         Self { flushed: Some(flushed), steps: Vec::new(), begun: Instant::now(), times }
     }
 
-    /// The write is a step of these.
     pub(super) fn follow(&mut self, steps: impl Iterator<Item = Step>) {
         self.steps.extend(steps);
     }

@@ -1,4 +1,4 @@
-//! How long writes to the log take until they are on the disk: what each publish and each vote waits for.
+//! A histogram of the time until a log write is durable. Each publish and each vote waits that long.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::metrics::{FLUSH_MICROS, Flushes};
 
-/// Counted as they end. Cheap to clone; all clones are one.
+/// Clones share the counts.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FlushTimes(Arc<Inner>);
 

@@ -1,7 +1,6 @@
-//! One sync for all that was written while the last one was under way.
+//! Group commit: one sync for all writes that arrived during the previous one.
 //!
-//! raft-log syncs once for each write that asks for it. With many publishes in flight, and a disk that takes milliseconds,
-//! writes would stand in line for a sync each. So they wait here, and the next sync is for all of them.
+//! raft-log syncs once for each write that asks for it, so concurrent publishes would queue for a sync each.
 
 use std::{fmt, io, mem};
 
@@ -14,32 +13,34 @@ use super::RaftLog;
 use super::codec::Types;
 use super::completion::Completion;
 
-/// More than this gains nothing from company, and goes to raft-log's queue, which is bounded and blocks its caller.
-const GATHERED_BYTES: usize = 1 << 20;
+/// A larger group gains nothing. It goes to raft-log's queue, which is bounded and blocks its caller.
+const MAX_GROUP_BYTES: usize = 1 << 20;
 
 /// Writes that are in the log and not durable yet.
 #[derive(Default)]
-pub(super) struct Gathered {
+pub(super) struct UnsyncedWrites {
     writes: Vec<Completion>,
     bytes: usize,
-    /// Somebody syncs what is gathered once the disk is free.
-    pub(super) is_followed: bool,
+    /// A task syncs these writes when the disk is free.
+    pub(super) has_sync_task: bool,
+    /// Syncs requested since the log was opened.
+    pub(super) syncs: u64,
 }
 
 /// Reports the writes of one sync, in their order.
 pub(super) struct Synced {
     writes: Vec<Completion>,
-    /// Dropped when that is done, or when nobody does it any more.
+    /// Dropped when the writes are reported or abandoned.
     _over: oneshot::Sender<()>,
 }
 
-impl fmt::Debug for Gathered {
+impl fmt::Debug for UnsyncedWrites {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} writes", self.writes.len())
     }
 }
 
-impl Gathered {
+impl UnsyncedWrites {
     pub(super) fn add(&mut self, write: Completion, bytes: usize) {
         self.writes.push(write);
         self.bytes = self.bytes.saturating_add(bytes);
@@ -50,19 +51,20 @@ impl Gathered {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.bytes >= GATHERED_BYTES
+        self.bytes >= MAX_GROUP_BYTES
     }
 
-    /// Syncs everything up to here. What is returned ends when that is over, well or not.
+    /// Syncs all writes so far. The receiver completes when the sync has succeeded or failed.
     pub(super) fn sync(&mut self, log: &mut RaftLog<Types>) -> io::Result<oneshot::Receiver<()>> {
         let (over, ended) = oneshot::channel();
         self.bytes = 0;
+        self.syncs += 1;
         log.flush(true, Some(Synced { writes: mem::take(&mut self.writes), _over: over }))?;
         Ok(ended)
     }
 
-    /// After an error nothing more is written. Whoever waits hears of it.
-    pub(super) fn give_up(&mut self) {
+    /// Reports all waiting writes as failed.
+    pub(super) fn fail_all(&mut self) {
         self.writes.clear();
     }
 }

@@ -1,12 +1,10 @@
-//! Reading entries back, in pieces of bounded size.
+//! Reads log entries in pieces of bounded size.
 //!
-//! Most reads find their payloads in memory: appliers and followers are close behind. A read that may miss the cache
-//! goes to a blocking thread, because it is a synchronous disk read; the others don't, because a hop to another
-//! thread costs more than they do. Whether it may miss is judged by the bytes behind it, which raft-log's cache holds
-//! in order. A wrong guess, possible after a truncation, reads one piece from disk on the async thread.
+//! Most reads hit the payload cache and run in place, because a switch of threads costs more. A read that may
+//! miss the cache, judged by the bytes after it, runs on a blocking thread. After a truncation that guess can
+//! be wrong, and one piece is read from disk on the async thread.
 //!
-//! A read holds off writers, and so heartbeats, until its piece is complete: no entry may change half-way. That is
-//! why streams read pieces too.
+//! A read blocks writers, and so heartbeats, until its piece is complete. Streams therefore read pieces too.
 
 use std::fmt::Debug;
 use std::io;
@@ -18,17 +16,33 @@ use openraft::{Entry as RaftEntry, OptionalSend};
 use raft_log::Types as _;
 
 use super::codec::{CACHED_ENTRY_OVERHEAD_BYTES, Stored, Types, payload_bytes};
-use super::{CACHE_ENTRIES, LogStore};
+use super::{CACHE_ENTRIES, LogStore, read_error};
 use crate::failpoint::planted;
 use crate::platform::offload;
-use crate::types::{Entry, TypeConfig, Vote};
+use crate::storage::Error;
+use crate::types::{Entry, LogId, TypeConfig, Vote};
 
 /// One append to a follower, one step of applying. It takes one entry even if that is larger.
 pub(super) const MAX_PIECE_BYTES: usize = 2 << 20;
 
 impl LogStore {
-    /// The entries of `range` that the log holds, without a gap between them: all or, if they exceed `max_bytes`, the
-    /// first ones, and at least one. Purged ones are left out; whoever can't do without them looks at the first index.
+    pub(crate) fn committed(&self) -> Result<Option<LogId>, Error> {
+        let committed = self.read(|log| Ok(log.log_state().committed().map(|id| id.0)));
+        committed.map_err(|error| read_error(&self.shared.dir, error))
+    }
+
+    /// `None` if the entry is purged. Blocks on the disk.
+    pub(crate) fn entry(&self, index: u64) -> Result<Option<Entry>, Error> {
+        Ok(self.load(index..index + 1, 0).map_err(|error| read_error(&self.shared.dir, error))?.pop())
+    }
+
+    /// A missing entry is an error. Blocks on the disk.
+    pub(crate) fn entries_in(&self, range: Range<u64>) -> impl Iterator<Item = Result<Entry, Error>> {
+        range.map(|index| self.entry(index)?.ok_or_else(|| read_error(&self.shared.dir, gap(index))))
+    }
+
+    /// Consecutive entries of `range`, up to `max_bytes` but at least one. Purged entries are left out, so a
+    /// caller that needs them checks the first index.
     async fn entries(&self, range: Range<u64>, max_bytes: usize) -> io::Result<Vec<Entry>> {
         if self.is_cached(range.start) {
             return self.load(range, max_bytes);

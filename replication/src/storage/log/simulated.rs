@@ -1,8 +1,8 @@
-//! What [`raft_log::RaftLog`] does, on a disk in memory: syncing takes its time, and a node that crashes loses what was
-//! not synced, or a part of it.
+//! An in-memory [`raft_log::RaftLog`] for the simulation. A sync takes time, and a crash loses unsynced
+//! writes.
 //!
-//! Writes are remembered as records, as in a file. A sync makes those durable that were written before it was asked for.
-//! Whoever opens the log after a crash finds all durable records and, as chance has it, some of those that follow.
+//! A sync makes the records durable that were written before it was requested. After a crash the log has all
+//! durable records and a random prefix of the others.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -64,7 +64,7 @@ struct Entry {
     written: Written,
 }
 
-/// What the records come to.
+/// The result of applying the records.
 #[derive(Clone, Debug, Default)]
 pub(super) struct State {
     vote: Option<Stored<Vote>>,
@@ -122,7 +122,7 @@ impl State {
 impl RaftLog<Types> {
     pub(super) fn open(config: Arc<Config>) -> io::Result<Self> {
         let dir = PathBuf::from(&config.wal.dir);
-        // The one thing that others look for: a node whose log is gone must not start.
+        // The data directory refuses to open without a log file.
         std::fs::write(dir.join("simulated.wal"), [])?;
         let disk = DISKS.lock().entry(dir).or_default().clone();
         let state = {
@@ -218,7 +218,7 @@ impl RaftLog<Types> {
     }
 }
 
-/// What the log in a directory holds for certain.
+/// The durable part of the log in `dir`.
 pub(crate) fn durable(dir: &Path) -> DurableLog {
     let Some(disk) = DISKS.lock().get(dir).cloned() else { return DurableLog::default() };
     let State { vote, purged, entries, .. } = &disk.lock().durable;

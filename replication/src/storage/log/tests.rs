@@ -18,7 +18,7 @@ use super::*;
 use crate::types::{EncodedCommand, EntryPayload, LeaderId};
 
 /// Small enough that a test crosses many chunks and misses the cache.
-const SMALL: Limits = Limits { chunk_bytes: 4096, cache_bytes: 4096 };
+const SMALL: Bounds = Bounds { chunk_bytes: 4096, cache_bytes: 4096 };
 
 fn id(term: u64, index: u64) -> LogId {
     LogId { leader_id: LeaderId { term, node_id: 1 }, index }
@@ -38,15 +38,15 @@ fn entries(term: u64, indices: RangeInclusive<u64>, bytes: usize) -> Vec<Entry> 
     indices.map(entry).collect()
 }
 
-/// May purge everything.
-fn no_floor() -> PurgeFloor {
-    let floor = PurgeFloor::new();
-    floor.raise(u64::MAX);
-    floor
+/// A log that may be purged without a snapshot.
+fn open_with(dir: &Path, bounds: Bounds) -> LogStore {
+    let store = LogStore::open_with(dir, bounds).unwrap();
+    store.allow_purge(u64::MAX);
+    store
 }
 
 fn open(dir: &Path) -> LogStore {
-    LogStore::open_with(dir, no_floor(), SMALL).unwrap()
+    open_with(dir, SMALL)
 }
 
 /// Appends and waits until that is durable.
@@ -65,7 +65,7 @@ async fn first_and_last(store: &LogStore) -> (Option<LogId>, Option<LogId>) {
     (state.last_purged_log_id, state.last_log_id)
 }
 
-/// What a crash at this moment would leave, as far as the page cache knows: the files, but not the lock.
+/// Copies the files as a killed process would leave them.
 fn crash(dir: &Path) -> TempDir {
     let copy = tempfile::tempdir().unwrap();
     for file in chunks(dir) {

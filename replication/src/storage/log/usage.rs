@@ -1,4 +1,4 @@
-//! How many bytes the log takes, without reading it: what decides when to snapshot and purge.
+//! Tracks the size of each log entry, which decides when to write a snapshot and how far to purge.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,10 +12,10 @@ pub(crate) struct LogStats {
     pub(crate) first_index: u64,
     /// The last entry written, kept or purged. `None`: the log was never written.
     pub(crate) last_index: Option<u64>,
-    /// What the kept entries take, with the votes and commit marks between them. Entries from before a restart share the size of
-    /// their chunk evenly.
+    /// Size of the kept entries, with the votes and commit indexes between them. Entries from before a
+    /// restart share the size of their chunk evenly.
     pub(crate) retained_bytes: u64,
-    /// What the files take. Purged entries stay in until their whole chunk goes.
+    /// Size of the files. Purged entries count until their whole chunk is deleted.
     pub(crate) disk_bytes: u64,
 }
 
@@ -24,7 +24,6 @@ pub(crate) struct LogStats {
 pub(crate) struct LogUsage(Arc<Mutex<Sizes>>);
 
 impl LogUsage {
-    /// The size now.
     pub(crate) fn stats(&self) -> LogStats {
         let sizes = self.0.lock();
         LogStats {
@@ -40,19 +39,26 @@ impl LogUsage {
         self.0.lock().since(index.saturating_add(1))
     }
 
-    /// How many entries there are from `start` on, and what they take.
+    /// The last entry that ends at least `bytes` before the end of entry `index`.
+    pub(crate) fn index_before(&self, index: u64, bytes: u64) -> Option<u64> {
+        let sizes = self.0.lock();
+        let offset = (sizes.end_offset - sizes.since(index + 1)).checked_sub(bytes)?;
+        let entries = sizes.ends.partition_point(|end| *end <= offset) as u64;
+        Some(sizes.first_index + entries.checked_sub(1)?)
+    }
+
+    /// Number and size of the entries from `start` on.
     pub(super) fn tail(&self, start: u64) -> (u64, u64) {
         let sizes = self.0.lock();
         (sizes.next_index().saturating_sub(start), sizes.since(start))
     }
 
-    /// The index the next entry will have.
     pub(super) fn next_index(&self) -> u64 {
         self.0.lock().next_index()
     }
 
-    /// Starts over with what is known of an opened log: `chunks` are, oldest first, the offset each one ends at and
-    /// the index of the next entry at that moment.
+    /// Initialises the sizes of an opened log. `chunks` gives the end offset and the next index of each
+    /// chunk, oldest first.
     pub(super) fn restore(&self, now: Extent, start_offset: u64, chunks: impl Iterator<Item = (u64, u64)>) {
         let mut sizes = Sizes {
             first_index: now.first_index,
@@ -123,7 +129,7 @@ impl Sizes {
         (self.end_offset, self.disk_bytes) = (now.end_offset, now.disk_bytes);
     }
 
-    /// What the entries from this one on take.
+    /// Size of the entries from `index` on.
     fn since(&self, index: u64) -> u64 {
         let begin = match index.checked_sub(self.first_index + 1) {
             None => self.start_offset,

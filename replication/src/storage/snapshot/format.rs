@@ -9,21 +9,25 @@
 //! footer      0u8  rows u64  documents u64  file length u64  SHA-256 of all before it
 //! ```
 //!
-//! The magic, the version and the closing SHA-256 stay in every version, so that an older program can tell a newer
-//! file from a damaged one. Every length is held against its bound and against what is left of the file before
-//! anything is allocated.
+//! The magic, the version and the closing SHA-256 stay in every version, so that an older program can tell a
+//! newer file from a damaged one. Every length is checked against its bound and against the rest of the file
+//! before memory is allocated.
 
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use meridian_model::Digest;
 use meridian_model::checksum::Checksum;
-use meridian_proto::formats;
+use meridian_proto::{formats, raft as proto};
+use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
+use super::BUFFER_BYTES;
 use crate::storage::Error;
-use crate::storage::store::{Digest, MAX_DOCUMENT_BYTES, MAX_MEMBERSHIP_BYTES, MAX_ROW_BYTES, Position};
+use crate::types::{LeaderId, LogId, SnapshotMeta, StoredMembership};
+use crate::wire::Wire as _;
 
 const MAGIC: [u8; 8] = *b"MERIDIAN";
 
@@ -34,37 +38,47 @@ const DOCUMENT: u8 = 2;
 /// Longest cluster id; the identity file is stricter.
 const MAX_CLUSTER_ID_BYTES: usize = 256;
 
-/// What a snapshot says about itself.
+/// Largest row with its key. Released nodes refuse larger ones.
+pub(super) const MAX_ROW_BYTES: usize = 48 << 10;
+
+/// Largest encoded document: that of the largest log entry.
+pub(super) const MAX_DOCUMENT_BYTES: usize = 16 << 20;
+
+/// Largest encoded membership, enough for hundreds of members. Released nodes refuse larger ones.
+pub(crate) const MAX_MEMBERSHIP_BYTES: usize = 47 << 10;
+
+/// The header of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Meta {
-    /// Of the last entry in the state.
-    pub(crate) position: Position,
-    /// Encoded membership in force there.
+    /// The last log entry in the state.
+    pub(crate) last: LogId,
     pub(crate) membership: Bytes,
     /// State digest over the rows.
     pub(crate) digest: Checksum,
-    /// How many rows there are.
     pub(crate) rows: u64,
-    /// [`formats::STATE`] of the program that wrote them.
+    /// [`formats::STATE`] of the program that wrote the rows.
     pub(crate) model_version: u32,
 }
 
-/// One record of a file.
+impl Meta {
+    pub(crate) fn encode_membership(membership: &StoredMembership) -> Bytes {
+        membership.clone().into_message().encode_to_vec().into()
+    }
+
+    pub(crate) fn to_raft(&self) -> Result<SnapshotMeta, String> {
+        let message = proto::StoredMembership::decode(self.membership.clone()).map_err(|e| e.to_string())?;
+        let last_membership = StoredMembership::from_message(message).map_err(|error| error.to_string())?;
+        Ok(SnapshotMeta { last_log_id: Some(self.last), last_membership })
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Record {
     Row { key: Vec<u8>, value: Vec<u8> },
     Document { digest: Digest, stored: Bytes },
 }
 
-/// What closes a file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Seal {
-    /// The whole file's.
-    pub(super) length: u64,
-    pub(super) checksum: Digest,
-}
-
-/// Where the next record may stand: order is part of the format.
+/// Enforces the order of records, which is part of the format.
 #[derive(Debug)]
 enum Order {
     Rows { last: Option<Vec<u8>> },
@@ -75,7 +89,7 @@ impl Order {
     fn row(&mut self, key: &[u8]) -> Result<(), &'static str> {
         match self {
             Order::Rows { last } if last.as_deref().is_none_or(|last| last < key) => {
-                *last = Some(key.to_vec());
+                key.clone_into(last.get_or_insert_default());
                 Ok(())
             }
             Order::Rows { .. } => Err("row keys do not rise"),
@@ -124,7 +138,7 @@ impl<W: Write> Writer<W> {
         writer.put(&formats::SNAPSHOT.to_be_bytes())?;
         writer.put(&(cluster_id.len() as u16).to_be_bytes())?;
         writer.put(cluster_id.as_bytes())?;
-        for number in [meta.position.term, meta.position.leader, meta.position.index] {
+        for number in [meta.last.leader_id.term, meta.last.leader_id.node_id, meta.last.index] {
             writer.put(&number.to_be_bytes())?;
         }
         writer.put(&meta.digest)?;
@@ -151,13 +165,13 @@ impl<W: Write> Writer<W> {
         self.order.document(digest).map_err(|why| Error::refused("snapshot document", why))?;
         self.documents += 1;
         self.put(&[DOCUMENT])?;
-        self.put(digest)?;
+        self.put(&digest.0)?;
         self.put(&(stored.len() as u32).to_be_bytes())?;
         self.put(stored)
     }
 
-    /// The bytes are with `W`; making them durable is the caller's.
-    pub(super) fn finish(mut self) -> Result<(W, Seal), Error> {
+    /// The caller flushes and syncs the returned writer.
+    pub(super) fn finish(mut self) -> Result<W, Error> {
         if self.rows != self.expected_rows {
             let why = format!("{} rows were given, {} announced", self.rows, self.expected_rows);
             return Err(Error::refused("snapshot", why));
@@ -167,9 +181,9 @@ impl<W: Write> Writer<W> {
         self.put(&self.documents.to_be_bytes())?;
         let length = self.length + 8 + 32;
         self.put(&length.to_be_bytes())?;
-        let checksum: Digest = self.hash.clone().finalize().into();
+        let checksum: [u8; 32] = self.hash.clone().finalize().into();
         self.put(&checksum)?;
-        Ok((self.out, Seal { length, checksum }))
+        Ok(self.out)
     }
 
     fn put(&mut self, bytes: &[u8]) -> Result<(), Error> {
@@ -189,19 +203,20 @@ fn bounded(what: &str, bytes: usize, limit: usize) -> Result<(), Error> {
     Ok(())
 }
 
-/// Reads one file. What is wrong with it becomes [`Error::Damaged`], what is wrong with the disk [`Error::Machine`].
+/// Reads one file. Records are unverified until [`Reader::next`] has returned `None`.
 pub(crate) struct Reader {
     path: PathBuf,
-    file: BufReader<File>,
+    pub(super) file: BufReader<File>,
     hash: Sha256,
     length: u64,
     left: u64,
-    cluster_id: String,
-    meta: Meta,
+    pub(super) cluster_id: String,
+    pub(super) meta: Meta,
     order: Order,
     rows: u64,
     documents: u64,
-    seal: Option<Seal>,
+    /// Known after the last record.
+    pub(super) checksum: [u8; 32],
 }
 
 impl Reader {
@@ -210,13 +225,13 @@ impl Reader {
         let length = file.metadata().map_err(Error::machine("measure", path))?.len();
         let mut reader = Reader {
             path: path.to_owned(),
-            file: BufReader::with_capacity(256 << 10, file),
+            file: BufReader::with_capacity(BUFFER_BYTES, file),
             hash: Sha256::new(),
             length,
             left: length,
             cluster_id: String::new(),
             meta: Meta {
-                position: Position { term: 0, leader: 0, index: 0 },
+                last: LogId { leader_id: LeaderId { term: 0, node_id: 0 }, index: 0 },
                 membership: Bytes::new(),
                 digest: Checksum::default(),
                 rows: 0,
@@ -225,7 +240,7 @@ impl Reader {
             order: Order::Rows { last: None },
             rows: 0,
             documents: 0,
-            seal: None,
+            checksum: [0; 32],
         };
         reader.begin()?;
         Ok(reader)
@@ -243,7 +258,8 @@ impl Reader {
         let cluster_id = self.bytes("cluster id", length.into(), MAX_CLUSTER_ID_BYTES)?;
         self.cluster_id =
             String::from_utf8(cluster_id).map_err(|_| self.damaged("the cluster id is not text"))?;
-        self.meta.position = Position { term: self.number()?, leader: self.number()?, index: self.number()? };
+        let leader_id = LeaderId { term: self.number()?, node_id: self.number()? };
+        self.meta.last = LogId { leader_id, index: self.number()? };
         self.meta.digest = self.array()?;
         self.meta.rows = self.number()?;
         self.meta.model_version = u32::from_be_bytes(self.array()?);
@@ -252,7 +268,7 @@ impl Reader {
         Ok(())
     }
 
-    /// A version that does not match may be a flipped bit. Only a file that is whole was written that way.
+    /// Tells a newer version from a flipped bit by the checksum of the file.
     fn unknown_version(&mut self, found: u32) -> Result<Error, Error> {
         let rewind = self.file.rewind();
         rewind.map_err(Error::machine("read", &self.path))?;
@@ -262,26 +278,19 @@ impl Reader {
             let step = (self.left - 32).min(64 << 10) as usize;
             self.fill(&mut vec![0; step])?;
         }
-        let expected: Digest = self.hash.clone().finalize().into();
+        let expected: [u8; 32] = self.hash.clone().finalize().into();
         if self.array()? != expected {
             return Err(self.damaged("its version is unknown and its checksum does not match"));
         }
         Ok(Error::UnknownVersion { path: self.path.clone(), found, known: formats::SNAPSHOT })
     }
 
-    pub(crate) fn meta(&self) -> &Meta {
-        &self.meta
-    }
-
-    pub(crate) fn cluster_id(&self) -> &str {
-        &self.cluster_id
+    pub(super) fn offset(&self) -> u64 {
+        self.length - self.left
     }
 
     /// The next record; None after the last one, once counts, length and checksum of the file have matched.
     pub(crate) fn next(&mut self) -> Result<Option<Record>, Error> {
-        if self.seal.is_some() {
-            return Ok(None);
-        }
         match self.array()? {
             [ROW] => {
                 let key_length = u32::from_be_bytes(self.array()?);
@@ -293,7 +302,7 @@ impl Reader {
                 Ok(Some(Record::Row { key, value }))
             }
             [DOCUMENT] => {
-                let digest = self.array()?;
+                let digest = Digest(self.array()?);
                 let length = u32::from_be_bytes(self.array()?);
                 let stored = self.bytes("document", length, MAX_DOCUMENT_BYTES)?.into();
                 self.order.document(&digest).map_err(|why| Error::damaged(&self.path, why))?;
@@ -301,39 +310,33 @@ impl Reader {
                 Ok(Some(Record::Document { digest, stored }))
             }
             [END] => {
-                self.seal = Some(self.footer()?);
+                self.footer()?;
                 Ok(None)
             }
             [other] => Err(self.damaged(format!("there is no record of kind {other}"))),
         }
     }
 
-    fn footer(&mut self) -> Result<Seal, Error> {
+    fn footer(&mut self) -> Result<(), Error> {
         let counts = [self.number()?, self.number()?];
         if counts != [self.rows, self.documents] || self.rows != self.meta.rows {
             return Err(self.damaged("its counts do not match its records"));
         }
         let length = self.number()?;
-        let expected: Digest = self.hash.clone().finalize().into();
-        let checksum = self.array()?;
+        let expected: [u8; 32] = self.hash.clone().finalize().into();
+        self.checksum = self.array()?;
         if self.left != 0 || length != self.length {
             return Err(self.damaged(format!("it has {} bytes instead of {length}", self.length)));
         }
-        if checksum != expected {
+        if self.checksum != expected {
             return Err(self.damaged("it does not match its checksum"));
         }
-        // Only now is it known to be what was written. Not every reading of newer rows fails: it may just be wrong.
+        // Checked last, because the version could be damaged. Newer rows may decode and still be misread.
         if self.meta.model_version > formats::STATE {
             let (found, known) = (self.meta.model_version, formats::STATE);
             return Err(Error::UnknownVersion { path: self.path.clone(), found, known });
         }
-        Ok(Seal { length, checksum })
-    }
-
-    /// Reads to the end for the sake of the proof.
-    pub(super) fn drain(&mut self) -> Result<Seal, Error> {
-        while self.next()?.is_some() {}
-        self.seal.ok_or_else(|| self.damaged("it has no footer"))
+        Ok(())
     }
 
     fn number(&mut self) -> Result<u64, Error> {

@@ -1,27 +1,29 @@
-//! A snapshot on its way in from a peer.
+//! Receives a snapshot file from a peer.
 //!
-//! What has arrived stays in `incoming-<name>.part`, so that a transfer which breaks off goes on where it was. The
-//! bytes of a part file are not trusted: the whole file is verified at the end, and thrown away if it fails.
+//! The received bytes stay in `incoming-<name>.part`, so that an interrupted transfer can resume. The whole
+//! file is verified at the end, and removed if that fails.
 
 use std::fs::{File, OpenOptions};
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 
-use super::{Durable, MAX_SNAPSHOT_BYTES, Name, place, verify};
+use super::{Name, SnapshotDir, SnapshotFile};
 use crate::storage::{Error, files};
 
 const PREFIX: &str = "incoming-";
 const SUFFIX: &str = ".part";
 
+/// Bounds the disk space that a faulty peer can fill.
+const MAX_SNAPSHOT_BYTES: u64 = 64 << 30;
+
 /// One transfer. At most one is open in a directory, and at most one part file is kept there.
 #[derive(Debug)]
 pub(crate) struct Incoming {
     name: Name,
-    cluster_id: String,
-    dir: PathBuf,
+    snapshots: SnapshotDir,
     path: PathBuf,
     file: File,
     size_bytes: u64,
@@ -29,7 +31,7 @@ pub(crate) struct Incoming {
 }
 
 impl Incoming {
-    pub(super) fn open(dir: &Path, cluster_id: &str, name: &str, size_bytes: u64) -> Result<Incoming, Error> {
+    pub(super) fn open(snapshots: SnapshotDir, name: &str, size_bytes: u64) -> Result<Incoming, Error> {
         let name = Name::parse(name)
             .ok_or_else(|| Error::refused(format!("snapshot name {name:?}"), "it is not one of ours"))?;
         if size_bytes > MAX_SNAPSHOT_BYTES {
@@ -39,13 +41,10 @@ impl Incoming {
             ));
         }
         let part = format!("{PREFIX}{name}{SUFFIX}");
-        for other in files::names(dir)? {
-            if other.starts_with(PREFIX) && other.ends_with(SUFFIX) && other != part {
-                files::remove_file(&dir.join(other))?;
-            }
-        }
+        let is_other = |name: &str| name.starts_with(PREFIX) && name.ends_with(SUFFIX) && name != part;
+        files::remove_matching(&snapshots.dir, is_other)?;
 
-        let path = dir.join(part);
+        let path = snapshots.dir.join(part);
         let file = OpenOptions::new().create(true).append(true).read(true).open(&path);
         let file = file.map_err(Error::machine("open", &path))?;
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
@@ -58,18 +57,10 @@ impl Incoming {
             file.set_len(0).map_err(Error::machine("empty", &path))?;
             offset = 0;
         }
-        Ok(Incoming {
-            name,
-            cluster_id: cluster_id.to_owned(),
-            dir: dir.to_owned(),
-            path,
-            file,
-            size_bytes,
-            offset,
-        })
+        Ok(Incoming { name, snapshots, path, file, size_bytes, offset })
     }
 
-    /// How many bytes are here; the sender goes on from there.
+    /// The number of bytes received. The sender resumes there.
     pub(crate) fn offset(&self) -> u64 {
         self.offset
     }
@@ -92,7 +83,7 @@ impl Incoming {
     /// # Errors
     /// [`Error::Refused`] while bytes are missing; the part file stays. [`Error::Damaged`] if the bytes are not those
     /// the name promises; the part file is removed, and the transfer starts over.
-    pub(crate) fn finish(self) -> Result<Durable, Error> {
+    pub(crate) fn finish(self) -> Result<SnapshotFile, Error> {
         if self.offset != self.size_bytes {
             return Err(Error::refused(
                 format!("snapshot {}", self.name),
@@ -100,21 +91,14 @@ impl Incoming {
             ));
         }
         if let Err(error) = self.file.sync_all() {
-            // Synced once more it could pass for durable, though the kernel has dropped its pages.
+            // A second sync could succeed although the kernel has dropped the pages.
             files::remove_file(&self.path)?;
             return Err(Error::machine("sync", &self.path)(error));
         }
-        let durable = match verify(&self.path, &self.cluster_id) {
-            Ok(durable) => durable,
-            Err(error) => {
-                if !matches!(error, Error::Machine { .. }) {
-                    files::remove_file(&self.path)?;
-                }
-                return Err(error);
-            }
-        };
-        let placed = self.dir.join(self.name.to_string());
-        place(&self.path, &placed)?;
-        Ok(Durable { path: placed, ..durable })
+        match self.snapshots.verify(&self.path) {
+            Ok(file) => file.rename_into_place(),
+            Err(error @ Error::Machine { .. }) => Err(error),
+            Err(error) => files::remove_file(&self.path).and(Err(error)),
+        }
     }
 }

@@ -212,6 +212,13 @@ fn cluster(runbooks: &str) -> Vec<Rule> {
             "voters that do not answer the leader: {{ $value }}",
         ),
         alert(
+            "MeridianSnapshotPostponed",
+            "meridian_snapshot_postponed == 1",
+            "5m",
+            PAGE,
+            "{{ $labels.instance }} cannot write a snapshot, and its log keeps growing",
+        ),
+        alert(
             "MeridianReplicaBehind",
             "meridian:follower_lag_entries:max > 1000\n  and meridian:follower_answers:max == 1",
             "10m",

@@ -25,7 +25,7 @@ fn flip(path: &Path, at: usize, mask: u8) -> Vec<u8> {
 }
 
 fn assert_damaged(dir: &Path, what: &str) {
-    match LogStore::open_with(dir, no_floor(), SMALL) {
+    match LogStore::open_with(dir, SMALL) {
         Err(Error::LogDamaged { .. }) => {}
         other => panic!("{what}: {other:?}"),
     }
@@ -71,7 +71,7 @@ async fn no_byte_of_any_record_can_cut_the_log_short() {
 }
 
 #[tokio::test]
-async fn a_torn_tail_goes_and_nothing_before_it() {
+async fn torn_tail_is_cut_and_earlier_entries_stay() {
     // The last cut takes the whole newest file.
     for cut in [1, 7, 64, 251, 700, 4096] {
         let dir = tempfile::tempdir().unwrap();

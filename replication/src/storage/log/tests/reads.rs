@@ -6,10 +6,10 @@ use super::super::read::MAX_PIECE_BYTES;
 use super::*;
 
 /// With a cache of one chunk, so that all but the newest entries are read from disk.
-const LARGE: Limits = Limits { chunk_bytes: 1 << 20, cache_bytes: 1 << 20 };
+const LARGE: Bounds = Bounds { chunk_bytes: 1 << 20, cache_bytes: 1 << 20 };
 
 async fn filled(dir: &Path, count: u64, bytes: usize) -> LogStore {
-    let mut store = LogStore::open_with(dir, no_floor(), LARGE).unwrap();
+    let mut store = open_with(dir, LARGE);
     for index in 0..count {
         append(&mut store, entries(1, index..=index, bytes)).await.unwrap();
     }
@@ -48,7 +48,7 @@ async fn an_append_never_starts_later_than_asked() {
 }
 
 #[tokio::test]
-async fn ranges_mean_what_they_say() {
+async fn read_honours_range_bounds() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = filled(dir.path(), 10, 10).await;
     store.purge(id(1, 1)).await.unwrap();

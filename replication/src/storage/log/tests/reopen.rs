@@ -1,9 +1,9 @@
-//! What was reported durable is there after a crash at that moment.
+//! Writes that were reported durable survive a crash.
 
 use super::*;
 
 #[tokio::test]
-async fn everything_acknowledged_survives() {
+async fn acknowledged_writes_survive_a_crash() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = open(dir.path());
     append(&mut store, entries(1, 0..=99, 200)).await.unwrap();
@@ -153,4 +153,39 @@ async fn sizes_are_known_again_after_a_restart() {
         );
     }
     assert_eq!(after.bytes_since(999), 0);
+}
+
+#[tokio::test]
+async fn commit_index_is_synced_within_two_seconds_without_another_write() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = open(dir.path());
+    append(&mut store, entries(1, 0..=9, 200)).await.unwrap();
+    let syncs = |store: &LogStore| store.shared.engine.read().unwrap().unsynced.syncs;
+    let before = syncs(&store);
+    tokio::time::pause();
+    for index in [4, 9] {
+        store.save_committed(Some(id(1, index))).await.unwrap();
+        sleep(Duration::from_millis(950)).await;
+    }
+    assert_eq!(syncs(&store), before + 1);
+    sleep(Duration::from_secs(10)).await;
+    assert_eq!(syncs(&store), before + 1, "the first sync covers both");
+}
+
+#[tokio::test]
+async fn scan_yields_committed_entries_and_skips_truncated_ones() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = open(dir.path());
+    append(&mut store, entries(1, 0..=29, 200)).await.unwrap();
+    store.truncate_after(Some(id(1, 19))).await.unwrap();
+    append(&mut store, entries(2, 20..=39, 200)).await.unwrap();
+    store.save_committed(Some(id(2, 34))).await.unwrap();
+    store.sync().await.unwrap();
+    let mut found = Vec::new();
+    let collect = |entry| {
+        found.push(entry);
+        Ok(())
+    };
+    scan(dir.path(), 5, collect).unwrap();
+    assert_eq!(found, [entries(1, 5..=19, 200), entries(2, 20..=34, 200)].concat());
 }

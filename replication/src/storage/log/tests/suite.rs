@@ -76,6 +76,6 @@ impl StoreBuilder<TypeConfig, LogStore, Counter, TempDir> for Builder {
 }
 
 #[tokio::test]
-async fn the_log_does_what_openraft_expects() {
+async fn log_passes_openraft_conformance_suite() {
     Suite::test_all(Builder).await.unwrap();
 }

@@ -26,11 +26,11 @@ async fn writes_are_reported_in_order() {
 }
 
 #[tokio::test]
-async fn what_is_written_while_the_disk_is_busy_shares_a_sync() {
+async fn concurrent_appends_share_a_sync() {
     // The first is synced alone; the others wait for it together, unless they are large.
     for (writes, bytes, syncs) in [(1, 100, 1), (200, 100, 2), (5, 1 << 20, 5)] {
         let dir = tempfile::tempdir().unwrap();
-        let mut store = LogStore::open(dir.path(), no_floor()).unwrap();
+        let mut store = LogStore::open(dir.path()).unwrap();
         let synced = |store: &LogStore| {
             store.read(|log| Ok(log.stat().flush_metrics.sync_batch_count)).expect("readable")
         };
@@ -49,17 +49,16 @@ async fn what_is_written_while_the_disk_is_busy_shares_a_sync() {
 }
 
 #[tokio::test]
-async fn nothing_is_purged_without_a_snapshot() {
+async fn purge_without_a_snapshot_is_refused() {
     for (covered, upto, allowed) in
         [(None, 0, false), (Some(4), 5, false), (Some(5), 5, true), (Some(9), 5, true)]
     {
         let dir = tempfile::tempdir().unwrap();
-        let floor = PurgeFloor::new();
-        let mut store = LogStore::open_with(dir.path(), floor.clone(), SMALL).unwrap();
+        let mut store = LogStore::open_with(dir.path(), SMALL).unwrap();
         append(&mut store, entries(1, 0..=9, 10)).await.unwrap();
         if let Some(covered) = covered {
-            floor.raise(covered);
-            floor.raise(0);
+            store.allow_purge(covered);
+            store.allow_purge(0);
         }
         let purged = store.purge(id(1, upto)).await;
         assert_eq!(purged.is_ok(), allowed, "floor {covered:?}, purging {upto}: {purged:?}");
@@ -95,13 +94,13 @@ async fn committed_entries_are_never_truncated() {
 #[tokio::test]
 async fn an_entry_over_the_limit_is_refused_whole() {
     let dir = tempfile::tempdir().unwrap();
-    let mut store = LogStore::open(dir.path(), no_floor()).unwrap();
+    let mut store = LogStore::open(dir.path()).unwrap();
     append(&mut store, entries(1, 0..=0, MAX_ENTRY_BYTES)).await.unwrap();
     let mixed = [entries(1, 1..=1, 1), entries(1, 2..=2, MAX_ENTRY_BYTES + 1)].concat();
     append(&mut store, mixed).await.unwrap_err();
     append(&mut store, entries(1, 1..=1, 5)).await.unwrap();
     drop(store);
-    let store = LogStore::open(dir.path(), no_floor()).unwrap();
+    let store = LogStore::open(dir.path()).unwrap();
     assert_eq!(all(&store).await, [entries(1, 0..=0, MAX_ENTRY_BYTES), entries(1, 1..=1, 5)].concat());
 }
 
@@ -115,7 +114,7 @@ async fn a_gap_is_refused() {
 }
 
 #[tokio::test]
-async fn nothing_is_written_after_a_failed_write() {
+async fn log_refuses_writes_after_a_failed_one() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("log");
     let mut store = open(&path);
@@ -137,9 +136,9 @@ async fn nothing_is_written_after_a_failed_write() {
     assert_eq!(all(&store).await.first(), entries(1, 0..=0, 10).first());
 }
 
-/// raft-log's writer dies on its own thread; what was queued behind is dropped.
+/// raft-log drops the queued writes when its writer thread dies.
 #[tokio::test]
-async fn a_dead_writer_reports_failure_to_all_who_wait() {
+async fn dead_writer_fails_all_queued_writes() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = open(dir.path());
     append(&mut store, entries(1, 0..=99, 300)).await.unwrap();
@@ -159,7 +158,7 @@ async fn a_dead_writer_reports_failure_to_all_who_wait() {
 }
 
 #[tokio::test]
-async fn being_dropped_counts_as_failure() {
+async fn dropped_completion_reports_failure() {
     let (sender, durable) = TypeConfig::oneshot();
     drop(Completion::new(IOFlushed::signal(sender), FlushTimes::default()));
     durable.await.unwrap().unwrap_err();
@@ -169,7 +168,7 @@ async fn being_dropped_counts_as_failure() {
 fn a_second_opener_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let first = open(dir.path());
-    let second = LogStore::open(dir.path(), no_floor());
+    let second = LogStore::open(dir.path());
     assert!(matches!(second, Err(Error::Locked { .. })), "{second:?}");
     drop(first);
     open(dir.path());
@@ -181,7 +180,7 @@ fn a_directory_that_cannot_be_used_is_not_called_damaged() {
     let file = dir.path().join("file");
     fs::write(&file, "").unwrap();
     for path in [file.clone(), file.join("below")] {
-        let opened = LogStore::open(&path, no_floor());
+        let opened = LogStore::open(&path);
         assert!(matches!(opened, Err(Error::Machine { .. })), "{opened:?}");
     }
 }

@@ -47,7 +47,16 @@ fn purging_and_truncating_move_the_ends() {
 }
 
 #[test]
-fn a_new_log_has_nothing() {
+fn usage_of_a_new_log_is_zero() {
     assert_eq!(LogUsage::default().stats(), LogStats::default());
     assert_eq!(LogUsage::default().bytes_since(0), 0);
+}
+
+#[test]
+fn index_before_leaves_the_asked_bytes() {
+    let usage = uniform(100, 10);
+    assert_eq!(
+        [100, 101, 500, 501].map(|bytes| usage.index_before(50, bytes)),
+        [Some(40), Some(39), Some(0), None]
+    );
 }

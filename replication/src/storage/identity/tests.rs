@@ -16,7 +16,7 @@ fn a_directory_keeps_its_identity() {
         (&*first.identity.cluster_id, first.identity.node_id, first.initialized()),
         ("prod", 3, false)
     );
-    assert!(dirs.log.is_dir() && dirs.catalog.is_dir() && dirs.snapshots.is_dir());
+    assert!(dirs.log.is_dir() && dirs.snapshots.is_dir());
     fs::write(dirs.log.join("chunk"), b"vote").unwrap();
     first.mark_initialized().unwrap();
     drop(first);
@@ -57,7 +57,7 @@ fn rewrite(path: &Path, change: impl FnOnce(String) -> String) {
 }
 
 #[test]
-fn what_is_not_this_nodes_directory_is_refused() {
+fn foreign_data_dir_is_refused() {
     check_refused(|path| fs::write(path, b"").unwrap(), "is not a directory");
     check_refused(
         |path| {
@@ -148,7 +148,7 @@ fn a_cluster_id_that_would_break_the_file_is_refused() {
 }
 
 #[test]
-fn an_unreadable_directory_is_the_machines_fault() {
+fn unreadable_data_dir_is_an_io_error() {
     use std::os::unix::fs::PermissionsExt;
     let temp = tempfile::tempdir().unwrap();
     let path = temp.path().join("data");
@@ -163,7 +163,7 @@ fn an_unreadable_directory_is_the_machines_fault() {
 }
 
 #[test]
-fn what_is_being_filled_is_opened_by_nobody_and_filled_again() {
+fn interrupted_fill_is_not_opened_and_can_be_repeated() {
     let temp = tempfile::tempdir().unwrap();
     let dir = temp.path().join("data");
     let fill = |done: bool| {
@@ -184,7 +184,7 @@ fn what_is_being_filled_is_opened_by_nobody_and_filled_again() {
 }
 
 #[test]
-fn a_renewed_incarnation_is_another_one_from_then_on() {
+fn renewed_incarnation_survives_reopening() {
     let temp = tempfile::tempdir().unwrap();
     let mut data_dir = DataDir::open(temp.path(), "prod", 3).unwrap();
     let before = data_dir.incarnation();

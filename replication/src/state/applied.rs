@@ -1,0 +1,116 @@
+//! The model's state at a position of the log.
+
+use bytes::Bytes;
+use meridian_model::state::{Applied, State, Tally};
+use meridian_model::{Command, Digest, Mutation, wire};
+use meridian_proto::formats;
+use openraft::EntryPayload;
+
+use crate::failpoint::planted;
+use crate::storage::Error;
+use crate::storage::snapshot::{Meta, Reader, Record, SnapshotDir, SnapshotFile};
+use crate::types::{EncodedCommand, Entry, LogId, StoredMembership};
+
+/// The actor that the journal names when a membership change retires a node.
+const RAFT_ACTOR: &str = "raft";
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct AppliedState {
+    pub(crate) state: State,
+    pub(crate) last: Option<LogId>,
+    pub(crate) membership: StoredMembership,
+}
+
+impl AppliedState {
+    /// Fails unless the rows match the digest in `meta`.
+    pub(crate) fn from_rows(
+        meta: &Meta,
+        rows: impl Iterator<Item = (Vec<u8>, Vec<u8>)>,
+    ) -> Result<Self, String> {
+        let tally = Tally { digest: meta.digest, rows: meta.rows };
+        let state = State::from_rows(rows).and_then(|state| state.expect_tally(tally));
+        Ok(Self {
+            state: state.map_err(|error| error.to_string())?,
+            last: Some(meta.last),
+            membership: meta.to_raft()?.last_membership,
+        })
+    }
+
+    /// Reads the rows of a snapshot. Its documents stay in the file.
+    pub(crate) fn load(file: &SnapshotFile) -> Result<Self, Error> {
+        let mut reader = Reader::open(file.path())?;
+        let mut read = Ok(());
+        let rows = std::iter::from_fn(|| match reader.next().map_err(|error| read = Err(error)).ok()?? {
+            Record::Row { key, value } => Some((key, value)),
+            Record::Document { .. } => None,
+        });
+        let loaded = Self::from_rows(file.meta(), rows);
+        read?;
+        let loaded = loaded.map_err(|why| Error::damaged(file.path(), why))?;
+        if !loaded.state.documents().eq(file.digests()) {
+            return Err(Error::damaged(file.path(), "the documents are not the ones that its releases name"));
+        }
+        Ok(loaded)
+    }
+
+    /// Writes this state as a snapshot. `encoded` supplies each document.
+    pub(crate) fn save(
+        &self,
+        dir: &SnapshotDir,
+        encoded: impl Fn(&Digest) -> Result<Bytes, Error>,
+    ) -> Result<SnapshotFile, Error> {
+        let Tally { digest, rows } = self.state.tally();
+        let last = self.last.ok_or_else(|| Error::refused("a snapshot", "no entry is applied yet"))?;
+        let membership = Meta::encode_membership(&self.membership);
+        let meta = Meta { last, membership, digest, rows, model_version: formats::STATE };
+        dir.write(
+            &meta,
+            self.state.rows(),
+            self.state.documents().map(|digest| Ok((digest, encoded(&digest)?))),
+        )
+    }
+
+    /// Index of the last applied entry; 0 before the first.
+    pub(crate) fn index(&self) -> u64 {
+        self.last.map_or(0, |id| id.index)
+    }
+
+    pub(crate) fn next_index(&self) -> u64 {
+        self.last.map_or(0, |id| id.index + 1)
+    }
+
+    /// Applies the next entry, and shows its command to `inspect` first. Returns `None` if the entry does not
+    /// concern the model. A running member, a replay and the offline tools all decide here, so they agree.
+    pub(crate) fn apply(
+        &mut self,
+        entry: Entry,
+        inspect: impl FnOnce(&Command),
+    ) -> Result<Option<Applied>, Error> {
+        self.last = Some(entry.log_id);
+        match entry.payload {
+            EntryPayload::Blank => Ok(None),
+            EntryPayload::Membership(membership) => {
+                let members = self.membership.nodes().map(|(node, _)| *node);
+                let removed: Vec<u64> = members.filter(|node| membership.get_node(node).is_none()).collect();
+                self.membership = StoredMembership::new(self.last, membership);
+                Ok((!removed.is_empty()).then(|| self.retire(removed)))
+            }
+            EntryPayload::Normal(EncodedCommand(body)) => {
+                let mut command = wire::decode_command(body).map_err(|error| {
+                    Error::refused(format!("log entry {}", self.index()), error.to_string())
+                })?;
+                if planted("apply-repeats") {
+                    command.request_id = None;
+                }
+                inspect(&command);
+                Ok(Some(self.state.apply(command)))
+            }
+        }
+    }
+
+    /// All members retire the same ids at the same index, because the previous membership is in every snapshot.
+    fn retire(&mut self, nodes: Vec<u64>) -> Applied {
+        let time_ms = self.state.directory().clock_ms().unwrap_or(0);
+        self.state.apply(Command::by_cluster(RAFT_ACTOR, Mutation::Retire { nodes }, time_ms))
+    }
+}

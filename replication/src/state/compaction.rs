@@ -1,0 +1,110 @@
+//! Log compaction: decides when a member writes a snapshot, and how far it purges the log.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::async_runtime::watch::WatchReceiver as _;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::machine::StateMachine;
+use super::store::Store;
+use crate::platform::offload;
+use crate::storage::Error;
+use crate::storage::snapshot::SnapshotFile;
+use crate::types::TypeConfig;
+
+type Raft = openraft::Raft<TypeConfig, StateMachine>;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Pause after a failed snapshot, because an attempt may write most of the file before it fails.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Log after the newest snapshot that triggers the next one. It bounds the replay after a crash.
+const SNAPSHOT_AFTER_BYTES: u64 = 64 << 20;
+
+/// The same bound for small entries, such as ticks.
+const SNAPSHOT_AFTER_ENTRIES: u64 = 100_000;
+
+/// The bound while a follower receives a snapshot. It is higher because a new snapshot restarts the transfer.
+const SNAPSHOT_AFTER_BYTES_SENDING: u64 = 1 << 30;
+
+/// A member that stops writes a snapshot if its next start would replay more entries than this.
+const SNAPSHOT_AT_STOP_ENTRIES: u64 = 5_000;
+
+/// A stop does not wait longer for its snapshot, because the log holds the same state.
+const SNAPSHOT_AT_STOP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Log that stays before the newest snapshot at least, so that a follower needs none after a short absence.
+const KEPT_LOG_BYTES: u64 = 64 << 20;
+
+/// Each purge costs a sync, and only whole chunks free disk space.
+const MIN_PURGE_BYTES: u64 = 16 << 20;
+
+/// Keeps the log within its bounds. `sending` gives the index of the snapshot that a follower is receiving.
+///
+/// Returns only if a document on disk is damaged. The member must restart then, from the older snapshot.
+pub(crate) async fn run(raft: &Raft, store: &Arc<Store>, sending: impl Fn() -> Option<u64>) -> Error {
+    let mut retry_at = Instant::now();
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        let newest = newest_index(store);
+        let (entries, bytes) = (entries_since_snapshot(raft, store), store.usage.bytes_since(newest));
+        let sending = sending().filter(|_| bytes < SNAPSHOT_AFTER_BYTES_SENDING);
+        // An error of a trigger means that Raft has stopped, which another task reports.
+        if raft.metrics().borrow_watched().snapshot.map_or(0, |id| id.index) < newest {
+            let _ = raft.trigger().snapshot().await;
+        }
+        if let Some(upto) = purge_target(store).filter(|upto| sending.is_none_or(|sending| *upto <= sending))
+        {
+            let _ = raft.trigger().purge_log(upto).await;
+        }
+        let is_due = bytes > SNAPSHOT_AFTER_BYTES
+            || entries > SNAPSHOT_AFTER_ENTRIES
+            || !store.has_fallback()
+            || store.snapshot_error().is_some();
+        if is_due && entries > 0 && sending.is_none() && Instant::now() >= retry_at {
+            match snapshot(raft, store).await {
+                Ok(_) | Err(Error::Closed) => {}
+                Err(error) if error.is_damage() => return error,
+                Err(error) => {
+                    tracing::error!(error = error.with_cause(), "snapshot postponed; the log keeps growing");
+                    retry_at = Instant::now() + RETRY_INTERVAL;
+                }
+            }
+        }
+    }
+}
+
+/// Returns a snapshot that holds every entry that was applied before the call.
+pub(crate) async fn snapshot(raft: &Raft, store: &Arc<Store>) -> Result<SnapshotFile, Error> {
+    let lock = store.lock_snapshots().await;
+    let capture = raft.with_state_machine(|machine| Box::pin(std::future::ready(machine.capture())));
+    let (capture, store) = (capture.await.map_err(|_| Error::Closed)?, store.clone());
+    offload(move || store.write_snapshot(&capture, &lock)).await.map_err(|_| Error::Closed)?
+}
+
+/// Spares the next start a long replay.
+pub(crate) async fn before_stop(raft: &Raft, store: &Arc<Store>) {
+    if entries_since_snapshot(raft, store) > SNAPSHOT_AT_STOP_ENTRIES
+        && !matches!(timeout(SNAPSHOT_AT_STOP_TIMEOUT, snapshot(raft, store)).await, Ok(Ok(_)))
+    {
+        tracing::info!("stopping without a new snapshot; the next start replays the log");
+    }
+}
+
+fn newest_index(store: &Store) -> u64 {
+    store.newest_snapshot().map_or(0, |file| file.index())
+}
+
+fn entries_since_snapshot(raft: &Raft, store: &Store) -> u64 {
+    let applied = raft.metrics().borrow_watched().last_applied.map_or(0, |id| id.index);
+    applied.saturating_sub(newest_index(store))
+}
+
+/// Never past the older snapshot, so that it can stand in for a damaged newest one.
+fn purge_target(store: &Store) -> Option<u64> {
+    let upto = store.purge_limit()?.min(store.usage.index_before(newest_index(store), KEPT_LOG_BYTES)?);
+    let purged_bytes = store.usage.stats().retained_bytes.saturating_sub(store.usage.bytes_since(upto));
+    (purged_bytes >= MIN_PURGE_BYTES).then_some(upto)
+}

@@ -1,0 +1,104 @@
+//! Finds the document of each kept release on disk: in the newest snapshot, or in the log after it.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use meridian_model::state::Changes;
+use meridian_model::{Digest, Document, Mutation, wire};
+
+use crate::storage::Error;
+use crate::storage::log::LogStore;
+use crate::storage::snapshot::SnapshotFile;
+use crate::types::EntryPayload;
+
+/// The locations of all documents at one position of the log.
+#[derive(Clone, Default)]
+pub(crate) struct DocumentIndex {
+    snapshot: Option<SnapshotFile>,
+    /// Documents that were published after the snapshot: at most one for each log entry.
+    logged: BTreeMap<Digest, Logged>,
+    pub(crate) count: u64,
+    /// Size of all documents in a snapshot file.
+    pub(crate) bytes: u64,
+}
+
+#[derive(Clone, Copy)]
+struct Logged {
+    index: u64,
+    bytes: u64,
+}
+
+pub(crate) enum Location {
+    Snapshot(SnapshotFile),
+    Log { index: u64 },
+}
+
+/// About what a snapshot stores beside a document's bytes: digest, size, format and encoding.
+const DOCUMENT_HEADER_BYTES: u64 = 44;
+
+impl DocumentIndex {
+    pub(crate) fn of(snapshot: SnapshotFile) -> Self {
+        let (count, bytes) = (snapshot.digests().len() as u64, snapshot.documents_bytes());
+        Self { snapshot: Some(snapshot), logged: BTreeMap::new(), count, bytes }
+    }
+
+    pub(crate) fn snapshot(&self) -> Option<&SnapshotFile> {
+        self.snapshot.as_ref()
+    }
+
+    /// Records the changes of the log entry at `index`.
+    pub(crate) fn update(&mut self, index: u64, changes: &Changes) {
+        for document in &changes.new_documents {
+            let bytes = document.stored.len() as u64 + DOCUMENT_HEADER_BYTES;
+            self.logged.insert(document.digest, Logged { index, bytes });
+            self.count += 1;
+            self.bytes += bytes;
+        }
+        for digest in &changes.dropped_documents {
+            let logged = self.logged.remove(digest).map(|logged| logged.bytes);
+            let bytes = logged.or_else(|| self.snapshot.as_ref()?.document_bytes(digest));
+            self.count -= 1;
+            self.bytes = self.bytes.saturating_sub(bytes.unwrap_or(0));
+        }
+    }
+
+    /// Switches to a newer snapshot of this member's own state, so that the log before it can go.
+    pub(crate) fn rebase(&mut self, snapshot: SnapshotFile) {
+        for (digest, logged) in self.logged.extract_if(.., |_, logged| logged.index <= snapshot.index()) {
+            // Replaces the estimated size, so that the sum does not drift.
+            self.bytes =
+                (self.bytes + snapshot.document_bytes(&digest).unwrap_or(0)).saturating_sub(logged.bytes);
+        }
+        self.snapshot = Some(snapshot);
+    }
+
+    pub(crate) fn locate(&self, digest: &Digest) -> Option<Location> {
+        let logged = self.logged.get(digest).map(|logged| Location::Log { index: logged.index });
+        logged.or_else(|| self.snapshot.clone().map(Location::Snapshot))
+    }
+}
+
+impl Location {
+    /// Reads the document as a snapshot stores it. `None` if it is not there any more.
+    pub(crate) fn read(&self, digest: &Digest, log: &LogStore) -> Result<Option<Bytes>, Error> {
+        match self {
+            Self::Snapshot(file) => file.document(digest),
+            Self::Log { index } => {
+                let document = log.entry(*index)?.and_then(|entry| published(entry.payload));
+                Ok(document.as_ref().map(wire::encode_document))
+            }
+        }
+    }
+}
+
+fn published(payload: EntryPayload) -> Option<Document> {
+    let EntryPayload::Normal(command) = payload else { return None };
+    let Mutation::Publish { document, .. } = wire::decode_command(command.0).ok()?.mutation else {
+        return None;
+    };
+    Some(document)
+}
+
+pub(crate) fn missing(digest: &Digest) -> Error {
+    Error::refused(format!("document {digest}"), "it is neither in the snapshot nor in the log")
+}

@@ -1,0 +1,188 @@
+//! Snapshots, purging and replay on a member that runs alone.
+#![allow(clippy::unwrap_used)]
+
+use std::fs;
+use std::net::TcpListener;
+use std::path::Path;
+use std::time::Duration;
+
+use meridian_model::{Document, EnvironmentRef, Format, Mutation, RequestId};
+use openraft::storage::RaftLogStorage as _;
+
+use super::disk::Disk;
+use crate::storage::identity::DataDir;
+use crate::storage::snapshot::newest_first;
+use crate::{Handle, Options, StartError};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+fn shop() -> EnvironmentRef {
+    EnvironmentRef::parse("shop", "live").unwrap()
+}
+
+fn start(dir: &Path) -> Result<Handle, StartError> {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    crate::start(Options::lone(&listener, dir), listener)
+}
+
+async fn until(what: &str, holds: impl Fn() -> bool) {
+    let poll = async {
+        while !holds() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(TIMEOUT, poll).await.expect(what);
+}
+
+async fn propose(handle: &Handle, mutation: Mutation) {
+    until("the member leads", || handle.state.raft.is_leader()).await;
+    let id = RequestId(uuid::Uuid::new_v4().into_bytes());
+    handle.propose(id, "test".to_owned(), String::new(), mutation, TIMEOUT).await.unwrap();
+}
+
+async fn with_environment(dir: &Path) -> Handle {
+    let handle = start(dir).unwrap();
+    propose(&handle, Mutation::CreateProject { project: shop().project }).await;
+    propose(&handle, Mutation::CreateEnvironment { environment: shop() }).await;
+    handle
+}
+
+/// Publishes one incompressible document `times` times. The log grows each time, the state only once.
+async fn publish(handle: &Handle, bytes: usize, times: usize) {
+    let mut noise = vec![0; bytes];
+    fastrand::Rng::new().fill(&mut noise);
+    let (document, message) = (Document::seal(Format::Json, noise.into()), String::new());
+    let publish = Mutation::Publish {
+        environment: shop(),
+        document,
+        expect_version: None,
+        message,
+        keep_format: false,
+    };
+    for _ in 0..times {
+        propose(handle, publish.clone()).await;
+    }
+}
+
+async fn assert_releases(handle: &Handle, count: u64) {
+    let view = handle.catalog().view();
+    assert_eq!(view.served(&shop()).unwrap().release.version, count);
+    for version in 1..=count {
+        let release = view.directory.release(&shop(), version).unwrap();
+        let document = handle.document(release).await.unwrap().unwrap();
+        assert_eq!((document.digest, document.open().is_ok()), (release.digest, true));
+    }
+}
+
+#[tokio::test]
+async fn replay_restores_the_state_and_counts_no_arrivals() {
+    let temp = tempfile::tempdir().unwrap();
+    let handle = with_environment(temp.path()).await;
+    publish(&handle, 100, 1).await;
+    handle.export().await.unwrap();
+    publish(&handle, 100, 2).await;
+    assert_eq!(handle.catalog().take_arrivals().last.len(), 3);
+    handle.stop().await;
+    let (before, stored) = (handle.catalog().view(), handle.storage());
+
+    let handle = start(temp.path()).unwrap();
+    assert_releases(&handle, 3).await;
+    assert_eq!(handle.catalog().take_arrivals().last.len(), 0);
+    assert!(before.directory.audit(0).eq(handle.catalog().view().directory.audit(0).take(5)));
+    assert_eq!((handle.storage().documents, handle.storage().document_bytes), (2, stored.document_bytes));
+    handle.stop().await;
+}
+
+#[tokio::test]
+async fn damaged_newest_snapshot_costs_nothing_after_a_purge() {
+    let temp = tempfile::tempdir().unwrap();
+    let handle = with_environment(temp.path()).await;
+    // A transfer postpones automatic snapshots, so these two are the only ones.
+    handle.state.peers.sending.note(u64::MAX);
+    publish(&handle, 4_000_000, 5).await;
+    let older = handle.export().await.unwrap().revision;
+    publish(&handle, 4_000_000, 20).await;
+    handle.export().await.unwrap();
+    until("the log is purged", || handle.state.store.usage.stats().first_index > 0).await;
+    assert_eq!(handle.state.store.usage.stats().first_index, older + 1);
+    handle.stop().await;
+
+    let snapshots = || newest_first(&handle.state.store.dirs.snapshots).unwrap();
+    fs::write(&snapshots()[0], "damaged").unwrap();
+    let restarted = start(temp.path()).unwrap();
+    assert_releases(&restarted, 25).await;
+    until("there are two snapshots again", || restarted.state.store.has_fallback()).await;
+    restarted.stop().await;
+
+    snapshots().iter().for_each(|path| fs::write(path, "damaged").unwrap());
+    let refused = start(temp.path()).unwrap_err().to_string();
+    assert!(refused.contains("meridian member remove 1"), "{refused}");
+}
+
+#[tokio::test]
+async fn failed_snapshot_raises_an_alarm_and_is_retried() {
+    let temp = tempfile::tempdir().unwrap();
+    let handle = with_environment(temp.path()).await;
+    let dir = &handle.state.store.dirs.snapshots;
+    fs::remove_dir(dir).unwrap();
+    // A file system without free blocks.
+    std::os::unix::fs::symlink("/proc", dir).unwrap();
+    publish(&handle, 4_000_000, 17).await;
+    until("the alarm is raised", || handle.storage().snapshot_postponed).await;
+    let refused = handle.export().await.unwrap_err().to_string();
+    assert!(refused.contains("free space"), "{refused}");
+    publish(&handle, 100, 1).await;
+    assert_releases(&handle, 18).await;
+    assert!(handle.readiness().is_ready());
+
+    fs::remove_file(dir).unwrap();
+    fs::create_dir(dir).unwrap();
+    until("the alarm ends", || !handle.storage().snapshot_postponed).await;
+    assert!(handle.storage().snapshot_index > 0);
+    handle.stop().await;
+}
+
+/// A snapshot from the leader can arrive while the member writes an older one of its own.
+#[tokio::test]
+async fn older_snapshot_does_not_replace_a_newer_one() {
+    let temp = tempfile::tempdir().unwrap();
+    let handle = with_environment(temp.path()).await;
+    handle.export().await.unwrap();
+    let older = handle.state.store.newest_snapshot().unwrap();
+    publish(&handle, 100, 1).await;
+    let newer = handle.export().await.unwrap().revision;
+    handle.state.store.install(&older).unwrap();
+    assert_eq!(handle.storage().snapshot_index, newer);
+    assert_releases(&handle, 1).await;
+    handle.stop().await;
+}
+
+/// Unpacks files of `tests/released`, each of which is compressed.
+fn unpack(from: &Path, to: &Path) {
+    if from.is_file() {
+        return fs::write(to, zstd::decode_all(fs::File::open(from).unwrap()).unwrap()).unwrap();
+    }
+    fs::create_dir_all(to).unwrap();
+    for name in crate::storage::files::names(from).unwrap() {
+        unpack(&from.join(&name), &to.join(&name));
+    }
+}
+
+#[tokio::test]
+async fn released_catalog_replaces_a_damaged_snapshot() {
+    let temp = tempfile::tempdir().unwrap();
+    unpack(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/data-1"), temp.path());
+    let open = || Disk::open(DataDir::open_existing(temp.path()).unwrap()).unwrap();
+    let mut disk = open();
+    let (replayed, snapshot) = (disk.applied.clone(), disk.store.newest_snapshot().unwrap());
+    disk.log.purge(snapshot.meta().last).await.unwrap();
+    disk.store.close().await;
+    drop(disk);
+    fs::write(snapshot.path(), "damaged").unwrap();
+    assert!(open().applied.state == replayed.state, "a replay decides as the release did");
+
+    let handle = start(temp.path()).unwrap();
+    assert_releases(&handle, 2).await;
+    until("the catalog is removed", || !handle.state.store.dirs.legacy_catalog.exists()).await;
+    handle.stop().await;
+}

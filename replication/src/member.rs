@@ -9,13 +9,15 @@ use meridian_proto::admin::node::Service;
 use meridian_proto::raft as proto;
 use openraft::Config;
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
 
 use crate::error::{Fatal, StartError};
 use crate::fatal_signal::Alarm;
 use crate::membership::join::{self, LocalNode};
-use crate::membership::{Coordinator, bootstrap, leadership, placement, promotion, repair, undrain};
+use crate::membership::{
+    Coordinator, bootstrap, failover, leadership, placement, promotion, repair, undrain,
+};
 use crate::network::acceptor::Acceptor;
 use crate::network::identity::LocalIdentity;
 use crate::network::peer::Peers;
@@ -70,6 +72,7 @@ pub(crate) struct MemberState {
     /// Latched: a membership is never taken away.
     has_membership: AtomicBool,
     restart_floor: RestartFloor,
+    append_stream_closed: Arc<Notify>,
     pub(crate) prover: Prover,
     pub(crate) daemon: Daemon,
 }
@@ -294,6 +297,7 @@ async fn run(
     let MemberState { raft, peers, catalog, coordinator, .. } = &*state;
     tasks.spawn(peer_service::serve(state.clone(), acceptor, listener));
     tasks.spawn(stay_member(state.clone(), founders));
+    tasks.spawn(failover::run(raft.clone(), state.append_stream_closed.clone()));
     tasks.spawn(promotion::run(coordinator.clone()));
     tasks.spawn(raft::tick(raft.clone()));
     tasks.spawn(compact_log(state.clone()));
@@ -381,6 +385,7 @@ async fn open(options: Options) -> Result<Arc<MemberState>, StartError> {
         complete,
         has_membership: AtomicBool::new(false),
         restart_floor: RestartFloor::new(committed.map(|id| id.index), last_index),
+        append_stream_closed: Arc::default(),
         prover,
         daemon: Daemon::new(software_version),
     }))

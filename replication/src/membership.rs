@@ -14,6 +14,7 @@ pub(crate) mod bootstrap;
 pub(crate) mod change;
 pub(crate) mod enrollment;
 pub(crate) mod execute;
+pub(crate) mod failover;
 pub(crate) mod join;
 pub(crate) mod leadership;
 pub(crate) mod placement;

@@ -17,6 +17,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::MemberState;
 use crate::error::Fatal;
 use crate::membership::enrollment;
+use crate::membership::failover::StreamGuard;
 use crate::network::acceptor::Acceptor;
 use crate::network::identity::{Caller, IdentityCheck};
 use crate::network::{
@@ -200,8 +201,12 @@ impl PeerService for Service {
             Ok(result) => Ok(result.into_message()),
             Err(fatal) => Err(stopped(fatal)),
         });
-        let last = stream::once(async move { broken.lock().take() })
-            .filter_map(|status| std::future::ready(status.map(Err)));
+        let guard = StreamGuard(self.state.append_stream_closed.clone());
+        let last = stream::once(async move {
+            drop(guard);
+            broken.lock().take()
+        })
+        .filter_map(|status| std::future::ready(status.map(Err)));
         Ok(Response::new(Box::pin(answers.chain(last))))
     }
 

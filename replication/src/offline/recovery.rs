@@ -7,19 +7,19 @@
 //! [`judge`] demands the survivor with the newest log.
 
 mod archive;
+mod eligibility;
+mod force_single_voter;
 mod inspect;
-mod judge;
 mod owner;
 mod restore;
-mod rewrite;
 
 use std::io;
 
 pub use archive::{Archive, verify};
+pub use eligibility::{Refusal, Verdict, judge};
+pub use force_single_voter::Recovered;
 pub use inspect::{Head, Inspection, LogPoint, Standing, Stopped, Unconfirmed};
-pub use judge::{Refusal, Verdict, judge};
 pub use restore::{Restore, restore};
-pub use rewrite::Recovered;
 
 use crate::storage;
 

@@ -10,8 +10,8 @@ use meridian_model::Mutation;
 use openraft::storage::RaftLogStorage as _;
 
 use super::archive::Archive;
+use super::force_single_voter::{append, command, sole_voter, vote};
 use super::owner::Owner;
-use super::rewrite::{append, command, sole_voter, vote};
 use super::{Error, wait};
 use crate::membership::Member;
 use crate::options::Founder;

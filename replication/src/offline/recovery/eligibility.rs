@@ -120,5 +120,4 @@ pub fn judge(own: &Inspection, survivors: &[Inspection]) -> Result<Verdict, Refu
 }
 
 #[cfg(test)]
-#[path = "judge_test.rs"]
 mod tests;

@@ -13,8 +13,8 @@ use meridian_model::{Command, Mutation, wire};
 use openraft::storage::{IOFlushed, RaftLogStorage as _};
 use openraft::type_config::TypeConfigExt as _;
 
+use super::eligibility::Verdict;
 use super::inspect::{LogPoint, Stopped};
-use super::judge::Verdict;
 use super::owner::Owner;
 use super::{Error, wait};
 use crate::storage::log::LogStore;

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use meridian_model::EnvironmentRef;
 use meridian_replication::offline::recovery::{
-    Inspection, Refusal, Restore, Stopped, Verdict, judge, restore, verify,
+    IneligibleError, Inspection, Restore, Stopped, Verdict, judge, restore, verify,
 };
 use meridian_replication::{Founder, ReadError, Readiness};
 use support::{Cluster, eventually};
@@ -63,14 +63,14 @@ async fn cluster_recovers_from_the_newest_survivor() {
     assert_eq!(first.voter_sets, [[1, 2, 3, 4, 5]]);
     assert_eq!((first.heads[0].environment.as_str(), first.heads[0].version), ("shop/live", 2));
     let refused = judge(&second, std::slice::from_ref(&first)).unwrap_err();
-    assert!(matches!(refused, Refusal::NotFurthest { furthest: 1, .. }), "{refused}");
+    assert!(matches!(refused, IneligibleError::NotFurthest { furthest: 1, .. }), "{refused}");
     let verdict = judge(&first, &[second]).unwrap();
     assert_eq!(verdict.given_up, [3, 4, 5]);
     recover(cluster.disk(1), verdict.clone()).await;
 
     // Repeated, as after a crash at the very end.
     let again = inspect(cluster.disk(1)).await;
-    assert_eq!(judge(&again, &[]).unwrap_err(), Refusal::Alone(1));
+    assert_eq!(judge(&again, &[]).unwrap_err(), IneligibleError::Alone(1));
     assert_ne!(again.incarnation, first.incarnation);
 
     cluster.start(1).await;

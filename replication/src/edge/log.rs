@@ -79,7 +79,7 @@ impl EdgeLog {
             Err(damaged @ Error::Damaged { .. }) => {
                 tracing::error!(%damaged, "setting the copy on disk aside: this edge is ready once it has another one");
                 let aside = log.path.with_extension("damaged");
-                fs::rename(&log.path, &aside).map_err(Error::machine("rename", &log.path))?;
+                fs::rename(&log.path, &aside).map_err(Error::io("rename", &log.path))?;
                 Ok((log, None))
             }
             Err(error) => Err(error),
@@ -88,7 +88,7 @@ impl EdgeLog {
 
     fn load(&mut self) -> Result<Option<View>, Error> {
         let file = OpenOptions::new().read(true).write(true).open(&self.path);
-        let mut reader = BufReader::new(file.map_err(Error::machine("open", &self.path))?);
+        let mut reader = BufReader::new(file.map_err(Error::io("open", &self.path))?);
         let mut decoder = Decoder::with_documents_of(self.scope.region.clone(), &View::default());
         // `last` is the last complete view, with the offset of its end.
         let (mut read, mut last) = (0, None);
@@ -117,14 +117,14 @@ impl EdgeLog {
         let Some((view, whole)) = last else { return Ok(None) };
         let mut file = reader.into_inner();
         let cut = file.set_len(whole).and_then(|()| file.seek(SeekFrom::Start(whole)));
-        cut.map_err(Error::machine("cut", &self.path))?;
+        cut.map_err(Error::io("cut", &self.path))?;
         (self.file, self.bytes) = (Some(file), whole);
         Ok(Some(view))
     }
 
     /// Reads a record and its size. Returns `None` at the end of the file or at a torn write.
     fn record(&self, reader: &mut BufReader<File>) -> Result<Option<(FollowResponse, u64)>, Error> {
-        let machine = |error| Error::machine("read", &self.path)(error);
+        let machine = |error| Error::io("read", &self.path)(error);
         let mut head = Vec::with_capacity(HEADER_BYTES);
         reader.by_ref().take(HEADER_BYTES as u64).read_to_end(&mut head).map_err(machine)?;
         if head.len() < HEADER_BYTES {
@@ -173,9 +173,9 @@ impl EdgeLog {
     /// Begins a new file with a whole copy.
     fn replace(&mut self, view: &View) -> Result<(), Error> {
         let temporary = files::temporary_beside(&self.path);
-        let file = File::create(&temporary).map_err(Error::machine("create", &temporary))?;
+        let file = File::create(&temporary).map_err(Error::io("create", &temporary))?;
         let bytes = self.append(&file, &temporary, None, view)?;
-        fs::rename(&temporary, &self.path).map_err(Error::machine("rename", &temporary))?;
+        fs::rename(&temporary, &self.path).map_err(Error::io("rename", &temporary))?;
         files::sync_parent(&self.path)?;
         (self.file, self.bytes, self.copy_bytes) = (Some(file), bytes, bytes);
         Ok(())
@@ -191,7 +191,7 @@ impl EdgeLog {
             bytes += (HEADER_BYTES + body.len()) as u64;
             let record: [&[u8]; 4] =
                 [&length.to_be_bytes(), &(!length).to_be_bytes(), &checksum::of([&body]), &body];
-            record.iter().try_for_each(|part| writer.write_all(part)).map_err(Error::machine("write", path))
+            record.iter().try_for_each(|part| writer.write_all(part)).map_err(Error::io("write", path))
         };
         let mut packer = Packer::default();
         for item in items(base, view, &self.scope, HashSet::new()) {
@@ -199,8 +199,8 @@ impl EdgeLog {
             packer.push(item).map_or(Ok(()), &mut write)?;
         }
         write(packer.finish(view))?;
-        writer.flush().map_err(Error::machine("write", path))?;
-        file.sync_data().map_err(Error::machine("sync", path))?;
+        writer.flush().map_err(Error::io("write", path))?;
+        file.sync_data().map_err(Error::io("sync", path))?;
         Ok(bytes)
     }
 }

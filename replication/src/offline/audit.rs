@@ -33,18 +33,18 @@ pub struct Verdict {
     /// Of the chain at the record that was asked for, if it was read.
     pub hash: Option<audit::Hash>,
     /// `None` if the records are as they were written.
-    pub problem: Option<Problem>,
+    pub problem: Option<ChainError>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{why}")]
-pub struct Problem {
+pub struct ChainError {
     /// The first changed record. `None` if the damage is outside of the records.
     pub sequence: Option<u64>,
     pub why: String,
 }
 
-impl Problem {
+impl ChainError {
     fn at(sequence: u64, what: impl Display) -> Self {
         Self { sequence: Some(sequence), why: format!("record {sequence} {what}") }
     }
@@ -207,20 +207,20 @@ impl Chain {
 
     /// The first row that differs from `reference`. A broken chain alone may not show which of two neighbours
     /// changed.
-    fn differs(&self, reference: &[(u64, Vec<u8>)]) -> Option<Problem> {
+    fn differs(&self, reference: &[(u64, Vec<u8>)]) -> Option<ChainError> {
         let mut both =
             reference.iter().filter_map(|(sequence, row)| Some((*sequence, row, self.row(*sequence)?)));
         let (sequence, ..) = both.find(|(_, theirs, ours)| theirs != ours)?;
-        Some(Problem::at(sequence, "was changed: it is another one elsewhere on this node"))
+        Some(ChainError::at(sequence, "was changed: it is another one elsewhere on this node"))
     }
 
-    fn broken(&self, reference: &[(u64, Vec<u8>)]) -> Option<Problem> {
+    fn broken(&self, reference: &[(u64, Vec<u8>)]) -> Option<ChainError> {
         let head = self.head;
         let read = self.last_sequence();
         let reached = |head: &Head| self.stopped.is_none() || read >= head.sequence;
         let span = match audit::check(&self.rows, head.filter(reached)) {
             Ok(span) => span,
-            Err(broken) => return Some(Problem::at(broken.sequence, broken.fault)),
+            Err(broken) => return Some(ChainError::at(broken.sequence, broken.fault)),
         };
         let next = match span.head.sequence {
             0 => reference.first().map_or(1, |(sequence, _)| *sequence),
@@ -229,13 +229,13 @@ impl Chain {
         let reference_end = reference.last().map_or(0, |(sequence, _)| *sequence);
         match (&self.stopped, head) {
             (Some(why), Some(head)) if span.head == head => {
-                Some(Problem { sequence: None, why: format!("the records are whole, but {why}") })
+                Some(ChainError { sequence: None, why: format!("the records are whole, but {why}") })
             }
-            (Some(why), _) => Some(Problem::at(next, format!("cannot be read: {why}"))),
+            (Some(why), _) => Some(ChainError::at(next, format!("cannot be read: {why}"))),
             (None, None) if span.head.sequence == 0 && reference.is_empty() => None,
-            (None, None) => Some(Problem::at(next, "is not there, and nor is the end of the chain")),
+            (None, None) => Some(ChainError::at(next, "is not there, and nor is the end of the chain")),
             (None, Some(_)) if span.head.sequence < reference_end => {
-                Some(Problem::at(next, "is missing: it is there elsewhere on this node"))
+                Some(ChainError::at(next, "is missing: it is there elsewhere on this node"))
             }
             (None, Some(_)) => None,
         }

@@ -16,9 +16,9 @@ mod restore;
 use std::io;
 
 pub use archive::{Archive, verify};
-pub use eligibility::{Refusal, Verdict, judge};
+pub use eligibility::{IneligibleError, Verdict, judge};
 pub use force_single_voter::Recovered;
-pub use inspect::{Head, Inspection, LogPoint, Standing, Stopped, Unconfirmed};
+pub use inspect::{Head, Inspection, LogPoint, MemberLocation, Stopped, Unconfirmed};
 pub use restore::{Restore, restore};
 
 use crate::storage;

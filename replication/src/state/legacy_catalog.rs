@@ -45,7 +45,7 @@ pub(super) fn import(
     if !current.exists() {
         return Ok(None);
     }
-    let generation = fs::read(&current).map_err(Error::machine("read", &current))?;
+    let generation = fs::read(&current).map_err(Error::io("read", &current))?;
     let dir = dir.join(String::from_utf8_lossy(&generation).trim_end());
     // sled panics on some kinds of damage.
     let converted = catch_unwind(AssertUnwindSafe(|| convert(&dir, snapshots, log)));
@@ -60,7 +60,7 @@ pub(super) fn import(
 
 fn convert(dir: &Path, snapshots: &SnapshotDir, log: LogStats) -> Result<SnapshotFile, Error> {
     let failed = |error: sled::Error| match error {
-        sled::Error::Io(error) if error.raw_os_error().is_some() => Error::machine("read", dir)(error),
+        sled::Error::Io(error) if error.raw_os_error().is_some() => Error::io("read", dir)(error),
         other => Error::damaged(dir, other.to_string()),
     };
     let config = sled::Config::new().path(dir).segment_size(SEGMENT_BYTES).cache_capacity(CACHE_BYTES);

@@ -1,6 +1,6 @@
 //! Errors of a member's disk, by what the operator has to do.
 //!
-//! [`Error::Damaged`] and [`Error::Machine`] must not be confused: a damaged file is set aside, but a machine that
+//! [`Error::Damaged`] and [`Error::Io`] must not be confused: a damaged file is set aside, but a machine that
 //! is out of space or file descriptors holds good data.
 
 use std::io;
@@ -12,7 +12,7 @@ use crate::error::StartError;
 pub(crate) enum Error {
     /// The operating system refused. The data is presumed good.
     #[error("cannot {doing} {}: free space, fix permissions or the disk, then try again; nothing was removed", path.display())]
-    Machine { doing: &'static str, path: PathBuf, source: io::Error },
+    Io { doing: &'static str, path: PathBuf, source: io::Error },
     #[error("{} needs {} MB of free disk space and has {} MB: free space or enlarge the disk", path.display(), needed / 1_000_000, free / 1_000_000)]
     NoSpace { path: PathBuf, needed: u64, free: u64 },
     #[error("{} is damaged: {why}; a restart rebuilds it from a verified copy", path.display())]
@@ -46,8 +46,8 @@ pub(crate) enum Error {
 
 impl Error {
     /// For `map_err`. `doing` is a verb phrase that the path completes.
-    pub(crate) fn machine(doing: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error {
-        move |source| Error::Machine { doing, path: path.to_owned(), source }
+    pub(crate) fn io(doing: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error {
+        move |source| Error::Io { doing, path: path.to_owned(), source }
     }
 
     pub(crate) fn damaged(path: &Path, why: impl Into<String>) -> Error {

@@ -19,7 +19,7 @@ pub(crate) fn replace(path: &Path, bytes: &[u8]) -> Result<(), Error> {
         file.sync_all()?;
         fs::rename(&temporary, path)
     };
-    write().map_err(Error::machine("write", path))?;
+    write().map_err(Error::io("write", path))?;
     sync_parent(path)
 }
 
@@ -32,7 +32,7 @@ pub(crate) fn temporary_beside(path: &Path) -> PathBuf {
 
 /// Makes names created, renamed or removed in `dir` durable.
 pub(crate) fn sync_dir(dir: &Path) -> Result<(), Error> {
-    File::open(dir).and_then(|dir| dir.sync_all()).map_err(Error::machine("sync directory", dir))
+    File::open(dir).and_then(|dir| dir.sync_all()).map_err(Error::io("sync directory", dir))
 }
 
 /// [`sync_dir`] of the directory that holds `path`.
@@ -47,7 +47,7 @@ pub(crate) fn sync_parent(path: &Path) -> Result<(), Error> {
 pub(crate) fn create_dir(dir: &Path) -> Result<(), Error> {
     let is_missing = |at: &&Path| !at.as_os_str().is_empty() && !at.exists();
     let missing: Vec<&Path> = dir.ancestors().take_while(is_missing).collect();
-    fs::create_dir_all(dir).map_err(Error::machine("create directory", dir))?;
+    fs::create_dir_all(dir).map_err(Error::io("create directory", dir))?;
     missing.into_iter().try_for_each(sync_parent)
 }
 
@@ -61,13 +61,13 @@ pub(crate) fn names(dir: &Path) -> Result<Vec<String>, Error> {
         names.sort();
         Ok(names)
     };
-    list().map_err(Error::machine("list", dir))
+    list().map_err(Error::io("list", dir))
 }
 
 /// Removes a file that may be gone already.
 pub(crate) fn remove_file(path: &Path) -> Result<(), Error> {
     match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::machine("remove", path)(error)),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::io("remove", path)(error)),
         _ => Ok(()),
     }
 }
@@ -75,7 +75,7 @@ pub(crate) fn remove_file(path: &Path) -> Result<(), Error> {
 /// Removes a directory and all in it; it may be gone already.
 pub(crate) fn remove_dir(path: &Path) -> Result<(), Error> {
     match fs::remove_dir_all(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::machine("remove", path)(error)),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::io("remove", path)(error)),
         _ => Ok(()),
     }
 }
@@ -85,7 +85,7 @@ pub(crate) fn remove_matching(dir: &Path, matches: impl Fn(&str) -> bool) -> Res
 }
 
 pub(crate) fn require_free_space(dir: &Path, needed: u64) -> Result<(), Error> {
-    let disk = rustix::fs::statvfs(dir).map_err(|error| Error::machine("measure", dir)(error.into()))?;
+    let disk = rustix::fs::statvfs(dir).map_err(|error| Error::io("measure", dir)(error.into()))?;
     let free = disk.f_bavail.saturating_mul(disk.f_frsize);
     if free < needed { Err(Error::NoSpace { path: dir.to_owned(), needed, free }) } else { Ok(()) }
 }

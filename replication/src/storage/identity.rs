@@ -93,7 +93,7 @@ impl DataDir {
                 files::replace(&file, identity.encode().as_bytes())?;
                 identity
             }
-            Err(error) => return Err(Error::machine("read", &file)(error)),
+            Err(error) => return Err(Error::io("read", &file)(error)),
         };
         identity.refuse_other(path, cluster_id, node_id)?;
         Self::with(path, identity, lock)
@@ -109,7 +109,7 @@ impl DataDir {
             return Err(foreign(path, "holds no node's data"));
         }
         let lock = lock(path)?;
-        let bytes = fs::read(&file).map_err(Error::machine("read", &file))?;
+        let bytes = fs::read(&file).map_err(Error::io("read", &file))?;
         let identity = Identity::decode(&file, &bytes)?;
         Self::with(path, identity, lock)
     }
@@ -335,11 +335,11 @@ fn foreign(path: &Path, why: impl Into<String>) -> Error {
 pub(crate) fn lock(path: &Path) -> Result<File, Error> {
     let lock = path.join("lock");
     let file = OpenOptions::new().create(true).truncate(false).write(true).open(&lock);
-    let file = file.map_err(Error::machine("open", &lock))?;
+    let file = file.map_err(Error::io("open", &lock))?;
     match flock(&file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(file),
         Err(Errno::WOULDBLOCK) => Err(Error::Locked { path: path.to_owned() }),
-        Err(error) => Err(Error::machine("lock", &lock)(error.into())),
+        Err(error) => Err(Error::io("lock", &lock)(error.into())),
     }
 }
 

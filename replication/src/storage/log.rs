@@ -127,7 +127,7 @@ impl LogStore {
     ///
     /// # Errors
     /// [`Error::Locked`] if another process has it open; [`Error::LogDamaged`] if a record can't be read back, in
-    /// which case the vote may be lost too; [`Error::Machine`] if the operating system refuses.
+    /// which case the vote may be lost too; [`Error::Io`] if the operating system refuses.
     pub(crate) fn open(dir: &Path) -> Result<Self, Error> {
         Self::open_with(dir, Bounds::default())
     }
@@ -295,7 +295,7 @@ fn read_error(dir: &Path, error: io::Error) -> Error {
         ErrorKind::InvalidData | ErrorKind::UnexpectedEof | ErrorKind::Other => {
             Error::LogDamaged { path: dir.to_owned(), why: error.to_string() }
         }
-        _ => Error::Machine { doing: "read the log in", path: dir.to_owned(), source: error },
+        _ => Error::Io { doing: "read the log in", path: dir.to_owned(), source: error },
     }
 }
 

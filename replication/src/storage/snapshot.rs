@@ -88,7 +88,7 @@ impl SnapshotDir {
     ) -> Result<SnapshotFile, Error> {
         let path = &self.dir.join(format!("{}{}", meta.last.index, files::TEMPORARY));
         let write = || {
-            let file = File::create(path).map_err(Error::machine("create", path))?;
+            let file = File::create(path).map_err(Error::io("create", path))?;
             let mut writer =
                 Writer::begin(path, BufWriter::with_capacity(BUFFER_BYTES, file), &self.cluster_id, meta)?;
             for (key, value) in rows {
@@ -99,8 +99,8 @@ impl SnapshotDir {
                 writer.document(&digest, &stored)?;
             }
             let mut file = writer.finish()?;
-            file.flush().map_err(Error::machine("write", path))?;
-            file.get_ref().sync_all().map_err(Error::machine("sync", path))?;
+            file.flush().map_err(Error::io("write", path))?;
+            file.get_ref().sync_all().map_err(Error::io("sync", path))?;
             SnapshotFile::open(path)?.rename_into_place()
         };
         write().or_else(|error| files::remove_file(path).and(Err(error)))
@@ -118,7 +118,7 @@ impl SnapshotDir {
                     files::remove_matching(&self.dir, |name| name.ends_with(DAMAGED_SUFFIX))?;
                     let mut aside = path.as_os_str().to_owned();
                     aside.push(DAMAGED_SUFFIX);
-                    fs::rename(&path, &aside).map_err(Error::machine("rename", &path))?;
+                    fs::rename(&path, &aside).map_err(Error::io("rename", &path))?;
                     files::sync_dir(&self.dir)?;
                 }
                 verified => return verified.map(Some),
@@ -184,7 +184,7 @@ impl SnapshotFile {
     /// Gives a synced file its final name, durably.
     fn rename_into_place(self) -> Result<Self, Error> {
         let path = self.path.with_file_name(self.name());
-        fs::rename(&self.path, &path).map_err(Error::machine("rename", &self.path))?;
+        fs::rename(&self.path, &path).map_err(Error::io("rename", &self.path))?;
         files::sync_parent(&path)?;
         Ok(Self { path: path.into(), ..self })
     }
@@ -233,7 +233,7 @@ impl SnapshotFile {
         match self.content.file.read_exact_at(&mut stored, extent.offset) {
             Ok(()) if crc32fast::hash(&stored) == extent.crc => Ok(Some(stored.into())),
             Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => {
-                Err(Error::machine("read", &self.path)(error))
+                Err(Error::io("read", &self.path)(error))
             }
             _ => Err(Error::damaged(&self.path, format!("document {digest} does not match its checksum"))),
         }

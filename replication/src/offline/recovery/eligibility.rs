@@ -27,7 +27,7 @@ impl Verdict {
 
 /// Why there is no recovery, and what to do instead.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum IneligibleError {
     #[error(
         "node {node_id} is of cluster {found:?}, not {expected:?}: pass only inspections of the same cluster"
     )]
@@ -40,8 +40,8 @@ pub enum Refusal {
     Twice(u64),
     #[error("node {0} never belonged to a cluster: there is nothing to recover")]
     NoMembership(u64),
-    #[error("node {0} is no member: pass only inspections of members")]
-    Stranger(u64),
+    #[error("node {0} is not a member: pass only inspections of members")]
+    NotMember(u64),
     #[error("node {0} is the only voter already: start it")]
     Alone(u64),
     #[error(
@@ -68,19 +68,19 @@ fn ends(last: &Option<LogPoint>) -> String {
 }
 
 /// Decides whether `own` may be recovered, given all other survivors.
-pub fn judge(own: &Inspection, survivors: &[Inspection]) -> Result<Verdict, Refusal> {
+pub fn judge(own: &Inspection, survivors: &[Inspection]) -> Result<Verdict, IneligibleError> {
     let mut inspected = BTreeSet::new();
     for one in std::iter::once(own).chain(survivors) {
         let node_id = one.node_id;
         if one.format != own.format {
-            return Err(Refusal::OtherFormat { node_id, found: one.format });
+            return Err(IneligibleError::OtherFormat { node_id, found: one.format });
         }
         if one.cluster_id != own.cluster_id {
             let (found, expected) = (one.cluster_id.clone(), own.cluster_id.clone());
-            return Err(Refusal::OtherCluster { node_id, found, expected });
+            return Err(IneligibleError::OtherCluster { node_id, found, expected });
         }
         if !inspected.insert(node_id) {
-            return Err(Refusal::Twice(node_id));
+            return Err(IneligibleError::Twice(node_id));
         }
     }
     // The first of those that are equally far: this node, if it is among them.
@@ -91,24 +91,24 @@ pub fn judge(own: &Inspection, survivors: &[Inspection]) -> Result<Verdict, Refu
         }
     }
     let Some(last) = furthest.last.filter(|_| !furthest.members.is_empty()) else {
-        return Err(Refusal::NoMembership(own.node_id));
+        return Err(IneligibleError::NoMembership(own.node_id));
     };
     // Only the furthest one's membership counts: the others' may be older.
     if let Some(stranger) = inspected.iter().find(|id| !furthest.members.contains_key(*id)) {
-        return Err(Refusal::Stranger(*stranger));
+        return Err(IneligibleError::NotMember(*stranger));
     }
     if furthest.members.keys().eq([&own.node_id]) {
-        return Err(Refusal::Alone(own.node_id));
+        return Err(IneligibleError::Alone(own.node_id));
     }
     let agree = |set: &Vec<u64>| set.iter().filter(|id| inspected.contains(*id)).count() > set.len() / 2;
     if furthest.voter_sets.iter().all(agree) {
         let voters: BTreeSet<u64> = furthest.voter_sets.iter().flatten().copied().collect();
         let alive = voters.intersection(&inspected).copied().collect();
-        return Err(Refusal::MajorityLeft { alive, voters: voters.into_iter().collect() });
+        return Err(IneligibleError::MajorityLeft { alive, voters: voters.into_iter().collect() });
     }
     if furthest.node_id != own.node_id {
         let (node_id, furthest) = (own.node_id, furthest.node_id);
-        return Err(Refusal::NotFurthest { node_id, last: own.last, furthest, at: last });
+        return Err(IneligibleError::NotFurthest { node_id, last: own.last, furthest, at: last });
     }
     Ok(Verdict {
         cluster_id: own.cluster_id.clone(),

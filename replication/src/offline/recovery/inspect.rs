@@ -62,7 +62,7 @@ pub struct Inspection {
     /// Sets of voters, each of which must agree: one, or two while members were being changed.
     pub voter_sets: Vec<Vec<u64>>,
     /// Voters and learners, by id.
-    pub members: BTreeMap<u64, Standing>,
+    pub members: BTreeMap<u64, MemberLocation>,
     /// Environments that changed last, newest first.
     pub heads: Vec<Head>,
     /// The first changes after `committed`.
@@ -72,7 +72,7 @@ pub struct Inspection {
 
 /// A member, as the newest membership in the log has it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Standing {
+pub struct MemberLocation {
     pub region: String,
     pub zone: String,
     pub peer_address: String,
@@ -213,8 +213,8 @@ fn voter_sets(membership: &Membership) -> Vec<Vec<u64>> {
     membership.get_joint_config().iter().map(|set| set.iter().copied().collect()).collect()
 }
 
-fn members(membership: &Membership) -> BTreeMap<u64, Standing> {
-    let standing = |member: &crate::Member| Standing {
+fn members(membership: &Membership) -> BTreeMap<u64, MemberLocation> {
+    let standing = |member: &crate::Member| MemberLocation {
         region: member.region.clone(),
         zone: member.zone.clone(),
         peer_address: member.peer_address.clone(),

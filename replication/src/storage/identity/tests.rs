@@ -158,7 +158,7 @@ fn unreadable_data_dir_is_an_io_error() {
     fs::set_permissions(&path, fs::Permissions::from_mode(0o700)).unwrap();
     // Root reads everything.
     if !rustix::process::geteuid().is_root() {
-        assert!(matches!(result, Err(Error::Machine { .. })));
+        assert!(matches!(result, Err(Error::Io { .. })));
     }
 }
 

@@ -38,7 +38,7 @@ pub(crate) fn scan(
     for name in &names {
         let chunk = match fs::read(dir.join(name)) {
             Err(error) if error.kind() == ErrorKind::NotFound => continue,
-            read => read.map_err(Error::machine("read the log in", dir))?,
+            read => read.map_err(Error::io("read the log in", dir))?,
         };
         let mut rest = chunk.as_slice();
         // A power cut can leave zeros, or half a record, at the end of a file.

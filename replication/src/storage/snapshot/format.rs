@@ -189,7 +189,7 @@ impl<W: Write> Writer<W> {
     fn put(&mut self, bytes: &[u8]) -> Result<(), Error> {
         self.hash.update(bytes);
         self.length += bytes.len() as u64;
-        self.out.write_all(bytes).map_err(Error::machine("write", &self.path))
+        self.out.write_all(bytes).map_err(Error::io("write", &self.path))
     }
 }
 
@@ -221,8 +221,8 @@ pub(crate) struct Reader {
 
 impl Reader {
     pub(crate) fn open(path: &Path) -> Result<Reader, Error> {
-        let file = File::open(path).map_err(Error::machine("open", path))?;
-        let length = file.metadata().map_err(Error::machine("measure", path))?.len();
+        let file = File::open(path).map_err(Error::io("open", path))?;
+        let length = file.metadata().map_err(Error::io("measure", path))?.len();
         let mut reader = Reader {
             path: path.to_owned(),
             file: BufReader::with_capacity(BUFFER_BYTES, file),
@@ -271,7 +271,7 @@ impl Reader {
     /// Tells a newer version from a flipped bit by the checksum of the file.
     fn unknown_version(&mut self, found: u32) -> Result<Error, Error> {
         let rewind = self.file.rewind();
-        rewind.map_err(Error::machine("read", &self.path))?;
+        rewind.map_err(Error::io("read", &self.path))?;
         self.hash = Sha256::new();
         self.left = self.length;
         while self.left > 32 {
@@ -364,7 +364,7 @@ impl Reader {
     fn fill(&mut self, bytes: &mut [u8]) -> Result<(), Error> {
         self.file.read_exact(bytes).map_err(|error| match error.kind() {
             io::ErrorKind::UnexpectedEof => self.damaged("it ends too early"),
-            _ => Error::machine("read", &self.path)(error),
+            _ => Error::io("read", &self.path)(error),
         })?;
         self.left = self.left.saturating_sub(bytes.len() as u64);
         self.hash.update(bytes);

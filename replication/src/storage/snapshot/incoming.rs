@@ -46,15 +46,15 @@ impl Incoming {
 
         let path = snapshots.dir.join(part);
         let file = OpenOptions::new().create(true).append(true).read(true).open(&path);
-        let file = file.map_err(Error::machine("open", &path))?;
+        let file = file.map_err(Error::io("open", &path))?;
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => {}
             Err(Errno::WOULDBLOCK) => return Err(Error::Locked { path }),
-            Err(error) => return Err(Error::machine("lock", &path)(error.into())),
+            Err(error) => return Err(Error::io("lock", &path)(error.into())),
         }
-        let mut offset = file.metadata().map_err(Error::machine("measure", &path))?.len();
+        let mut offset = file.metadata().map_err(Error::io("measure", &path))?.len();
         if offset > size_bytes {
-            file.set_len(0).map_err(Error::machine("empty", &path))?;
+            file.set_len(0).map_err(Error::io("empty", &path))?;
             offset = 0;
         }
         Ok(Incoming { name, snapshots, path, file, size_bytes, offset })
@@ -73,7 +73,7 @@ impl Incoming {
                 format!("the sender announced {} bytes and sends more", self.size_bytes),
             ));
         }
-        self.file.write_all(bytes).map_err(Error::machine("write", &self.path))?;
+        self.file.write_all(bytes).map_err(Error::io("write", &self.path))?;
         self.offset += bytes.len() as u64;
         Ok(self.offset)
     }
@@ -93,11 +93,11 @@ impl Incoming {
         if let Err(error) = self.file.sync_all() {
             // A second sync could succeed although the kernel has dropped the pages.
             files::remove_file(&self.path)?;
-            return Err(Error::machine("sync", &self.path)(error));
+            return Err(Error::io("sync", &self.path)(error));
         }
         match self.snapshots.verify(&self.path) {
             Ok(file) => file.rename_into_place(),
-            Err(error @ Error::Machine { .. }) => Err(error),
+            Err(error @ Error::Io { .. }) => Err(error),
             Err(error) => files::remove_file(&self.path).and(Err(error)),
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::super::inspect::Standing;
+use super::super::inspect::MemberLocation;
 use super::*;
 
 fn at(term: u64, index: u64) -> LogPoint {
@@ -11,7 +11,7 @@ fn at(term: u64, index: u64) -> LogPoint {
 
 /// A survivor of a cluster with these voters.
 fn survivor(node_id: u64, voters: &[&[u64]], last: LogPoint) -> Inspection {
-    let standing = |id: u64| Standing {
+    let standing = |id: u64| MemberLocation {
         region: format!("r{id}"),
         zone: "a".to_owned(),
         peer_address: format!("h{id}:1"),
@@ -71,7 +71,7 @@ fn recovery_accepts_only_the_newest_survivor_of_a_minority() {
             Err("no recovery is needed: 1, 2, 3 are left, a majority of the voters 1, 2, 3, 4, 5"),
         ),
         (one.clone(), vec![one.clone()], Err("node 1 was inspected twice")),
-        (one.clone(), vec![survivor(9, FIVE, at(1, 1))], Err("node 9 is no member")),
+        (one.clone(), vec![survivor(9, FIVE, at(1, 1))], Err("node 9 is not a member")),
         (survivor(1, &[&[1]], at(3, 70)), vec![], Err("the only voter already")),
     ];
     for (own, survivors, expected) in cases {

@@ -181,6 +181,6 @@ fn a_directory_that_cannot_be_used_is_not_called_damaged() {
     fs::write(&file, "").unwrap();
     for path in [file.clone(), file.join("below")] {
         let opened = LogStore::open(&path);
-        assert!(matches!(opened, Err(Error::Machine { .. })), "{opened:?}");
+        assert!(matches!(opened, Err(Error::Io { .. })), "{opened:?}");
     }
 }

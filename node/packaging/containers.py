@@ -1,4 +1,4 @@
-"""What the chart and the Compose file start, looked at without a container engine.
+"""Tests the chart and the Compose file without a container engine.
 
 containers.py check        the chart by Helm's own engine, its manifests by the schemas of Kubernetes
 containers.py run BINARY   runs the commands of both as processes, each with its volumes, and waits for a healthy cluster
@@ -24,7 +24,7 @@ HERE = Path(__file__).parent
 CHART = HERE / "chart"
 KUBERNETES = ["1.27", "1.37"]
 RELEASE, NAMESPACE = "meridian", "default"
-# As the Dockerfile has it.
+# Must match the Dockerfile.
 USER = 65532
 
 
@@ -66,7 +66,7 @@ class Containers:
         self.binary = binary
         self.work = Path(tempfile.mkdtemp())
         self.work.chmod(0o755)
-        # None of loopback: there a node does without TLS for probes.
+        # Not a loopback address, because there the admin listener does not use TLS.
         self.addresses = {name: f"10.0.0.{number}" for number, name in enumerate(names, 1)}
         for address in self.addresses.values():
             subprocess.run(["ip", "address", "replace", address, "dev", "lo"], check=True)
@@ -170,7 +170,7 @@ def run_chart(binary):
         "MERIDIAN_TOKEN": made["operator_token"],
     }
     print(containers.ask(HEALTHY, files, shown), end="")
-    # Kubelets believe any certificate.
+    # Kubelets do not verify certificates.
     unverified = ssl._create_unverified_context()
     for pod, (spec, _) in pods.items():
         container = spec["template"]["spec"]["containers"][0]
@@ -184,7 +184,7 @@ def run(binary):
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     layers = Path(tempfile.mkdtemp())
     subprocess.run(["mount", "-t", "tmpfs", "tmpfs", layers], check=True)
-    # What is made in these directories is seen by nobody else.
+    # Keeps files in these directories private to this namespace.
     for number, directory in enumerate(["/etc", "/var/lib"]):
         upper, spare = layers / f"{number}-upper", layers / f"{number}-spare"
         upper.mkdir()

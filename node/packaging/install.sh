@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the package in a Debian made for it, and runs it there under a systemd of its own.
+# Installs the package in a fresh Debian container, and runs it there under systemd.
 # Usage: install.sh path/to/meridian.deb. Needs root, debootstrap, systemd-nspawn and a Debian mirror: SKIPPED without.
 set -euo pipefail
 
@@ -15,7 +15,7 @@ work=$(mktemp -d)
 group=/sys/fs/cgroup/systemd/meridian-install
 cleanup() {
     rm -rf --one-file-system "$work"
-    # The kernel lets go of them from the innermost on.
+    # Control groups must be removed innermost first.
     [ ! -d "$group" ] || { echo $$ >/sys/fs/cgroup/systemd/cgroup.procs; find "$group" -depth -type d -exec rmdir {} +; }
 }
 trap cleanup EXIT
@@ -45,7 +45,7 @@ UNIT
 ln -s ../inside.service "$root/etc/systemd/system/multi-user.target.wants/"
 run=(systemd-nspawn --quiet --directory "$root" --private-network --boot --console=pipe)
 if [ ! -d /run/systemd/system ]; then
-    # Nobody on this machine hands out control groups.
+    # This machine has no systemd to allocate control groups.
     mkdir -p "$group" 2>/dev/null || skip "no control group can be made for it"
     echo $$ >"$group/cgroup.procs"
     run+=(--register=no --keep-unit)

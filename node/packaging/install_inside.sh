@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# What install.sh does inside: the unit's whole life, by the systemd that runs this machine.
+# Runs inside the container of install.sh, and tests the unit's life cycle.
 set -euo pipefail
 
 fails() { ! "$@"; }
@@ -14,6 +14,9 @@ until_status() {
     exit 1
 }
 trap 'echo "FAILED at line $LINENO"; journalctl --no-pager --unit meridian | tail -20' ERR
+
+echo "the runbooks are installed"
+[ -f /usr/share/doc/meridian/docs/operations/alerts/MeridianNoLeader.md ]
 
 echo "without a configuration it does not start, and says why"
 fails systemctl start meridian

@@ -1,6 +1,6 @@
 # The regions that this Kubernetes cluster has nodes in, each with the ids of its nodes. The files of node 1 are in the
 # Secret RELEASE-node-1, as `meridian init` makes them; see docs/operations/installing.md.
-# An id is its node's for ever: add new ones at the end of a list, and change no other.
+# Node ids are permanent: append new ones, and never change existing ones.
 regions:
   - name: us-east
     nodes: [1]
@@ -15,7 +15,7 @@ regions:
 
 image:
   repository: meridian
-  # The version of the chart's application, where it is empty.
+  # Defaults to the chart's appVersion.
   tag: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
@@ -23,13 +23,13 @@ imagePullSecrets: []
 # Whether the files were made with certificates; `meridian init --no-tls` makes none.
 tls: true
 
-# Settings that are not in the files, such as MERIDIAN_LOG__FORMAT: json. They count for all nodes.
+# Extra settings for all nodes, such as MERIDIAN_LOG__FORMAT: json.
 environment: {}
 
 storage:
-  # The log, snapshots and the catalog: docs/operations/running-a-node.md says how much they take.
+  # Holds the log and the snapshots; see docs/operations/doctor.md#disk.
   size: 10Gi
-  # The cluster's own choice, where it is empty. It must keep what was synced.
+  # Defaults to the cluster's storage class. It must honour fsync.
   className: ""
 
 resources:

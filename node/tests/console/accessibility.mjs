@@ -1,8 +1,8 @@
-// What everybody must be able to do with a page: hear what a thing is called, and read what is written.
+// Checks accessible names and colour contrast.
 
 import assert from "node:assert/strict";
 
-/** Things that say nothing without a name. */
+/** Roles that need an accessible name. */
 const NAMED = ["button", "combobox", "textbox", "link", "table", "region", "image", "form"];
 
 export async function everythingHasAName(page) {

@@ -12,11 +12,11 @@ const { chromium } = await import(process.env.DRIVER);
 const [binary, executablePath, screenshots] = process.argv.slice(2);
 const run = promisify(execFile);
 
-/** What the page must show within this long. */
+/** Deadlines for the page to show a change. */
 const PUBLISHED_WITHIN_MS = 1_000;
 const LEADER_WITHIN_MS = 2_000;
 
-/** For everything that has no such promise. */
+/** Timeout of steps without their own deadline. */
 const PATIENCE_MS = 60_000;
 
 const dev = spawn(binary, ["dev", "--base-port", "0", "--output", "json", "--until-stdin-closes"], {
@@ -39,7 +39,7 @@ page.setDefaultTimeout(PATIENCE_MS);
 const complaints = [];
 page.on("pageerror", (error) => complaints.push(error.message));
 page.on("console", (message) => {
-  // That somebody is refused, or a node is gone, is what some steps are about.
+  // Some steps cause refused requests and lost nodes on purpose.
   if (message.type() === "error" && !message.text().startsWith("Failed to load resource")) complaints.push(message.text());
 });
 
@@ -54,7 +54,7 @@ async function publish(version, ...flags) {
   return version;
 }
 
-/** Opens the page of a node that does not lead, and answers who does. A busy machine may elect another one meanwhile. */
+/** Opens a follower's page and returns the leader. A busy machine may elect another one meanwhile. */
 async function openAtFollower() {
   for (;;) {
     const { nodes } = await status();
@@ -68,7 +68,7 @@ async function openAtFollower() {
   }
 }
 
-/** Waits for what the page shows in the end, and fails if that took too long. */
+/** Waits for the expected page state, and fails if it came too late. */
 async function within(ms, since, what, seen) {
   await seen;
   const took = Date.now() - since;

@@ -1,4 +1,4 @@
-// Pictures of the console, of a cluster in which something happens.
+// Takes screenshots of the console of an active cluster.
 
 import { spawn } from "node:child_process";
 import { join } from "node:path";

@@ -1,8 +1,8 @@
-# What the alerts about the cluster itself say, and when they say nothing.
+# Tests when the cluster alerts fire.
 rule_files: [rules.yml]
 evaluation_interval: 1m
 tests:
-  # Node 1 leads for ten minutes; then nobody does.
+  # Node 1 leads for ten minutes; then there is no leader.
   - interval: 1m
     input_series:
       - {series: 'meridian_raft_is_leader{instance="1"}', values: '1x10 0x20'}
@@ -17,14 +17,13 @@ tests:
               summary: "no node reports that it leads: nothing can be published"
               runbook_url: docs/operations/alerts/MeridianNoLeader.md
 
-  # Nobody tells anything.
+  # No node reports metrics.
   - interval: 1m
     input_series: [{series: 'up{job="other"}', values: '1x10'}]
     alert_rule_test:
       - {eval_time: 5m, alertname: MeridianNoLeader, exp_alerts: *nobody}
 
-  # Of five voters one falls silent, and after twenty minutes another one. Leadership changed a while ago: what the leader
-  # before said then does not count twice. A learner is no voter.
+  # One of five voters falls silent, and another after twenty minutes. Neither a former leader's samples nor a learner count.
   - interval: 1m
     input_series:
       - {series: 'meridian_raft_follower_answers{instance="1",node="2",region="a",role="voter"}', values: '1 0x60'}
@@ -67,8 +66,7 @@ tests:
               summary: node 2 in a answers, and does not catch up
               runbook_url: docs/operations/alerts/MeridianReplicaBehind.md
 
-  # Targets have labels of their own, as Kubernetes' pods do, and all is well. What node 1 says is about itself and about the
-  # others, wherever they run.
+  # A healthy cluster whose targets have extra labels, like Kubernetes pods. Node 1 reports on nodes with other labels.
   - interval: 1m
     input_series:
       - {series: 'meridian_raft_is_leader{job="kubernetes-pods",instance="1",pod="us-0",meridian_region="us-east"}', values: '1x30'}

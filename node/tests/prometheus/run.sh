@@ -1,45 +1,22 @@
 #!/usr/bin/env bash
-# Prometheus itself: reads the metrics of a cluster, takes the alert rules that `meridian slo rules` prints, and wakes somebody
-# when a region is cut off. Usage: run.sh path/to/meridian
-#
-# Debian's package `prometheus` has both programs. Without them there is nothing to run: that is said as SKIPPED.
-set -euo pipefail
+# Tests the metrics and the rules of `meridian slo rules` with a real Prometheus. Usage: run.sh path/to/meridian
+# shellcheck source=node/tests/harness.sh
+source "$(dirname "$0")/../harness.sh"
+require prometheus promtool curl python3
 
-binary=$(realpath "${1:?say which meridian binary}")
-here=$(cd "$(dirname "$0")" && pwd)
-for program in prometheus promtool curl python3; do
-    command -v "$program" >/dev/null || { echo "SKIPPED Prometheus: $program is not installed"; exit 0; }
-done
-
-work=$(mktemp -d)
-stopped='' prometheus='' dev=''
-cleanup() {
-    [ -z "$stopped" ] || kill -CONT "$stopped" 2>/dev/null || true
-    for pid in $prometheus $dev; do kill "$pid" 2>/dev/null || true; done
-    for pid in $prometheus $dev; do wait "$pid" 2>/dev/null || true; done
-    rm -rf "$work"
-}
-trap cleanup EXIT
-
-# Asks until it works, for at most a minute.
-until_ok() {
-    for _ in $(seq 300); do "$@" >"$work/last.log" 2>&1 && return 0; sleep 0.2; done
-    echo "not within a minute: $*" >&2
-    cat "$work/last.log" >&2
-    return 1
-}
+stopped=''
+trap '[ -z "$stopped" ] || kill -CONT "$stopped" || true; cleanup' EXIT
 
 "$binary" dev --base-port 0 --output json >"$work/dev.json" 2>"$work/dev.log" &
-dev=$!
 until_ok test -s "$work/dev.json"
-# A value of what `dev` says, such as ['pids']['us-east'].
-told() { python3 -c "import json; print(json.load(open('$work/dev.json'))$1)"; }
-MERIDIAN_TOKEN=$(told "['operator_token']")
-MERIDIAN_ENDPOINTS=$(told "['grpc']['us-east']")
+# Reads a value from the output of `dev`, such as ['pids']['us-east'].
+dev_value() { python3 -c "import json; print(json.load(open('$work/dev.json'))$1)"; }
+MERIDIAN_TOKEN=$(dev_value "['operator_token']")
+MERIDIAN_ENDPOINTS=$(dev_value "['grpc']['us-east']")
 export MERIDIAN_TOKEN MERIDIAN_ENDPOINTS
 
 echo "== metrics"
-admin=$(told "['admin']['us-east']")
+admin=$(dev_value "['admin']['us-east']")
 "$binary" get demo/production >"$work/document"
 curl --silent --fail "http://$admin/metrics" >"$work/metrics"
 promtool check metrics <"$work/metrics"
@@ -52,7 +29,7 @@ promtool check rules "$work/rules.yml"
 promtool check rules "$work/rules.json"
 
 # Each objective alike: in `bad` one event in five is bad for two hours, in `good` none is, in `few` there are nine.
-promises() {
+objective_tests() {
     cat <<YAML
 rule_files: [rules.yml]
 evaluation_interval: 1m
@@ -60,10 +37,10 @@ tests:
   - interval: 1m
     input_series:
 YAML
-    local promised=(reads latency freshness propagation reachability changes)
+    local objectives=(reads latency freshness propagation reachability changes)
     local alerts=(ReadsFail ReadsSlow Stale ReleasesLate RegionUnreachable ChangesFail)
     series() { printf "      - {series: '%s{slo=\"%s\",region=\"%s\",outcome=\"%s\"}', values: '%s'}\n" meridian_slo_events_total "$@"; }
-    for slo in "${promised[@]}"; do
+    for slo in "${objectives[@]}"; do
         series "$slo" bad good '0+80x180'
         series "$slo" bad bad '0+20x120 2400x60'
         series "$slo" good good '0+80x180'
@@ -83,19 +60,19 @@ YAML
                 sed 's/{{ \$labels.region }}/bad/; s/^ */              /'
         done
     }
-    for index in "${!promised[@]}"; do
-        expect 2h "${alerts[$index]}" "${promised[$index]}" "page ticket"
-        # Soon after the errors end nobody is woken any more.
-        expect 2h45m "${alerts[$index]}" "${promised[$index]}" ticket
+    for index in "${!objectives[@]}"; do
+        expect 2h "${alerts[$index]}" "${objectives[$index]}" "page ticket"
+        # The page ends soon after the errors do.
+        expect 2h45m "${alerts[$index]}" "${objectives[$index]}" ticket
     done
 }
-promises >"$work/promises.test.yml"
+objective_tests >"$work/objectives.test.yml"
 cp "$here/cluster.test.yml" "$work"
-promtool test rules "$work/promises.test.yml" "$work/cluster.test.yml"
+promtool test rules "$work/objectives.test.yml" "$work/cluster.test.yml"
 
 echo "== a region is cut off"
-targets=$(told "['admin'].values()" | tr -d '[]()' | sed "s/dict_values//")
-port=$(python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])')
+targets=$(dev_value "['admin'].values()" | tr -d '[]()' | sed "s/dict_values//")
+port=$(free_port)
 # The targets have a label of the same name as the metrics, as they often do.
 cat >"$work/prometheus.yml" <<YAML
 global: {scrape_interval: 1s, scrape_timeout: 1s, evaluation_interval: 1s}
@@ -104,18 +81,15 @@ scrape_configs: [{job_name: meridian, static_configs: [{targets: [$targets], lab
 YAML
 prometheus --config.file="$work/prometheus.yml" --storage.tsdb.path="$work/data" \
     --web.listen-address="127.0.0.1:$port" >"$work/prometheus.log" 2>&1 &
-prometheus=$!
 ask() { curl --silent --fail --get "http://127.0.0.1:$port/api/v1/query" --data-urlencode "query=$1"; }
 holds() { ask "$1" | grep -q '"value"'; }
 until_ok holds 'count(up == 1) == 3'
 until_ok holds 'sum(meridian_slo_events_total{slo="reachability",exported_region="ap-south",outcome="good"}) > 10'
 firing='ALERTS{alertname="MeridianRegionUnreachable",alertstate="firing",region="ap-south",cluster_id="meridian-dev"}'
-if holds "$firing"; then echo "the alert fires before anything happened" >&2; exit 1; fi
-stopped=$(told "['pids']['ap-south']")
+if holds "$firing"; then fail "the alert fires without a fault"; fi
+stopped=$(dev_value "['pids']['ap-south']")
 kill -STOP "$stopped"
 began=$SECONDS
 until_ok holds "$firing"
 echo "MeridianRegionUnreachable fired after $((SECONDS - began)) s"
-kill -CONT "$stopped"
-stopped=''
 echo "OK: Prometheus"

@@ -1,4 +1,4 @@
-"""An application with a real SDK, for the tests of SDKs: a process that tells each change of one flag."""
+"""Runs an application with a real SDK, which reports each change of one flag."""
 
 import json
 import os

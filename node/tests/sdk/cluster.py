@@ -7,12 +7,12 @@ import subprocess
 import tempfile
 import time
 
-# What `meridian dev --tls` is given for each authentication mode of the SDK.
+# The value of `meridian dev --tls` for each authentication mode of the SDK.
 MODES = {"none": "none", "tls": "server", "mtls": "mutual"}
 
 
 class Failed(Exception):
-    """Something did not hold."""
+    """A check failed."""
 
 
 def check(holds, why):
@@ -53,7 +53,7 @@ class Cluster:
         return ran.stdout
 
     def publish(self, environment, document, document_format, *words):
-        """Publishes a document, and gives what the command tells of its release."""
+        """Publishes a document, and returns the JSON output of the command."""
         with tempfile.NamedTemporaryFile("w", suffix=".json") as file:
             json.dump(document, file)
             file.flush()

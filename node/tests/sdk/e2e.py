@@ -7,12 +7,12 @@ An SDK is statsig-python or flagd-python, with the Python that has it, or statsi
 
 Each application reads from a region that does not lead. It has to get a first value, see each publish, go on evaluating while
 every node is dead, and catch up when they are back: in plaintext (`none`), with certificates of the nodes (`tls`), and of both
-(`mtls`, which flagd's providers cannot be told). Statsig's SDKs are pushed changes over gRPC, and in plaintext poll over HTTP as
-well; one with too few certificates must be told nothing, and events that one sends must reach an operator.
+(`mtls`, which flagd's providers do not support). Statsig's SDKs are pushed changes over gRPC, and in plaintext poll over HTTP as
+well; one with too few certificates must get no flags, and events that one sends must reach an operator.
 
 Prints a JSON line for each application; exits 1, with `why`, if anything did not hold. `publish_to_visible` is the time from the
 leader's stamp on a release to the first evaluation that differs: agreement, the way to the other region (no distance here), the
-SDK's own work, and up to a millisecond of the application's. It is told where nothing else runs beside it, in plaintext.
+SDK's own work, and up to a millisecond of the application's. Only the plaintext run reports it, because it runs alone.
 """
 
 import json
@@ -31,10 +31,10 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 GATE = "checkout"
 
 START_WITHIN_S = 30.0
-# Of those that are pushed, enough for a median; of those that poll each takes a second.
+# Enough publishes for a median with push; fewer with polling, where each takes a second.
 FLIPS, FLIPS_POLLED = 20, 4
 POLL_INTERVAL_S = 1.0
-# Far more than it takes: how long it does is told, and a busy machine is no failure.
+# Generous, because a busy machine must not fail the test. The actual time is printed.
 FLIP_WITHIN_S = 5.0
 OUTAGE_S = 2.0
 # Statsig's SDKs wait 3, 6, 12 s between attempts, flagd's providers five seconds and sometimes more; the machine may be busy.
@@ -50,7 +50,7 @@ class StatsigGate:
         self.document = json.loads(cluster.meridian("get", self.environment))
 
     def publish(self, on):
-        """Gives the moment at which the leader took it, in Unix milliseconds."""
+        """Returns the time at which the leader accepted the publish, in Unix milliseconds."""
         for rule in self.document["feature_gates"][GATE]["rules"]:
             rule["returnValue"] = on
         return self.cluster.publish(self.environment, self.document, "statsig")["time_ms"]
@@ -72,7 +72,7 @@ class FlagdFlag:
 
 
 class Reader:
-    """An SDK that reads a flag in one way, and what is told of it."""
+    """One SDK with one transport, and its results."""
 
     def __init__(self, sdk, place, transport, mode):
         self.kind, self.language = sdk.split("-")
@@ -109,10 +109,10 @@ def another_region(cluster):
 
 
 def flip(flag, readers, times, interval_s=0.0):
-    """Publishes that often, and gives how soon each reader saw it. The flag is on before and after."""
+    """Toggles the flag, and returns how soon each reader saw it. The flag is on before and after."""
     seen = {reader: [] for reader in readers}
     for count in range(times):
-        # All have just looked: those that look at intervals are met at each point of theirs.
+        # Spreads the publishes over the polling interval, because all readers have just polled.
         time.sleep(interval_s * count / times)
         on = count % 2 == 1
         published_ms = flag.publish(on)
@@ -122,7 +122,7 @@ def flip(flag, readers, times, interval_s=0.0):
 
 
 def check_events(cluster, flag, python):
-    """What an SDK shows to a user, and what the application logs, is told to operators, whichever node they ask."""
+    """Exposures and custom events reach operators on any node."""
     grpc, http = (next(iter(cluster.ready[listener].values())) for listener in ("grpc", "http"))
     script = os.path.join(HERE, "statsig_events.py")
     subprocess.run([python, script, grpc, http, flag.sdk_key, GATE], check=True, timeout=60)

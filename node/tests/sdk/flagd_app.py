@@ -23,7 +23,7 @@ provider = FlagdProvider(
     host=host,
     port=int(port),
     selector=selector,
-    # Until it gives up waiting for the first flags: the machine may be busy.
+    # A long wait for the first flags, because the machine may be busy.
     deadline_ms=10_000,
     **certificates,
 )

@@ -5,7 +5,7 @@
 
 Over gRPC it is pushed each change, over HTTP it polls once a second. A JSON line when it has started and whenever the gate has
 another value: `value`, null for a gate that it never heard of, `at_ms` (Unix time), and how many `evaluations` there were. It
-contacts nobody but the one address.
+is configured with the one address only.
 """
 
 import json
@@ -37,7 +37,7 @@ else:
     adapter = SpecAdapterConfig(
         "network_grpc_websocket",
         specs_url=f"{'https' if tls else 'http'}://{address}",
-        # Until it starts without values: the machine may be busy.
+        # A long wait for the first values, because the machine may be busy.
         init_timeout_ms=8_000,
         **tls,
     )

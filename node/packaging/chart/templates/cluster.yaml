@@ -1,4 +1,4 @@
-# The names by which nodes find each other, before any of them is ready.
+# Gives nodes DNS names for each other before any of them is ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -15,7 +15,7 @@ spec:
     - { name: peer, port: 7401, targetPort: peer }
     - { name: admin, port: 7403, targetPort: admin }
 ---
-# One at a time, over all regions: the rest is a majority.
+# Evicts one pod at a time across all regions, so that a majority remains.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

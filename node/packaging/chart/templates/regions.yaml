@@ -13,7 +13,7 @@ spec:
   replicas: {{ len $region.nodes }}
   # The first start needs all founders at once.
   podManagementPolicy: Parallel
-  # StatefulSets know nothing of each other: each would replace its pods at the same time, and the majority would be gone.
+  # StatefulSets roll independently, so automatic updates could stop a majority at once.
   # An upgrade takes effect when pods are deleted, one after the other.
   updateStrategy:
     type: OnDelete
@@ -40,7 +40,7 @@ spec:
       {{- with $.Values.priorityClassName }}
       priorityClassName: {{ . }}
       {{- end }}
-      # It hands leadership over and lets go of its readers: under twenty seconds at worst.
+      # Handing over leadership and ending streams takes under twenty seconds.
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsNonRoot: true
@@ -92,7 +92,7 @@ spec:
             - { name: peer, containerPort: 7401 }
             - { name: http, containerPort: 7402 }
             - { name: admin, containerPort: 7403 }
-          # A node that reads its disk or waits for others lives.
+          # Also succeeds while the node reads its disk or waits for peers.
           livenessProbe:
             httpGet:
               path: /livez
@@ -101,7 +101,7 @@ spec:
             initialDelaySeconds: 5
             periodSeconds: 10
             timeoutSeconds: 5
-          # A node that stops says so for a second before it turns anybody away.
+          # A stopping node reports not ready for one second before it refuses reads.
           readinessProbe:
             httpGet:
               path: /readyz
@@ -119,7 +119,7 @@ spec:
               drop: [ALL]
           volumeMounts:
             - { name: data, mountPath: /var/lib/meridian }
-            # As a whole, so that renewed certificates arrive without a restart.
+            # Mounted without subPath, so that renewed certificates arrive without a restart.
             - { name: nodes, mountPath: /etc/meridian, readOnly: true }
             - { name: temporary, mountPath: /tmp }
       volumes:

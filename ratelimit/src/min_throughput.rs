@@ -3,7 +3,7 @@
 //! A client may take as long as the minimum rate allows. Extra time adds up as lateness, and saved time
 //! reduces it. A client that is late by more than the grace period is disconnected.
 //!
-//! A [`Paced`] body records the bytes that it hands over. [`MinThroughput::watch`] polls the future that sends the
+//! A [`Paced`] body records the bytes handed over. [`MinThroughput::watch`] polls the future that sends the
 //! body, and fails when the client is too late. Both run on the same thread, so they share a thread-local and
 //! need no lock.
 

@@ -112,7 +112,7 @@ unsafe extern "C" fn sched_getaffinity(
         let written = unsafe { libc::syscall(libc::SYS_sched_getaffinity, process, bytes, set) };
         return if written < 0 { -1 } else { 0 };
     }
-    // SAFETY: the caller gives room for so many bytes, and a processor is a bit.
+    // SAFETY: the buffer has `bytes` bytes, and a processor is a bit.
     unsafe {
         set.cast::<u8>().write_bytes(0, bytes);
         set.cast::<u8>().write(1);
@@ -132,7 +132,7 @@ unsafe extern "C" fn getrandom(buffer: *mut u8, bytes: usize, flags: u32) -> isi
         state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        // SAFETY: the caller gives room for so many bytes.
+        // SAFETY: the buffer has `bytes` bytes.
         unsafe { buffer.add(offset).write((mixed ^ (mixed >> 31)) as u8) };
     }
     RANDOM.set(Some(state));

@@ -1,4 +1,4 @@
-//! Whole nodes, as `meridian serve` runs them, in this process and over real sockets; and a plain HTTP client.
+//! Complete nodes as `meridian serve` runs them, in this process, and a minimal HTTP client.
 
 use std::fmt::Write as _;
 use std::net::SocketAddr;

@@ -11,7 +11,7 @@ use crate::quota::QuotaTarget;
 /// | 1 | clock | one | every tick | – |
 /// | 2 | project | per project | never | name |
 /// | 3 | environment | per environment | every publish | project, 0, name |
-/// | 4 | release | kept releases of each environment | never | project, 0, name, 0, version (u64 big-endian) |
+/// | 4 | release | per kept release | never | project, 0, name, 0, version (u64 big-endian) |
 /// | 5 | SDK key | per key | rotation | SHA-256 of the secret |
 /// | 6 | request | remembered requests | never | sequence (u64 big-endian) |
 /// | 7 | placement | one, once set | by hand | – |

@@ -1,4 +1,4 @@
-//! Protobuf conversions of log entries. Those of stored rows are in `rows`. Decoding never panics and checks
+//! Protobuf conversions of log entries. Row conversions are in `rows`. Decoding never panics and checks
 //! every length.
 
 use bytes::Bytes;

@@ -14,9 +14,10 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
+use crate::actor::{Actor, Record};
 use crate::cluster::Cluster;
 use crate::random::Random;
-use crate::recording::{Demand, Recorder};
+use crate::recording::{Demand, Event, Recorder};
 use crate::scenario::Scenario;
 
 mod attempts;
@@ -68,7 +69,21 @@ struct Group {
     stop: watch::Receiver<bool>,
 }
 
+impl Record for Group {
+    fn now_us(&self) -> u64 {
+        self.recorder.now_us()
+    }
+
+    fn record(&self, event: Event) {
+        self.recorder.record(event);
+    }
+}
+
 impl Group {
+    fn actor(&self, client: u32, environment: u32) -> Actor<'_> {
+        Actor { history: self, client, region: self.region, environment }
+    }
+
     /// Returns a client id that is unique in the run.
     fn client(&self, number: u32) -> u32 {
         u32::from(self.region) * 10_000 + number

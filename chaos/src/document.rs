@@ -17,7 +17,7 @@ pub(crate) fn json(id: &str, size_bytes: usize, random: &mut Random) -> Bytes {
     let end = br#""}"#;
     let characters = u64::from(ALPHABET.end() - ALPHABET.start()) + 1;
     while text.len() + end.len() < size_bytes {
-        let character = u8::try_from(random.next() % characters).expect("an alphabet fits in a byte");
+        let character = u8::try_from(random.next_u64() % characters).expect("an alphabet fits in a byte");
         let character = ALPHABET.start() + character;
         text.push(if character == b'\\' { b'!' } else { character });
     }

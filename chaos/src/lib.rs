@@ -4,6 +4,7 @@
 //! [`run`] executes a scenario and writes a [`recording`]. [`check`] tests the guarantees against it, and
 //! [`report`] presents the verdict. [`doctor`] lists the faults that this machine supports.
 
+pub mod actor;
 mod admin;
 mod availability;
 mod cgroup;
@@ -19,7 +20,7 @@ mod isolation;
 mod network;
 mod output;
 mod percentiles;
-mod random;
+pub mod random;
 pub mod recording;
 pub mod report;
 pub mod run;

@@ -5,16 +5,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use meridian_chaos::recording::{self, Delivery, Publish, PublishOutcome, Read, ReadOutcome, WatchLink};
+use meridian_chaos::actor::{Actor, Record as _};
+use meridian_chaos::random::Random;
+use meridian_chaos::recording::{Demand, ReadOutcome};
 use meridian_client::proto::admin::{CreateEnvironmentRequest, CreateProjectRequest, PublishRequest};
-use meridian_client::proto::config::{Demand, Format};
-use meridian_client::{Client, Event, Options};
+use meridian_client::{Client, Options};
 use sha2::{Digest as _, Sha256};
 use tokio::time::sleep;
 
 use crate::history::History;
 use crate::nodes::{TOKEN, endpoint};
-use crate::plan::{Plan, Random};
+use crate::plan::Plan;
 
 mod flood;
 mod operator;
@@ -113,9 +114,7 @@ pub(crate) async fn run(workload: Workload, region: usize) -> turmoil::Result {
         region: u16::try_from(region).expect("regions are few"),
         workload: workload.clone(),
         client: client.clone(),
-        random: Random::new(
-            workload.plan.seed ^ (region as u64 * 1_000 + u64::from(number)).wrapping_mul(0x9e37),
-        ),
+        random: Random(workload.plan.seed ^ (region as u64 * 1_000 + u64::from(number)).wrapping_mul(0x9e37)),
     };
     if region == 0 {
         prepare(&client).await;
@@ -123,11 +122,7 @@ pub(crate) async fn run(workload: Workload, region: usize) -> turmoil::Result {
         tokio::spawn(operator::run(workload.clone(), client.clone()));
     }
     for environment in 0..ENVIRONMENTS {
-        let demands = [
-            recording::Demand::Any,
-            recording::Demand::MaxStalenessMs(MAX_STALENESS_MS),
-            recording::Demand::Linearizable,
-        ];
+        let demands = [Demand::Any, Demand::MaxStalenessMs(MAX_STALENESS_MS), Demand::Linearizable];
         for (number, demand) in (0..).zip(demands) {
             tokio::spawn(application(10 + environment * 10 + number).read(environment, demand));
         }
@@ -169,34 +164,21 @@ struct Application {
 }
 
 impl Application {
+    fn actor<'a>(&self, history: &'a History, environment: u32) -> Actor<'a> {
+        Actor { history, client: self.client_id, region: self.region, environment }
+    }
+
     async fn pause(&mut self, up_to_ms: u64) {
         sleep(Duration::from_millis(self.random.within(1..up_to_ms))).await;
     }
 
-    async fn read(mut self, environment: u32, demand: recording::Demand) {
-        let wanted = match demand {
-            recording::Demand::Any => Demand::default(),
-            recording::Demand::MaxStalenessMs(limit) => {
-                Demand { max_staleness_ms: Some(limit), ..Demand::default() }
-            }
-            recording::Demand::Linearizable => Demand { linearizable: true, ..Demand::default() },
-        };
-        let reader = self.client.reader(PROJECT, &self::environment(environment)).demand(wanted);
+    async fn read(mut self, environment: u32, demand: Demand) {
+        let reader = self.client.reader(PROJECT, &self::environment(environment)).demand(demand.into());
         let history = self.workload.history.clone();
         loop {
             self.pause(400).await;
-            let sent_us = history.now_us();
-            let outcome = ReadOutcome::of(reader.read().await.as_deref());
-            history.record(Read {
-                client: self.client_id,
-                region: self.region,
-                environment,
-                demand,
-                intended_us: sent_us,
-                sent_us,
-                ended_us: history.now_us(),
-                outcome,
-            });
+            let read = async { ReadOutcome::of(reader.read().await.as_deref()) };
+            self.actor(&history, environment).read(demand, history.now_us(), read).await;
         }
     }
 
@@ -213,56 +195,27 @@ impl Application {
                 .filter(|newest| *newest > 0);
             let request_id = uuid::Uuid::new_v4().to_string();
             let document = format!("{{\"published_as\":\"{request_id}\"}}");
-            let digest = digest(&document);
             let message = PublishRequest {
                 project: PROJECT.to_owned(),
                 environment: self::environment(environment),
-                format: Format::Json.into(),
                 document: document.into(),
                 expect_version,
                 request_id,
                 ..Default::default()
             };
-            let sent_us = history.now_us();
-            let answer = self.client.publish(message).await;
-            if let Ok(published) = &answer {
-                newest.fetch_max(published.release.version, Ordering::Relaxed);
-            }
-            history.record(Publish {
-                client: self.client_id,
-                environment,
-                expect_version,
-                digest,
-                intended_us: sent_us,
-                sent_us,
-                ended_us: history.now_us(),
-                outcome: PublishOutcome::of(answer.as_ref()),
-            });
+            let actor = self.actor(&history, environment);
+            newest.fetch_max(actor.publish(&self.client, message, history.now_us()).await, Ordering::Relaxed);
         }
         Ok(())
     }
 
     async fn watch(mut self, environment: u32) {
-        let (client, region, history) = (self.client_id, self.region, self.workload.history.clone());
+        let history = self.workload.history.clone();
+        let actor = self.actor(&history, environment);
         let mut watch = self.client.watch(PROJECT, &self::environment(environment), 0);
         loop {
-            let event = watch.next().await;
-            let at_us = history.now_us();
-            let connected = match event {
-                Ok(Event::Config(config)) => {
-                    let (version, digest) = (config.release.version, digest(&config.document));
-                    history.record(Delivery { client, region, environment, version, digest, at_us });
-                    continue;
-                }
-                Ok(Event::Connected { .. }) => true,
-                Ok(Event::Disconnected { .. }) => false,
-                // The environment is not there yet.
-                Err(_) => {
-                    self.pause(500).await;
-                    false
-                }
-            };
-            history.record(WatchLink { client, region, environment, connected, at_us });
+            // Fails until the environment exists.
+            history.record(actor.next_link(&mut watch, self.pause(500)).await.into());
         }
     }
 }

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use meridian_chaos::random::Random;
 use turmoil::Sim;
 
 use crate::machine;
 use crate::nodes::address;
-use crate::plan::{Plan, Random};
+use crate::plan::Plan;
 
 /// Nodes are identified by their index.
 #[derive(Clone, Debug)]

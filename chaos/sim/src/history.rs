@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use meridian_chaos::actor::Record;
 use meridian_chaos::recording::{Breakdown, Event, Recording};
 
 use crate::trace::Trace;
@@ -16,22 +17,9 @@ impl History {
         Self(Arc::new(Mutex::new((recording, trace))))
     }
 
-    /// Since the start of the run.
-    pub(crate) fn now_us(&self) -> u64 {
-        u64::try_from(turmoil::sim_elapsed().unwrap_or_default().as_micros()).expect("a simulation is short")
-    }
-
-    pub(crate) fn record(&self, event: impl Into<Event>) {
-        let event = event.into();
-        let mut held = self.lock();
-        let (recording, trace) = &mut *held;
-        trace.event(&event);
-        recording.add(event);
-    }
-
     /// Records a violation that the checks of the history cannot detect.
     pub(crate) fn record_violation(&self, why: String) {
-        self.record(Breakdown { at_us: self.now_us(), why });
+        self.record(Breakdown { at_us: self.now_us(), why }.into());
     }
 
     /// Adds a line to the trace only.
@@ -50,5 +38,18 @@ impl History {
 
     fn lock(&self) -> MutexGuard<'_, (Recording, Trace)> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Record for History {
+    fn now_us(&self) -> u64 {
+        u64::try_from(turmoil::sim_elapsed().unwrap_or_default().as_micros()).expect("a simulation is short")
+    }
+
+    fn record(&self, event: Event) {
+        let mut held = self.lock();
+        let (recording, trace) = &mut *held;
+        trace.event(&event);
+        recording.add(event);
     }
 }

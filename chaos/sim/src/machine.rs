@@ -16,6 +16,8 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use meridian_chaos::random::Random;
+
 /// Hosts that have a wall clock.
 const HOSTS: usize = 32;
 
@@ -127,14 +129,11 @@ unsafe extern "C" fn getrandom(buffer: *mut u8, bytes: usize, flags: u32) -> isi
         // SAFETY: the same call, with the arguments of the caller.
         return unsafe { libc::syscall(libc::SYS_getrandom, buffer, bytes, flags) } as isize;
     }
-    let mut state = RANDOM.get().unwrap_or_else(|| SEED.load(Ordering::Relaxed));
+    let mut random = Random(RANDOM.get().unwrap_or_else(|| SEED.load(Ordering::Relaxed)));
     for offset in 0..bytes {
-        state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         // SAFETY: the buffer has `bytes` bytes.
-        unsafe { buffer.add(offset).write((mixed ^ (mixed >> 31)) as u8) };
+        unsafe { buffer.add(offset).write(random.next_u64() as u8) };
     }
-    RANDOM.set(Some(state));
+    RANDOM.set(Some(random.0));
     bytes as isize
 }

@@ -3,6 +3,8 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use meridian_chaos::random::Random;
+
 use crate::faults::Fault;
 
 /// The length of the fault phase.
@@ -33,7 +35,7 @@ pub(crate) struct Plan {
 
 impl Plan {
     pub(crate) fn draw(seed: u64) -> Self {
-        let mut random = Random::new(seed);
+        let mut random = Random(seed);
         let (homes, founders) = match random.below(4) {
             0 => (vec![0, 1, 2, 0, 1], 3),
             1 => (vec![0, 0, 1, 1, 2], 5),
@@ -74,35 +76,5 @@ impl Plan {
 
     pub(crate) fn hosts(&self) -> usize {
         self.nodes() + REGIONS.len()
-    }
-}
-
-/// SplitMix64. A seed means the same for ever, whatever else in the program uses chance.
-#[derive(Clone, Debug)]
-pub(crate) struct Random(u64);
-
-impl Random {
-    pub(crate) fn new(seed: u64) -> Self {
-        Self(seed)
-    }
-
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    pub(crate) fn within(&mut self, range: Range<u64>) -> u64 {
-        range.start + self.next() % (range.end - range.start)
-    }
-
-    pub(crate) fn below(&mut self, bound: usize) -> usize {
-        usize::try_from(self.next() % bound as u64).expect("it is below a usize")
-    }
-
-    pub(crate) fn one_in(&mut self, count: u64) -> bool {
-        self.next().is_multiple_of(count)
     }
 }

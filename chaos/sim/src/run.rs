@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
 use meridian::observability::telemetry::with_causes;
+use meridian_chaos::actor::Record as _;
 use meridian_chaos::check;
 use meridian_chaos::recording::{Breakdown, End, Event, Recording};
 use turmoil::Sim;
@@ -79,7 +80,7 @@ fn simulate(args: &Args, directory: &Path) -> anyhow::Result<bool> {
     let mut broken: Vec<String> =
         broken.into_iter().map(|error| format!("{error:#}").replace(&directory, "")).collect();
     for why in &broken {
-        history.record(Breakdown { at_us, why: why.clone() });
+        history.record(Breakdown { at_us, why: why.clone() }.into());
     }
     if broken.is_empty() {
         // After a violation the history has no end, because publishes in flight are missing from it.

@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering;
 
 use meridian_client::Client;
 use meridian_client::proto::admin::PublishRequest;
-use meridian_client::proto::config::Format;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
@@ -13,7 +12,6 @@ use super::Group;
 use super::{PROJECT, environment_name};
 use crate::document;
 use crate::random::Random;
-use crate::recording::{Publish, PublishOutcome};
 
 const DOCUMENT_BYTES: usize = 1_024;
 
@@ -57,38 +55,17 @@ impl Publisher {
     /// Records one publish, including the client's retries.
     pub(super) async fn publish(&self, environment: u32, intended_us: u64, expect_version: Option<u64>) {
         let request_id = uuid::Uuid::new_v4().to_string();
-        let document = {
-            let mut random = self.random.lock();
-            document::json(&request_id, DOCUMENT_BYTES, &mut random)
-        };
-        let digest = document::digest(&document);
+        let document = document::json(&request_id, DOCUMENT_BYTES, &mut self.random.lock());
         let message = PublishRequest {
             project: PROJECT.to_owned(),
             environment: environment_name(environment),
-            format: Format::Json.into(),
             document,
             expect_version,
             request_id,
             ..Default::default()
         };
-        let recorder = &self.group.recorder;
-        let sent_us = recorder.now_us();
-        let answer = self.client.publish(message).await;
-        let ended_us = recorder.now_us();
-        if let Ok(published) = &answer {
-            self.group.newest[environment as usize].fetch_max(published.release.version, Ordering::Relaxed);
-        }
-        let outcome = PublishOutcome::of(answer.as_ref());
-        let client = self.group.client(0);
-        recorder.record(Publish {
-            client,
-            environment,
-            expect_version,
-            digest,
-            intended_us,
-            sent_us,
-            ended_us,
-            outcome,
-        });
+        let actor = self.group.actor(self.group.client(0), environment);
+        let version = actor.publish(&self.client, message, intended_us).await;
+        self.group.newest[environment as usize].fetch_max(version, Ordering::Relaxed);
     }
 }

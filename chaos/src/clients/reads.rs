@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_client::proto::config;
 use meridian_client::{Client, Error, Reader};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -11,7 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Group;
 use super::{PROJECT, environment_name};
-use crate::recording::{Demand, Read, ReadOutcome};
+use crate::recording::{Demand, ReadOutcome};
 
 /// Exceeds rate times deadline for every scenario. A read beyond it counts as failed.
 const MAX_IN_FLIGHT: usize = 5_000;
@@ -43,15 +42,7 @@ pub(super) async fn prepare(
             let first = if demand == Demand::Linearizable { FIRST_LINEARIZABLE } else { FIRST_CLIENT_ID };
             let number = group.client(first + u32::try_from(sessions.len()).expect("readers are few"));
             let reader = client.reader(PROJECT, &environment_name(environment));
-            let reader = match demand {
-                Demand::Any => reader,
-                Demand::MaxStalenessMs(bound_ms) => {
-                    reader.demand(config::Demand { max_staleness_ms: Some(bound_ms), ..Default::default() })
-                }
-                Demand::Linearizable => {
-                    reader.demand(config::Demand { linearizable: true, ..Default::default() })
-                }
-            };
+            let reader = if demand == Demand::Any { reader } else { reader.demand(demand.into()) };
             let deadline = Instant::now() + SPREAD_TIMEOUT;
             while let Err(error) = reader.read().await {
                 if Instant::now() > deadline {
@@ -79,24 +70,14 @@ pub(super) async fn run(group: Group, sessions: Vec<Session>, per_s: u32) {
         let permit = permits.clone().try_acquire_owned();
         let group = group.clone();
         reads.spawn(async move {
-            let recorder = &group.recorder;
-            let (intended_us, sent_us) = (recorder.at_us(intended), recorder.now_us());
-            let outcome = match permit {
-                Ok(_permit) => ReadOutcome::of(session.reader.read().await.as_deref()),
-                Err(_) => ReadOutcome::Failed { reason: format!("{MAX_IN_FLIGHT} reads are unanswered") },
+            let read = async {
+                match permit {
+                    Ok(_permit) => ReadOutcome::of(session.reader.read().await.as_deref()),
+                    Err(_) => ReadOutcome::Failed { reason: format!("{MAX_IN_FLIGHT} reads are unanswered") },
+                }
             };
-            let Session { client, environment, demand, .. } = session;
-            let (region, ended_us) = (group.region, recorder.now_us());
-            recorder.record(Read {
-                client,
-                region,
-                environment,
-                demand,
-                intended_us,
-                sent_us,
-                ended_us,
-                outcome,
-            });
+            let actor = group.actor(session.client, session.environment);
+            actor.read(session.demand, group.recorder.at_us(intended), read).await;
         });
     }
     while reads.join_next().await.is_some() {}

@@ -88,7 +88,7 @@ fn events(defect: Defect) -> Vec<Event> {
         let free_ms = held_up.map_or(sent_ms, |start_ms| start_ms + 1_500);
         // One after the other, as from one publisher.
         let sent_ms = sent_ms.max(acknowledged_ms.last().copied().unwrap_or(0));
-        let ended_ms = free_ms.max(sent_ms) + 80 + random.next() % 30;
+        let ended_ms = free_ms.max(sent_ms) + random.within(80..110);
         acknowledged_ms.push(ended_ms);
         let digest = document(version);
         events.push(Event::Publish(Publish {
@@ -119,7 +119,7 @@ fn events(defect: Defect) -> Vec<Event> {
         if defect == Defect::Stale && number == 5_000 {
             version -= 1;
         }
-        let took_us = if demand == Demand::Linearizable { 80_000 } else { 400 } + random.next() % 4 * MS;
+        let took_us = if demand == Demand::Linearizable { 80_000 } else { 400 } + random.within(0..4) * MS;
         let out = defect == Defect::Outage && (28_000..30_000).contains(&sent_ms);
         let outcome = if out {
             ReadOutcome::Failed { reason: "no node could answer".to_owned() }

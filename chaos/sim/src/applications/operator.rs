@@ -3,16 +3,16 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use meridian_chaos::random::Random;
 use meridian_client::Client;
 use meridian_client::proto::admin::DrainRequest;
 use tokio::time::sleep;
 
 use super::Workload;
-use crate::plan::Random;
 
 /// Runs until the faults end. Single steps may fail.
 pub(super) async fn run(workload: Workload, client: Client) {
-    let mut random = Random::new(workload.plan.seed.rotate_left(32));
+    let mut random = Random(workload.plan.seed.rotate_left(32));
     let nodes = workload.plan.nodes();
     let mut drained = Vec::new();
     while !workload.is_healed.load(Ordering::Relaxed) {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use meridian_chaos::actor::Record as _;
 use meridian_chaos::recording::{Held, HeldRelease, PublishOutcome, ReadOutcome, Recording};
 use meridian_client::proto::admin::ListReleasesRequest;
 use meridian_client::{Client, Error};
@@ -72,7 +73,7 @@ pub(super) fn begin(sim: &mut Sim<'_>, workload: &Workload) -> Missing {
                 Err(error) => Some(format!("an answer of a node: {error}")),
             })
             .await;
-        held.iter().cloned().for_each(|held| history.record(held));
+        held.iter().cloned().for_each(|held| history.record(held.into()));
         progress
             .wait_for(async || {
                 let behind = history.read(|recording| behind(recording, &held));

@@ -48,17 +48,17 @@ pub enum RowKey {
 pub struct RowKeyError(pub Vec<u8>);
 
 const CLOCK: u8 = 1;
-pub(crate) const PROJECT: u8 = 2;
-pub(crate) const ENVIRONMENT: u8 = 3;
+const PROJECT: u8 = 2;
+const ENVIRONMENT: u8 = 3;
 const RELEASE: u8 = 4;
-pub(crate) const KEY: u8 = 5;
+const KEY: u8 = 5;
 const REQUEST: u8 = 6;
 const PLACEMENT: u8 = 7;
 const DRAINED: u8 = 8;
 const RETIRED: u8 = 9;
 const EVENT: u8 = 10;
-pub(crate) const OPERATOR: u8 = 11;
-pub(crate) const QUOTA: u8 = 12;
+const OPERATOR: u8 = 11;
+const QUOTA: u8 = 12;
 const AUDIT: u8 = 13;
 const AUDIT_HEAD: u8 = 14;
 
@@ -102,8 +102,8 @@ impl RowKey {
         Self::parse(bytes).ok_or_else(|| RowKeyError(bytes.to_vec()))
     }
 
-    /// Whether an encoded key belongs to [`Directory::excerpt`](crate::state::Directory::excerpt).
-    pub fn is_of_excerpt(bytes: &[u8]) -> bool {
+    /// Whether an encoded key belongs to [`Directory::edge_keys`](crate::state::Directory::edge_keys).
+    pub fn is_for_edges(bytes: &[u8]) -> bool {
         matches!(bytes.first(), Some(&(PROJECT | ENVIRONMENT | KEY | OPERATOR | QUOTA)))
     }
 

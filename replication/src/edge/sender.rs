@@ -132,12 +132,12 @@ pub(super) fn items<'a>(
         Some(Base { directory, changed }) => {
             (directory, Box::new(changed.into_iter().filter_map(|key| RowKey::decode(&key).ok())))
         }
-        None => (Directory::default(), Box::new(now.excerpt(None))),
+        None => (Directory::default(), Box::new(now.edge_keys())),
     };
     let row = |key: &RowKey, body: Option<Vec<u8>>| {
         Ok(Item::Row(Row { key: key.encode().into(), body: body.map(Bytes::from) }))
     };
-    keys.filter(|key| now.is_about(key, &scope.projects)).flat_map(move |key| {
+    keys.filter(|key| now.is_in_scope(key, &scope.projects)).flat_map(move |key| {
         let mut items = Vec::new();
         if let RowKey::Environment(at) = &key
             && let (old, new) = (before.served(at, &scope.region), now.served(at, &scope.region))
@@ -153,10 +153,10 @@ pub(super) fn items<'a>(
                     });
                 }
                 let key = RowKey::Release(at.clone(), new.version);
-                items.push(row(&key, now.excerpt_row(&key)));
+                items.push(row(&key, now.edge_row(&key)));
             }
         }
-        items.push(row(&key, now.excerpt_row(&key)));
+        items.push(row(&key, now.edge_row(&key)));
         items
     })
 }

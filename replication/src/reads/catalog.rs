@@ -106,8 +106,8 @@ impl View {
 
     /// Returns the keys of the rows that edges receive and that differ between the views.
     pub(crate) fn difference(&self, other: &Self) -> BTreeSet<Vec<u8>> {
-        let keys = self.directory.excerpt(None).chain(other.directory.excerpt(None));
-        let differs = |key: &RowKey| self.directory.excerpt_row(key) != other.directory.excerpt_row(key);
+        let keys = self.directory.edge_keys().chain(other.directory.edge_keys());
+        let differs = |key: &RowKey| self.directory.edge_row(key) != other.directory.edge_row(key);
         keys.filter(differs).map(|key| key.encode()).collect()
     }
 

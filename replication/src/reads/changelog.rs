@@ -22,7 +22,7 @@ impl Changelog {
 
     /// Records the changed rows that edges receive.
     pub(crate) fn note<'a>(&mut self, revision: u64, changed: impl IntoIterator<Item = &'a [u8]>) {
-        let changed: BTreeSet<_> = changed.into_iter().filter(|key| RowKey::is_of_excerpt(key)).collect();
+        let changed: BTreeSet<_> = changed.into_iter().filter(|key| RowKey::is_for_edges(key)).collect();
         for key in changed {
             if self.rows.len() == MAX_ENTRIES
                 && let Some((oldest, _)) = self.rows.pop_front()

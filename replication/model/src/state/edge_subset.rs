@@ -3,53 +3,39 @@
 //! It has projects, environments, credentials, quotas and served releases. It excludes the fleet, the audit
 //! log and older releases.
 
-use std::ops::Bound;
 use std::slice::from_ref;
 
 use super::Directory;
 use crate::credential::SdkKey;
 use crate::ids::{EnvironmentRef, Name};
 use crate::quota::QuotaTarget;
-use crate::row::{self, RowKey};
+use crate::row::RowKey;
 
 impl Directory {
-    /// The keys of the subset after `after`. Releases are omitted, because [`Directory::served`] finds them.
-    pub fn excerpt(&self, after: Option<&RowKey>) -> impl Iterator<Item = RowKey> {
-        let projects = left(after, row::PROJECT, |key| match key {
-            RowKey::Project(name) => Some(name.clone()),
-            _ => None,
-        });
-        let environments = left(after, row::ENVIRONMENT, |key| match key {
-            RowKey::Environment(at) => Some(at.clone()),
-            _ => None,
-        });
-        let keys = left(after, row::KEY, |key| match key {
-            RowKey::Key(hash) => Some(*hash),
-            _ => None,
-        });
-        let operators = left(after, row::OPERATOR, |key| match key {
-            RowKey::Operator(hash) => Some(*hash),
-            _ => None,
-        });
-        let quotas = left(after, row::QUOTA, |key| match key {
-            RowKey::Quota(target) => Some(target.clone()),
-            _ => None,
-        });
-        let projects = projects.into_iter().flat_map(|range| self.projects.range(range));
-        let environments = environments.into_iter().flat_map(|range| self.environments.range(range));
-        let keys = keys.into_iter().flat_map(|range| self.keys.range(range));
-        let operators = operators.into_iter().flat_map(|range| self.operators.range(range));
-        let quotas = quotas.into_iter().flat_map(|range| self.quotas.range(range));
+    /// The keys of the subset, in order. Releases are omitted, because [`Directory::served`] finds them.
+    pub fn edge_keys(&self) -> impl Iterator<Item = RowKey> {
+        // Names every field, so that a new kind of row needs a decision here and in `RowKey::is_for_edges`.
+        let Self {
+            projects,
+            environments,
+            keys,
+            operators,
+            quotas,
+            releases: _,
+            clock_ms: _,
+            fleet: _,
+            audit: _,
+        } = self;
+        let projects = projects.keys().cloned().map(RowKey::Project);
         projects
-            .map(|(name, _)| RowKey::Project(name.clone()))
-            .chain(environments.map(|(at, _)| RowKey::Environment(at.clone())))
-            .chain(keys.map(|(hash, _)| RowKey::Key(*hash)))
-            .chain(operators.map(|(hash, _)| RowKey::Operator(*hash)))
-            .chain(quotas.map(|(target, _)| RowKey::Quota(target.clone())))
+            .chain(environments.keys().cloned().map(RowKey::Environment))
+            .chain(keys.iter().map(|(hash, _)| RowKey::Key(*hash)))
+            .chain(operators.keys().copied().map(RowKey::Operator))
+            .chain(quotas.keys().cloned().map(RowKey::Quota))
     }
 
     /// Encodes a row. `None` if it does not exist or is not part of the subset.
-    pub fn excerpt_row(&self, key: &RowKey) -> Option<Vec<u8>> {
+    pub fn edge_row(&self, key: &RowKey) -> Option<Vec<u8>> {
         self.projects_of(key).and_then(|_| self.row(key))
     }
 
@@ -58,7 +44,7 @@ impl Directory {
     }
 
     /// Whether an edge that serves `projects` gets this row. An empty list means all projects.
-    pub fn is_about(&self, key: &RowKey, projects: &[Name]) -> bool {
+    pub fn is_in_scope(&self, key: &RowKey, projects: &[Name]) -> bool {
         self.projects_of(key).is_some_and(|of| {
             projects.is_empty() || of.is_empty() || of.iter().any(|project| projects.contains(project))
         })
@@ -109,21 +95,4 @@ impl Directory {
             | RowKey::AuditHead => Vec::new(),
         }
     }
-}
-
-/// The range of one kind's keys after `after`. `None` if they all sort before it.
-fn left<K>(
-    after: Option<&RowKey>,
-    kind: u8,
-    own: impl FnOnce(&RowKey) -> Option<K>,
-) -> Option<(Bound<K>, Bound<K>)> {
-    let from = match after {
-        None => Bound::Unbounded,
-        Some(after) => match own(after) {
-            Some(key) => Bound::Excluded(key),
-            None if after.encode().first() < Some(&kind) => Bound::Unbounded,
-            None => return None,
-        },
-    };
-    Some((from, Bound::Unbounded))
 }

@@ -19,7 +19,7 @@ pub struct Environment {
     pub version: u64,
     #[prost(enumeration = "super::super::config::v1::Format", tag = "4")]
     pub format: i32,
-    /// Of its document: SHA-256 in hex digits. Empty before the first publish, and from nodes that are older than this.
+    /// Hex SHA-256 of the newest document. Empty before the first publish, and from older nodes.
     #[prost(string, tag = "5")]
     pub digest: ::prost::alloc::string::String,
 }
@@ -127,10 +127,10 @@ pub struct RevokeKeyResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RotateKeyRequest {
-    /// The key that goes.
+    /// The old key.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
-    /// Of the key that comes, as in `CreateKeyRequest`.
+    /// The new secret, as in `CreateKeyRequest`.
     #[prost(string, tag = "2")]
     pub secret: ::prost::alloc::string::String,
     /// How long the old one stays valid; at most 90 days. A key that expires sooner still does.
@@ -145,7 +145,7 @@ pub struct RotateKeyRequest {
 pub struct RotateKeyResponse {
     #[prost(message, optional, tag = "1")]
     pub key: ::core::option::Option<SdkKey>,
-    /// As it is from now on.
+    /// With its new expiry.
     #[prost(message, optional, tag = "2")]
     pub old: ::core::option::Option<SdkKey>,
 }
@@ -170,7 +170,7 @@ pub struct Operator {
     /// Absent: until it is revoked.
     #[prost(uint64, optional, tag = "7")]
     pub expires_at_ms: ::core::option::Option<u64>,
-    /// It stands in the configuration of the node that answers, and can only be revoked there.
+    /// Defined in the responding node's configuration, and revocable only there.
     #[prost(bool, tag = "8")]
     pub configured: bool,
 }
@@ -183,7 +183,7 @@ pub struct WhoAmIResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateOperatorRequest {
-    /// Who it is for, for the record: 1 to 64 visible characters.
+    /// The name in audit records: 1 to 64 visible characters.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
     #[prost(enumeration = "Role", tag = "2")]
@@ -224,10 +224,10 @@ pub struct RevokeOperatorResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RotateOperatorRequest {
-    /// The token that goes. Empty: the one of this call.
+    /// The old token. Empty: this call's token.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
-    /// The one that comes.
+    /// The new token.
     #[prost(string, tag = "2")]
     pub token: ::prost::alloc::string::String,
     /// How long the old one stays valid; at most 90 days.
@@ -245,7 +245,7 @@ pub struct RotateOperatorResponse {
     #[prost(message, optional, tag = "2")]
     pub old: ::core::option::Option<Operator>,
 }
-/// What may be asked for, on each node.
+/// A request rate. It applies on each node separately.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 #[derive(Clone, Copy, PartialEq, ::prost::Message)]
@@ -257,7 +257,7 @@ pub struct Quota {
     #[prost(uint32, tag = "2")]
     pub burst: u32,
 }
-/// A limit that a project or an SDK key has of its own.
+/// The quota override of a project or an SDK key.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Limit {
     #[prost(message, optional, tag = "3")]
@@ -281,7 +281,7 @@ pub mod limit {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SetLimitRequest {
-    /// Absent: the common limit counts again.
+    /// Absent: restores the default quota.
     #[prost(message, optional, tag = "3")]
     pub quota: ::core::option::Option<Quota>,
     #[prost(string, tag = "4")]
@@ -299,7 +299,7 @@ pub mod set_limit_request {
         Key(::prost::alloc::string::String),
     }
 }
-/// Without a quota where there is no limit of its own any more.
+/// Has no quota if the override was removed.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SetLimitResponse {
     #[prost(message, optional, tag = "1")]
@@ -311,7 +311,7 @@ pub struct ListLimitsRequest {}
 pub struct ListLimitsResponse {
     #[prost(message, repeated, tag = "1")]
     pub limits: ::prost::alloc::vec::Vec<Limit>,
-    /// What counts for everybody else on the node that answers; absent: no limit.
+    /// The responding node's default quotas. Absent: no limit.
     #[prost(message, optional, tag = "2")]
     pub total: ::core::option::Option<Quota>,
     #[prost(message, optional, tag = "3")]
@@ -341,7 +341,7 @@ pub struct ListAuditResponse {
     #[prost(uint64, tag = "2")]
     pub last_sequence: u64,
 }
-/// Who did what, and what became of it.
+/// One command and its outcome.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AuditRecord {
     /// Without gaps from 1 on. Old records are forgotten; the chain goes on.
@@ -351,7 +351,7 @@ pub struct AuditRecord {
     pub time_ms: u64,
     #[prost(string, tag = "3")]
     pub actor: ::prost::alloc::string::String,
-    /// The address from which they asked; empty for what the cluster did by itself.
+    /// The client's address. Empty for the cluster's own commands.
     #[prost(string, tag = "4")]
     pub origin: ::prost::alloc::string::String,
     /// Stable name, e.g. `publish`.
@@ -359,7 +359,7 @@ pub struct AuditRecord {
     pub action: ::prost::alloc::string::String,
     #[prost(string, tag = "6")]
     pub project: ::prost::alloc::string::String,
-    /// What it was done to, e.g. `shop/live` or the id of a key.
+    /// The target, e.g. `shop/live` or the id of a key.
     #[prost(string, tag = "7")]
     pub subject: ::prost::alloc::string::String,
     #[prost(uint64, optional, tag = "8")]
@@ -373,13 +373,13 @@ pub struct AuditRecord {
     pub detail: ::prost::alloc::string::String,
     #[prost(string, tag = "12")]
     pub request_id: ::prost::alloc::string::String,
-    /// Hex SHA-256 of the chain up to and with this record.
+    /// Hex SHA-256 of the chain up to and including this record.
     #[prost(string, tag = "13")]
     pub hash: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VerifyAuditRequest {
-    /// Also say the hash at this record; 0: at the newest.
+    /// The record whose hash is returned. 0: the newest.
     #[prost(uint64, tag = "1")]
     pub at_sequence: u64,
 }
@@ -395,7 +395,7 @@ pub struct VerifyAuditResponse {
     /// Hex; empty if that record is not kept.
     #[prost(string, tag = "4")]
     pub hash: ::prost::alloc::string::String,
-    /// What is wrong; empty if the chain holds.
+    /// Empty if the chain is intact.
     #[prost(string, tag = "5")]
     pub problem: ::prost::alloc::string::String,
 }
@@ -414,7 +414,7 @@ pub struct PublishRequest {
     pub expect_version: ::core::option::Option<u64>,
     #[prost(string, tag = "6")]
     pub message: ::prost::alloc::string::String,
-    /// Check only: answers what a publish would, and changes nothing.
+    /// Dry run: returns the response of a publish, and changes nothing.
     #[prost(bool, tag = "7")]
     pub validate_only: bool,
     #[prost(string, tag = "8")]
@@ -425,7 +425,7 @@ pub struct PublishResponse {
     /// With `validate_only`, the release that would follow; its time is 0.
     #[prost(message, optional, tag = "1")]
     pub release: ::core::option::Option<super::super::config::v1::Release>,
-    /// Things worth a look that do not stop a publish.
+    /// Findings that do not stop a publish.
     #[prost(message, repeated, tag = "2")]
     pub warnings: ::prost::alloc::vec::Vec<Finding>,
     /// Index of the log entry: a node whose revision is at least this serves the release.
@@ -476,7 +476,7 @@ pub struct RollbackRequest {
     pub project: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub environment: ::prost::alloc::string::String,
-    /// The version whose document comes back; 0 means the newest whose document differs and that was not rolled back itself.
+    /// The version to restore. 0: the newest whose document differs and that was not itself rolled back.
     #[prost(uint64, tag = "3")]
     pub to_version: u64,
     #[prost(uint64, optional, tag = "4")]
@@ -497,7 +497,7 @@ pub struct RollbackResponse {
 pub struct GetOutcomeRequest {
     #[prost(string, tag = "1")]
     pub request_id: ::prost::alloc::string::String,
-    /// If it is not decided yet, decide now that it never will be.
+    /// Abandons the request if it is still undecided.
     #[prost(bool, tag = "2")]
     pub settle: bool,
 }
@@ -505,7 +505,7 @@ pub struct GetOutcomeRequest {
 pub struct GetOutcomeResponse {
     #[prost(enumeration = "get_outcome_response::State", tag = "1")]
     pub state: i32,
-    /// With STATE_DONE, for a publish or rollback: what was made.
+    /// With STATE_DONE, the release of a publish or rollback.
     #[prost(uint64, tag = "2")]
     pub version: u64,
     #[prost(uint64, tag = "3")]
@@ -535,7 +535,7 @@ pub mod get_outcome_response {
     #[repr(i32)]
     pub enum State {
         Unspecified = 0,
-        /// Nobody has decided it up to `revision`. An attempt that is still on its way may be.
+        /// Not decided up to `revision`. An attempt in flight may still succeed.
         Undecided = 1,
         Done = 2,
         Refused = 3,
@@ -580,25 +580,24 @@ pub struct ClusterStatusResponse {
     pub answered_by: u64,
     #[prost(message, repeated, tag = "3")]
     pub nodes: ::prost::alloc::vec::Vec<Node>,
-    /// What an operator should know first, e.g. that the quorum is lost; empty when all is well.
+    /// The most urgent findings, e.g. a lost quorum. Empty if the cluster is healthy.
     #[prost(string, repeated, tag = "4")]
     pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, optional, tag = "5")]
     pub placement: ::core::option::Option<Placement>,
-    /// What was looked at, the most pressing first: what `problems` names, the machines of the nodes, and what is well.
-    /// Empty: the node that answered is older than this.
+    /// All checks, the most urgent first, including host checks and passed ones. Empty from older nodes.
     #[prost(message, repeated, tag = "6")]
     pub diagnoses: ::prost::alloc::vec::Vec<Diagnosis>,
 }
-/// How one thing about the cluster is.
+/// The result of one check.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Diagnosis {
-    /// Stable name of what was looked at, e.g. `disk`.
+    /// The check's stable name, e.g. `disk`.
     #[prost(string, tag = "1")]
     pub subject: ::prost::alloc::string::String,
     #[prost(enumeration = "diagnosis::Severity", tag = "2")]
     pub severity: i32,
-    /// With numbers.
+    /// The observation, with numbers.
     #[prost(string, tag = "3")]
     pub seen: ::prost::alloc::string::String,
     /// Empty where nothing is to be done.
@@ -625,9 +624,9 @@ pub mod diagnosis {
     pub enum Severity {
         Unspecified = 0,
         Ok = 1,
-        /// Works, and is seldom meant, or will need somebody some day.
+        /// Works, but is probably unintended or will need attention.
         Warning = 2,
-        /// Gets worse, or stays broken, unless somebody does something.
+        /// Gets worse or stays broken until an operator acts.
         NeedsHuman = 3,
     }
     impl Severity {
@@ -657,7 +656,7 @@ pub mod diagnosis {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeMembersRequest {
-    /// Do it although a rule speaks against it.
+    /// Overrides violated rules.
     #[prost(bool, tag = "6")]
     pub force: bool,
     /// Check only.
@@ -690,7 +689,7 @@ pub struct ChangeMembersResponse {
     #[prost(string, repeated, tag = "2")]
     pub overridden: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// The node that answers at this address becomes a learner. It says itself which node it is and where it stands.
+/// Adds the node at this address as a learner. The node reports its own id, region and zone.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AddMember {
     #[prost(string, tag = "1")]
@@ -730,19 +729,19 @@ pub struct DrainRequest {
     /// False: drain. True: put back into service.
     #[prost(bool, tag = "3")]
     pub undrain: bool,
-    /// Also if no node would be left to serve.
+    /// Drain even if no serving node remains.
     #[prost(bool, tag = "4")]
     pub force: bool,
     #[prost(string, tag = "5")]
     pub request_id: ::prost::alloc::string::String,
 }
-/// The nodes that were meant.
+/// The selected nodes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DrainResponse {
     #[prost(uint64, repeated, tag = "1")]
     pub nodes: ::prost::alloc::vec::Vec<u64>,
 }
-/// Where leaders should be, and whether lost voters are replaced.
+/// The preferred leader regions, and the policy for replacing lost voters.
 #[derive(serde::Serialize)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Placement {
@@ -752,7 +751,7 @@ pub struct Placement {
     /// Most preferred first. Empty: no preference.
     #[prost(string, repeated, tag = "2")]
     pub regions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// A voter that is unreachable for so long is replaced by a learner; absent: never.
+    /// A voter that is unreachable for this long is replaced by a learner; absent: never.
     #[prost(uint64, optional, tag = "3")]
     pub repair_after_ms: ::core::option::Option<u64>,
 }
@@ -808,7 +807,7 @@ pub struct Event {
 pub struct TailEventsRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
-    /// `next` of the last message of a stream that broke off: goes on there, on any node. Empty: begins with the last events.
+    /// Resumes a stream on any node from the `next` of its last message. Empty: starts with recent events.
     #[prost(message, repeated, tag = "2")]
     pub after: ::prost::alloc::vec::Vec<EventPosition>,
 }
@@ -817,7 +816,7 @@ pub struct TailEventsResponse {
     /// Oldest first, by the clocks of their nodes.
     #[prost(message, repeated, tag = "1")]
     pub events: ::prost::alloc::vec::Vec<LiveEvent>,
-    /// Happened since the last message, and were forgotten before they could be shown.
+    /// Events since the last message that left the buffer before they were sent.
     #[prost(uint64, tag = "2")]
     pub skipped: u64,
     /// In the first message, and then every few seconds if something happens.
@@ -826,13 +825,13 @@ pub struct TailEventsResponse {
     #[prost(message, repeated, tag = "4")]
     pub next: ::prost::alloc::vec::Vec<EventPosition>,
 }
-/// How far a stream has come with what one node remembers.
+/// A cursor into one node's event buffer.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EventPosition {
     /// 0: the changes, which all nodes agree on.
     #[prost(uint64, tag = "1")]
     pub node: u64,
-    /// Random, and another one after the node has forgotten the project, e.g. by a restart.
+    /// The buffer's random id. It changes when the node drops the buffer, e.g. on restart.
     #[prost(uint64, tag = "2")]
     pub memory: u64,
     #[prost(uint64, tag = "3")]
@@ -851,7 +850,7 @@ pub struct LiveEvent {
     /// Empty where it is about the whole project.
     #[prost(string, tag = "4")]
     pub environment: ::prost::alloc::string::String,
-    /// What was done, e.g. `publish`; the gate, config or layer of an exposure; the name of an application's own event.
+    /// The action, e.g. `publish`; the gate, config or layer of an exposure; or the name of a custom event.
     #[prost(string, tag = "5")]
     pub name: ::prost::alloc::string::String,
     /// The operator, the client's address, or the user that the SDK named.
@@ -876,11 +875,12 @@ pub mod live_event {
     #[repr(i32)]
     pub enum Kind {
         Unspecified = 0,
-        /// By an operator, or by the cluster itself: also those that were refused.
+        /// A command of an operator or the cluster, also a refused one.
         Change = 1,
         /// A client opened a config stream.
         Connect = 2,
-        /// A client with a key of this project was turned away. One a second is shown; `detail` says how many more there were.
+        /// A client with a key of this project was rejected. One per second is shown, and `detail` counts the
+        /// rest.
         Reject = 3,
         /// An SDK showed a gate, a config or a layer to a user.
         Exposure = 4,
@@ -916,26 +916,25 @@ pub mod live_event {
         }
     }
 }
-/// Events that SDKs sent, taken together over all nodes. Each node counts from when it first hears of a project, and
-/// forgets the count with its restart.
+/// SDK events, summed over all nodes. Each node counts from its first event of the project.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EventCounts {
     /// Most frequent first.
     #[prost(message, repeated, tag = "1")]
     pub names: ::prost::alloc::vec::Vec<EventCount>,
-    /// Events whose names are not counted apart: a node tells 200 names of a project apart.
+    /// Events beyond the 200 names that a node tracks per project.
     #[prost(uint64, tag = "2")]
     pub others: u64,
-    /// Different ones, estimated: 0.8 % is the standard error.
+    /// Distinct instances, estimated with a standard error of 0.8 %.
     #[prost(uint64, tag = "3")]
     pub sdk_instances: u64,
-    /// The same of user ids.
+    /// Distinct user ids, estimated likewise.
     #[prost(uint64, tag = "4")]
     pub users: u64,
     /// When the first of the nodes began to count; 0 if none has.
     #[prost(uint64, tag = "5")]
     pub since_ms: u64,
-    /// Did not answer: their events are not in here.
+    /// Nodes that did not respond. Their events are missing.
     #[prost(uint64, repeated, tag = "6")]
     pub missing_nodes: ::prost::alloc::vec::Vec<u64>,
 }
@@ -949,19 +948,20 @@ pub struct EventCount {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HoldDrillRequest {
-    /// Who is meant: any other node refuses.
+    /// The called node. Any other node refuses.
     #[prost(uint64, tag = "1")]
     pub node: u64,
     /// A UUID, the same on all nodes. A node takes part in one drill at a time, for ten minutes at most.
     #[prost(string, tag = "2")]
     pub drill: ::prost::alloc::string::String,
-    /// For people. The leader writes it into the journal when the drill begins, and again when it ends.
+    /// Free text. The leader writes it to the journal when the drill begins and ends.
     #[prost(string, tag = "3")]
     pub purpose: ::prost::alloc::string::String,
     /// 1,000 to 10,000. 0: the drill is over.
     #[prost(uint64, tag = "4")]
     pub lease_ms: u64,
-    /// Members that the node is cut off from meanwhile. Refused where the others would be left without a majority.
+    /// Members that the node is cut off from meanwhile. Refused where the others would be left without a
+    /// majority.
     #[prost(uint64, repeated, tag = "5")]
     pub cut_from: ::prost::alloc::vec::Vec<u64>,
     /// Members that go back into service if the lease runs out.
@@ -970,7 +970,7 @@ pub struct HoldDrillRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HoldDrillResponse {}
-/// What a node says of the drill that it takes part in.
+/// The drill that a node takes part in.
 #[derive(serde::Serialize)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Drill {
@@ -982,7 +982,7 @@ pub struct Drill {
     pub operator: ::prost::alloc::string::String,
     #[prost(uint64, repeated, tag = "4")]
     pub cut_from: ::prost::alloc::vec::Vec<u64>,
-    /// Unless it is repeated.
+    /// Unless the lease is renewed.
     #[prost(uint64, tag = "5")]
     pub ends_in_ms: u64,
 }
@@ -1078,10 +1078,10 @@ pub struct Node {
     /// Absent: it takes part in none.
     #[prost(message, optional, tag = "23")]
     pub drill: ::core::option::Option<Drill>,
-    /// Absent: it does not answer, or is older than this.
+    /// Absent: the node did not respond, or runs an older version.
     #[prost(message, optional, tag = "24")]
     pub vitals: ::core::option::Option<Vitals>,
-    /// How far its clock is ahead of that of the node that answered, give or take half a round trip. Absent: not known.
+    /// Clock offset from the responding node, accurate to half a round trip. Absent: unknown.
     #[prost(sint64, optional, tag = "25")]
     pub clock_ahead_ms: ::core::option::Option<i64>,
 }
@@ -1104,7 +1104,7 @@ pub mod node {
         Serving = 1,
         /// Asked to leave service; streams are being ended.
         Draining = 2,
-        /// Serves nobody and does not lead: safe to stop.
+        /// Has no clients and does not lead, so it is safe to stop.
         Drained = 3,
     }
     impl Service {
@@ -1132,7 +1132,7 @@ pub mod node {
         }
     }
 }
-/// How a node and its machine are, as the node sees it. What is 0 or absent is not known, unless said otherwise.
+/// A node's host status. Unless noted, 0 or absent means unknown.
 #[derive(serde::Serialize)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Vitals {
@@ -1140,39 +1140,38 @@ pub struct Vitals {
     #[prost(uint64, tag = "1")]
     #[serde(skip)]
     pub clock_ms: u64,
-    /// Of the file system with its data directory: what the node may still write, and all there is.
+    /// The file system of the data directory.
     #[prost(uint64, tag = "2")]
     pub disk_free_bytes: u64,
     #[prost(uint64, tag = "3")]
     pub disk_total_bytes: u64,
-    /// What the data directory takes.
+    /// The size of the data directory.
     #[prost(uint64, tag = "4")]
     pub data_bytes: u64,
-    /// Files and connections that its process has open, and how many it may have. Absent: any number.
+    /// Open file descriptors and their limit. Absent: unlimited.
     #[prost(uint64, tag = "5")]
     pub open_descriptors: u64,
     #[prost(uint64, optional, tag = "6")]
     pub descriptors_max: ::core::option::Option<u64>,
-    /// SDKs and operators that are connected; how many may be at once; how many its configuration would allow. The
-    /// machine may allow fewer.
+    /// Client connections: open, the effective maximum, and the configured maximum.
     #[prost(uint64, tag = "7")]
     pub connections: u64,
     #[prost(uint64, tag = "8")]
     pub connections_max: u64,
     #[prost(uint64, tag = "9")]
     pub connections_configured: u64,
-    /// Raft's clocks, which should be the same on every node.
+    /// Raft timers, which should be equal on all nodes.
     #[prost(uint64, tag = "10")]
     pub heartbeat_interval_ms: u64,
     #[prost(uint64, tag = "11")]
     pub election_timeout_max_ms: u64,
-    /// Those in force. None without TLS.
+    /// The loaded certificates. Empty without TLS.
     #[prost(message, repeated, tag = "12")]
     pub certificates: ::prost::alloc::vec::Vec<Certificate>,
     /// From a voter to the other voters, from a learner to the leader; without those that do not answer.
     #[prost(message, repeated, tag = "13")]
     pub round_trips: ::prost::alloc::vec::Vec<RoundTrip>,
-    /// What it warns of when it starts.
+    /// The warnings that the node logs at startup.
     #[prost(string, repeated, tag = "14")]
     pub configuration_warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -1195,16 +1194,16 @@ pub struct RoundTrip {
     #[prost(uint64, tag = "2")]
     pub micros: u64,
 }
-/// How the readers of a node fared, as the node sees it.
+/// A node's count of read results.
 #[derive(serde::Serialize)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Answers {
     #[prost(uint64, tag = "1")]
     pub good: u64,
-    /// For a reason that lies with the service. What readers did wrong counts as neither.
+    /// Failures of the service. Client errors count as neither good nor failed.
     #[prost(uint64, tag = "2")]
     pub failed: u64,
-    /// Over so long: 30 days at most, and no longer than its process runs.
+    /// The counted period, at most 30 days.
     #[prost(uint64, tag = "3")]
     pub window_ms: u64,
 }
@@ -1216,17 +1215,17 @@ pub struct GetServiceLevelsResponse {
     pub cluster_id: ::prost::alloc::string::String,
     #[prost(uint64, tag = "2")]
     pub answered_by: u64,
-    /// Did not answer: what they counted is not in here.
+    /// Nodes that did not respond. Their counts are missing.
     #[prost(uint64, repeated, tag = "3")]
     pub missing_nodes: ::prost::alloc::vec::Vec<u64>,
     /// As configured on the node that answers.
     #[prost(message, repeated, tag = "4")]
     pub objectives: ::prost::alloc::vec::Vec<Objective>,
-    /// Of the projects only those in the scope of the token.
+    /// Includes only projects in the token's scope.
     #[prost(message, repeated, tag = "5")]
     pub levels: ::prost::alloc::vec::Vec<ServiceLevel>,
 }
-/// A promise for 30 days.
+/// A service level objective over 30 days.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Objective {
     /// Stable name, e.g. `reads`.
@@ -1235,17 +1234,17 @@ pub struct Objective {
     /// `data` or `control`.
     #[prost(string, tag = "2")]
     pub plane: ::prost::alloc::string::String,
-    /// What is counted as good, for people.
+    /// Describes a good event.
     #[prost(string, tag = "3")]
     pub good: ::prost::alloc::string::String,
-    /// So many in a million may be bad.
+    /// The error budget.
     #[prost(uint32, tag = "4")]
     pub allowed_per_million: u32,
-    /// Where time is part of it.
+    /// The threshold of a latency objective.
     #[prost(uint64, optional, tag = "5")]
     pub within_ms: ::core::option::Option<u64>,
 }
-/// How one promise was kept in the last 30 days, and no longer than the nodes run.
+/// The attainment of one objective over at most 30 days.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServiceLevel {
     #[prost(string, tag = "1")]
@@ -1253,23 +1252,23 @@ pub struct ServiceLevel {
     /// Empty: all regions.
     #[prost(string, tag = "2")]
     pub region: ::prost::alloc::string::String,
-    /// Empty: all projects. `_other`: those that are not counted apart.
+    /// Empty: all projects. `_other`: the projects that are not tracked individually.
     #[prost(string, tag = "3")]
     pub project: ::prost::alloc::string::String,
     #[prost(uint64, tag = "4")]
     pub good: u64,
     #[prost(uint64, tag = "5")]
     pub bad: u64,
-    /// Of the errors that 30 days may have: 1 is all of it, below 0 it is overspent.
+    /// The remaining fraction of the error budget. Negative if overspent.
     #[prost(double, tag = "6")]
     pub budget_left: f64,
     #[prost(message, repeated, tag = "7")]
     pub burn_rates: ::prost::alloc::vec::Vec<BurnRate>,
-    /// Whom that should wake: `page`, `ticket`, or empty.
+    /// `page`, `ticket`, or empty.
     #[prost(string, tag = "8")]
     pub alert: ::prost::alloc::string::String,
 }
-/// How many times faster than allowed errors came.
+/// The error rate as a multiple of the allowed rate.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BurnRate {
     /// `5m`, `30m`, `1h`, `6h`, `3d`, `30d`.
@@ -1350,7 +1349,7 @@ pub struct Refusal {
 #[repr(i32)]
 pub enum Role {
     Unspecified = 0,
-    /// Looks: configs, releases, status.
+    /// Reads configs, releases and status.
     Reader = 1,
     /// Publishes and rolls back, too.
     Publisher = 2,
@@ -1557,7 +1556,7 @@ pub mod admin_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// The secret is made by the caller, so that a repeated request cannot lose it. The cluster keeps its hash.
+        /// The caller generates the secret, so that a lost response cannot lose it. The cluster stores its hash.
         pub async fn create_key(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateKeyRequest>,
@@ -1606,7 +1605,7 @@ pub mod admin_service_client {
                 .insert(GrpcMethod::new("meridian.admin.v1.AdminService", "ListKeys"));
             self.inner.unary(req, path, codec).await
         }
-        /// Takes the key from open streams too.
+        /// Also ends the key's open streams.
         pub async fn revoke_key(
             &mut self,
             request: impl tonic::IntoRequest<super::RevokeKeyRequest>,
@@ -1631,7 +1630,7 @@ pub mod admin_service_client {
                 .insert(GrpcMethod::new("meridian.admin.v1.AdminService", "RevokeKey"));
             self.inner.unary(req, path, codec).await
         }
-        /// Makes a new key in place of one that stays valid for a while.
+        /// Replaces a key. The old one stays valid during the overlap.
         pub async fn rotate_key(
             &mut self,
             request: impl tonic::IntoRequest<super::RotateKeyRequest>,
@@ -1656,7 +1655,7 @@ pub mod admin_service_client {
                 .insert(GrpcMethod::new("meridian.admin.v1.AdminService", "RotateKey"));
             self.inner.unary(req, path, codec).await
         }
-        /// Who the token of this call belongs to.
+        /// Returns the operator of this call's token.
         pub async fn who_am_i(
             &mut self,
             request: impl tonic::IntoRequest<super::WhoAmIRequest>,
@@ -1678,7 +1677,7 @@ pub mod admin_service_client {
                 .insert(GrpcMethod::new("meridian.admin.v1.AdminService", "WhoAmI"));
             self.inner.unary(req, path, codec).await
         }
-        /// As with keys, the token is made by the caller. Nobody can give more than they have.
+        /// The caller generates the token, and cannot grant more rights than it has.
         pub async fn create_operator(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateOperatorRequest>,
@@ -1783,7 +1782,7 @@ pub mod admin_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Gives a project or an SDK key a limit of its own, on every node.
+        /// Overrides the quota of a project or an SDK key on every node.
         pub async fn set_limit(
             &mut self,
             request: impl tonic::IntoRequest<super::SetLimitRequest>,
@@ -1934,7 +1933,7 @@ pub mod admin_service_client {
                 .insert(GrpcMethod::new("meridian.admin.v1.AdminService", "Rollback"));
             self.inner.unary(req, path, codec).await
         }
-        /// What became of a change whose outcome stayed unknown.
+        /// Looks up a change whose outcome is unknown to the caller.
         pub async fn get_outcome(
             &mut self,
             request: impl tonic::IntoRequest<super::GetOutcomeRequest>,
@@ -1959,7 +1958,7 @@ pub mod admin_service_client {
                 .insert(GrpcMethod::new("meridian.admin.v1.AdminService", "GetOutcome"));
             self.inner.unary(req, path, codec).await
         }
-        /// What this node knows of every node, asked of each of them now.
+        /// Queries every node for its status.
         pub async fn cluster_status(
             &mut self,
             request: impl tonic::IntoRequest<super::ClusterStatusRequest>,
@@ -1986,7 +1985,7 @@ pub mod admin_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// How well readers and operators are served, against what they were promised. Asked of each node now.
+        /// Queries every node for its service levels, and compares them with the objectives.
         pub async fn get_service_levels(
             &mut self,
             request: impl tonic::IntoRequest<super::GetServiceLevelsRequest>,
@@ -2013,9 +2012,9 @@ pub mod admin_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Adds, promotes, demotes, removes or replaces members. Decided by the leader, one change at a time; ends when the
-        /// change is committed. Asking for what is already so changes nothing. FAILED_PRECONDITION with a `Refusal` that
-        /// lists each broken rule, unless `force` is set.
+        /// Adds, promotes, demotes, removes or replaces members, one change at a time. Idempotent. Returns when the
+        /// change is committed. Without `force`, fails with FAILED_PRECONDITION and a `Refusal` that lists each
+        /// violated rule.
         pub async fn change_members(
             &mut self,
             request: impl tonic::IntoRequest<super::ChangeMembersRequest>,
@@ -2042,7 +2041,7 @@ pub mod admin_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Lets another voter lead. Ends when it does.
+        /// Returns when another voter leads.
         pub async fn transfer_leader(
             &mut self,
             request: impl tonic::IntoRequest<super::TransferLeaderRequest>,
@@ -2069,7 +2068,7 @@ pub mod admin_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Takes nodes out of service, or puts them back. Ends when it is committed; `ClusterStatus` says how far each is.
+        /// Takes nodes out of service, or puts them back. Returns on commit; `ClusterStatus` shows the progress.
         pub async fn drain(
             &mut self,
             request: impl tonic::IntoRequest<super::DrainRequest>,
@@ -2143,7 +2142,7 @@ pub mod admin_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Kept changes of the cluster itself, newest first.
+        /// The cluster's journal, newest first.
         pub async fn list_events(
             &mut self,
             request: impl tonic::IntoRequest<super::ListEventsRequest>,
@@ -2168,9 +2167,9 @@ pub mod admin_service_client {
                 .insert(GrpcMethod::new("meridian.admin.v1.AdminService", "ListEvents"));
             self.inner.unary(req, path, codec).await
         }
-        /// What happens in a project, on every node: changes by operators, clients that come or are turned away, events that SDKs
-        /// send. Begins with the last ones, 50 at most, and goes on with what comes; ends only with an error. Each node remembers
-        /// 50 events of a project: what comes faster is counted, and skipped here.
+        /// Streams a project's activity on all nodes: changes, connecting and rejected clients, and SDK events.
+        /// Starts with up to 50 recent events, and ends only with an error. Each node buffers 50 events per project;
+        /// faster traffic is counted and skipped.
         pub async fn tail_events(
             &mut self,
             request: impl tonic::IntoRequest<super::TailEventsRequest>,
@@ -2195,8 +2194,7 @@ pub mod admin_service_client {
                 .insert(GrpcMethod::new("meridian.admin.v1.AdminService", "TailEvents"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// The part of one node in a drill, for a few seconds from now on: repeat it to go on. Ask the node itself. When nobody
-        /// repeats it, everything that the drill did there ends by itself.
+        /// Starts or renews the called node's lease on a drill. When the lease expires, the node undoes the drill.
         pub async fn hold_drill(
             &mut self,
             request: impl tonic::IntoRequest<super::HoldDrillRequest>,
@@ -2221,7 +2219,7 @@ pub mod admin_service_client {
                 .insert(GrpcMethod::new("meridian.admin.v1.AdminService", "HoldDrill"));
             self.inner.unary(req, path, codec).await
         }
-        /// Kept records of who did what, oldest first.
+        /// The retained audit records, oldest first.
         pub async fn list_audit(
             &mut self,
             request: impl tonic::IntoRequest<super::ListAuditRequest>,
@@ -2334,7 +2332,7 @@ pub mod admin_service_server {
             tonic::Response<super::CreateEnvironmentResponse>,
             tonic::Status,
         >;
-        /// The secret is made by the caller, so that a repeated request cannot lose it. The cluster keeps its hash.
+        /// The caller generates the secret, so that a lost response cannot lose it. The cluster stores its hash.
         async fn create_key(
             &self,
             request: tonic::Request<super::CreateKeyRequest>,
@@ -2349,7 +2347,7 @@ pub mod admin_service_server {
             tonic::Response<super::ListKeysResponse>,
             tonic::Status,
         >;
-        /// Takes the key from open streams too.
+        /// Also ends the key's open streams.
         async fn revoke_key(
             &self,
             request: tonic::Request<super::RevokeKeyRequest>,
@@ -2357,7 +2355,7 @@ pub mod admin_service_server {
             tonic::Response<super::RevokeKeyResponse>,
             tonic::Status,
         >;
-        /// Makes a new key in place of one that stays valid for a while.
+        /// Replaces a key. The old one stays valid during the overlap.
         async fn rotate_key(
             &self,
             request: tonic::Request<super::RotateKeyRequest>,
@@ -2365,12 +2363,12 @@ pub mod admin_service_server {
             tonic::Response<super::RotateKeyResponse>,
             tonic::Status,
         >;
-        /// Who the token of this call belongs to.
+        /// Returns the operator of this call's token.
         async fn who_am_i(
             &self,
             request: tonic::Request<super::WhoAmIRequest>,
         ) -> std::result::Result<tonic::Response<super::WhoAmIResponse>, tonic::Status>;
-        /// As with keys, the token is made by the caller. Nobody can give more than they have.
+        /// The caller generates the token, and cannot grant more rights than it has.
         async fn create_operator(
             &self,
             request: tonic::Request<super::CreateOperatorRequest>,
@@ -2399,7 +2397,7 @@ pub mod admin_service_server {
             tonic::Response<super::RotateOperatorResponse>,
             tonic::Status,
         >;
-        /// Gives a project or an SDK key a limit of its own, on every node.
+        /// Overrides the quota of a project or an SDK key on every node.
         async fn set_limit(
             &self,
             request: tonic::Request<super::SetLimitRequest>,
@@ -2443,7 +2441,7 @@ pub mod admin_service_server {
             tonic::Response<super::RollbackResponse>,
             tonic::Status,
         >;
-        /// What became of a change whose outcome stayed unknown.
+        /// Looks up a change whose outcome is unknown to the caller.
         async fn get_outcome(
             &self,
             request: tonic::Request<super::GetOutcomeRequest>,
@@ -2451,7 +2449,7 @@ pub mod admin_service_server {
             tonic::Response<super::GetOutcomeResponse>,
             tonic::Status,
         >;
-        /// What this node knows of every node, asked of each of them now.
+        /// Queries every node for its status.
         async fn cluster_status(
             &self,
             request: tonic::Request<super::ClusterStatusRequest>,
@@ -2459,7 +2457,7 @@ pub mod admin_service_server {
             tonic::Response<super::ClusterStatusResponse>,
             tonic::Status,
         >;
-        /// How well readers and operators are served, against what they were promised. Asked of each node now.
+        /// Queries every node for its service levels, and compares them with the objectives.
         async fn get_service_levels(
             &self,
             request: tonic::Request<super::GetServiceLevelsRequest>,
@@ -2467,9 +2465,9 @@ pub mod admin_service_server {
             tonic::Response<super::GetServiceLevelsResponse>,
             tonic::Status,
         >;
-        /// Adds, promotes, demotes, removes or replaces members. Decided by the leader, one change at a time; ends when the
-        /// change is committed. Asking for what is already so changes nothing. FAILED_PRECONDITION with a `Refusal` that
-        /// lists each broken rule, unless `force` is set.
+        /// Adds, promotes, demotes, removes or replaces members, one change at a time. Idempotent. Returns when the
+        /// change is committed. Without `force`, fails with FAILED_PRECONDITION and a `Refusal` that lists each
+        /// violated rule.
         async fn change_members(
             &self,
             request: tonic::Request<super::ChangeMembersRequest>,
@@ -2477,7 +2475,7 @@ pub mod admin_service_server {
             tonic::Response<super::ChangeMembersResponse>,
             tonic::Status,
         >;
-        /// Lets another voter lead. Ends when it does.
+        /// Returns when another voter leads.
         async fn transfer_leader(
             &self,
             request: tonic::Request<super::TransferLeaderRequest>,
@@ -2485,7 +2483,7 @@ pub mod admin_service_server {
             tonic::Response<super::TransferLeaderResponse>,
             tonic::Status,
         >;
-        /// Takes nodes out of service, or puts them back. Ends when it is committed; `ClusterStatus` says how far each is.
+        /// Takes nodes out of service, or puts them back. Returns on commit; `ClusterStatus` shows the progress.
         async fn drain(
             &self,
             request: tonic::Request<super::DrainRequest>,
@@ -2504,7 +2502,7 @@ pub mod admin_service_server {
             tonic::Response<super::SetPlacementResponse>,
             tonic::Status,
         >;
-        /// Kept changes of the cluster itself, newest first.
+        /// The cluster's journal, newest first.
         async fn list_events(
             &self,
             request: tonic::Request<super::ListEventsRequest>,
@@ -2518,15 +2516,14 @@ pub mod admin_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// What happens in a project, on every node: changes by operators, clients that come or are turned away, events that SDKs
-        /// send. Begins with the last ones, 50 at most, and goes on with what comes; ends only with an error. Each node remembers
-        /// 50 events of a project: what comes faster is counted, and skipped here.
+        /// Streams a project's activity on all nodes: changes, connecting and rejected clients, and SDK events.
+        /// Starts with up to 50 recent events, and ends only with an error. Each node buffers 50 events per project;
+        /// faster traffic is counted and skipped.
         async fn tail_events(
             &self,
             request: tonic::Request<super::TailEventsRequest>,
         ) -> std::result::Result<tonic::Response<Self::TailEventsStream>, tonic::Status>;
-        /// The part of one node in a drill, for a few seconds from now on: repeat it to go on. Ask the node itself. When nobody
-        /// repeats it, everything that the drill did there ends by itself.
+        /// Starts or renews the called node's lease on a drill. When the lease expires, the node undoes the drill.
         async fn hold_drill(
             &self,
             request: tonic::Request<super::HoldDrillRequest>,
@@ -2534,7 +2531,7 @@ pub mod admin_service_server {
             tonic::Response<super::HoldDrillResponse>,
             tonic::Status,
         >;
-        /// Kept records of who did what, oldest first.
+        /// The retained audit records, oldest first.
         async fn list_audit(
             &self,
             request: tonic::Request<super::ListAuditRequest>,

@@ -9,10 +9,10 @@ pub struct GetConfigRequest {
     /// The version the caller holds; 0 for none. The answer is `not_modified` unless the served one is newer.
     #[prost(uint64, tag = "3")]
     pub since_version: u64,
-    /// What the answer must prove; absent: whatever this node holds is fine.
+    /// The required consistency. Absent: any local state is acceptable.
     #[prost(message, optional, tag = "4")]
     pub demand: ::core::option::Option<Demand>,
-    /// The caller has the document of `since_version` and can make a newer one out of it and a `patch`.
+    /// The caller has the document of `since_version` and can apply a `patch` to it.
     #[prost(bool, tag = "5")]
     pub takes_patch: bool,
 }
@@ -28,9 +28,10 @@ pub struct GetConfigResponse {
     /// The bytes as published.
     #[prost(bytes = "bytes", tag = "4")]
     pub document: ::prost::bytes::Bytes,
-    /// Instead of `document`, only if the request takes it and it is much shorter: one zstd frame, made with the document of
-    /// `since_version` as its prefix (`zstd -d --patch-from`, which needs a window of 8 MB at most). The result is right if it
-    /// has the release's digest. If not, the caller had another document than it thought: ask again without `takes_patch`.
+    /// Replaces `document` if the request sets `takes_patch` and the patch is much shorter. It is one zstd frame
+    /// with the document of `since_version` as its prefix (`zstd -d --patch-from`, window at most 8 MB). If the
+    /// result does not have the release's digest, the caller holds another document: retry without
+    /// `takes_patch`.
     #[prost(bytes = "bytes", tag = "5")]
     pub patch: ::prost::bytes::Bytes,
 }
@@ -46,12 +47,12 @@ pub struct WatchConfigRequest {
     /// Must hold when the stream opens. `max_staleness_ms` must go on holding while it lives.
     #[prost(message, optional, tag = "4")]
     pub demand: ::core::option::Option<Demand>,
-    /// After so long without a message, one with nothing but the freshness (and `not_modified`) is sent; 0: none.
-    /// At least 1000.
+    /// After this idle time the node sends a heartbeat with only `freshness` and `not_modified`. At least 1000,
+    /// or 0 for no heartbeats.
     #[prost(uint32, tag = "5")]
     pub stamp_interval_ms: u32,
-    /// The caller has the document of `since_version`, if that is not 0, and keeps the last one that came on the stream: it can
-    /// make a newer one out of it and a `patch`.
+    /// The caller can apply a `patch`. It has the document of `since_version`, unless that is 0, and keeps the
+    /// last one of the stream.
     #[prost(bool, tag = "6")]
     pub takes_patch: bool,
 }
@@ -62,13 +63,13 @@ pub struct WatchConfigResponse {
     pub release: ::core::option::Option<Release>,
     #[prost(message, optional, tag = "2")]
     pub freshness: ::core::option::Option<Freshness>,
-    /// In the first message of a stream: the caller is up to date, or nothing is published yet. In later ones: a stamp.
+    /// In the first message: the caller is up to date, or no release exists. In later ones: a heartbeat.
     #[prost(bool, tag = "3")]
     pub not_modified: bool,
     #[prost(bytes = "bytes", tag = "4")]
     pub document: ::prost::bytes::Bytes,
-    /// As in `GetConfigResponse`. Its prefix is the last document that came on this stream, before that the one of
-    /// `since_version`.
+    /// As in `GetConfigResponse`. Its prefix is the last document that came on this stream, before that the one
+    /// of `since_version`.
     #[prost(bytes = "bytes", tag = "5")]
     pub patch: ::prost::bytes::Bytes,
 }
@@ -96,7 +97,7 @@ pub struct Release {
     #[prost(uint64, tag = "8")]
     pub rollback_of: u64,
 }
-/// What an answer rests on.
+/// The age and origin of a response's data.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Freshness {
     /// Index of the last log entry the answering node had applied.
@@ -112,26 +113,27 @@ pub struct Freshness {
     /// Why newer versions may be missing, for people; empty while the node hears from a leader.
     #[prost(string, tag = "5")]
     pub degraded: ::prost::alloc::string::String,
-    /// For how long the node may have missed something, by its own stopwatch: no clock of another machine enters.
-    /// Absent: it has not heard from a leader since it started, and only `fresh_as_of_ms` is known.
+    /// The time for which the node may have missed commits, by its own monotonic clock. Absent: it has not heard
+    /// from a leader since it started, and only `fresh_as_of_ms` is known.
     #[prost(uint64, optional, tag = "6")]
     pub staleness_ms: ::core::option::Option<u64>,
 }
-/// What a reader wants proved. Over other protocols the same travels as metadata or headers: `meridian-max-staleness-ms`,
-/// `meridian-at-least-version`, `meridian-linearizable: true`.
+/// A read's consistency requirement. Other protocols carry it in metadata or headers:
+/// `meridian-max-staleness-ms`, `meridian-at-least-version`, `meridian-linearizable: true`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Demand {
-    /// The answer may lack what was committed in the last so many milliseconds, and nothing older.
+    /// The response includes every commit older than this.
     #[prost(uint64, optional, tag = "1")]
     pub max_staleness_ms: ::core::option::Option<u64>,
     /// Read your writes: the version that a publish answered. The node waits for it briefly.
     #[prost(uint64, tag = "2")]
     pub at_least_version: u64,
-    /// The answer holds everything that was committed before the request came in. Costs a round trip to the leader.
+    /// The answer holds everything that was committed before the request came in. Costs a round trip to the
+    /// leader.
     #[prost(bool, tag = "3")]
     pub linearizable: bool,
 }
-/// In the details of a FAILED_PRECONDITION: what the node that refused has.
+/// The refusing node's state, in the details of a FAILED_PRECONDITION.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Stale {
     #[prost(message, optional, tag = "1")]
@@ -267,11 +269,11 @@ pub mod config_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// The release this node's region serves now.
-        /// NOT_FOUND: no such project or environment, or nothing is published in it yet.
+        /// Returns the release that this node's region serves.
+        /// NOT_FOUND: the project or environment does not exist, or has no release.
         /// UNAVAILABLE: this node is not ready; another one may be.
-        /// FAILED_PRECONDITION: this node cannot prove what the demand asks for; another one may. The status details carry
-        /// a `Stale` with this node's stamp.
+        /// FAILED_PRECONDITION: this node cannot meet the `Demand`; another one may. The status details carry a
+        /// `Stale`.
         pub async fn get_config(
             &mut self,
             request: impl tonic::IntoRequest<super::GetConfigRequest>,
@@ -298,9 +300,9 @@ pub mod config_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// The release served now, at once, then each newer one. A slow reader gets the newest only: releases in
-        /// between are skipped, never queued. Ends with UNAVAILABLE when the node stops or drains, with
-        /// FAILED_PRECONDITION when the demand can no longer be proved, never with OK.
+        /// Streams the current release, then each newer one. A slow client skips intermediate releases. Never ends
+        /// with OK: UNAVAILABLE means that the node stops or drains, FAILED_PRECONDITION that it no longer meets the
+        /// `Demand`.
         pub async fn watch_config(
             &mut self,
             request: impl tonic::IntoRequest<super::WatchConfigRequest>,
@@ -342,11 +344,11 @@ pub mod config_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with ConfigServiceServer.
     #[async_trait]
     pub trait ConfigService: std::marker::Send + std::marker::Sync + 'static {
-        /// The release this node's region serves now.
-        /// NOT_FOUND: no such project or environment, or nothing is published in it yet.
+        /// Returns the release that this node's region serves.
+        /// NOT_FOUND: the project or environment does not exist, or has no release.
         /// UNAVAILABLE: this node is not ready; another one may be.
-        /// FAILED_PRECONDITION: this node cannot prove what the demand asks for; another one may. The status details carry
-        /// a `Stale` with this node's stamp.
+        /// FAILED_PRECONDITION: this node cannot meet the `Demand`; another one may. The status details carry a
+        /// `Stale`.
         async fn get_config(
             &self,
             request: tonic::Request<super::GetConfigRequest>,
@@ -360,9 +362,9 @@ pub mod config_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// The release served now, at once, then each newer one. A slow reader gets the newest only: releases in
-        /// between are skipped, never queued. Ends with UNAVAILABLE when the node stops or drains, with
-        /// FAILED_PRECONDITION when the demand can no longer be proved, never with OK.
+        /// Streams the current release, then each newer one. A slow client skips intermediate releases. Never ends
+        /// with OK: UNAVAILABLE means that the node stops or drains, FAILED_PRECONDITION that it no longer meets the
+        /// `Demand`.
         async fn watch_config(
             &self,
             request: tonic::Request<super::WatchConfigRequest>,

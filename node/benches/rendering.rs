@@ -1,4 +1,4 @@
-//! What the first reader of a release costs, in each form, and what everybody after them does.
+//! The cost of rendering a release in each form, on a cache miss and on a hit.
 #![allow(clippy::unwrap_used)]
 
 use std::hint::black_box;
@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
+use meridian::protocols::statsig::render as statsig;
 use meridian::render::cache::{DEFAULT_CAPACITY_BYTES, Renderings};
 use meridian::render::coding::Coding;
-use meridian::render::statsig;
 use meridian_model::{Document, Format, Release};
 use meridian_replication::reads::catalog::Served;
 use tokio::runtime::Runtime;
@@ -16,10 +16,10 @@ use tokio::runtime::Runtime;
 /// A small project, and a large one.
 const DOCUMENT_BYTES: [usize; 2] = [10 << 10, 400 << 10];
 
-/// Too few for any rendering: each is made again.
+/// Too small for any entry, so that every request misses.
 const NO_ROOM_BYTES: u64 = 1;
 
-/// A Statsig project of about this size, as a release with this version. They differ in one gate.
+/// A Statsig project of about this size. Versions differ in one gate.
 fn served(bytes: usize, version: u64) -> Served {
     let gates = (0..).map(|number: u64| {
         let salt = (number + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -63,12 +63,12 @@ fn renderings(criterion: &mut Criterion) {
         for coding in [Coding::Identity, Coding::Gzip, Coding::Zstd] {
             group.bench_function(BenchmarkId::new(format!("first, {}", coding.name()), bytes), |bencher| {
                 let renderings = Renderings::new(NO_ROOM_BYTES);
-                bencher.iter(|| runtime.block_on(renderings.statsig(&new, coding)).unwrap().unwrap());
+                bencher.iter(|| runtime.block_on(statsig::cached(&renderings, &new, coding)).unwrap());
             });
         }
         group.bench_function(BenchmarkId::new("patch", bytes), |bencher| {
             bencher.iter(|| {
-                // Nothing is remembered, and the older document lies on the disk, packed.
+                // The cache is cold, and the old document is compressed as on disk.
                 let renderings = Renderings::new(NO_ROOM_BYTES);
                 let load = async { Some(old.document.clone()) };
                 runtime.block_on(renderings.patch(&old.release, &new, load))
@@ -77,7 +77,7 @@ fn renderings(criterion: &mut Criterion) {
         group.finish();
         criterion.bench_function(&format!("render/again/{bytes}"), |bencher| {
             let renderings = Renderings::new(DEFAULT_CAPACITY_BYTES);
-            bencher.iter(|| runtime.block_on(renderings.statsig(&new, Coding::Gzip)).unwrap().unwrap());
+            bencher.iter(|| runtime.block_on(statsig::cached(&renderings, &new, Coding::Gzip)).unwrap());
         });
     }
 }

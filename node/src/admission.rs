@@ -1,16 +1,16 @@
-//! Who is served now: the limits of this node in the order in which a request meets them.
+//! Admission control: load shedding, rate limits and the byte budget, in the order in which they apply.
 //!
-//! | when | what | asked by |
+//! | when | limits | function |
 //! |---|---|---|
-//! | a request's head was read | pressure, total, peer address: [`Admission::enter`] | the outermost layer of each protocol |
-//! | it is known whose it is | project, SDK key: [`Admission::admit`] | whoever looked the credential up |
-//! | it gets a whole document | bytes under way: [`Admission::deliver`] | each protocol, and each stream for itself |
+//! | the headers have arrived | load shedding, node total, peer address | [`Admission::enter`] |
+//! | the credential is known | project, SDK key | [`Admission::admit`] |
+//! | a document is sent | bytes in flight | [`Admission::deliver`] |
 //!
-//! Nothing here waits but [`Admission::deliver`], and nothing grows: what is remembered of strangers was set aside at
-//! the start. Quotas that operators gave to a project or a key are followed by [`quotas::follow`]. Left to others:
-//! how many connections and streams there may be, and slow readers.
+//! Only `deliver` waits, and all memory is bounded. [`quotas`] applies the quotas that operators set.
 
+use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use axum::http::Uri;
@@ -22,30 +22,29 @@ use meridian_ratelimit::{
     ByteBudget, GuardLayer, Limit, LimitError, Peer, Quota, RetryAfter, age, budget, limiter,
 };
 use meridian_replication::failpoint::planted;
+use tokio::time::MissedTickBehavior;
+use tokio_util::sync::CancellationToken;
 
 use crate::config::Limits;
 
 mod metered_body;
 mod metrics;
-mod pressure;
 pub mod quotas;
 mod top_rejected;
 
-pub use metered_body::Carried;
-use pressure::Pressure;
-pub use pressure::watch as watch_pressure;
-use top_rejected::{RefusedMost, Who};
+pub use metered_body::MeteredBody;
+use top_rejected::{Subject, TopRejected};
 
-/// Answers up to this size hold nothing: counting them would cost more than they do.
-const SMALL_BYTES: u64 = 4 << 10;
+/// Responses up to this size bypass the byte budget, because the accounting would cost more than they do.
+const MAX_UNMETERED_BYTES: u64 = 4 << 10;
 
-/// How fast a line of deliveries is taken to drain until that was seen: a tenth of a fast network.
+/// The drain rate of the delivery queue until one is measured: a tenth of a fast network.
 const ASSUMED_BYTES_PER_S: u64 = 100 << 20;
 
-/// When to come back for a stream that found no place: nobody knows when one becomes free.
-const STREAM_COMEBACK: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(20));
+/// The retry delay of a refused stream. It is a guess, because a slot can become free at any time.
+const STREAM_RETRY_AFTER: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(20));
 
-/// What is decided here. Cheap to clone; all clones are one.
+/// Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Admission(Arc<Inner>);
 
@@ -54,50 +53,45 @@ struct Inner {
     limits: limiter::Limiter<Name, KeyId>,
     common: Quotas,
     deliveries: ByteBudget<Name>,
-    pressure: Pressure,
+    pressure: LoadShedder,
     comeback: RetryAfter,
     stream_age: Duration,
     connection_age: Duration,
-    most_streams: MostStreams,
-    refused: RefusedMost,
+    stream_limits: StreamLimits,
+    refused: TopRejected,
 }
 
-/// Streams that may be open.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct MostStreams {
+pub(crate) struct StreamLimits {
     pub(crate) on_node: usize,
-    /// A service of thousands of processes has one key, and must not be able to keep everybody else out.
+    /// Prevents a service with thousands of processes and one key from taking all streams.
     pub(crate) with_credential: usize,
 }
 
-/// What a request is for, as its path says.
+/// The admission class of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Class {
-    /// The operators' API: how somebody gets a full node back on its feet.
+    /// The admin API, which operators need to rescue an overloaded node.
     Operators,
-    /// Health checks and reflection: a node that does not answer these is taken for dead.
+    /// Health checks and reflection. A node that fails them counts as dead.
     Health,
-    /// Edges: the readers of a whole region may stand behind one.
-    Relay,
-    /// A stream of configs that begins.
+    /// Edges, each of which may serve a whole region.
+    Edge,
     Stream,
-    /// Anything else: a single read.
     Fetch,
 }
 
 impl Class {
-    /// By the path of a gRPC call.
+    /// The class of a gRPC path that is not an SDK method. An unknown path is limited like a fetch.
     pub(crate) fn of_grpc(path: &str) -> Self {
         match path.trim_start_matches('/').split_once('/') {
             Some((service, _)) if service.starts_with("meridian.admin.") => Self::Operators,
-            Some((service, _)) if service.starts_with("meridian.relay.") => Self::Relay,
+            Some((service, _)) if service.starts_with("meridian.relay.") => Self::Edge,
             Some((service, _)) if service.starts_with("grpc.") => Self::Health,
-            Some((_, "WatchConfig" | "StreamConfigSpec" | "SyncFlags")) => Self::Stream,
             _ => Self::Fetch,
         }
     }
 
-    /// By the target of a request over HTTP.
     pub(crate) fn of_http(target: &Uri) -> Self {
         let waits = target.path().ends_with("/config/stream")
             || target.query().is_some_and(|query| query.contains("wait="));
@@ -105,37 +99,32 @@ impl Class {
     }
 }
 
-/// The quotas of those who have none of their own, and the node's. `None` is no limit.
+/// The node's total quota and the default quotas. `None` means unlimited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Quotas {
-    /// All requests of this node.
     pub total: Option<Quota>,
-    /// Each peer address.
     pub peer: Option<Quota>,
-    /// Each project.
     pub project: Option<Quota>,
-    /// Each SDK key, and each operator who reads configs.
+    /// Per SDK key, and per operator token that reads configs.
     pub key: Option<Quota>,
 }
 
-/// Bytes that an answer holds while it is under way. Given back when dropped.
+/// A response's share of the byte budget, released on drop.
 #[derive(Debug, Default)]
-pub struct Held {
-    /// What was asked for; a document larger than the budget holds less.
-    asked: u64,
-    /// Nothing for small answers.
+pub struct BytePermit {
+    /// The requested size. A document larger than the budget holds less.
+    requested: u64,
+    /// `None` for small responses.
     _bytes: Option<budget::Held<Name>>,
 }
 
-impl Held {
-    /// Whether it is enough for a document of so many bytes.
+impl BytePermit {
     pub fn covers(&self, bytes: u64) -> bool {
-        bytes <= self.asked.max(SMALL_BYTES)
+        bytes <= self.requested.max(MAX_UNMETERED_BYTES)
     }
 }
 
 impl Admission {
-    /// Nobody has spent anything yet.
     pub fn new(config: &Limits) -> Self {
         let common =
             Quotas { total: config.total, peer: config.peer, project: config.project, key: config.key };
@@ -156,211 +145,243 @@ impl Admission {
             limits: limiter::Limiter::new(options, comeback.clone()),
             common,
             deliveries: ByteBudget::new(budget, comeback.clone()),
-            pressure: Pressure::new(config.shed_fetches_after, config.shed_streams_after),
+            pressure: LoadShedder::new(config.shed_fetches_after, config.shed_streams_after),
             comeback,
             stream_age: config.stream_age,
             connection_age: config.stream_age.mul_f64(1.0 - age::JITTER),
-            most_streams: MostStreams { on_node: config.streams, with_credential: config.streams_per_key },
-            refused: RefusedMost::new(Instant::now()),
+            stream_limits: StreamLimits { on_node: config.streams, with_credential: config.streams_per_key },
+            refused: TopRejected::new(Instant::now()),
         }))
     }
 
-    /// A request from this address, before anybody knows who asks. Operators, edges and health checks do not count in
-    /// the total and are never shed.
+    /// Admits a request before authentication. Operators, edges and health checks are never shed and do not
+    /// count towards the total.
     pub fn enter(&self, peer: impl Into<Peer>, class: Class) -> Result<(), LimitError> {
         let Inner { limits, pressure, comeback, refused, .. } = &*self.0;
         let peer = peer.into();
         let entered = match class {
-            Class::Operators | Class::Health | Class::Relay => limits.enter_reserved(peer),
+            Class::Operators | Class::Health | Class::Edge => limits.enter_reserved(peer),
             Class::Stream | Class::Fetch => {
-                // Who is shed caused no work, and is charged for none.
+                // A shed request is not charged.
                 pressure.check(class, comeback)?;
                 limits.enter(peer)
             }
         };
         entered.inspect_err(|why| {
             if why.limit == Limit::Peer {
-                refused.note(Who::Peer(peer), Instant::now());
+                refused.note(Subject::Peer(peer), Instant::now());
             }
         })
     }
 
-    /// The same request, once it is known whose it is. Only for requests that count in the total.
+    /// Charges an authenticated request. Only for requests that count towards the total.
     pub fn admit(&self, project: &Name, key: &KeyHash) -> Result<(), LimitError> {
         if planted("ignore-limits") {
             return Ok(());
         }
         self.0.limits.admit(project, &key.id()).inspect_err(|why| {
-            let who =
-                if why.limit == Limit::Key { Who::Key(key.id()) } else { Who::Project(project.clone()) };
+            let who = if why.limit == Limit::Key {
+                Subject::Key(key.id())
+            } else {
+                Subject::Project(project.clone())
+            };
             self.0.refused.note(who, Instant::now());
         })
     }
 
-    /// Whom limits refuse most on this node, over the last seconds; the most refused first.
+    /// The most rejected peers, projects and keys of the last seconds, in descending order.
     pub fn refused_most(&self) -> Vec<RefusedOften> {
-        self.0.refused.most(Instant::now())
+        self.0.refused.top(Instant::now())
     }
 
-    /// Waits until so many bytes of a project's document may be under way; small ones need not wait. Dropping the future
-    /// leaves the line.
-    pub async fn deliver(&self, project: &Name, bytes: u64) -> Result<Held, LimitError> {
-        let held =
-            if bytes <= SMALL_BYTES { None } else { Some(self.0.deliveries.hold(project, bytes).await?) };
-        Ok(Held { asked: bytes, _bytes: held })
+    /// Waits for room in the byte budget. Dropping the future leaves the queue.
+    pub async fn deliver(&self, project: &Name, bytes: u64) -> Result<BytePermit, LimitError> {
+        let permit = if bytes <= MAX_UNMETERED_BYTES {
+            None
+        } else {
+            Some(self.0.deliveries.hold(project, bytes).await?)
+        };
+        Ok(BytePermit { requested: bytes, _bytes: permit })
     }
 
-    /// What to answer from, and the bytes that its document holds. `weigh` says how many those are. After a wait it looks
-    /// again: what was seen before may be old by then, and who asks may have lost the right to it.
+    /// Calls `look` and reserves the bytes that `weigh` reports for its result. Looks again after a wait,
+    /// because the view may be outdated or the credential revoked.
     pub async fn deliver_newest<V, E, L>(
         &self,
         project: &Name,
         look: impl Fn() -> L,
         weigh: impl Fn(&V) -> u64,
-    ) -> Result<(V, Held), E>
+    ) -> Result<(V, BytePermit), E>
     where
         L: Future<Output = Result<V, E>>,
         E: From<LimitError>,
     {
-        let mut held = Held::default();
+        let mut permit = BytePermit::default();
         loop {
             let seen = look().await?;
             let bytes = weigh(&seen);
-            if held.covers(bytes) {
-                return Ok((seen, held));
+            if permit.covers(bytes) {
+                return Ok((seen, permit));
             }
-            // What is held does not count twice.
-            drop(std::mem::take(&mut held));
+            // Releases the old permit first, so that it does not count twice.
+            drop(std::mem::take(&mut permit));
             if let Some(at_once) = self.deliver(project, bytes).now_or_never() {
                 return Ok((seen, at_once?));
             }
-            // A view holds on to documents that are no longer served.
+            // A view keeps outdated documents alive.
             drop(seen);
-            held = self.deliver(project, bytes).await?;
+            permit = self.deliver(project, bytes).await?;
         }
     }
 
-    /// How old a stream that begins now may become.
+    /// Draws the maximum age of a new stream.
     pub fn stream_age(&self) -> Duration {
         age::draw(self.0.stream_age)
     }
 
-    /// How old a connection may become. A stream that ends of its age finds its connection older, and begins anew on another one.
+    /// Shorter than the stream age, so that an expired stream reopens on a new connection.
     pub fn connection_age(&self) -> Duration {
         self.0.connection_age
     }
 
-    /// A timer of the runtime that serves SDKs ran so late: [`watch_pressure`] says it every 10 ms.
+    /// Records how late a timer of the serving runtime fired.
     pub fn note_lateness(&self, late: Duration) {
-        self.0.pressure.seen(late);
+        self.0.pressure.record_lag(late);
     }
 
-    /// How many streams may be open.
-    pub(crate) fn most_streams(&self) -> MostStreams {
-        self.0.most_streams
+    pub(crate) fn stream_limits(&self) -> StreamLimits {
+        self.0.stream_limits
     }
 
-    /// A stream that finds no place.
-    pub(crate) fn no_place(&self, limit: Limit) -> LimitError {
-        let (shortest, longest) = STREAM_COMEBACK;
+    /// The refusal of a stream beyond a limit.
+    pub(crate) fn refuse_stream(&self, limit: Limit) -> LimitError {
+        let (shortest, longest) = STREAM_RETRY_AFTER;
         LimitError::new(limit, self.0.comeback.between(shortest, longest), None)
     }
 
-    /// What counts for everybody who has no quota of their own.
     pub fn common(&self) -> Quotas {
         self.0.common
     }
 
-    /// Before the HTTP routes, outermost.
+    /// The outermost layer of the HTTP routes.
     pub fn http_layer(&self) -> GuardLayer<impl Fn(&mut Parts) -> Result<(), LimitError> + Clone + use<>> {
         let admission = self.clone();
         GuardLayer(move |head: &mut Parts| admission.enter(peer(head), Class::of_http(&head.uri)))
     }
 }
 
-/// Whose connection it came on.
 pub(crate) fn peer(head: &Parts) -> Peer {
     crate::auth::origin(&head.extensions).map_or(Peer::Unknown, |address| address.ip().into())
 }
 
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use std::net::{IpAddr, Ipv4Addr};
+/// Each sample wakes an idle node once.
+const LAG_SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
 
-    use super::*;
+/// A sample's weight is one in this many: about 80 ms on a healthy node, a second on one that is 100 ms late.
+const LAG_SMOOTHING: u64 = 8;
 
-    #[test]
-    fn a_path_says_what_a_call_is_for() {
-        for (path, expected) in [
-            ("/meridian.admin.v1.AdminService/Publish", Class::Operators),
-            ("/grpc.health.v1.Health/Check", Class::Health),
-            ("/meridian.relay.v1.RelayService/Follow", Class::Relay),
-            ("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", Class::Health),
-            ("/meridian.config.v1.ConfigService/WatchConfig", Class::Stream),
-            ("/statsig_forward_proxy.StatsigForwardProxy/StreamConfigSpec", Class::Stream),
-            ("/flagd.sync.v1.FlagSyncService/SyncFlags", Class::Stream),
-            ("/flagd.sync.v1.FlagSyncService/FetchAllFlags", Class::Fetch),
-            ("/meridian.config.v1.ConfigService/GetConfig", Class::Fetch),
-            ("/statsig_forward_proxy.StatsigForwardProxy/getConfigSpec", Class::Fetch),
-            ("/", Class::Fetch),
-            ("", Class::Fetch),
-            ("/meridian.admin.v1", Class::Fetch),
-        ] {
-            assert_eq!(Class::of_grpc(path), expected, "{path}");
+/// Caps a sample, so that a single stall does not start shedding.
+const MAX_LAG_SAMPLE: Duration = Duration::from_millis(500);
+
+/// About the time to work off the backlog, with jitter.
+const SHED_RETRY_AFTER: (Duration, Duration) = (Duration::from_millis(500), Duration::from_millis(2_000));
+
+/// Sheds load by the timer lag of the serving runtime, which grows with any kind of queued work. Fetches are
+/// shed first, then new streams, so that admitted requests stay fast and the others try another node.
+#[derive(Debug)]
+struct LoadShedder {
+    lag_us: AtomicU64,
+    fetches: Shed,
+    streams: Shed,
+}
+
+/// The shedding state of one request class.
+#[derive(Debug)]
+struct Shed {
+    threshold_us: Option<u64>,
+    is_on: AtomicBool,
+    refused: AtomicU64,
+}
+
+impl LoadShedder {
+    /// `None` turns shedding off for the class.
+    fn new(fetches_after: Option<Duration>, streams_after: Option<Duration>) -> Self {
+        Self {
+            lag_us: AtomicU64::new(0),
+            fetches: Shed::new(fetches_after),
+            streams: Shed::new(streams_after),
         }
     }
 
-    #[test]
-    fn who_wants_to_wait_over_http_wants_a_stream() {
-        for (target, expected) in [
-            ("/v1/projects/shop/environments/live/config", Class::Fetch),
-            ("/v1/projects/shop/environments/live/config?since=7", Class::Fetch),
-            ("/v1/projects/shop/environments/live/config?since=7&wait=30s", Class::Stream),
-            ("/v1/projects/shop/environments/live/config/stream", Class::Stream),
-            ("/v1/log_event", Class::Fetch),
-        ] {
-            assert_eq!(Class::of_http(&target.parse().unwrap()), expected, "{target}");
-        }
+    fn record_lag(&self, late: Duration) {
+        let (before, now) = (self.lag_us.load(Relaxed), late.min(MAX_LAG_SAMPLE).as_micros() as u64);
+        let smoothed = (before * (LAG_SMOOTHING - 1) + now) / LAG_SMOOTHING;
+        // There is only one writer.
+        self.lag_us.store(smoothed, Relaxed);
+        self.fetches.update(smoothed, "single reads");
+        self.streams.update(smoothed, "new streams");
     }
 
-    #[test]
-    fn the_total_is_not_for_operators_and_health_checks() {
-        let limits =
-            Limits { total: Quota::new(1.0, 2).ok(), peer: Quota::new(1.0, 6).ok(), ..Limits::default() };
-        let admission = Admission::new(&limits);
-        let enter = |class| admission.enter(IpAddr::V4(Ipv4Addr::LOCALHOST), class).map_err(|why| why.limit);
-        for (class, expected) in [
-            (Class::Fetch, Ok(())),
-            (Class::Stream, Ok(())),
-            (Class::Fetch, Err(Limit::Total)),
-            (Class::Stream, Err(Limit::Total)),
-            (Class::Operators, Ok(())),
-            (Class::Health, Ok(())),
-            (Class::Operators, Ok(())),
-            (Class::Relay, Ok(())),
-            (Class::Operators, Err(Limit::Peer)),
-            (Class::Health, Err(Limit::Peer)),
-        ] {
-            assert_eq!(enter(class), expected, "{class:?}");
-        }
+    /// The smoothed timer lag.
+    fn late(&self) -> Duration {
+        Duration::from_micros(self.lag_us.load(Relaxed))
     }
 
-    #[test]
-    fn a_hundred_thousand_strangers_are_not_remembered_past_the_bound() {
-        let limits = Limits { remembered: 1_024, total: None, ..Limits::default() };
-        let admission = Admission::new(&limits);
-        let project: Name = "shop".parse().unwrap();
-        for stranger in 0..100_000 {
-            let peer = IpAddr::V4(Ipv4Addr::from_bits(stranger));
-            if admission.enter(peer, Class::Fetch).is_ok() {
-                let mut hash = KeyHash([0; 32]);
-                hash.0[..4].copy_from_slice(&stranger.to_be_bytes());
-                _ = admission.admit(&project, &hash);
-            }
+    fn check(&self, class: Class, comeback: &RetryAfter) -> Result<(), LimitError> {
+        let shed = match class {
+            Class::Fetch => &self.fetches,
+            Class::Stream => &self.streams,
+            Class::Operators | Class::Health | Class::Edge => return Ok(()),
+        };
+        if !shed.is_on() {
+            return Ok(());
         }
-        for (limit, counts) in admission.0.limits.counts() {
-            assert!(counts.keys <= 1_024, "{limit:?}: {counts:?}");
-        }
+        shed.refused.fetch_add(1, Relaxed);
+        let (shortest, longest) = SHED_RETRY_AFTER;
+        Err(LimitError::new(Limit::Pressure, comeback.between(shortest, longest), None))
     }
 }
+
+impl Shed {
+    fn new(after: Option<Duration>) -> Self {
+        let threshold_us = after.map(|after| after.as_micros() as u64);
+        Self { threshold_us, is_on: AtomicBool::new(false), refused: AtomicU64::new(0) }
+    }
+
+    fn update(&self, lag_us: u64, what: &str) {
+        let Some(threshold_us) = self.threshold_us else { return };
+        let was_on = self.is_on();
+        // Shedding ends at half the threshold, so that it does not flap.
+        let is_on = lag_us >= if was_on { threshold_us / 2 } else { threshold_us };
+        self.is_on.store(is_on, Relaxed);
+        match (was_on, is_on) {
+            (false, true) => {
+                tracing::warn!(late_ms = lag_us / 1_000, "this node falls behind: it refuses {what}")
+            }
+            (true, false) => tracing::info!("this node keeps up again: it takes {what}"),
+            (false, false) | (true, true) => {}
+        }
+    }
+
+    fn is_on(&self) -> bool {
+        self.is_on.load(Relaxed)
+    }
+
+    fn refused(&self) -> u64 {
+        self.refused.load(Relaxed)
+    }
+}
+
+/// Samples the timer lag of the current runtime until cancelled.
+pub async fn watch_pressure(admission: Admission, stopping: CancellationToken) -> Result<(), Infallible> {
+    let mut ticks = tokio::time::interval(LAG_SAMPLE_INTERVAL);
+    // The late sample already covers missed ticks.
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    while let Some(due) = stopping.run_until_cancelled(ticks.tick()).await {
+        admission.note_lateness(due.elapsed());
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,12 +1,12 @@
 //! The command line of `meridian`.
 
 use std::path::PathBuf;
+use std::sync::LazyLock;
 
 use clap::{Args, Parser, Subcommand};
 use meridian::config::edge::NO_FILE;
 use meridian_ctl::Global;
-
-use crate::manual;
+use meridian_proto::formats;
 
 /// Replicates project configs between regions and serves them to SDKs
 ///
@@ -25,7 +25,7 @@ use crate::manual;
 #[command(
     name = "meridian",
     version,
-    long_version = manual::version(),
+    long_version = version(),
     verbatim_doc_comment,
     after_help = "`meridian help TOPIC` prints an operations page or an alert's runbook; `meridian help topics` lists them.\n\n\
                   Exit codes of init, serve, edge, check-config, token, cert, bundle and dev: 0 done, 1 failed, 2 wrong usage or configuration. \
@@ -252,6 +252,23 @@ pub(crate) struct Overrides {
 fn setting(text: &str) -> Result<(String, String), &'static str> {
     let (key, value) = text.split_once('=').ok_or("write key=value")?;
     Ok((key.trim().to_owned(), value.to_owned()))
+}
+
+/// The text of `--version`. The format versions are the columns in `docs/operations/upgrading.md`.
+fn version() -> &'static str {
+    static VERSION: LazyLock<String> = LazyLock::new(|| {
+        format!(
+            "{}\ncommit {}\nformats: data directory {}, snapshots and backups {}, state {}, inspections {}, client caches {}",
+            env!("CARGO_PKG_VERSION"),
+            env!("MERIDIAN_COMMIT"),
+            formats::DATA_DIRECTORY,
+            formats::SNAPSHOT,
+            formats::STATE,
+            formats::INSPECTION,
+            formats::CONFIG_CACHE
+        )
+    });
+    &VERSION
 }
 
 #[cfg(test)]

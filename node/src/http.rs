@@ -1,28 +1,81 @@
 //! Plain HTTP: configs for CDNs and SDKs on one listener, health and metrics on another.
 //!
-//! Errors are JSON, `{"error": …, "hint": …}`, with the way out in the hint.
+//! Errors are JSON, `{"error": …, "hint": …}`. The hint names the next step.
 
-use std::time::Duration;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
+use axum::http::request::Parts;
+use axum::response::Response;
+
+use crate::auth;
 use crate::listener::Protocol;
+use crate::observability::slo::Asker;
+use crate::observability::telemetry::Answering;
+use crate::reads::access::{Access, Reader};
 
 pub mod admin;
 pub mod bundle;
 pub mod config;
 pub mod console;
 pub mod events;
-pub(crate) mod metrics;
+mod metrics;
 pub mod negotiation;
 mod refusal;
-pub mod statsig;
 
-/// What both listeners speak.
+pub use metrics::Metrics;
+pub(crate) use refusal::Refusal;
+
 pub const PROTOCOL: Protocol = Protocol {
     http1: true,
-    // Path, credential, and what proxies add, with a margin.
+    // Path, credential and proxy headers, with a margin.
     header_bytes: 16 << 10,
-    // A CDN bundles many clients on few connections.
+    // A CDN multiplexes many clients.
     streams_per_connection: 128,
     ping_interval: Duration::from_secs(20),
     ping_timeout: Duration::from_secs(20),
 };
+
+/// The state of all routes that serve configs.
+#[derive(Clone)]
+pub struct Context {
+    pub access: Arc<Access>,
+    pub caching: config::Caching,
+    pub metrics: Metrics,
+}
+
+/// A config read with its accounting: quotas, trace, denials and metrics.
+pub(crate) struct Call<'a> {
+    pub(crate) context: &'a Context,
+    pub(crate) head: &'a Parts,
+    pub(crate) answering: Answering,
+    from: Option<SocketAddr>,
+    asker: Asker,
+    /// `None` for long polls and streams, whose duration is not a latency.
+    began: Option<Instant>,
+}
+
+impl<'a> Call<'a> {
+    pub(crate) fn begin(context: &'a Context, method: &Arc<str>, head: &'a Parts) -> Self {
+        let (from, began) = (auth::origin(&head.extensions), Instant::now());
+        let answering = context.access.requests.begin(method, &head.headers, from, began);
+        Self { context, head, answering, from, asker: Asker::default(), began: Some(began) }
+    }
+
+    /// Attributes the call to the reader's project and charges its quotas.
+    pub(crate) async fn charge(&self, reader: &Reader) -> Result<(), Refusal> {
+        self.asker.reads(&reader.environment.project);
+        self.context.access.charge(&reader.environment, reader.holder.hash(), self.from)?;
+        self.answering.is_about(&reader.environment.project).await;
+        Ok(())
+    }
+
+    pub(crate) fn end(self, result: Result<Response, Refusal>) -> Response {
+        let mut response = result.unwrap_or_else(|refusal| refusal.record(&self.context.access, self.from));
+        let status = response.status();
+        self.context.metrics.answered(&self.asker, status, self.began.map(|began| began.elapsed()));
+        self.answering.end(status.as_str(), status.is_server_error(), response.headers_mut());
+        response
+    }
+}

@@ -1,28 +1,23 @@
-//! The daemon: the only place where all parts meet.
+//! The Meridian daemon and its commands. A module imports only modules below it in this table.
 //!
-//! | module | subject |
+//! | module | role |
 //! |---|---|
-//! | [`config`] | what the daemon is told |
-//! | [`serve`], [`supervisor`] | composition: what starts and stops in which order, and who watches |
-//! | [`listener`] | how connections come in, and whose do not |
-//! | [`grpc`], [`http`] | what is answered on them |
-//! | [`admission`] | how much is let in, and what is refused |
-//! | [`tls`] | what is shown to the other end, and how it is renewed |
-//! | [`auth`], [`token`], [`render`] | who is asking, and what they are shown |
-//! | [`access`], `watch` | what readers are served from, and how they are told what is new |
-//! | [`stamp`], [`demand`] | what an answer rests on, and what a reader wants proved |
-//! | [`service`] | whether this node is in service, and how it lets go of its streams |
-//! | [`slo`] | how its readers fared |
-//! | [`events`] | what happens in each project |
-//! | [`health`], [`metrics`], [`telemetry`], [`systemd`] | what the node says about itself |
-//! | [`doctor`] | what an operator should do about a cluster, or about a node that does not start |
-//! | [`edge`] | how an edge gets what it serves |
-//! | [`backup`], [`restore`], [`recover`] | copies of the whole, and life after a loss |
-//! | [`bundle`] | configs in signed files |
-//! | [`init`], [`cert`] | the files of a new cluster, and its certificates |
-//! | [`interface`] | all that programs may rest on |
-//! | [`dev`] | a whole cluster on one machine |
-//! | [`bench`] | measures a cluster from outside |
+//! | [`commands`] | command-line tools: `dev`, `init`, `bench`, `doctor` and others |
+//! | [`server`] | startup and shutdown of members and edges |
+//! | [`protocols`] | Statsig and flagd, and how to add a document format |
+//! | [`http`] | HTTP routes for configs, events, health and metrics |
+//! | [`grpc`] | the native API, the admin API and the service for edges |
+//! | [`reads`] | access, consistency and streams, for all protocols |
+//! | [`events`] | SDK events and the activity of projects |
+//! | [`backup`] | scheduled and manual backups |
+//! | [`admission`] | load shedding, quotas and the byte budget |
+//! | [`auth`] | SDK keys and operator tokens |
+//! | [`observability`] | metrics, traces, service levels and host status |
+//! | [`listener`] | connections and their limits |
+//! | [`lifecycle`] | serving state and health |
+//! | [`render`] | content codings, patches and their cache |
+//! | [`config`] | settings |
+//! | [`tls`] | certificates and key files |
 
 #![forbid(unsafe_code)]
 
@@ -37,6 +32,7 @@ pub mod http;
 pub mod lifecycle;
 pub mod listener;
 pub mod observability;
+pub mod protocols;
 pub mod reads;
 pub mod render;
 pub mod server;

@@ -118,7 +118,7 @@ fn run_process<C>(
         LogFormat::Json => tracing::error!("{error:#}"),
     }
     // Exit code 2 tells the supervisor not to restart a node that the cluster rejects.
-    Ok(if error.is::<server::Unwelcome>() { USAGE } else { FAILED }.into())
+    Ok(if error.is::<server::RejectedError>() { USAGE } else { FAILED }.into())
 }
 
 fn check(args: CheckConfig, as_json: bool) -> Ended {

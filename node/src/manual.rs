@@ -1,12 +1,10 @@
-//! Built-in documentation: help topics, man pages, shell completions and the version text.
+//! Built-in documentation: help topics, man pages and shell completions.
 
 use std::io;
 use std::path::Path;
-use std::sync::LazyLock;
 
 use clap::CommandFactory as _;
 use clap_complete::Shell;
-use meridian_proto::formats;
 
 use crate::cli::Cli;
 
@@ -46,23 +44,6 @@ pub(crate) fn topics() -> String {
         list += &format!("\n  {name:32}  {title}");
     }
     list
-}
-
-/// The text of `--version`. The format versions are the columns in `docs/operations/upgrading.md`.
-pub(crate) fn version() -> &'static str {
-    static VERSION: LazyLock<String> = LazyLock::new(|| {
-        format!(
-            "{}\ncommit {}\nformats: data directory {}, snapshots and backups {}, state {}, inspections {}, client caches {}",
-            env!("CARGO_PKG_VERSION"),
-            env!("MERIDIAN_COMMIT"),
-            formats::DATA_DIRECTORY,
-            formats::SNAPSHOT,
-            formats::STATE,
-            formats::INSPECTION,
-            formats::CONFIG_CACHE
-        )
-    });
-    &VERSION
 }
 
 pub(crate) fn completions(shell: Shell) -> String {

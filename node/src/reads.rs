@@ -1,7 +1,6 @@
-//! The read path that all protocols share: access, consistency, rendering and watches.
+//! The protocol-independent part of reading configs: access, consistency and streams.
 
 pub mod access;
 pub mod consistency;
-pub mod freshness;
 pub(crate) mod streams;
 pub(crate) mod watch;

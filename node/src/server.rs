@@ -1,9 +1,9 @@
-//! A node from start to end: what is brought up in which order, and how it is taken down.
+//! Starts and stops a cluster member.
 //!
-//! Up: listeners are bound, health and metrics answer, what is on disk is read, SDKs and operators are let in. Down:
-//! not ready any more, leadership handed over while streams are ended with `UNAVAILABLE` one by one and reads are still
-//! answered, listeners closed, requests finished, Raft stopped and the catalog flushed. A node whose storage failed
-//! writes nothing more.
+//! Startup: bind the listeners, serve health and metrics, load the state, serve SDKs and operators.
+//!
+//! Shutdown: report not ready, hand over leadership while streams end one by one and reads continue, close
+//! the listeners, finish requests, stop Raft. A node whose storage failed writes nothing more.
 
 use std::convert::Infallible;
 use std::io;
@@ -46,46 +46,42 @@ pub mod systemd;
 pub use frontend::Frontend;
 pub use signals::{Stop, asked_to_stop};
 
-/// The task that ends when replication cannot go on.
+/// The task that reports a fatal replication error.
 const REPLICATION: &str = "replication";
 
-/// When a node stops, its streams end spread over this time: a rolling restart makes no herd, and whoever runs the
-/// process need not wait for long.
-const STREAMS_END: Duration = Duration::from_secs(3);
+/// Spreads the end of streams at shutdown, so that a rolling restart causes no thundering herd.
+const STREAM_SHUTDOWN_WINDOW: Duration = Duration::from_secs(3);
 
-/// At least so long a node that stops says that it is not ready, and answers all the same: balancers ask once a second
-/// or so, and until they have, they send readers here.
-const LEAD: Duration = Duration::from_secs(1);
+/// A stopping node keeps serving at least this long, because load balancers probe about once a second.
+const MIN_SHUTDOWN_DELAY: Duration = Duration::from_secs(1);
 
-/// Connections that may wait in the kernel to be accepted; it takes no more than `net.core.somaxconn`. Of those that find
-/// no room it forgets some that believe they are connected, and a client that then waits for the node waits for ever. The
-/// standard library asks for 128, which a restarted application fills.
+/// The listen backlog, capped by `net.core.somaxconn`. A restarted application overflows the default of 128,
+/// and the kernel then drops connections that clients consider established.
 #[cfg(not(feature = "simulation"))]
-const ACCEPT_QUEUE: i32 = 4_096;
+const LISTEN_BACKLOG: i32 = 4_096;
 
-/// Every listener gives its requests five seconds to finish; then it must be gone.
-const TASKS_END: Duration = Duration::from_secs(6);
+/// Listeners give their requests five seconds.
+const TASK_STOP_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// [`Handle::stop`] is bounded by about five seconds. A disk that hangs is not.
-const REPLICATION_STOPS: Duration = Duration::from_secs(7);
+/// [`Handle::stop`] takes about five seconds at most, unless the disk hangs.
+const REPLICATION_STOP_TIMEOUT: Duration = Duration::from_secs(7);
 
-/// The other members do not take this node as it is: starting it again would not change that.
+/// The cluster rejects this node. A restart does not help.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
-pub struct Unwelcome(Fatal);
+pub struct RejectedError(Fatal);
 
-/// Why nothing listens on an address that the configuration names, and the way out.
+/// Explains a bind error and names the next step.
 pub(crate) fn cannot_listen(key: &str, address: SocketAddr, error: io::Error) -> anyhow::Error {
-    let way_out = match error.kind() {
+    let hint = match error.kind() {
         io::ErrorKind::AddrInUse => ", which another process holds: stop it, or choose another port",
-        io::ErrorKind::AddrNotAvailable => ", which is no address of this machine: choose one that is",
-        io::ErrorKind::PermissionDenied => ", which takes a right: choose a port above 1023, or grant it",
+        io::ErrorKind::AddrNotAvailable => ", which is not an address of this machine: choose one that is",
+        io::ErrorKind::PermissionDenied => ", which needs a privilege: choose a port above 1023, or grant it",
         _ => "",
     };
-    anyhow::Error::new(error).context(format!("listen.{key}: cannot listen on {address}{way_out}"))
+    anyhow::Error::new(error).context(format!("listen.{key}: cannot listen on {address}{hint}"))
 }
 
-/// The four listeners, bound.
 #[cfg_attr(not(feature = "simulation"), derive(Debug))]
 pub struct Listeners {
     /// SDKs, proxies and operators.
@@ -100,7 +96,6 @@ pub struct Listeners {
 
 #[cfg(not(feature = "simulation"))]
 impl Listeners {
-    /// Binds all of them, or none.
     pub fn bind(listen: &Listen) -> anyhow::Result<Self> {
         Ok(Self {
             grpc: bind("grpc", listen.grpc)?,
@@ -115,15 +110,14 @@ impl Listeners {
 fn bind(key: &'static str, address: SocketAddr) -> anyhow::Result<platform::Bound> {
     let failed = |error| cannot_listen(key, address, error);
     let listener = platform::Bound::bind(address).map_err(failed)?;
-    // Once more, which only changes the length of the queue.
-    rustix::net::listen(&listener, ACCEPT_QUEUE).map_err(|error| failed(error.into()))?;
-    // Port 0 has become a real one.
+    // A second `listen` only changes the backlog.
+    rustix::net::listen(&listener, LISTEN_BACKLOG).map_err(|error| failed(error.into()))?;
+    // Logs the actual port in case of port 0.
     tracing::info!(listener = key, address = %listener.local_addr().map_err(failed)?, "listening");
     Ok(listener)
 }
 
-/// Lets this process open as many files as the system allows it: each SDK connection is one, and so is each file of
-/// the log, for which one must be left. Tells how many that are; `None` for no limit.
+/// Raises the limit of open files to the hard limit and returns it. `None` means unlimited.
 fn raise_descriptor_limit() -> Option<u64> {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
@@ -136,13 +130,13 @@ fn raise_descriptor_limit() -> Option<u64> {
     }
 }
 
-/// The runtime that a node is to run on. Raft has threads of its own, and these are not made nicer than they are: beside a
-/// flood that made the slowest of a hundred reads take three to four times as long, and publishes no faster.
+/// The serving runtime. Its threads keep the same priority as Raft's: under a flood, a lower one made the p99
+/// of reads three to four times worse and publishes no faster.
 pub fn runtime() -> io::Result<Runtime> {
     runtime::Builder::new_multi_thread().thread_name("serve").enable_all().build()
 }
 
-/// Runs a node as a process of its own, until it is asked to stop by a signal, or by the end of stdin.
+/// Runs a node until a signal arrives or stdin closes.
 #[cfg(not(feature = "simulation"))]
 pub fn process(config: Config, until_stdin_closes: bool) -> Process {
     Box::pin(async move {
@@ -152,35 +146,40 @@ pub fn process(config: Config, until_stdin_closes: bool) -> Process {
     })
 }
 
-/// A node or an edge that runs. Boxed, because an `async fn` is compiled where it is awaited: the binary would compile the
-/// whole daemon once more.
+/// A running node or edge. Boxed, because the binary would otherwise compile the daemon's future again.
 #[cfg(not(feature = "simulation"))]
 pub type Process = LocalBoxFuture<'static, anyhow::Result<()>>;
 
-/// Runs a node until `stop`, or until it cannot go on. Needs a runtime with several threads.
+/// Runs a node until `stop` resolves or a task fails. Needs a multi-threaded runtime.
 pub async fn run(
     config: Config,
     listeners: Listeners,
     stop: impl Future<Output = Stop>,
 ) -> anyhow::Result<()> {
-    let (front, mut metrics) = Frontend::new(&config, raise_descriptor_limit())?;
+    let (frontend, mut metrics) = Frontend::new(&config, raise_descriptor_limit())?;
     let levels = slo::Levels::new(config.region.to_string(), config.objectives);
     levels.register(metrics.registry());
     let backup_metrics = backup::schedule::Metrics::register(metrics.registry());
-    let vitals = host_status::Source::new(&config, front.places.clone(), front.tls_metrics.clone());
+    let vitals = host_status::Source::new(&config, frontend.places.clone(), frontend.tls_metrics.clone());
 
     let console = http::console::Source::default();
     let admin_stopping = CancellationToken::new();
     let _stops_admin = admin_stopping.clone().drop_guard();
     let metrics = Arc::new(metrics);
-    let admin =
-        front.answer_probes(&config, listeners.admin, metrics.clone(), console.clone(), admin_stopping)?;
+    let admin = frontend.start_admin_listener(
+        &config,
+        listeners.admin,
+        metrics.clone(),
+        console.clone(),
+        admin_stopping,
+    )?;
 
-    let handle = start_replication(&config, front.tls.peers(), listeners.peer).await?;
+    let handle = start_replication(&config, frontend.tls.peers(), listeners.peer).await?;
     let state = grpc::Backend::Member(handle.clone());
-    let access = front.access(&config, &state);
-    peer_activity::answer_others(&handle, access.events.clone(), front.admission.clone());
-    let (health, streams, admission) = (front.health.clone(), front.streams.clone(), front.admission.clone());
+    let access = frontend.access(&config, &state);
+    peer_activity::answer_others(&handle, access.events.clone(), frontend.admission.clone());
+    let (health, streams, admission) =
+        (frontend.health.clone(), frontend.streams.clone(), frontend.admission.clone());
     let service = health.service().clone();
     let drainer = drain::Drainer {
         handle: handle.clone(),
@@ -194,7 +193,7 @@ pub async fn run(
     let keeper = slo::Keeper {
         levels,
         sources: slo::Sources {
-            tallies: [front.grpc_metrics.readers().clone(), front.http_metrics.readers().clone()],
+            tallies: [frontend.grpc_metrics.readers().clone(), frontend.http_metrics.readers().clone()],
             overload_refusals: Box::new(move || admission.refused_by_node() + streams.refused_by_node()),
         },
         handle: handle.clone(),
@@ -202,7 +201,7 @@ pub async fn run(
         stale_after: config.freshness.degraded_after,
     };
     let canaries = access.auth.canaries().clone();
-    // Before anybody can ask: other nodes look at this one as soon as it answers.
+    // Precedes the listeners, because peers probe this node as soon as it responds.
     canaries.follow(&handle.members());
 
     let tasks = Supervisor::default();
@@ -213,22 +212,22 @@ pub async fn run(
         async move { Err(handle.failed().await) }
     };
     tasks.spawn(REPLICATION, Policy::Essential, unless_stopping::<Fatal>(stopping.clone(), failed));
-    front.start_listeners(&config, state, &access, (listeners.grpc, listeners.http), &console, &tasks)?;
+    frontend.start_listeners(&config, state, &access, (listeners.grpc, listeners.http), &console, &tasks)?;
     tasks.spawn("slo", Policy::Dispensable, keeper.run(stopping.clone()));
     tasks.spawn("prober", Policy::Dispensable, prober.run(canaries, stopping.clone()));
     tasks.spawn("vitals", Policy::Dispensable, host_status::keep(vitals, handle.clone(), stopping.clone()));
     tasks.spawn("drain", Policy::Essential, drainer.run(stopping.clone()));
-    let shared = telemetry::share(front.requests.clone(), handle.clone(), stopping.clone());
+    let shared = telemetry::share(frontend.requests.clone(), handle.clone(), stopping.clone());
     tasks.spawn("shared samples", Policy::Dispensable, shared);
-    front.push_metrics(&config, metrics, &tasks)?;
+    frontend.push_metrics(&config, metrics, &tasks)?;
     if let Some(config) = config.backup {
         let schedule = backup::schedule::run(handle.clone(), config, backup_metrics, stopping.clone());
         tasks.spawn("backup schedule", Policy::Dispensable, schedule.map(Ok::<(), Infallible>));
     }
-    // The last, since what it says first is that all of this is there.
-    if systemd::listens() {
+    // Last, because it reports that startup is complete.
+    if systemd::is_enabled() {
         let raft = handle.clone();
-        let told = systemd::keep_told(health.clone(), async move || raft.pulse().await, stopping.clone());
+        let told = systemd::report_status(health.clone(), async move || raft.pulse().await, stopping.clone());
         tasks.spawn("systemd", Policy::Essential, told);
     }
 
@@ -239,51 +238,52 @@ pub async fn run(
         }
         failure = tasks.failed() => {
             health.failed(failure.to_string());
-            // After a write that failed, nobody knows what the next one would do.
+            // After a failed write, the effect of another one is unknown.
             (failure.task != REPLICATION, false)
         }
     };
     systemd::stopping();
-    service.stop(STREAMS_END);
+    service.stop(STREAM_SHUTDOWN_WINDOW);
     if may_write {
-        tokio::join!(handle.hand_over(), let_go(&front.streams));
+        tokio::join!(handle.hand_over(), wait_for_streams(&frontend.streams));
     }
-    tasks.stop(TASKS_END).await;
+    tasks.stop(TASK_STOP_TIMEOUT).await;
     if leaves {
-        // Now that nobody minds that it hears no more: what leaves gets no log.
+        // Leaves after the listeners have closed, because a removed node receives no more entries.
         handle.leave().await;
     }
-    if may_write && timeout(REPLICATION_STOPS, handle.stop()).await.is_err() {
+    if may_write && timeout(REPLICATION_STOP_TIMEOUT, handle.stop()).await.is_err() {
         tracing::warn!("replication did not stop in time");
     }
-    if let Some(export) = front.export {
+    if let Some(export) = frontend.export {
         export.finish().await;
     }
     match (tasks.failed().now_or_never(), handle.failed().now_or_never()) {
-        (Some(_), Some(fatal)) if is_unwelcome(&fatal) => Err(Unwelcome(fatal).into()),
+        (Some(_), Some(fatal)) if is_rejection(&fatal) => Err(RejectedError(fatal).into()),
         (Some(failure), _) => Err(failure.into()),
         (None, _) => Ok(()),
     }
 }
 
-fn is_unwelcome(fatal: &Fatal) -> bool {
+fn is_rejection(fatal: &Fatal) -> bool {
     match fatal {
         Fatal::Wiped(_) | Fatal::Removed { .. } | Fatal::NotLetIn(_) => true,
         Fatal::Storage(_) | Fatal::Raft(_) => false,
     }
 }
 
-/// Waits until no stream is open, for as long as they may take to end, and for a while in any case.
-async fn let_go(streams: &Streams) {
-    /// Coarse enough to cost nothing.
-    const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+/// Waits for the streams to end: at least [`MIN_SHUTDOWN_DELAY`], at most [`STREAM_SHUTDOWN_WINDOW`].
+async fn wait_for_streams(streams: &Streams) {
+    const POLL_INTERVAL: Duration = Duration::from_millis(50);
     let began = Instant::now();
-    while began.elapsed() < LEAD || (streams.open_streams() > 0 && began.elapsed() < STREAMS_END) {
-        tokio::time::sleep(LOOK_INTERVAL).await;
+    while began.elapsed() < MIN_SHUTDOWN_DELAY
+        || (streams.open_streams() > 0 && began.elapsed() < STREAM_SHUTDOWN_WINDOW)
+    {
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Reads what is on disk, which may take seconds, beside the runtime.
+/// Loads the state off the runtime, because that may take seconds.
 async fn start_replication(
     config: &Config,
     tls: Option<PeerTls>,
@@ -299,7 +299,7 @@ async fn start_replication(
     }
 }
 
-/// Watches over what runs on threads of its own, and is stopped in its own turn.
+/// Monitors a component that is stopped separately.
 async fn unless_stopping<E>(
     stopping: CancellationToken,
     end: impl Future<Output = Result<(), E>>,
@@ -318,9 +318,9 @@ mod tests {
 
     use super::*;
 
-    /// Whoever finds the queue full hears nothing: the kernel drops what it sends.
+    /// The kernel silently drops connections beyond the backlog.
     #[test]
-    fn a_herd_finds_room_before_anybody_accepts() {
+    fn listen_backlog_holds_connection_burst() {
         const HERD: usize = 500;
         let any = "127.0.0.1:0".parse().unwrap();
         let bound = Listeners::bind(&Listen { grpc: any, peer: any, http: any, admin: any }).unwrap();
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_in_use_is_named_with_its_listener() {
+    fn bind_error_names_listener() {
         let holder = TcpListener::bind("127.0.0.1:0").unwrap();
         let (taken, free) = (holder.local_addr().unwrap(), "127.0.0.1:0".parse().unwrap());
         for place in 0..4 {

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use http_body_util::BodyExt as _;
 use meridian::grpc::{self, Backend, Metrics, Services};
-use meridian::listener::{Answers, Origin};
+use meridian::listener::{Handler, Origin};
 use meridian_proto::config::config_service_server::{ConfigService, ConfigServiceServer};
 use meridian_proto::config::*;
 use prometheus_client::registry::Registry;
@@ -79,11 +79,11 @@ fn request(message: &GetConfigRequest) -> Request<Body> {
 }
 
 /// How many allocations one answer takes, and the answer. It must not wait for anything.
-fn count(service: &impl Answers, message: &GetConfigRequest) -> (u64, GetConfigResponse) {
+fn count(service: &impl Handler, message: &GetConfigRequest) -> (u64, GetConfigResponse) {
     let request = request(message);
     let mut answer = None;
     let counted = allocation_counter::measure(|| {
-        let response = service.answer(FROM, request).now_or_never().expect("it does not wait");
+        let response = service.handle(FROM, request).now_or_never().expect("it does not wait");
         answer = response.into_body().collect().now_or_never();
     });
     let Some(Ok(answer)) = answer else { panic!("nor does its body") };
@@ -100,12 +100,13 @@ async fn a_fetch_from_memory_waits_for_nothing_and_allocates_little() {
         state: Backend::Member(node.handle.clone()),
         access: node.access.clone(),
         health: HealthReporter::new(),
+        foreign: Vec::new(),
         metrics: Metrics::register(&mut Registry::default()),
         stopping: CancellationToken::new(),
     });
     let ours = ours.unwrap();
     // Renders the document, and makes what each method has for itself.
-    let first = ours.answer(FROM, request(&GetConfigRequest::default())).await;
+    let first = ours.handle(FROM, request(&GetConfigRequest::default())).await;
     let Ok(first) = first.into_body().collect().await else { panic!("it is answered") };
     let first = first.to_bytes();
     let bare = Bare(GetConfigResponse::decode(&first[5..]).unwrap());

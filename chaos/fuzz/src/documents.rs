@@ -1,7 +1,7 @@
 //! Documents: published, checked, stored, rendered.
 
 use bytes::Bytes;
-use meridian::render::{flagd, statsig};
+use meridian::protocols::{flagd::render as flagd, statsig::render as statsig};
 use meridian_model::formats::{self, STATSIG_ENVELOPE_BYTES};
 use meridian_model::{Document, EnvironmentRef, Format, wire};
 

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use meridian::events::batch::{BATCH_BYTES, Batch, Encoding};
 use meridian::events::{Events, Metrics};
 use meridian::http::config::poll::Poll;
-use meridian::http::negotiation::Holdings;
-use meridian::reads::consistency::Demand;
+use meridian::http::negotiation::Preconditions;
+use meridian::reads::consistency::Consistency;
 use meridian_model::{Digest, EnvironmentRef};
 use meridian_proto::raft::ActivityRequest;
 use meridian_proto::{config, statsig};
@@ -32,11 +32,11 @@ pub fn reader_headers(input: &[u8]) {
             headers.append(name, value);
         }
     }
-    let _ = Demand::from_headers(&headers);
-    let holdings = Holdings::from_headers(&headers);
-    let held = holdings.find(&Digest([7; 32]), 1 << 20);
+    let _ = Consistency::from_headers(&headers);
+    let preconditions = Preconditions::from_headers(&headers);
+    let held = preconditions.find(&Digest([7; 32]), 1 << 20);
     assert!(
-        held.is_none() || holdings.accepted().choose(1 << 20).is_some(),
+        held.is_none() || preconditions.accepted().choose(1 << 20).is_some(),
         "it holds what it does not take"
     );
     if let Ok(poll) = std::str::from_utf8(input).map_or(Ok(Poll::default()), Poll::from_query) {
@@ -44,7 +44,7 @@ pub fn reader_headers(input: &[u8]) {
         let _ = poll.resumed(&headers);
     }
     if let Ok(request) = config::GetConfigRequest::decode(input) {
-        let _ = Demand::from_message(request.demand.as_ref(), &headers);
+        let _ = Consistency::from_message(request.demand.as_ref(), &headers);
     }
     if let Ok(request) = statsig::ConfigSpecRequest::decode(input) {
         assert_eq!(statsig::ConfigSpecRequest::decode(&*request.encode_to_vec()), Ok(request));

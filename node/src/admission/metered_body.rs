@@ -1,8 +1,7 @@
-//! What an answer holds of the byte budget, carried by its body until the bytes have left.
+//! A response body that holds its share of the byte budget until it is sent.
 //!
-//! A handler is done long before its answer is, so what it holds goes with the body. The listener asks a body for more once what
-//! it gave before has found room on the way to the reader. So what a document holds is given back when more is asked for after
-//! it, or when the body is dropped. What has found room but has not left yet is bounded by the window of the reader and one slice.
+//! The listener polls again only when the previous bytes fit into the send buffers, so the permit is released
+//! on that poll or on drop. The buffered rest is bounded by the reader's window plus one slice.
 
 use std::convert::Infallible;
 use std::mem;
@@ -12,23 +11,21 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 
-use super::Held;
+use super::BytePermit;
 
-/// A body that is a document and nothing else.
 #[derive(Debug, Default)]
-pub struct Carried {
+pub struct MeteredBody {
     document: Bytes,
-    held: Held,
+    permit: BytePermit,
 }
 
-impl Carried {
-    /// Nothing was asked for yet.
-    pub fn new(document: Bytes, held: Held) -> Self {
-        Self { document, held }
+impl MeteredBody {
+    pub fn new(document: Bytes, permit: BytePermit) -> Self {
+        Self { document, permit }
     }
 }
 
-impl Body for Carried {
+impl Body for MeteredBody {
     type Data = Bytes;
     type Error = Infallible;
 
@@ -37,7 +34,7 @@ impl Body for Carried {
         _: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         if self.document.is_empty() {
-            self.held = Held::default();
+            self.permit = BytePermit::default();
             return Poll::Ready(None);
         }
         Poll::Ready(Some(Ok(Frame::data(mem::take(&mut self.document)))))

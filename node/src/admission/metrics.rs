@@ -1,4 +1,4 @@
-//! What admission counts, in one table. Read when somebody asks: deciding costs no more because it is measured.
+//! Admission metrics. They are collected at scrape time, so that they add no cost to a request.
 
 use std::fmt;
 
@@ -12,9 +12,8 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::{Registry, Unit};
 
 use super::Admission;
-use super::pressure::{Pressure, Shed};
+use super::{LoadShedder, Shed};
 
-/// One of the things that are shown.
 struct Number {
     name: &'static str,
     unit: Option<Unit>,
@@ -32,11 +31,10 @@ enum Read {
     Gauge(fn(&Seen<'_>) -> Values<f64>),
 }
 
-/// Everything at one moment.
 struct Seen<'a> {
     limits: [(Limit, Counts); 4],
     deliveries: Usage,
-    pressure: &'a Pressure,
+    pressure: &'a LoadShedder,
 }
 
 const NUMBERS: [Number; 13] = [
@@ -59,13 +57,13 @@ const NUMBERS: [Number; 13] = [
     Number {
         name: "meridian_admission_overflowed",
         unit: None,
-        meaning: "Decisions for keys that found no place and share one quota, by limit; raise limits.remembered",
+        meaning: "Decisions for keys that did not fit into the table and share one quota, by limit; raise limits.remembered",
         read: Read::Counter(|seen| by_limit(seen, |counts| counts.overflowed, None)),
     },
     Number {
         name: "meridian_admission_remembered",
         unit: None,
-        meaning: "Peers, projects and keys of which it is remembered what they spent, by limit",
+        meaning: "Tracked peers, projects and keys, by limit",
         read: Read::Gauge(|seen| by_limit(seen, |counts| counts.keys as f64, None)),
     },
     Number {
@@ -82,37 +80,37 @@ const NUMBERS: [Number; 13] = [
     Number {
         name: "meridian_admission_delivery_held",
         unit: Some(Unit::Bytes),
-        meaning: "Bytes of whole documents under way",
+        meaning: "Document bytes in flight",
         read: Read::Plain(|seen| seen.deliveries.held_bytes as f64),
     },
     Number {
         name: "meridian_admission_delivery_budget",
         unit: Some(Unit::Bytes),
-        meaning: "Bytes of whole documents that may be under way",
+        meaning: "Limit of document bytes in flight",
         read: Read::Plain(|seen| seen.deliveries.budget_bytes as f64),
     },
     Number {
         name: "meridian_admission_delivery_waiting",
         unit: None,
-        meaning: "Answers in line for some of these bytes",
+        meaning: "Responses queued for the byte budget",
         read: Read::Plain(|seen| seen.deliveries.waiting as f64),
     },
     Number {
         name: "meridian_admission_delivery_awaited",
         unit: Some(Unit::Bytes),
-        meaning: "Bytes that the answers in line wait for",
+        meaning: "Bytes that the queued responses need",
         read: Read::Plain(|seen| seen.deliveries.waiting_bytes as f64),
     },
     Number {
         name: "meridian_admission_delivery_drained_per_second",
         unit: Some(Unit::Bytes),
-        meaning: "How fast bytes became free when last there was a line",
+        meaning: "Last measured drain rate of the delivery queue",
         read: Read::Plain(|seen| seen.deliveries.drain_bytes_per_s as f64),
     },
     Number {
         name: "meridian_admission_timer_lateness",
         unit: Some(Unit::Seconds),
-        meaning: "How late the timers of this node are, smoothed; what is shed follows from it",
+        meaning: "Smoothed timer lag, which drives load shedding",
         read: Read::Plain(|seen| seen.pressure.late().as_secs_f64()),
     },
     Number {
@@ -136,12 +134,12 @@ fn by_limit<T>(seen: &Seen<'_>, read: fn(&Counts) -> T, outcome: Option<&'static
 }
 
 fn by_class<T>(seen: &Seen<'_>, read: fn(&Shed) -> T) -> Values<T> {
-    let Pressure { fetches, streams, .. } = seen.pressure;
+    let LoadShedder { fetches, streams, .. } = seen.pressure;
     vec![(vec![("class", "fetch")], read(fetches)), (vec![("class", "stream")], read(streams))]
 }
 
 impl Admission {
-    /// Requests of readers that were refused because the node had enough to do, whoever asked.
+    /// Reads that were refused because of the node's load, not because of a client's quota.
     pub(crate) fn refused_by_node(&self) -> u64 {
         let inner = &*self.0;
         let total = inner.limits.counts().into_iter().find(|(limit, _)| *limit == Limit::Total);
@@ -149,7 +147,6 @@ impl Admission {
         total.map_or(0, |(_, counts)| counts.refused) + shed + inner.deliveries.usage().refused
     }
 
-    /// Shows in `registry` what is decided.
     pub fn register(&self, registry: &mut Registry) {
         registry.register_collector(Box::new(self.clone()));
     }
@@ -200,7 +197,7 @@ mod tests {
     use crate::config::Limits;
 
     #[test]
-    fn what_was_decided_is_shown() {
+    fn metrics_show_admission_decisions() {
         let admission = Admission::new(&Limits::default());
         let mut registry = Registry::default();
         admission.register(&mut registry);

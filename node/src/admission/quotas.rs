@@ -1,4 +1,4 @@
-//! Follows the quotas that operators gave to projects and keys: they are replicated, so each node has the same.
+//! Applies the replicated quotas that operators set for projects and keys.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -13,11 +13,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::Admission;
 
-/// How soon a quota counts once it is applied here.
-const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+/// The longest delay until an applied quota takes effect.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 impl Admission {
-    /// From now on the quotas in this state count.
     pub fn apply(&self, directory: &Directory) {
         let (mut projects, mut keys) = (HashMap::<Name, Quota>::new(), HashMap::<KeyId, Quota>::new());
         for (target, given) in directory.quotas() {
@@ -32,26 +31,25 @@ impl Admission {
     }
 }
 
-/// A burst that takes longer than a day to fill is cut to what a day fills.
+/// Clamps the burst to the amount that refills in a day.
 fn quota_of(given: QuotaOverride) -> Quota {
     let rate_per_s = given.requests_per_second().clamp(*quota::RATE_PER_S.start(), *quota::RATE_PER_S.end());
-    // Rounding the interval up can cost one more than the product says.
+    // Subtracts one, because the refill interval is rounded up.
     let fills = (rate_per_s * quota::MAX_FILL_TIME.as_secs_f64()) as i64 - 1;
     let burst = i64::from(given.burst).min(fills).clamp(*quota::BURST.start(), *quota::BURST.end());
     Quota::new(rate_per_s, burst).expect("rate and burst were brought within their bounds")
 }
 
-/// Until cancelled.
 pub async fn follow(
     admission: Admission,
     catalog: Arc<Catalog>,
     stopping: CancellationToken,
 ) -> Result<(), Infallible> {
-    let mut ticks = tokio::time::interval(LOOK_INTERVAL);
+    let mut ticks = tokio::time::interval(POLL_INTERVAL);
     let mut seen = None;
     while stopping.run_until_cancelled(ticks.tick()).await.is_some() {
         let view = catalog.view();
-        // An idle cluster has a new one each second; there are few quotas in it.
+        // The revision changes each second even in an idle cluster, but there are few quotas.
         if seen != Some(view.revision) {
             admission.apply(&view.directory);
             seen = Some(view.revision);
@@ -65,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whatever_was_agreed_on_is_kept_as_far_as_it_can_be() {
+    fn replicated_quota_is_clamped_to_bounds() {
         for (requests_per_1000_s, burst, expected) in [
             (100_000, 200, "100/s, burst 200"),
             (500, 1, "0.5/s, burst 1"),

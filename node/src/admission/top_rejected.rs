@@ -1,75 +1,70 @@
-//! Whom this node refuses most, over the last seconds.
-//!
-//! Counted in a sketch of fixed size: whoever is refused seldom falls out of it first, and those at the top are right. Only
-//! refusals pay for it.
+//! Tracks the most rejected peers, projects and keys of the last seconds in a heavy-hitters sketch of fixed
+//! size. Only rejections update it.
 
 use std::time::{Duration, Instant};
 
 use datasketches::frequencies::{ErrorType, FrequentItemsSketch};
 use meridian_model::{KeyId, Name};
 use meridian_proto::raft::RefusedOften;
-use meridian_proto::raft::refused_often::Who as Told;
+use meridian_proto::raft::refused_often::Who;
 use meridian_ratelimit::Peer;
 use parking_lot::{Mutex, MutexGuard};
 
-/// Places of the sketch; three quarters of them are used.
-const PLACES: usize = 256;
+/// The sketch uses three quarters of these.
+const SKETCH_SLOTS: usize = 256;
 
-/// What is told is of the last one to two of these.
+/// A report covers the last one or two windows.
 const WINDOW: Duration = Duration::from_secs(5);
 
-/// How many are told.
-const SHOWN: usize = 10;
+const MAX_REPORTED: usize = 10;
 
-/// Somebody who has a limit.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Who {
+pub(super) enum Subject {
     Peer(Peer),
     Project(Name),
     Key(KeyId),
 }
 
-/// Those who were refused.
 #[derive(Debug)]
-pub(super) struct RefusedMost(Mutex<Windows>);
+pub(super) struct TopRejected(Mutex<Windows>);
 
 #[derive(Debug)]
 struct Windows {
     began: Instant,
-    now: FrequentItemsSketch<Who>,
-    before: FrequentItemsSketch<Who>,
+    now: FrequentItemsSketch<Subject>,
+    before: FrequentItemsSketch<Subject>,
 }
 
-impl RefusedMost {
+impl TopRejected {
     pub(super) fn new(now: Instant) -> Self {
         Self(Mutex::new(Windows { began: now, now: sketch(), before: sketch() }))
     }
 
-    pub(super) fn note(&self, who: Who, now: Instant) {
+    pub(super) fn note(&self, who: Subject, now: Instant) {
         self.at(now).now.update(who);
     }
 
-    /// The most refused first.
-    pub(super) fn most(&self, now: Instant) -> Vec<RefusedOften> {
+    /// In descending order.
+    pub(super) fn top(&self, now: Instant) -> Vec<RefusedOften> {
         let (all, span) = {
             let windows = self.at(now);
             let mut all = windows.before.clone();
             all.merge(&windows.now);
             (all, WINDOW + now.saturating_duration_since(windows.began))
         };
-        let rows = all.frequent_items(ErrorType::NoFalsePositives).into_iter().take(SHOWN);
+        let rows = all.frequent_items(ErrorType::NoFalsePositives).into_iter().take(MAX_REPORTED);
         let often = rows.map(|row| RefusedOften {
             who: Some(match row.item() {
-                Who::Peer(peer) => Told::Peer(peer.to_string()),
-                Who::Project(name) => Told::Project(name.to_string()),
-                Who::Key(id) => Told::Key(id.to_string()),
+                Subject::Peer(peer) => Who::Peer(peer.to_string()),
+                Subject::Project(name) => Who::Project(name.to_string()),
+                Subject::Key(id) => Who::Key(id.to_string()),
             }),
             per_second: row.lower_bound() as f64 / span.as_secs_f64(),
         });
         often.collect()
     }
 
-    /// The windows as they are by now.
+    /// Rotates the windows if they are due.
     fn at(&self, now: Instant) -> MutexGuard<'_, Windows> {
         let mut windows = self.0.lock();
         let passed = now.saturating_duration_since(windows.began);
@@ -82,8 +77,8 @@ impl RefusedMost {
     }
 }
 
-fn sketch() -> FrequentItemsSketch<Who> {
-    FrequentItemsSketch::new(PLACES).expect("a power of two, and not a small one")
+fn sketch() -> FrequentItemsSketch<Subject> {
+    FrequentItemsSketch::new(SKETCH_SLOTS).expect("a power of two, and not a small one")
 }
 
 #[cfg(test)]
@@ -92,21 +87,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_loudest_are_told_among_a_hundred_thousand_and_forgotten_when_they_stop() {
+    fn top_rejected_finds_heavy_hitter_and_expires_it() {
         let began = Instant::now();
-        let refused = RefusedMost::new(began);
-        let project = Who::Project("shop".parse().unwrap());
-        for stranger in 0..100_000_u32 {
-            refused.note(Who::Peer(Peer::V4(stranger.to_be_bytes())), began);
-            if stranger % 4 == 0 {
+        let refused = TopRejected::new(began);
+        let project = Subject::Project("shop".parse().unwrap());
+        for client in 0..100_000_u32 {
+            refused.note(Subject::Peer(Peer::V4(client.to_be_bytes())), began);
+            if client % 4 == 0 {
                 refused.note(project.clone(), began);
             }
         }
-        let at = |ms| refused.most(began + Duration::from_millis(ms));
-        assert_eq!(at(0)[0].who, Some(Told::Project("shop".to_owned())));
+        let at = |ms| refused.top(began + Duration::from_millis(ms));
+        assert_eq!(at(0)[0].who, Some(Who::Project("shop".to_owned())));
         assert!((4_000.0..=5_000.0).contains(&at(0)[0].per_second), "{:?}", at(0)[0]);
-        assert!(at(0).len() <= SHOWN);
-        assert_eq!(at(5_000)[0].who, Some(Told::Project("shop".to_owned())));
+        assert!(at(0).len() <= MAX_REPORTED);
+        assert_eq!(at(5_000)[0].who, Some(Who::Project("shop".to_owned())));
         assert_eq!(at(10_001), []);
     }
 }

@@ -24,7 +24,7 @@ pub fn lines(program: &Command) -> BTreeSet<String> {
     let public = [
         routes(&http::config::routes()),
         routes(&http::bundle::routes()),
-        routes(&http::statsig::routes()),
+        routes(&crate::protocols::http_routes()),
         routes(&http::events::routes()),
     ];
     // The console's other routes are private to its page.

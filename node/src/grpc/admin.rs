@@ -18,8 +18,8 @@ use tokio::sync::Semaphore;
 use tonic::service::Interceptor;
 use tonic::{Request, Response, Status};
 
-use super::access::Access;
 use crate::auth::{self, Reason};
+use crate::reads::access::Access;
 
 mod audit;
 mod backup;

@@ -1,104 +1,111 @@
-//! `meridian.config.v1.ConfigService`: the native way to fetch a config and to be pushed the next one.
+//! `meridian.config.v1.ConfigService`: the native API, which serves documents of any format as published.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::{HeaderName, HeaderValue, Response};
 use bytes::Bytes;
-use meridian_proto::config::{GetConfigRequest, GetConfigResponse, WatchConfigRequest, WatchConfigResponse};
+use meridian_model::{EnvironmentRef, Version};
+use meridian_proto::config::{
+    Format, GetConfigRequest, GetConfigResponse, Release, WatchConfigRequest, WatchConfigResponse,
+    config_service_server,
+};
+use meridian_replication::failpoint::planted;
 use meridian_replication::reads::catalog::{Served, View};
 use prost::Message as _;
 use tonic::Status;
 
-use super::access::{Access, Call, Caller};
-use super::parcel::{Packer, Parcel, takes_zstd};
-use super::replies::{ENCODING, Messages, Reply, Tail};
-use super::watch::{self, Feed};
-use super::{canary, status, wire};
-use crate::admission::Held;
-use crate::reads::consistency::Demand;
-use crate::reads::freshness::Stamp;
-use crate::reads::watch::{Position, Step};
+use super::{
+    CallKind, Caller, FrameStream, GrpcFrame, Handler, SdkService, SharedFields, decode, status, watch, wire,
+};
+use crate::admission::BytePermit;
+use crate::auth;
+use crate::reads::access::{Access, Reader};
+use crate::reads::consistency::{Consistency, Stamp};
+use crate::reads::watch::{Feed, Position, Step};
 
-/// Serves published bytes as they are.
-pub(super) struct Config<'a>(pub(super) &'a Arc<Access>);
+pub(super) const SERVICE: SdkService = SdkService {
+    name: config_service_server::SERVICE_NAME,
+    key_header: None,
+    methods: &[
+        ("GetConfig", Handler::GetConfig),
+        ("WatchConfig", Handler::Stream(|caller, body| Box::pin(watch_config(caller, body)))),
+    ],
+};
 
-/// The shortest interval of stamps on a silent stream.
-const STAMP_INTERVAL_MIN: Duration = Duration::from_secs(1);
+const MIN_STAMP_INTERVAL: Duration = Duration::from_secs(1);
 
-impl Config<'_> {
-    pub(super) async fn get_config(
-        &self,
-        caller: &Caller<'_>,
-        asked: GetConfigRequest,
-    ) -> Result<Response<Reply>, Status> {
-        if let Some(answer) = canary::answer(self.0, caller) {
-            return Ok(Response::new(Reply::new(&answer?, Tail::default(), Held::default())));
-        }
-        let demand = Demand::from_message(asked.demand.as_ref(), caller.headers)
-            .map_err(|error| status::malformed(&error))?;
-        let look_up = || self.0.by_head(caller, Call::Read, &asked.project, &asked.environment);
-        let reader = self.0.admit(caller, &demand, look_up).await?;
-        let packer = Packer {
-            renderings: self.0.renderings.clone(),
-            environment: reader.environment.clone(),
-            takes_patch: asked.takes_patch,
-            takes_zstd: takes_zstd(caller.headers),
-        };
-        let look = || async {
-            let (view, stamp) = self.0.look(&demand, &reader).await?;
-            let served = view.served(&reader.environment);
-            let served = served.ok_or_else(|| status::nothing_published(&reader.environment))?;
-            let parcel = packer.pack(&view, served, asked.since_version, self.0).await?;
-            Ok::<_, Status>((served.clone(), stamp, parcel))
-        };
-        let project = &reader.environment.project;
-        let looked = self.0.admission.deliver_newest(project, look, |(_, _, parcel)| size_bytes(parcel));
-        let ((served, stamp, parcel), held) = looked.await?;
-        let message = GetConfigResponse {
-            freshness: Some(stamp.freshness()),
-            not_modified: parcel.is_none(),
-            ..GetConfigResponse::default()
-        };
-        let tail = match parcel {
-            Some(parcel) => packer.open(parcel).await?,
-            None => Tail::default(),
-        };
-        let mut response = Response::new(Reply::new(&message, tail.of(described(&served)), held));
-        announce(packer.takes_zstd, &mut response);
-        Ok(response)
+pub(super) async fn get_config(caller: &Caller<'_>, body: Bytes) -> Result<Response<GrpcFrame>, Status> {
+    let (access, request) = (caller.access, decode::<GetConfigRequest>(body)?);
+    if caller.reader.is_none()
+        && auth::bearer(caller.headers).is_some_and(|key| access.auth.canaries().know(key))
+    {
+        return canary(caller);
     }
-
-    pub(super) async fn watch_config(
-        &self,
-        caller: &Caller<'_>,
-        asked: WatchConfigRequest,
-    ) -> Result<Response<Messages>, Status> {
-        let demand = Demand::from_message(asked.demand.as_ref(), caller.headers)
-            .map_err(|error| status::malformed(&error))?;
-        let look_up = || self.0.by_head(caller, Call::Stream, &asked.project, &asked.environment);
-        let reader = self.0.admit(caller, &demand, look_up).await?;
-        let takes_zstd = takes_zstd(caller.headers);
-        let packer = Packer {
-            renderings: self.0.renderings.clone(),
-            environment: reader.environment.clone(),
-            takes_patch: asked.takes_patch,
-            takes_zstd,
-        };
-        let feed = NativeFeed {
-            packer,
-            parcel: None,
-            position: Position::after(asked.since_version),
-            stamp_interval: stamp_interval(asked.stamp_interval_ms)?,
-        };
-        let mut response = watch::follow(self.0, caller, reader, &demand, feed).await?;
-        announce(takes_zstd, &mut response);
-        Ok(response)
-    }
+    let consistency = Consistency::from_message(request.demand.as_ref(), caller.headers)?;
+    let reader = caller
+        .admit(&consistency, || caller.by_bearer(CallKind::Read, &request.project, &request.environment))
+        .await?;
+    let encoder = DocumentEncoder::new(caller, &reader, request.takes_patch);
+    let look = || async {
+        let (view, stamp) = access.look(&consistency, &reader).await?;
+        let served = view.served(&reader.environment);
+        let served = served.ok_or_else(|| status::nothing_published(&reader.environment))?;
+        let document = encoder.encode(&view, served, request.since_version, access).await?;
+        Ok::<_, Status>((served.clone(), stamp, document))
+    };
+    let project = &reader.environment.project;
+    let looked = access.admission.deliver_newest(project, look, |(_, _, document)| size_bytes(document));
+    let ((served, stamp, document), permit) = looked.await?;
+    let message = GetConfigResponse {
+        freshness: Some(stamp.freshness()),
+        not_modified: document.is_none(),
+        ..GetConfigResponse::default()
+    };
+    let tail = match document {
+        Some(document) => document.open(access).await?,
+        None => SharedFields::default(),
+    };
+    let mut response =
+        Response::new(GrpcFrame::new(&message, tail.with_fields(encoded_release(&served)), permit));
+    announce_encoding(encoder.takes_zstd, &mut response);
+    Ok(response)
 }
 
-/// The release, as the field that it is in both answers. Encoded for the first reader, and shared by all.
-fn described(served: &Served) -> Bytes {
+async fn watch_config(caller: &Caller<'_>, body: Bytes) -> Result<Response<FrameStream>, Status> {
+    let request: WatchConfigRequest = decode(body)?;
+    let consistency = Consistency::from_message(request.demand.as_ref(), caller.headers)?;
+    let reader = caller
+        .admit(&consistency, || caller.by_bearer(CallKind::Stream, &request.project, &request.environment))
+        .await?;
+    let encoder = DocumentEncoder::new(caller, &reader, request.takes_patch);
+    let takes_zstd = encoder.takes_zstd;
+    let feed = NativeFeed {
+        encoder,
+        document: None,
+        position: Position::after(request.since_version),
+        stamp_interval: stamp_interval(request.stamp_interval_ms)?,
+    };
+    let mut response = watch::follow(caller, reader, &consistency, feed).await?;
+    announce_encoding(takes_zstd, &mut response);
+    Ok(response)
+}
+
+/// Responds to another node's availability probe with a constant document.
+fn canary(caller: &Caller<'_>) -> Result<Response<GrpcFrame>, Status> {
+    caller.asker.probes();
+    caller.access.serves(CallKind::Read)?;
+    let message = GetConfigResponse {
+        release: Some(Release { version: 1, format: Format::Json.into(), ..Release::default() }),
+        freshness: Some(caller.access.stamper.look().1.freshness()),
+        document: Bytes::from_static(br#"{"canary":true}"#),
+        ..GetConfigResponse::default()
+    };
+    Ok(Response::new(GrpcFrame::new(&message, SharedFields::default(), BytePermit::default())))
+}
+
+/// The `release` field of both response types, encoded once for all readers.
+fn encoded_release(served: &Served) -> Bytes {
     let encode = || {
         let release = Some(wire::release(&served.release));
         GetConfigResponse { release, ..GetConfigResponse::default() }.encode_to_vec().into()
@@ -106,70 +113,68 @@ fn described(served: &Served) -> Bytes {
     served.described.get_or_init(encode).clone()
 }
 
-/// How often a silent stream says that it lives, if it does.
 fn stamp_interval(given_ms: u32) -> Result<Option<Duration>, Status> {
     let given = (given_ms > 0).then(|| Duration::from_millis(given_ms.into()));
     match given {
-        Some(given) if given < STAMP_INTERVAL_MIN => Err(Status::invalid_argument(format!(
+        Some(given) if given < MIN_STAMP_INTERVAL => Err(Status::invalid_argument(format!(
             "stamp_interval_ms is {given_ms}: write 0 for no stamps, or {} and more",
-            STAMP_INTERVAL_MIN.as_millis()
+            MIN_STAMP_INTERVAL.as_millis()
         ))),
         given => Ok(given),
     }
 }
 
-/// Says that messages may be compressed, to whoever takes that.
-fn announce<T>(takes_zstd: bool, response: &mut Response<T>) {
+fn announce_encoding<T>(takes_zstd: bool, response: &mut Response<T>) {
     if takes_zstd {
-        let (name, value) = ENCODING;
-        response.headers_mut().insert(HeaderName::from_static(name), HeaderValue::from_static(value));
+        const ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
+        response.headers_mut().insert(ENCODING, HeaderValue::from_static("zstd"));
     }
 }
 
-fn size_bytes(parcel: &Option<Parcel>) -> u64 {
-    parcel.as_ref().map_or(0, Parcel::size_bytes)
+fn size_bytes(document: &Option<EncodedDocument>) -> u64 {
+    document.as_ref().map_or(0, EncodedDocument::size_bytes)
 }
 
 struct NativeFeed {
-    packer: Packer,
-    /// From the view that is looked at.
-    parcel: Option<Parcel>,
+    encoder: DocumentEncoder,
+    document: Option<EncodedDocument>,
     position: Position,
     stamp_interval: Option<Duration>,
 }
 
 impl Feed for NativeFeed {
     type Message = WatchConfigResponse;
-    type Document = Tail;
+    type Document = SharedFields;
     type Error = Status;
 
     async fn prepare(&mut self, view: &View, access: &Access) -> Result<(), Status> {
-        self.parcel = match view.served(&self.packer.environment) {
-            Some(served) => self.packer.pack(view, served, self.position.held, access).await?,
+        self.document = match view.served(&self.encoder.environment) {
+            Some(served) => self.encoder.encode(view, served, self.position.version, access).await?,
             None => None,
         };
         Ok(())
     }
 
     fn weigh(&self, _: &View) -> u64 {
-        size_bytes(&self.parcel)
+        size_bytes(&self.document)
     }
 
     async fn next(
         &mut self,
         view: &View,
         stamp: &Stamp,
-    ) -> Result<Option<(WatchConfigResponse, Tail)>, Status> {
-        let parcel = self.parcel.take();
-        let served = view.served(&self.packer.environment);
+        access: &Access,
+    ) -> Result<Option<(WatchConfigResponse, SharedFields)>, Status> {
+        let document = self.document.take();
+        let served = view.served(&self.encoder.environment);
         let step = self.position.step(served.map(|served| served.release.version));
-        let tail = match (step, parcel) {
+        let tail = match (step, document) {
             (Step::Wait, _) => return Ok(None),
-            (Step::Send, Some(parcel)) => self.packer.open(parcel).await?,
-            (Step::Send | Step::UpToDate, _) => Tail::default(),
+            (Step::Send, Some(document)) => document.open(access).await?,
+            (Step::Send | Step::UpToDate, _) => SharedFields::default(),
         };
         let tail = match served {
-            Some(served) => tail.of(described(served)),
+            Some(served) => tail.with_fields(encoded_release(served)),
             None => tail,
         };
         let message = WatchConfigResponse {
@@ -180,13 +185,96 @@ impl Feed for NativeFeed {
         Ok(Some((message, tail)))
     }
 
-    /// Pings keep the connection alive; without an interval there is nothing to say.
-    fn silence(&self) -> Option<Duration> {
+    fn heartbeat_interval(&self) -> Option<Duration> {
         self.stamp_interval
     }
 
-    fn nothing_new(&self, stamp: &Stamp) -> Option<WatchConfigResponse> {
+    fn heartbeat(&self, stamp: &Stamp) -> Option<WatchConfigResponse> {
         let freshness = Some(stamp.freshness());
         Some(WatchConfigResponse { freshness, not_modified: true, ..Default::default() })
+    }
+}
+
+/// Field numbers in `GetConfigResponse` and `WatchConfigResponse`.
+const DOCUMENT_FIELD: u32 = 4;
+const PATCH_FIELD: u32 = 5;
+
+/// Chooses the smallest encoding that a client accepts: a patch, the stored zstd frame or the plain bytes.
+struct DocumentEncoder {
+    environment: EnvironmentRef,
+    takes_patch: bool,
+    takes_zstd: bool,
+}
+
+#[derive(Debug)]
+enum EncodedDocument {
+    Ready(SharedFields),
+    /// Decompressed only once the byte budget has room for it.
+    Plain(Arc<Served>),
+}
+
+static ACCEPT_ENCODING: HeaderName = HeaderName::from_static("grpc-accept-encoding");
+
+impl DocumentEncoder {
+    fn new(caller: &Caller<'_>, reader: &Reader, takes_patch: bool) -> Self {
+        let accepted = caller.headers.get(&ACCEPT_ENCODING).and_then(|value| value.to_str().ok());
+        let takes_zstd =
+            accepted.is_some_and(|accepted| accepted.split(',').any(|name| name.trim() == "zstd"));
+        Self { environment: reader.environment.clone(), takes_patch, takes_zstd }
+    }
+
+    /// `None` if the served release is not newer than the version that the client has.
+    async fn encode(
+        &self,
+        view: &View,
+        served: &Arc<Served>,
+        client_version: Version,
+        access: &Access,
+    ) -> Result<Option<EncodedDocument>, Status> {
+        let (renderings, environment) = (&access.renderings, &self.environment);
+        let is_newer = match planted("hand-out-older") {
+            true => served.release.version != client_version,
+            false => served.release.version > client_version,
+        };
+        if !is_newer {
+            return Ok(None);
+        }
+        if self.takes_patch
+            && let Some(old) = view.directory.release(environment, client_version)
+        {
+            let load = async { access.replica.document(old).await.ok().flatten() };
+            // Boxed, so that this rare case does not enlarge every call.
+            if let Some(patch) = Box::pin(renderings.patch(old, served, load)).await {
+                return Ok(Some(EncodedDocument::Ready(SharedFields::plain(PATCH_FIELD, patch))));
+            }
+        }
+        if let Some(plain) = served.plain() {
+            return Ok(Some(EncodedDocument::Ready(SharedFields::plain(DOCUMENT_FIELD, plain.clone()))));
+        }
+        if self.takes_zstd
+            && let Some(frame) = renderings.packed(served).await?
+        {
+            let tail = SharedFields::packed(DOCUMENT_FIELD, frame, served.document.size_bytes);
+            return Ok(Some(EncodedDocument::Ready(tail)));
+        }
+        Ok(Some(EncodedDocument::Plain(served.clone())))
+    }
+}
+
+impl EncodedDocument {
+    async fn open(self, access: &Access) -> Result<SharedFields, Status> {
+        match self {
+            Self::Ready(tail) => Ok(tail),
+            Self::Plain(served) => {
+                Ok(SharedFields::plain(DOCUMENT_FIELD, access.renderings.plain(&served).await?))
+            }
+        }
+    }
+
+    fn size_bytes(&self) -> u64 {
+        match self {
+            Self::Ready(tail) => tail.size_bytes(),
+            Self::Plain(served) => served.document.size_bytes,
+        }
     }
 }

@@ -1,8 +1,7 @@
-//! `meridian.relay.v1.RelayService`: what edges follow, to serve what this node serves.
+//! `meridian.relay.v1.RelayService`: streams this node's state to edges.
 //!
-//! One stream for each edge, however many environments there are; what goes over it is decided in
-//! [`meridian_replication::edge`]. It takes an operator token with the role of an edge, and tells of its projects. Of keys and
-//! tokens only hashes are told.
+//! An edge has one stream for all environments. It needs an operator token with the edge role and receives
+//! the projects of that token. Keys and tokens are sent as hashes only.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -17,33 +16,32 @@ use meridian_replication::edge::{Scope, SendError, Sender};
 use tokio::time::{Instant, sleep_until};
 use tonic::{Extensions, Request, Response, Status};
 
-use super::access::{Access, Call};
+use super::CallKind;
 use super::{Backend, lookup, status};
 use crate::auth::{self, Operator, Reason};
-use crate::lifecycle::serving_state::Departure;
+use crate::lifecycle::StreamDeadline;
 use crate::millis;
 use crate::observability::telemetry;
-use crate::reads::access::Ended;
-use crate::reads::streams::Open;
+use crate::reads::access::{Access, AccessError};
+use crate::reads::streams::StreamPermit;
 
-/// For the leader to confirm that it leads. Edges ask with the patience of their readers, which is no longer.
-const CONFIRMATION: Duration = Duration::from_millis(1_500);
+/// Time for the leader to confirm its leadership. The readers of an edge wait no longer.
+const CONFIRM_TIMEOUT: Duration = Duration::from_millis(1_500);
 
-/// Serves edges.
-pub(super) struct Relays {
+pub(super) struct EdgeService {
     pub(super) access: Arc<Access>,
     pub(super) state: Backend,
 }
 
 #[tonic::async_trait]
-impl RelayService for Relays {
+impl RelayService for EdgeService {
     type FollowStream = BoxStream<'static, Result<FollowResponse, Status>>;
 
     async fn follow(&self, request: Request<FollowRequest>) -> Result<Response<Self::FollowStream>, Status> {
-        let (_, extensions, asked) = request.into_parts();
+        let (_, extensions, request) = request.into_parts();
         let operator = self.edge(&extensions)?;
-        self.access.serves(Call::Stream)?;
-        let region = lookup::name("region", &asked.region)?;
+        self.access.serves(CallKind::Stream)?;
+        let region = lookup::name("region", &request.region)?;
         let catalog = self.access.replica.catalog();
         if self.state.member().is_none() && region != *catalog.region() {
             return Err(Status::failed_precondition(format!(
@@ -54,19 +52,19 @@ impl RelayService for Relays {
         let open = self.access.streams.open(operator.holder())?;
         telemetry::let_in(&extensions, None).await;
         let scope = Scope { region, projects: operator.token().projects.clone() };
-        let supply =
-            Sender::new(self.access.replica.clone(), self.state.cluster_id(), scope, digests(&asked.held)?);
-        let follower = Follower {
-            supply,
+        let sender =
+            Sender::new(self.access.replica.clone(), self.state.cluster_id(), scope, digests(&request.held)?);
+        let stream = EdgeStream {
+            sender,
             access: self.access.clone(),
             token: *operator.hash(),
-            departure: self.access.health.service().departure(),
+            stream_deadline: self.access.health.service().stream_deadline(),
             ends: Instant::now() + self.access.admission.stream_age(),
             _open: open,
         };
-        let messages = futures::stream::try_unfold(follower, |mut follower| async {
-            let message = follower.next().await?;
-            Ok(Some((message, follower)))
+        let messages = futures::stream::try_unfold(stream, |mut stream| async {
+            let message = stream.next().await?;
+            Ok(Some((message, stream)))
         });
         Ok(Response::new(messages.boxed()))
     }
@@ -76,10 +74,10 @@ impl RelayService for Relays {
         self.access.ready()?;
         let replica = &self.access.replica;
         let (revision, staleness_ms) = if request.get_ref().confirm {
-            let confirmed = replica.barrier(CONFIRMATION).await;
+            let confirmed = replica.barrier(CONFIRM_TIMEOUT).await;
             (confirmed.map_err(|error| status::barrier(&error))?, 0)
         } else {
-            // In this order: what is proved in between may not be in an older view.
+            // Reads the staleness first, because a later proof may not hold for an earlier view.
             let staleness = replica.staleness().ok_or_else(|| {
                 Status::unavailable("this node has heard from no leader since it started: it cannot tell")
             })?;
@@ -90,8 +88,8 @@ impl RelayService for Relays {
     }
 }
 
-impl Relays {
-    /// Whose token it is, if it is an edge's. The interceptor in front of the service has looked it up.
+impl EdgeService {
+    /// The operator that the interceptor authenticated, if it has the edge role.
     fn edge<'a>(&self, extensions: &'a Extensions) -> Result<&'a Operator, Status> {
         let shown = extensions.get::<Operator>();
         let operator = shown.ok_or_else(|| Status::unauthenticated("following takes an operator token"))?;
@@ -105,25 +103,23 @@ impl Relays {
     }
 }
 
-/// One edge.
-struct Follower {
-    supply: Sender,
+struct EdgeStream {
+    sender: Sender,
     access: Arc<Access>,
     token: KeyHash,
-    departure: Departure,
+    stream_deadline: StreamDeadline,
     ends: Instant,
-    /// Counts the stream for as long as it lives.
-    _open: Open,
+    _open: StreamPermit,
 }
 
-impl Follower {
+impl EdgeStream {
     async fn next(&mut self) -> Result<FollowResponse, Status> {
         let message = tokio::select! {
-            message = self.supply.next() => message.map_err(|error| begin_anew(&error))?,
-            away = self.departure.due() => return Err(status::away(&away)),
-            () = sleep_until(self.ends) => return Err(Ended::Aged.into()),
+            message = self.sender.next() => message.map_err(|error| sender_status(&error))?,
+            away = self.stream_deadline.due() => return Err(status::not_serving(&away)),
+            () = sleep_until(self.ends) => return Err(AccessError::Aged.into()),
         };
-        // There is a message each second while a leader ticks, and without one nobody revokes anything.
+        // A check per message suffices: a leader ticks each second, and a revocation needs a leader.
         if self.access.auth.operator(&self.token).is_none() {
             self.access.auth.denials().note(Reason::Revoked, None, None);
             return Err(Status::permission_denied("this operator token was revoked, or it expired"));
@@ -132,7 +128,7 @@ impl Follower {
     }
 }
 
-fn begin_anew(error: &SendError) -> Status {
+fn sender_status(error: &SendError) -> Status {
     match error {
         SendError::Behind => Status::unavailable(format!("{error}: begin anew")),
         SendError::Read(error) => status::read(error),
@@ -143,6 +139,6 @@ fn digests(held: &[u8]) -> Result<HashSet<Digest>, Status> {
     let (digests, rest) = held.as_chunks::<32>();
     match rest {
         [] => Ok(digests.iter().copied().map(Digest).collect()),
-        _ => Err(Status::invalid_argument("held is no list of SHA-256 digests: each has 32 bytes")),
+        _ => Err(Status::invalid_argument("held is not a list of SHA-256 digests: each has 32 bytes")),
     }
 }

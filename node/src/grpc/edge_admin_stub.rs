@@ -1,4 +1,4 @@
-//! The operators' API where nobody could answer it: an edge says where to go.
+//! An edge's stand-in for the admin API, which refers operators to a cluster member.
 
 use std::convert::Infallible;
 use std::future::{Ready, ready};
@@ -14,15 +14,14 @@ use tower::Service;
 
 use super::{reason, status};
 
-/// In place of the service.
 #[derive(Clone)]
-pub(super) struct Elsewhere(pub(super) Witness);
+pub(super) struct EdgeAdminStub(pub(super) Witness);
 
-impl NamedService for Elsewhere {
+impl NamedService for EdgeAdminStub {
     const NAME: &'static str = admin_service_server::SERVICE_NAME;
 }
 
-impl<B> Service<Request<B>> for Elsewhere {
+impl<B> Service<Request<B>> for EdgeAdminStub {
     type Response = Response<Body>;
     type Error = Infallible;
     type Future = Ready<Result<Response<Body>, Infallible>>;
@@ -33,9 +32,7 @@ impl<B> Service<Request<B>> for Elsewhere {
 
     fn call(&mut self, _: Request<B>) -> Self::Future {
         let such_as = self.0.endpoint().map(|endpoint| format!(", such as {endpoint}")).unwrap_or_default();
-        let text = format!(
-            "this is an edge, which serves readers and knows nothing of the cluster: ask a node of it{such_as}"
-        );
+        let text = format!("this is an edge, which serves only reads: ask a cluster member{such_as}");
         ready(Ok(status::because(Code::FailedPrecondition, reason::EDGE, text).into_http()))
     }
 }

@@ -1,4 +1,4 @@
-//! Things by the names that a request gives. What is not there is refused as the log would refuse it.
+//! Parses and looks up the names in a request. Unknown names get the same refusal as from the state machine.
 
 use std::sync::Arc;
 
@@ -6,20 +6,20 @@ use meridian_model::state::Directory;
 use meridian_model::{Environment, EnvironmentRef, KeyId, Name, Refusal, Release, Version};
 use tonic::Status;
 
-/// A name, where a request must give one.
 pub(super) fn name(what: &str, given: &str) -> Result<Name, Status> {
     given.parse().map_err(|error| Status::invalid_argument(format!("{what}: {error}")))
 }
 
-/// An environment's name, where a request must give one.
 pub(super) fn environment_name(project: &str, environment: &str) -> Result<EnvironmentRef, Status> {
     Ok(EnvironmentRef { project: name("project", project)?, environment: name("environment", environment)? })
 }
 
-/// The id of a key or a token. What is none is not quoted: it may be the secret itself, pasted into the wrong place.
+/// Parses the id of a key or token. The error does not quote the input, because it may be the secret itself.
 pub(super) fn id(given: &str) -> Result<KeyId, Status> {
     given.parse().map_err(|_| {
-        Status::invalid_argument("id is none: give the 16 hex digits that a list of keys or operators shows")
+        Status::invalid_argument(
+            "id is malformed: give the 16 hex digits that a list of keys or operators shows",
+        )
     })
 }
 

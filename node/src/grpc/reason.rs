@@ -1,6 +1,6 @@
-//! Why something is refused, for programs: `Refusal.reason` of the contract.
+//! Machine-readable refusal reasons: the values of `Refusal.reason` in the contract.
 
-/// In `ErrorInfo`, of a stream that ended because it was old.
+/// The `ErrorInfo` reason of a stream that reached its maximum age.
 pub(crate) const STREAM_AGE: &str = "STREAM_AGE";
 
 meridian_model::names! {

@@ -1,4 +1,4 @@
-//! What each failure is as a gRPC status. One exhaustive match per kind: a new variant asks its question here.
+//! Maps errors to gRPC statuses. Each match is exhaustive, so that a new variant forces a decision here.
 
 use std::time::Duration;
 
@@ -17,81 +17,80 @@ use tonic_types::{ErrorDetails, StatusExt as _};
 
 use super::{reason, wire};
 use crate::auth::{Denied, Lack};
-use crate::lifecycle::serving_state::Away;
-use crate::reads::access::Ended;
-use crate::reads::consistency::{Malformed, Unproved};
+use crate::lifecycle::NotServingError;
+use crate::reads::access::AccessError;
+use crate::reads::consistency::{ConsistencyError, HeaderError};
 use crate::render::cache;
 
-/// Metadata in which a node that does not lead names the one that does.
-const LEADER: &str = "meridian-leader";
+/// The metadata in which a follower names the leader.
+const LEADER_HEADER: &str = "meridian-leader";
 
-/// Type URL of the refusal in the status details.
-const REFUSAL: &str = "type.googleapis.com/meridian.admin.v1.Refusal";
+const REFUSAL_TYPE_URL: &str = "type.googleapis.com/meridian.admin.v1.Refusal";
 
-/// Type URL of the stamp in the status details.
-const STALE: &str = "type.googleapis.com/meridian.config.v1.Stale";
+const STALE_TYPE_URL: &str = "type.googleapis.com/meridian.config.v1.Stale";
 
-/// Findings that travel in the status details, encoded. Trailers grow by a third in base64, and clients give up at
-/// 8 KiB of them.
-const FINDINGS_BYTES: usize = 4 << 10;
+/// Encoded findings in the status details. Base64 adds a third, and clients reject trailers over 8 KiB.
+const MAX_FINDINGS_BYTES: usize = 4 << 10;
 
-/// Characters of a finding in the text of a status. A path says what the document says: it may be long, and three
-/// times as long on the wire.
-const TEXT_CHARS: usize = 400;
+/// Truncates a finding in the status text, because its path comes from the document and triples on the wire.
+const MAX_TEXT_CHARS: usize = 400;
 
-/// This node is going away; another one may serve.
 pub(super) fn stopping() -> Status {
     Status::unavailable("this node is stopping: another one may serve")
 }
 
-/// This node may not serve yet. Says nothing about who asked: it may not know them yet either.
+/// Does not judge the credential, because the node may not know it yet.
 pub(super) fn not_ready(why: &NotReady) -> Status {
     Status::unavailable(format!("this node is not ready: {why}"))
 }
 
-/// This node is not in service; another one is.
-pub(super) fn away(away: &Away) -> Status {
-    match away {
-        Away::Stopping => stopping(),
-        Away::Draining | Away::Drained => {
-            Status::unavailable(format!("this node is {away}: another one may serve"))
+pub(super) fn not_serving(not_serving: &NotServingError) -> Status {
+    match not_serving {
+        NotServingError::Stopping => stopping(),
+        NotServingError::Draining | NotServingError::Drained => {
+            Status::unavailable(format!("this node is {not_serving}: another one may serve"))
         }
     }
 }
 
-impl From<Ended> for Status {
-    fn from(ended: Ended) -> Self {
+impl From<AccessError> for Status {
+    fn from(ended: AccessError) -> Self {
         match &ended {
-            Ended::Revoked => Self::permission_denied(ended.to_string()),
-            Ended::Away(away) => self::away(away),
-            // Not this node's failure, and the client is told so: it holds it against no one.
-            Ended::Aged => {
+            AccessError::Revoked => Self::permission_denied(ended.to_string()),
+            AccessError::NotServing(not_serving) => self::not_serving(not_serving),
+            // The reason tells the client not to count this as a failure of the node.
+            AccessError::Aged => {
                 let why =
                     ErrorDetails::with_error_info(reason::STREAM_AGE, meridian_ratelimit::grpc::DOMAIN, []);
                 Self::with_error_details(Code::Unavailable, ended.to_string(), why)
             }
-            Ended::Unproved(unproved) => self::unproved(unproved),
-            Ended::Limited(refused) => meridian_ratelimit::grpc::status(refused),
+            AccessError::Inconsistent(inconsistent) => self::inconsistent(inconsistent),
+            AccessError::Limited(refused) => meridian_ratelimit::grpc::status(refused),
         }
     }
 }
 
-/// A demand that cannot be read.
-pub(super) fn malformed(malformed: &Malformed) -> Status {
-    Status::invalid_argument(malformed.to_string())
+impl From<HeaderError> for Status {
+    fn from(error: HeaderError) -> Self {
+        Self::invalid_argument(error.to_string())
+    }
 }
 
-/// A demand that this node cannot prove. Another one may.
-pub(super) fn unproved(unproved: &Unproved) -> Status {
-    with_details(Code::FailedPrecondition, unproved.to_string(), STALE, &unproved.stale())
+impl From<cache::Error> for Status {
+    fn from(error: cache::Error) -> Self {
+        rendering(&error)
+    }
 }
 
-/// A credential or a thing that this node does not know, and may only be too far behind to know.
+pub(super) fn inconsistent(inconsistent: &ConsistencyError) -> Status {
+    with_details(Code::FailedPrecondition, inconsistent.to_string(), STALE_TYPE_URL, &inconsistent.stale())
+}
+
+/// For an unknown credential or name on a node that may be lagging.
 pub(super) fn uncertain(why: &BarrierError) -> Status {
     Status::unavailable(format!("this node cannot tell whether it knows what was asked for: {why}"))
 }
 
-/// A credential that is none, or not for this.
 pub(super) fn denied(denied: &Denied) -> Status {
     match denied {
         Denied::Unknown | Denied::OtherEnvironment => Status::permission_denied(denied.to_string()),
@@ -99,23 +98,21 @@ pub(super) fn denied(denied: &Denied) -> Status {
     }
 }
 
-/// An operator's token that is not for this.
 pub(super) fn lack(lack: &Lack) -> Status {
     Status::permission_denied(lack.to_string())
 }
 
-/// Something is taken up by others for now. Says when to come back: each one a moment of their own.
+/// `RESOURCE_EXHAUSTED` with a jittered retry delay.
 pub(super) fn busy(text: impl Into<String>) -> Status {
-    /// As long as a large change takes, and as long again.
-    const COMEBACK_MS: u64 = 500;
-    let comeback_ms = fastrand::u64(COMEBACK_MS..2 * COMEBACK_MS);
-    let details = ErrorDetails::with_retry_info(Some(Duration::from_millis(comeback_ms)));
+    /// About the duration of a large change.
+    const RETRY_AFTER_MS: u64 = 500;
+    let retry_after_ms = fastrand::u64(RETRY_AFTER_MS..2 * RETRY_AFTER_MS);
+    let details = ErrorDetails::with_retry_info(Some(Duration::from_millis(retry_after_ms)));
     let mut status = Status::with_error_details(Code::ResourceExhausted, text, details);
-    status.metadata_mut().insert(RETRY_PUSHBACK, MetadataValue::from(comeback_ms));
+    status.metadata_mut().insert(RETRY_PUSHBACK, MetadataValue::from(retry_after_ms));
     status
 }
 
-/// A proposal without an outcome.
 pub(super) fn propose(error: &ProposeError, id: RequestId) -> Status {
     let text = error.to_string();
     match error {
@@ -128,18 +125,17 @@ pub(super) fn propose(error: &ProposeError, id: RequestId) -> Status {
     }
 }
 
-/// Another node leads, or none does. Nothing was done.
+/// The request had no effect.
 pub(super) fn not_leader(leader: Option<&Leader>) -> Status {
     let mut status = Status::unavailable(ProposeError::NotLeader { leader: leader.cloned() }.to_string());
-    // An address that is no header value is in the text all the same.
+    // The text names the address even if it is not a valid header value.
     let hint = leader.and_then(|leader| MetadataValue::try_from(&leader.grpc_address).ok());
     if let Some(hint) = hint {
-        status.metadata_mut().insert(LEADER, hint);
+        status.metadata_mut().insert(LEADER_HEADER, hint);
     }
     status
 }
 
-/// A change of the members without effect, or without a known one.
 pub(super) fn members(error: &ChangeError) -> Status {
     let text = error.to_string();
     match error {
@@ -167,7 +163,6 @@ pub(super) fn members(error: &ChangeError) -> Status {
     }
 }
 
-/// Leadership that did not move.
 pub(super) fn transfer(error: &TransferError) -> Status {
     let text = error.to_string();
     match error {
@@ -177,7 +172,6 @@ pub(super) fn transfer(error: &TransferError) -> Status {
     }
 }
 
-/// A node that takes no part in a drill.
 pub(super) fn drill(error: &DrillError) -> Status {
     let reason = match error {
         DrillError::Busy { .. } => reason::OTHER_DRILL,
@@ -188,7 +182,6 @@ pub(super) fn drill(error: &DrillError) -> Status {
     because(Code::FailedPrecondition, reason, error.to_string())
 }
 
-/// A question to the leader without an answer. Nothing was changed by it.
 pub(super) fn barrier(error: &BarrierError) -> Status {
     match error {
         BarrierError::NoLeader | BarrierError::TimedOut | BarrierError::Upstream(_) => {
@@ -198,13 +191,13 @@ pub(super) fn barrier(error: &BarrierError) -> Status {
     }
 }
 
-/// A refusal for a reason that programs can tell apart.
+/// A refusal with a machine-readable reason.
 pub(super) fn because(code: Code, reason: &'static str, text: impl Into<String>) -> Status {
     let details = admin::Refusal { reason: reason.to_owned(), ..Default::default() };
     refused(code, text.into(), details)
 }
 
-/// The stable name of a refusal, and how it is shown.
+/// The code, the stable reason and the current version of a refusal.
 pub(super) fn reason(refusal: &Refusal) -> (Code, &'static str, u64) {
     match refusal {
         Refusal::UnknownProject(_) => (Code::NotFound, reason::UNKNOWN_PROJECT, 0),
@@ -227,19 +220,18 @@ pub(super) fn reason(refusal: &Refusal) -> (Code, &'static str, u64) {
     }
 }
 
-/// A change that was decided against, or would be.
 pub(super) fn refusal(refusal: &Refusal) -> Status {
     let (code, reason, current_version) = reason(refusal);
     let details = admin::Refusal { reason: reason.to_owned(), findings: Vec::new(), current_version };
     refused(code, refusal.to_string(), details)
 }
 
-/// A document that its format forbids. The text carries the first finding, the details as many as fit.
+/// The text carries the first finding, and the details carry as many as fit.
 pub(super) fn invalid_document(errors: &[Finding]) -> Status {
     let mut text = "the document is refused".to_owned();
     if let [first, others @ ..] = errors {
         text.push_str(": ");
-        text.extend(first.to_string().chars().take(TEXT_CHARS));
+        text.extend(first.to_string().chars().take(MAX_TEXT_CHARS));
         if !others.is_empty() {
             text.push_str(&format!(", and {} more", others.len()));
         }
@@ -252,12 +244,11 @@ pub(super) fn invalid_document(errors: &[Finding]) -> Status {
     refused(Code::InvalidArgument, text, details)
 }
 
-/// Nothing is published in this environment yet.
 pub(super) fn nothing_published(environment: &meridian_model::EnvironmentRef) -> Status {
     because(Code::NotFound, reason::NOTHING_PUBLISHED, format!("nothing is published in {environment} yet"))
 }
 
-/// A document that could not be read from the disk. The disk is this node's: another one may have it.
+/// For a failed disk read, which may succeed on another node.
 pub(super) fn read(error: &ReadError) -> Status {
     match error {
         ReadError::Damaged(_) => Status::unavailable(error.to_string()),
@@ -268,22 +259,21 @@ pub(super) fn read(error: &ReadError) -> Status {
     }
 }
 
-/// A document that could not be shown.
 pub(super) fn rendering(error: &cache::Error) -> Status {
     tracing::error!(error = error as &dyn std::error::Error, "a release cannot be served");
     let text = error.to_string();
     match error {
-        // The copy is this node's, another one may have a good one.
+        // Another node may have an intact copy.
         cache::Error::Open(_) | cache::Error::Pack(_) | cache::Error::Interrupted => {
             Status::unavailable(text)
         }
-        // The same everywhere.
-        cache::Error::Statsig { .. } | cache::Error::Flagd { .. } => Status::internal(text),
+        // Fails on every node.
+        cache::Error::Format { .. } => Status::internal(text),
     }
 }
 
 fn refused(code: Code, text: String, refusal: admin::Refusal) -> Status {
-    with_details(code, text, REFUSAL, &refusal)
+    with_details(code, text, REFUSAL_TYPE_URL, &refusal)
 }
 
 fn with_details(code: Code, text: String, type_url: &str, message: &impl prost::Message) -> Status {
@@ -292,9 +282,9 @@ fn with_details(code: Code, text: String, type_url: &str, message: &impl prost::
     Status::with_details(code, text, details.encode_to_vec().into())
 }
 
-/// The first findings that fit, and how many do not.
+/// The findings that fit, followed by a count of the rest.
 fn fitting(findings: &[Finding]) -> Vec<admin::Finding> {
-    let mut room_bytes = FINDINGS_BYTES;
+    let mut room_bytes = MAX_FINDINGS_BYTES;
     let mut shown: Vec<admin::Finding> = findings
         .iter()
         .map(wire::finding)
@@ -317,121 +307,4 @@ fn fitting(findings: &[Finding]) -> Vec<admin::Finding> {
 }
 
 #[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use meridian_model::Format;
-
-    use super::*;
-
-    fn details(status: &Status) -> admin::Refusal {
-        let outer = tonic_types::Status::decode(status.details()).unwrap();
-        assert_eq!((outer.code, outer.message.as_str()), (status.code().into(), status.message()));
-        assert_eq!(outer.details[0].type_url, REFUSAL);
-        admin::Refusal::decode(outer.details[0].value.as_slice()).unwrap()
-    }
-
-    #[test]
-    fn each_refusal_has_a_code_and_a_stable_reason() {
-        let environment = || "shop/live".to_owned();
-        for (given, code, reason) in [
-            (Refusal::UnknownProject(environment()), Code::NotFound, "unknown-project"),
-            (Refusal::UnknownEnvironment(environment()), Code::NotFound, "unknown-environment"),
-            (Refusal::UnknownKey(environment()), Code::NotFound, "unknown-key"),
-            (Refusal::UnknownOperator(environment()), Code::NotFound, "unknown-operator"),
-            (
-                Refusal::UnknownVersion { environment: environment(), version: 3 },
-                Code::NotFound,
-                "unknown-version",
-            ),
-            (Refusal::NoEarlierVersion(environment()), Code::FailedPrecondition, "no-earlier-version"),
-            (Refusal::Exists(environment()), Code::AlreadyExists, "exists"),
-            (
-                Refusal::VersionConflict { environment: environment(), current: 7, expected: 6 },
-                Code::FailedPrecondition,
-                "version-conflict",
-            ),
-            (
-                Refusal::FormatChange {
-                    environment: environment(),
-                    current: Format::Statsig,
-                    asked: Format::Json,
-                },
-                Code::FailedPrecondition,
-                "format-change",
-            ),
-            (
-                Refusal::LimitReached { what: environment(), limit: 9 },
-                Code::ResourceExhausted,
-                "limit-reached",
-            ),
-            (
-                Refusal::PlacementConflict { current: 7, expected: 6 },
-                Code::FailedPrecondition,
-                "placement-conflict",
-            ),
-            (Refusal::Abandoned, Code::Aborted, "abandoned"),
-            (Refusal::RequestIdReused, Code::InvalidArgument, "request-id-reused"),
-        ] {
-            let status = refusal(&given);
-            assert_eq!((status.code(), status.message()), (code, given.to_string().as_str()));
-            let details = details(&status);
-            let current = if reason.ends_with("-conflict") { 7 } else { 0 };
-            assert_eq!((details.reason.as_str(), details.current_version), (reason, current));
-        }
-    }
-
-    #[test]
-    fn a_proposal_says_where_to_go_and_what_is_known() {
-        let id = RequestId([7; 16]);
-        let leader = Leader { node_id: 2, grpc_address: "10.0.0.2:7400".to_owned() };
-        for (error, code, hint, part) in [
-            (
-                ProposeError::NotLeader { leader: Some(leader) },
-                Code::Unavailable,
-                Some("10.0.0.2:7400"),
-                "node 2",
-            ),
-            (ProposeError::NotLeader { leader: None }, Code::Unavailable, None, "no leader"),
-            (ProposeError::Busy, Code::ResourceExhausted, None, "too many"),
-            (
-                ProposeError::Unknown,
-                Code::DeadlineExceeded,
-                None,
-                "the outcome is unknown: repeat the request with the same id, 07070707-0707-0707-0707-070707070707",
-            ),
-            (ProposeError::Stopping, Code::Unavailable, None, "stopping"),
-        ] {
-            let status = propose(&error, id);
-            let comeback = status.get_details_retry_info().and_then(|retry| retry.retry_delay);
-            assert_eq!(comeback.is_some(), code == Code::ResourceExhausted);
-            assert_eq!(status.code(), code, "{error:?}");
-            assert_eq!(status.metadata().get(LEADER).map(|hint| hint.to_str().unwrap()), hint);
-            assert!(status.message().contains(part), "{}", status.message());
-        }
-    }
-
-    #[test]
-    fn findings_fit_into_the_trailers_of_any_client() {
-        let finding = Finding {
-            path: "$.feature_gates.checkout.rules[0].conditions".to_owned(),
-            rule: "statsig/unknown-condition",
-            message: "x".repeat(200),
-            severity: Severity::Error,
-        };
-        let endless = Finding { path: "$.ä".repeat(5_000), ..finding.clone() };
-        for (finding, count, last) in
-            [(&finding, 1, "x"), (&finding, 3, "x"), (&finding, 50, "36 more"), (&endless, 2, "2 more")]
-        {
-            let status = invalid_document(&vec![finding.clone(); count]);
-            let details = details(&status);
-            assert_eq!(details.reason, "invalid-document");
-            assert!(details.findings.last().unwrap().message.starts_with(last), "{count}: {details:?}");
-            let mut trailers = axum::http::HeaderMap::new();
-            status.add_header(&mut trailers).unwrap();
-            let bytes: usize =
-                trailers.iter().map(|(name, value)| name.as_str().len() + value.len() + 32).sum();
-            assert!(bytes < 8 << 10, "{count} findings are {bytes} bytes");
-            assert!(status.message().starts_with("the document is refused: error at $."));
-        }
-    }
-}
+mod tests;

@@ -1,4 +1,4 @@
-//! A replicated state to look at, for tests: made by the commands that make the real one.
+//! A test fixture that builds replicated state with real commands.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,6 +1,4 @@
-//! Config streams over gRPC, and single answers that are the first message of one.
-
-use std::sync::Arc;
+//! Serves a [`Feed`] over gRPC, as a stream or as a unary response.
 
 use axum::http::Response;
 use futures::StreamExt as _;
@@ -9,57 +7,52 @@ use meridian_replication::reads::catalog::View;
 use prost::Message;
 use tonic::Status;
 
-use super::access::{Access, Caller, Reader};
-use super::replies::{Messages, Reply, Tail};
-use crate::reads::consistency::Demand;
-use crate::reads::freshness::Stamp;
-pub(super) use crate::reads::watch::Feed;
-use crate::reads::watch::{self, Sent, Watch};
+use super::{Caller, FrameStream, GrpcFrame, SharedFields};
+use crate::reads::access::{Access, Reader};
+use crate::reads::consistency::Consistency;
+use crate::reads::consistency::Stamp;
+use crate::reads::watch::{self, Feed, Update, Watch};
 
-/// Follows an environment for as long as the reader may. Ends with an error only, never with OK.
-pub(super) async fn follow<F: Feed<Document = Tail, Error = Status, Message: Message>>(
-    access: &Arc<Access>,
+/// Streams a feed. The stream ends only with an error, never with OK.
+pub(crate) async fn follow<F: Feed<Document = SharedFields, Error = Status, Message: Message>>(
     caller: &Caller<'_>,
     reader: Reader,
-    demand: &Demand,
+    consistency: &Consistency,
     feed: F,
-) -> Result<Response<Messages>, Status> {
-    watch::check(demand).map_err(|too_strict| Status::invalid_argument(too_strict.to_string()))?;
-    let from = Some(caller.from);
-    let open = access
-        .streams
-        .open(reader.holder)
-        .inspect_err(|refused| access.events.turned_away(&reader.environment, from, refused))?;
-    let (view, stamp) = access.look(demand, &reader).await?;
+) -> Result<Response<FrameStream>, Status> {
+    watch::check(consistency).map_err(|too_strict| Status::invalid_argument(too_strict.to_string()))?;
+    let (access, from) = (caller.access, Some(caller.from));
+    let open = access.open_stream(&reader, from)?;
+    let (view, stamp) = access.look(consistency, &reader).await?;
     access.events.connected(&reader.environment, from);
     let environment = reader.environment.clone();
-    let watch = Watch::new(access.clone(), reader, from, open, demand, feed);
+    let watch = Watch::new(access.clone(), reader, from, open, consistency, feed);
     let messages = futures::stream::try_unfold(watch, |mut watch| async {
-        let Sent { message, document: tail, held } = watch.next().await?;
-        Ok(Some((Reply::new(&message, tail, held), watch)))
+        let Update { message, document: tail, permit } = watch.next().await?;
+        Ok(Some((GrpcFrame::new(&message, tail, permit), watch)))
     });
     let mut response = Response::new(messages.boxed());
     write_stamp(&stamp, &view, &environment, &mut response);
     Ok(response)
 }
 
-/// The first message of a stream, as an answer of its own.
-pub(super) async fn first<F: Feed<Document = Tail, Error = Status, Message: Message>>(
+/// Responds with the feed's first message.
+pub(crate) async fn first<F: Feed<Document = SharedFields, Error = Status, Message: Message>>(
     access: &Access,
     reader: &Reader,
-    demand: &Demand,
+    consistency: &Consistency,
     mut feed: F,
-) -> Result<Response<Reply>, Status> {
+) -> Result<Response<GrpcFrame>, Status> {
     let environment = &reader.environment;
     let looked = access.admission.deliver_newest(
         &environment.project,
-        || access.look(demand, reader),
+        || access.look(consistency, reader),
         |(view, _)| feed.weigh(view),
     );
-    let ((view, stamp), held) = looked.await?;
-    let message = feed.next(&view, &stamp).await?;
+    let ((view, stamp), permit) = looked.await?;
+    let message = feed.next(&view, &stamp, access).await?;
     let (message, tail) = message.ok_or_else(|| Status::internal("a feed begins with a message"))?;
-    let mut response = Response::new(Reply::new(&message, tail, held));
+    let mut response = Response::new(GrpcFrame::new(&message, tail, permit));
     write_stamp(&stamp, &view, environment, &mut response);
     Ok(response)
 }

@@ -1,38 +1,20 @@
-//! The model as the public contracts show it.
+//! Conversions between the model and the public contracts.
 
 use meridian_model::audit::{Hash, Record};
 use meridian_model::formats::{Finding, Severity};
-use meridian_model::{EnvironmentRef, Format, Name, Operator, Release, Role, SdkKey};
+use meridian_model::{EnvironmentRef, Name, Operator, Release, Role, SdkKey};
 use meridian_proto::{admin, config};
 
 pub(crate) fn release(release: &Release) -> config::Release {
     config::Release {
         version: release.version,
         digest: release.digest.to_hex(),
-        format: format(release.format).into(),
+        format: config::Format::from(release.format).into(),
         size_bytes: release.size_bytes,
         author: release.author.clone(),
         message: release.message.clone(),
         time_ms: release.time_ms,
         rollback_of: release.rollback_of.unwrap_or(0),
-    }
-}
-
-pub(super) fn format(format: Format) -> config::Format {
-    match format {
-        Format::Json => config::Format::Json,
-        Format::Statsig => config::Format::Statsig,
-        Format::Flagd => config::Format::Flagd,
-    }
-}
-
-/// The format that a request names, if it names one that this node knows.
-pub(super) fn parse_format(number: i32) -> Option<Format> {
-    match config::Format::try_from(number).ok()? {
-        config::Format::Unspecified => None,
-        config::Format::Json => Some(Format::Json),
-        config::Format::Statsig => Some(Format::Statsig),
-        config::Format::Flagd => Some(Format::Flagd),
     }
 }
 
@@ -84,7 +66,7 @@ pub(super) fn role(role: Role) -> admin::Role {
     }
 }
 
-/// The role that a request names, if it names one that this node knows.
+/// `None` for an unspecified or unknown role.
 pub(super) fn parse_role(number: i32) -> Option<Role> {
     match admin::Role::try_from(number).ok()? {
         admin::Role::Unspecified => None,
@@ -118,22 +100,22 @@ pub(super) fn audit_record(record: &Record, hash: &Hash) -> admin::AuditRecord {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use meridian_model::Digest;
+    use meridian_model::{Digest, Format};
 
     use super::*;
 
     #[test]
-    fn formats_come_back() {
-        for known in [Format::Json, Format::Statsig, Format::Flagd] {
-            assert_eq!(parse_format(format(known).into()), Some(known));
+    fn formats_round_trip() {
+        for known in Format::ALL {
+            assert_eq!(Format::from_proto(config::Format::from(known).into()), Some(known));
         }
-        for unknown in [0, 4, -1] {
-            assert_eq!(parse_format(unknown), None);
+        for unknown in [0, i32::MAX, -1] {
+            assert_eq!(Format::from_proto(unknown), None);
         }
     }
 
     #[test]
-    fn roles_come_back() {
+    fn roles_round_trip() {
         for known in [Role::Edge, Role::Reader, Role::Publisher, Role::Admin] {
             assert_eq!(parse_role(role(known).into()), Some(known));
         }
@@ -143,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_release_is_shown_whole() {
+    fn release_converts_all_fields() {
         let digest = Digest::of(b"{}");
         let shown = release(&Release {
             version: 3,

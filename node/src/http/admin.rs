@@ -1,6 +1,6 @@
-//! What operators and their machines ask: is it alive, may it be sent work, what are its numbers.
+//! The admin listener: liveness, readiness, freshness, metrics and the console.
 //!
-//! It runs on a thread and a runtime of its own, so that it answers while the data path drowns.
+//! It has its own thread and runtime, so that it responds while the node is overloaded.
 
 use std::io;
 use std::sync::Arc;
@@ -18,13 +18,13 @@ use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use super::console;
-use crate::lifecycle::health::{Health, Unfit};
+use crate::lifecycle::{Health, HealthError};
 use crate::listener;
 use crate::observability::metrics::{Format, Metrics};
 use crate::observability::slo;
-use crate::reads::freshness::Stamper;
+use crate::reads::consistency::Stamper;
 
-/// Connections that there is room for: probes, scrapers and a few people. It has its own, so that SDKs take none.
+/// Enough for probes, scrapers and a few operators. SDK connections have a separate limit.
 pub const CONNECTIONS: usize = 64;
 
 const INDEX: &str = "/console/ a page about the cluster, for people\n\
@@ -38,22 +38,19 @@ const INDEX: &str = "/console/ a page about the cluster, for people\n\
 pub(crate) struct Node {
     health: Health,
     metrics: Arc<Metrics>,
-    /// Of the data path: connections to other nodes live there, and must not move to this thread.
+    /// The serving runtime. Peer connections live there and must not move to this thread.
     runtime: runtime::Handle,
 }
 
-/// Why the listener ended early.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The runtime did not take the socket.
     #[error("adopting the listener")]
     Machine(#[from] io::Error),
-    /// Its thread panicked.
     #[error("its thread panicked")]
     Panicked,
 }
 
-/// Starts the thread. What it returns ends with the listener.
+/// Starts the thread. The returned future resolves when the listener ends.
 pub fn spawn(
     listener: platform::Bound,
     health: Health,
@@ -71,7 +68,7 @@ pub fn spawn(
             io::Result::Ok(())
         };
         let served = served.await;
-        // Nobody listens any more when the whole process is ending.
+        // The receiver is gone if the process is exiting.
         let _ = ended.send(served);
     })?;
     Ok(async move { end.await.map_err(|_| Error::Panicked)?.map_err(Error::from) })
@@ -95,7 +92,7 @@ pub(crate) fn routes() -> Router<Node> {
         .fallback(|| async { (StatusCode::NOT_FOUND, INDEX) })
 }
 
-/// Browsers ask for a page, everybody else for text.
+/// Redirects browsers to the console. Other clients get a list of paths.
 async fn index(headers: HeaderMap) -> Response {
     let accepted = headers.get(ACCEPT).and_then(|accepted| accepted.to_str().ok());
     match accepted.is_some_and(|accepted| accepted.contains("text/html")) {
@@ -104,17 +101,17 @@ async fn index(headers: HeaderMap) -> Response {
     }
 }
 
-fn verdict(verdict: Result<(), Unfit>) -> impl IntoResponse {
+fn verdict(verdict: Result<(), HealthError>) -> impl IntoResponse {
     match verdict {
         Ok(()) => (StatusCode::OK, "ok\n".to_owned()),
         Err(unfit) => (StatusCode::SERVICE_UNAVAILABLE, format!("{unfit}\n")),
     }
 }
 
-/// How fresh the node is, by its own stopwatch. One that is still reading its disk is not.
+/// A node that is still loading its state is not fresh.
 fn freshness(health: &Health) -> impl IntoResponse + use<> {
     let Some((replica, bounds)) = health.freshness() else {
-        let starting = json!({ "fresh": false, "degraded": Unfit::Starting.to_string() });
+        let starting = json!({ "fresh": false, "degraded": HealthError::Starting.to_string() });
         return (StatusCode::SERVICE_UNAVAILABLE, Json(starting));
     };
     let stamp = Stamper::new(replica, bounds).look().1;
@@ -137,9 +134,9 @@ fn page(metrics: &Metrics, headers: &HeaderMap) -> impl IntoResponse + use<> {
     ([(CONTENT_TYPE, format.content_type())], metrics.text(format))
 }
 
-/// Asks all nodes.
 async fn levels(node: Node) -> Response {
-    let starting = || (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", Unfit::Starting)).into_response();
+    let starting =
+        || (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", HealthError::Starting)).into_response();
     let Some(handle) = node.health.handle().cloned() else {
         return match node.health.replica() {
             Some(_) => {
@@ -149,7 +146,7 @@ async fn levels(node: Node) -> Response {
         };
     };
     let asked = node.runtime.spawn(async move { slo::of_cluster(&handle).await });
-    // It only fails when the runtime ends, and the node with it.
+    // Fails only when the runtime shuts down.
     let Ok(levels) = asked.await else { return starting() };
     ([(CONTENT_TYPE, "application/json")], meridian_ctl::service_levels(levels)).into_response()
 }

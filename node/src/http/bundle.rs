@@ -1,7 +1,7 @@
-//! Configs in signed files: `GET /v1/projects/{project}/environments/{environment}/bundle`.
+//! Signed config bundles: `GET /v1/projects/{project}/environments/{environment}/bundle`.
 //!
-//! A bundle is what `…/config` answers, signed: the request goes there first, so whoever may not read the config hears the same
-//! refusal, and limits and metrics are the same.
+//! The request is forwarded to `…/config` and the response is signed, so both routes have the same
+//! authorization, limits and metrics.
 
 use std::sync::Arc;
 
@@ -21,27 +21,22 @@ use meridian_proto::config::Freshness;
 use tower::ServiceExt as _;
 
 use super::refusal::Refusal;
-use crate::admission::Carried;
+use crate::admission::MeteredBody;
 use crate::grpc::wire;
 use crate::listener::Origin;
 use crate::reads::access::Access;
 use crate::tls::Wrong;
 use crate::tls::signing::Signing;
 
-/// What bundles are made from.
 #[derive(Clone)]
 pub struct Source {
-    /// Answers `…/config`.
+    /// Serves `…/config`.
     pub configs: Router,
-    /// Has what the answer does not say of a release.
     pub access: Arc<Access>,
-    /// The key, if there is one.
     pub signing: Signing,
-    /// Stands in each bundle.
     pub cluster_id: String,
 }
 
-/// What is answered.
 pub fn router(source: Source) -> Router {
     routes().with_state(source)
 }
@@ -71,13 +66,13 @@ impl Source {
         let path = format!("/v1/projects/{}/environments/{}/config", at.project, at.environment);
         head.uri = Uri::try_from(path).map_err(|_| no_environment())?;
         head.method = Method::GET;
-        // What the path of this request was taken apart into would be mixed up with that of the other.
+        // Clears this route's path parameters, which would mix with those of the other route.
         let origin = head.extensions.remove::<Origin>();
         head.extensions.clear();
         if let Some(origin) = origin {
             head.extensions.insert(origin);
         }
-        // Whole, and as it was published.
+        // A bundle needs the whole, uncompressed document.
         head.headers.remove(IF_NONE_MATCH);
         head.headers.remove(ACCEPT_ENCODING);
         let Ok(config) = self.configs.clone().oneshot(Request::from_parts(head, Body::empty())).await;
@@ -104,18 +99,18 @@ impl Source {
             config: Config { release: wire::release(release), freshness, document },
         };
         let file = bundle.sign(&signer);
-        let held = self.access.admission.deliver(&at.project, file.len() as u64).await?;
+        let permit = self.access.admission.deliver(&at.project, file.len() as u64).await?;
         let name = format!("{}-{}-{}.bundle", at.project, at.environment, release.version);
         let described = [
             (CONTENT_TYPE, "application/octet-stream".to_owned()),
             (CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\"")),
             (CACHE_CONTROL, "private, no-store".to_owned()),
         ];
-        Ok((described, Body::new(Carried::new(file, held))).into_response())
+        Ok((described, Body::new(MeteredBody::new(file, permit))).into_response())
     }
 }
 
-/// One of the numbers in a stamp; 0 where there is none.
+/// A numeric stamp header, or 0.
 fn number(headers: &HeaderMap, name: &str) -> u64 {
     headers.get(name).and_then(|value| value.to_str().ok()?.parse().ok()).unwrap_or(0)
 }

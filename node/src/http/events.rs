@@ -1,10 +1,10 @@
-//! Events over HTTP: `POST /v1/log_event`, as Statsig's SDKs send them.
+//! Event ingestion: `POST /v1/log_event`, in the format of Statsig's SDKs.
 //!
-//! A batch is read, counted, shown to whoever looks on ([`crate::events`]), handed to the forwarder if there is a sink, and
-//! answered with 202 at once.
+//! A batch is parsed, recorded in [`crate::events`], queued for the sink if there is one, and answered with
+//! 202. Oversized, malformed and excess batches are refused and counted.
 //!
-//! What is too large, broken or too much is refused and counted. Neither costs a reader anything: batches have their own
-//! bytes, half of which is the most that one project holds, and take one core at most; and no quota of reads is charged.
+//! Events do not slow down reads: they have their own byte budget, of which one project gets half at most,
+//! use one core and charge no read quota.
 
 use std::sync::Arc;
 
@@ -30,50 +30,47 @@ use crate::events::batch::{self, BATCH_BYTES, Batch, Encoding};
 use crate::events::forward::Outbox;
 use crate::reads::access::Access;
 
-/// Bodies of batches that are on their way in, or wait to be read.
-const RECEIVED_BYTES: u64 = 32 << 20;
+/// The budget for bodies that are being received or wait to be parsed.
+const BUDGET_BYTES: u64 = 32 << 20;
 
-/// Batches that wait for a place among those.
-const WAITING: usize = 1_000;
+const MAX_QUEUED_BATCHES: usize = 1_000;
 
-/// How fast batches are taken to be read until that was seen.
+/// The drain rate of the queue until one is measured.
 const ASSUMED_BYTES_PER_S: u64 = 10 << 20;
 
-/// Batches that are read at once: readers of configs need the other cores.
-const READ_AT_ONCE: usize = 1;
+/// Leaves the other cores to config reads.
+const MAX_PARSERS: usize = 1;
 
-/// The header in which Statsig's SDKs have their key.
 const API_KEY: &str = "statsig-api-key";
 
-/// The header in which they say which of them it is.
+/// Identifies the SDK instance.
 const SESSION_ID: &str = "statsig-server-session-id";
 
 const SEND_IT_WHOLE: &str = "send the whole body, packed as `content-encoding` says";
 
-/// What batches are received with.
 #[derive(Clone)]
 pub struct Source {
-    /// Who is sending, and where events go.
     pub access: Arc<Access>,
-    /// Where they go on to, if there is a sink.
+    /// `None` without a sink.
     pub outbox: Option<Outbox>,
-    /// What is counted.
     pub metrics: Metrics,
 }
 
 #[derive(Clone)]
 pub(crate) struct Receiver {
     source: Source,
-    room: ByteBudget<Name>,
+    budget: ByteBudget<Name>,
     reading: Arc<Semaphore>,
 }
 
-/// What is answered.
 pub fn router(source: Source) -> Router {
-    let options =
-        budget::Options { bytes: RECEIVED_BYTES, waiting: WAITING, assumed_bytes_per_s: ASSUMED_BYTES_PER_S };
-    let room = ByteBudget::new(options, RetryAfter::default());
-    let receiver = Receiver { source, room, reading: Arc::new(Semaphore::new(READ_AT_ONCE)) };
+    let options = budget::Options {
+        bytes: BUDGET_BYTES,
+        waiting: MAX_QUEUED_BATCHES,
+        assumed_bytes_per_s: ASSUMED_BYTES_PER_S,
+    };
+    let budget = ByteBudget::new(options, RetryAfter::default());
+    let receiver = Receiver { source, budget, reading: Arc::new(Semaphore::new(MAX_PARSERS)) };
     routes().with_state(receiver)
 }
 
@@ -90,13 +87,10 @@ async fn answer(State(receiver): State<Receiver>, request: Request) -> Response 
     let from = auth::origin(request.extensions());
     let taken = receiver.take(request).await;
     let Source { access, metrics, .. } = &receiver.source;
-    if let Some(reason) = taken.as_ref().err().and_then(Refusal::reason) {
-        access.auth.denials().note(reason, from, None);
-    }
     let response = match taken {
-        // SDKs take an answer without this for a failure, and send the batch again.
+        // Without this body, SDKs resend the batch.
         Ok(()) => (StatusCode::ACCEPTED, Json(json!({ "success": true }))).into_response(),
-        Err(refusal) => refusal.into_response(),
+        Err(refusal) => refusal.record(access, from),
     };
     metrics.answered(response.status());
     response
@@ -107,11 +101,12 @@ impl Receiver {
         let (head, body) = request.into_parts();
         let at = self.sender(&head.headers)?;
         let encoding = Encoding::of(&head.headers)?;
-        let room = match body_bytes(&body) {
+        let budget = match http_body::Body::size_hint(&body).exact() {
             Some(bytes) if bytes > BATCH_BYTES as u64 => return Err(batch::Error::TooLarge.into()),
             known => {
-                let room = self.room.hold(&at.project, known.unwrap_or(BATCH_BYTES as u64)).await;
-                room.map_err(|refused| Refusal::limited(&refused, "more events come than this node counts"))?
+                let budget = self.budget.hold(&at.project, known.unwrap_or(BATCH_BYTES as u64)).await;
+                budget
+                    .map_err(|refused| Refusal::limited(&refused, "more events come than this node counts"))?
             }
         };
         let body = collect(body).await?;
@@ -119,8 +114,8 @@ impl Receiver {
         let (events, outbox) = (self.source.access.events.clone(), self.source.outbox.clone());
         let session_id = head.headers.get(SESSION_ID).and_then(|id| id.to_str().ok()).map(str::to_owned);
         let read = offload(move || {
-            // Held in here: the work goes on when the client has gone.
-            let _held = (turn, room);
+            // Held here, because the work continues if the client disconnects.
+            let _held = (turn, budget);
             let opened = encoding.open(body)?;
             let batch = Batch::read(&opened)?;
             let session_id = batch.session_id().or(session_id.as_deref().map(Into::into));
@@ -136,15 +131,10 @@ impl Receiver {
     /// The environment whose key is in the headers.
     fn sender(&self, headers: &HeaderMap) -> Result<EnvironmentRef, Refusal> {
         let named = headers.get(API_KEY).and_then(|key| key.to_str().ok());
-        let key = named.or_else(|| auth::bearer(headers)).ok_or_else(|| {
-            let refusal = Refusal::new(
-                StatusCode::UNAUTHORIZED,
-                "no sdk key",
-                "send an sdk key as `statsig-api-key: …`",
-            );
-            refusal.counted_as(Reason::NoCredential)
-        })?;
-        // First: a node that is behind does not know every key yet.
+        let key = named
+            .or_else(|| auth::bearer(headers))
+            .ok_or_else(|| Refusal::no_credential("no sdk key", "send an sdk key as `statsig-api-key: …`"))?;
+        // Checked before the key, because a lagging node does not know every key.
         self.source.access.health.answers_reads()?;
         match self.source.access.auth.know(key) {
             Some(Known::Key(_, environment)) => Ok(environment),
@@ -154,31 +144,17 @@ impl Receiver {
                 "make an sdk key with `meridian key create`",
             )
             .counted_as(Reason::Scope)),
-            None => Err(Refusal::new(
-                StatusCode::UNAUTHORIZED,
-                "this sdk key is not known: it was never created, it expired, or it was revoked",
-                "make a key with `meridian key create`",
-            )
-            .counted_as(Reason::Unknown)),
+            None => Err(Refusal::unknown_key("")),
         }
     }
-}
-
-/// How large it is, if the client says so.
-fn body_bytes(body: &Body) -> Option<u64> {
-    http_body::Body::size_hint(body).exact()
 }
 
 async fn collect(body: Body) -> Result<Bytes, Refusal> {
     match Limited::new(body, BATCH_BYTES).collect().await {
         Ok(collected) => Ok(collected.to_bytes()),
         Err(error) if error.is::<LengthLimitError>() => Err(batch::Error::TooLarge.into()),
-        Err(_) => Err(broke_off()),
+        Err(_) => Err(Refusal::new(StatusCode::BAD_REQUEST, "the body broke off", SEND_IT_WHOLE)),
     }
-}
-
-fn broke_off() -> Refusal {
-    Refusal::new(StatusCode::BAD_REQUEST, "the body broke off", SEND_IT_WHOLE)
 }
 
 impl From<batch::Error> for Refusal {

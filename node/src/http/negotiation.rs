@@ -1,8 +1,7 @@
-//! In which coding a client gets a document, and whether it has it already.
+//! Content negotiation and ETags.
 //!
-//! Each coding of a document is a representation of its own, so each has a strong tag of its own: the digest of the document,
-//! and the name of the coding behind it unless that is `identity`. A client or a cache that holds any one which it would
-//! take is told that it is still right; which one, the tag of that answer says.
+//! Each coding of a document has its own strong ETag: the digest, followed by the coding unless that is
+//! `identity`. A client that has any acceptable coding gets 304 with the ETag of that coding.
 
 use axum::http::header::{ACCEPT_ENCODING, IF_NONE_MATCH};
 use axum::http::{HeaderMap, HeaderValue};
@@ -10,20 +9,21 @@ use meridian_model::Digest;
 
 use crate::render::coding::Coding;
 
-/// Documents up to this size go unpacked to whoever takes that: they fit into one packet either way.
-const SMALL_BYTES: u64 = 1 << 10;
+/// A document up to this size is not compressed, because it fits into one packet.
+const MAX_UNCOMPRESSED_BYTES: u64 = 1 << 10;
 
-/// Best first, among those that a client likes equally.
+/// In order of preference.
 const CODINGS: [Coding; 3] = [Coding::Zstd, Coding::Gzip, Coding::Identity];
 
-/// How much a client likes each of [`CODINGS`], in thousandths; 0 for not at all.
+/// The client's weight for each of [`CODINGS`], in thousandths.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Accepted([u16; CODINGS.len()]);
 
 impl Accepted {
-    /// What `Accept-Encoding` says. Who says nothing gets documents unpacked. What cannot be read counts as not said.
+    /// Parses `Accept-Encoding` and ignores malformed members. Without the header only `identity` is
+    /// accepted.
     pub fn from_headers(headers: &HeaderMap) -> Self {
-        /// Taken where nothing better is, unless the client says otherwise.
+        /// The default weight of `identity`.
         const LAST_RESORT: u16 = 1;
         let (mut named, mut others) = ([None; CODINGS.len()], None);
         let values = headers.get_all(ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok());
@@ -34,22 +34,23 @@ impl Accepted {
                 "*" => others = Some(weight),
                 name => {
                     let name = if name.eq_ignore_ascii_case("x-gzip") { Coding::Gzip.name() } else { name };
-                    let place = CODINGS.iter().position(|coding| name.eq_ignore_ascii_case(coding.name()));
-                    place.into_iter().for_each(|place| named[place] = Some(weight));
+                    let index = CODINGS.iter().position(|coding| name.eq_ignore_ascii_case(coding.name()));
+                    index.into_iter().for_each(|index| named[index] = Some(weight));
                 }
             }
         }
-        let unsaid = |coding| others.unwrap_or(if coding == Coding::Identity { LAST_RESORT } else { 0 });
-        Self(std::array::from_fn(|place| named[place].unwrap_or_else(|| unsaid(CODINGS[place]))))
+        let default_weight =
+            |coding| others.unwrap_or(if coding == Coding::Identity { LAST_RESORT } else { 0 });
+        Self(std::array::from_fn(|index| named[index].unwrap_or_else(|| default_weight(CODINGS[index]))))
     }
 
-    /// In which coding a document of this size goes out. `None`: the client refuses all that there are.
+    /// The best coding for a document of this size, or `None` if the client accepts none.
     pub fn choose(&self, size_bytes: u64) -> Option<Coding> {
         let accepted = || self.accepted();
-        if size_bytes <= SMALL_BYTES && accepted().any(|(coding, _)| coding == Coding::Identity) {
+        if size_bytes <= MAX_UNCOMPRESSED_BYTES && accepted().any(|(coding, _)| coding == Coding::Identity) {
             return Some(Coding::Identity);
         }
-        // The first of the greatest.
+        // The first one wins a tie.
         let best = accepted().reduce(|best, other| if other.1 > best.1 { other } else { best });
         best.map(|(coding, _)| coding)
     }
@@ -67,7 +68,6 @@ fn thousandths(weight: &str) -> Option<u16> {
     is_weight.then(|| (value * 1_000.0).round() as u16)
 }
 
-/// The tag of a document in this coding.
 pub fn tag(digest: &Digest, coding: Coding) -> String {
     match coding {
         Coding::Identity => format!("\"{digest}\""),
@@ -75,27 +75,25 @@ pub fn tag(digest: &Digest, coding: Coding) -> String {
     }
 }
 
-/// What a client says that it holds, and what it takes.
+/// The `If-None-Match` and `Accept-Encoding` headers of a request.
 #[derive(Clone, Debug)]
-pub struct Holdings {
+pub struct Preconditions {
     accepted: Accepted,
     tags: Vec<HeaderValue>,
 }
 
-impl Holdings {
-    /// What `If-None-Match` and `Accept-Encoding` say.
+impl Preconditions {
     pub fn from_headers(headers: &HeaderMap) -> Self {
         let tags = headers.get_all(IF_NONE_MATCH).iter().cloned().collect();
         Self { accepted: Accepted::from_headers(headers), tags }
     }
 
-    /// In which coding the client gets a document that it does not hold.
     pub fn accepted(&self) -> &Accepted {
         &self.accepted
     }
 
-    /// In which coding the client holds this document, if it does. A proxy that packed or unpacked it on the way may have made
-    /// the tag weak. A tag that is none, or of anything else, is passed over.
+    /// The coding in which the client has this document. Weak ETags match, because a proxy that recodes a
+    /// response weakens its ETag. Malformed ETags are ignored.
     pub fn find(&self, digest: &Digest, size_bytes: u64) -> Option<Coding> {
         if self.tags.is_empty() {
             return None;
@@ -127,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn the_best_coding_that_a_client_takes() {
+    fn negotiation_picks_best_accepted_coding() {
         for (sent, large, small) in [
             (&[][..], Some(Identity), Some(Identity)),
             (&[""], Some(Identity), Some(Identity)),
@@ -144,7 +142,7 @@ mod tests {
             (&["gzip, *;q=0"], Some(Gzip), Some(Gzip)),
             (&["br, identity;q=0"], None, None),
             (&["*;q=0"], None, None),
-            // What cannot be read was not said.
+            // Malformed members are ignored.
             (&["gzip;q=much"], Some(Identity), Some(Identity)),
             (&["gzip;q=2, zstd;q=-1"], Some(Identity), Some(Identity)),
             (&["gzip;q=NaN;;=,,\u{e9}"], Some(Identity), Some(Identity)),
@@ -155,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_holds_the_document_is_recognised() {
+    fn etag_matches_only_accepted_codings() {
         let digest = Digest::of(b"{}");
         for (accepts, sent, expected) in [
             ("", &[r#""D""#][..], Some(Identity)),
@@ -164,7 +162,7 @@ mod tests {
             ("", &[r#""x""#, r#""D""#], Some(Identity)),
             ("", &["*"], Some(Identity)),
             ("gzip", &["*"], Some(Gzip)),
-            // Any one that it takes; never one that it does not.
+            // Only acceptable codings match.
             ("gzip", &[r#""D""#], Some(Identity)),
             ("gzip", &[r#""D-gzip""#], Some(Gzip)),
             ("gzip, zstd", &[r#""D-gzip", "D""#], Some(Gzip)),
@@ -182,7 +180,11 @@ mod tests {
             let sent: Vec<_> = sent.iter().map(String::as_str).collect();
             let mut all = headers(&IF_NONE_MATCH, &sent);
             all.insert(ACCEPT_ENCODING, accepts.parse().unwrap());
-            assert_eq!(Holdings::from_headers(&all).find(&digest, LARGE), expected, "{accepts:?}, {sent:?}");
+            assert_eq!(
+                Preconditions::from_headers(&all).find(&digest, LARGE),
+                expected,
+                "{accepts:?}, {sent:?}"
+            );
         }
     }
 }

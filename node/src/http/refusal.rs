@@ -1,6 +1,7 @@
-//! Why a request over HTTP is refused, and the way out.
+//! Error responses of the HTTP listener.
 
 use std::fmt;
+use std::net::SocketAddr;
 
 use axum::Json;
 use axum::http::header::{CACHE_CONTROL, RETRY_AFTER, WWW_AUTHENTICATE};
@@ -11,14 +12,14 @@ use meridian_ratelimit::LimitError;
 use serde_json::json;
 
 use crate::auth::{Denied, Reason};
-use crate::lifecycle::health::Unfit;
-use crate::reads::access::Ended;
-use crate::reads::consistency::Unproved;
+use crate::lifecycle::HealthError;
+use crate::reads::access::{Access, AccessError};
+use crate::reads::consistency::ConsistencyError;
 use crate::render::cache;
 
-/// An answer that is a refusal. It is made where the reason is found.
+/// An error response, built where the cause is found.
 #[derive(Debug)]
-pub(super) struct Refusal(Box<Inner>);
+pub(crate) struct Refusal(Box<Inner>);
 
 #[derive(Debug)]
 struct Inner {
@@ -27,12 +28,11 @@ struct Inner {
     reason: Option<Reason>,
 }
 
-/// What a client does whose credential is not known.
 const MAKE_A_KEY: &str = "make a key with `meridian key create`, or ask for a new token";
 
 impl Refusal {
-    /// `{"error": text, "hint": hint}`, where the hint is the way out.
-    pub(super) fn new(status: StatusCode, text: impl fmt::Display, hint: &str) -> Self {
+    /// `{"error": text, "hint": hint}`.
+    pub(crate) fn new(status: StatusCode, text: impl fmt::Display, hint: &str) -> Self {
         let text = text.to_string();
         let response = (status, Json(json!({ "error": text, "hint": hint }))).into_response();
         let refusal = Self(Box::new(Inner { text, response, reason: None }));
@@ -43,41 +43,55 @@ impl Refusal {
         }
     }
 
-    /// For a request that another node may answer now, and this one soon.
-    pub(super) fn soon(text: impl fmt::Display) -> Self {
+    /// 503, for a request that another node may serve now.
+    pub(crate) fn soon(text: impl fmt::Display) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, text, "ask another node, or this one again soon")
     }
 
-    /// For a client that is to come back later: its headers say when.
-    pub(super) fn limited(refused: &LimitError, text: &str) -> Self {
+    /// 429 with `Retry-After`.
+    pub(crate) fn limited(refused: &LimitError, text: &str) -> Self {
         let hint = "come back when retry-after is over";
         let mut refusal = Self::new(StatusCode::TOO_MANY_REQUESTS, text, hint);
         meridian_ratelimit::http::write(refused, refusal.0.response.headers_mut());
         refusal
     }
 
-    /// For a client that accepts none of the codings that there are.
-    pub(super) fn no_coding() -> Self {
+    pub(crate) fn no_credential(text: &str, hint: &str) -> Self {
+        Self::new(StatusCode::UNAUTHORIZED, text, hint).counted_as(Reason::NoCredential)
+    }
+
+    pub(crate) fn unknown_key(prefix: &str) -> Self {
+        let text =
+            format!("{prefix}this sdk key is not known: it was never created, it expired, or it was revoked");
+        let hint = "make a key with `meridian key create`";
+        Self::new(StatusCode::UNAUTHORIZED, text, hint).counted_as(Reason::Unknown)
+    }
+
+    pub(crate) fn no_coding() -> Self {
         let text = "accept-encoding refuses every coding that there is";
         Self::new(StatusCode::NOT_ACCEPTABLE, text, "accept identity, gzip or zstd")
     }
 
-    /// Counts it among the denials, because it is about the credential of the client.
-    pub(super) fn counted_as(mut self, reason: Reason) -> Self {
+    /// Marks it as an authentication denial, for the metrics.
+    pub(crate) fn counted_as(mut self, reason: Reason) -> Self {
         self.0.reason = Some(reason);
         self
     }
 
-    pub(super) fn with(mut self, name: HeaderName, value: &'static str) -> Self {
+    pub(crate) fn with(mut self, name: HeaderName, value: &'static str) -> Self {
         self.0.response.headers_mut().insert(name, HeaderValue::from_static(value));
         self
     }
 
-    pub(super) fn reason(&self) -> Option<Reason> {
-        self.0.reason
+    /// Records the denial, if it is one, and returns the response.
+    pub(crate) fn record(self, access: &Access, from: Option<SocketAddr>) -> Response {
+        if let Some(reason) = self.0.reason {
+            access.auth.denials().note(reason, from, None);
+        }
+        self.into_response()
     }
 
-    pub(super) fn status(&self) -> StatusCode {
+    pub(crate) fn status(&self) -> StatusCode {
         self.0.response.status()
     }
 }
@@ -90,13 +104,13 @@ impl fmt::Display for Refusal {
 
 impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
-        // Caches would keep some refusals otherwise, for as long as they like.
+        // Caches may otherwise store some error statuses heuristically.
         self.with(CACHE_CONTROL, "no-store").0.response
     }
 }
 
-impl From<Unfit> for Refusal {
-    fn from(unfit: Unfit) -> Self {
+impl From<HealthError> for Refusal {
+    fn from(unfit: HealthError) -> Self {
         Self::soon(format_args!("this node is not ready: {unfit}")).counted_as(Reason::NotReady)
     }
 }
@@ -115,13 +129,13 @@ impl From<Denied> for Refusal {
     }
 }
 
-impl From<Ended> for Refusal {
-    fn from(ended: Ended) -> Self {
+impl From<AccessError> for Refusal {
+    fn from(ended: AccessError) -> Self {
         match ended {
-            Ended::Revoked => Self::new(StatusCode::UNAUTHORIZED, ended, MAKE_A_KEY),
-            Ended::Away(_) | Ended::Aged => Self::soon(ended),
-            Ended::Unproved(unproved) => stale(&unproved),
-            Ended::Limited(refused) => refused.into(),
+            AccessError::Revoked => Self::new(StatusCode::UNAUTHORIZED, ended, MAKE_A_KEY),
+            AccessError::NotServing(_) | AccessError::Aged => Self::soon(ended),
+            AccessError::Inconsistent(inconsistent) => stale(&inconsistent),
+            AccessError::Limited(refused) => refused.into(),
         }
     }
 }
@@ -140,13 +154,13 @@ impl From<cache::Error> for Refusal {
     }
 }
 
-/// As `meridian.config.v1.Stale`, beside what every error says.
-fn stale(unproved: &Unproved) -> Refusal {
-    let config::Stale { freshness, version, reason } = unproved.stale();
+/// 412, with `meridian.config.v1.Stale` as JSON.
+fn stale(inconsistent: &ConsistencyError) -> Refusal {
+    let config::Stale { freshness, version, reason } = inconsistent.stale();
     let freshness = freshness.unwrap_or_default();
     let body = json!({
         "error": reason,
-        "hint": "ask another node, or demand less",
+        "hint": "ask another node, or relax the consistency requirement",
         "stale": {
             "version": version,
             "freshness": {
@@ -160,6 +174,6 @@ fn stale(unproved: &Unproved) -> Refusal {
         },
     });
     let mut response = (StatusCode::PRECONDITION_FAILED, Json(body)).into_response();
-    unproved.stamp.write(None, response.headers_mut());
+    inconsistent.stamp.write(None, response.headers_mut());
     Refusal(Box::new(Inner { text: reason, response, reason: None }))
 }

@@ -1,111 +1,112 @@
-//! One connection, from its place to its end.
+//! The task of one connection. It runs TLS, HTTP and all HTTP/2 streams of the connection.
 
 use std::error::Error;
 use std::future::{pending, poll_fn};
-use std::io;
-use std::mem;
 use std::net::SocketAddr;
-use std::pin::pin;
+use std::panic::AssertUnwindSafe;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
+use std::{io, mem};
 
-use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
+use hyper::rt::Executor;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use meridian_ratelimit::min_throughput::TooSlowError;
 use meridian_replication::platform::TcpStream;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::task::coop::{cooperative, has_budget_remaining};
+use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
+use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
-use super::answer::answer;
-use super::connection_limits::Place;
-use super::gathered::Gathered;
-use super::handshake;
+use super::connection_limits::Slot;
 use super::metrics::Reason;
-use super::state::State;
-use super::streams::{InPlace, Waiting};
-use super::turns::Turns;
-use super::wire::{Watched, Wire};
-use super::{Answers, Options, Origin, Protocol};
+use super::request::{ConnectionState, handle};
+use super::socket::{CoalescingWriter, GuardedSocket, SocketGuard};
+use super::{Handler, Options, Origin, Protocol};
 
-/// What all connections of a listener have in common.
-pub(super) struct Hall<S> {
+/// Shared by all connections of a listener.
+pub(super) struct ConnectionContext<S> {
     pub(super) service: S,
     pub(super) options: Options,
-    /// Cancelled when connections shall say goodbye.
+    /// Starts the graceful shutdown of connections.
     pub(super) stopping: CancellationToken,
-    /// Cancelled when they shall be gone.
-    pub(super) time_is_up: CancellationToken,
+    /// Aborts them.
+    pub(super) abort: CancellationToken,
 }
 
-/// Of one answer, what may wait in HTTP/2 for its reader, beside the slice that is being handed over.
+/// Bytes of one response that HTTP/2 may buffer, in addition to the current slice.
 const SEND_BUFFER_BYTES: usize = 64 << 10;
 
-/// Of one connection, what may have come and not been looked at. A publish of four megabytes takes a second or two over
-/// 80 ms with it.
+/// Unread bytes per connection. A publish of 4 MB takes a second or two at a round trip of 80 ms.
 const RECEIVE_WINDOW_BYTES: u32 = 256 << 10;
 
-/// Requests that were reset before they were looked at; past them the connection is closed. Clients that cancel in
-/// earnest have looked at their answers.
-const RESETS_PENDING: usize = 20;
+/// Limits requests that are reset before the server sees them (HTTP/2 rapid reset).
+const MAX_PENDING_RESETS: usize = 20;
 
-/// Resets that a client provokes by breaking the rules; past them the connection is closed.
-const RESETS_PROVOKED: usize = 128;
+/// Limits resets that a client causes by protocol errors.
+const MAX_ERROR_RESETS: usize = 128;
 
-/// How long a client that asked for nothing may take to hear that it must go.
-const GOODBYE: Duration = Duration::from_secs(1);
+/// Time for a client without any request to receive the GOAWAY.
+const GOAWAY_TIMEOUT: Duration = Duration::from_secs(1);
 
-impl<S: Answers> Hall<S> {
-    /// Serves it to its end, whoever brings that about.
-    pub(super) async fn serve(&self, socket: TcpStream, address: SocketAddr, place: &Place) {
+impl<S: Handler> ConnectionContext<S> {
+    pub(super) async fn serve(self: Arc<Self>, socket: TcpStream, address: SocketAddr, slot: Slot) {
         let _open = self.options.counts.opened();
-        if let Err(reason) = self.welcome(socket, address, place).await {
-            self.options.counts.turned_away(reason);
+        if let Err(reason) = self.handshake(socket, address, &slot).await {
+            self.options.counts.rejected(reason);
         }
     }
 
-    async fn welcome(&self, socket: TcpStream, address: SocketAddr, place: &Place) -> Result<(), Reason> {
-        // Only fails on a socket that is already broken, and then the connection ends by itself.
+    async fn handshake(&self, socket: TcpStream, address: SocketAddr, slot: &Slot) -> Result<(), Reason> {
+        // Fails only on a broken socket, whose connection ends anyway.
         let _ = socket.set_nodelay(true);
-        let (socket, wire) = Watched::new(socket);
+        let (socket, guard) = GuardedSocket::new(socket);
         let Some(source) = &self.options.tls else {
-            return self.converse(socket, Origin { address, certified: false }, wire).await;
+            return self.serve_http(socket, Origin { address, certified: false }, guard).await;
         };
-        let timeout = self.options.handshake_timeout;
-        let shaken = handshake::shake(socket, source, place, timeout);
-        // Nothing was promised to whoever is still in the door.
-        let Some(shaken) = self.stopping.run_until_cancelled(shaken).await else { return Ok(()) };
-        let stream = shaken?;
-        self.options.counts.shaken_hands();
-        let certified = handshake::is_certified(&stream);
-        self.converse(stream, Origin { address, certified }, wire).await
+        let handshake = tokio::time::timeout(self.options.handshake_timeout, async {
+            let _permit = slot.handshake().await;
+            TlsAcceptor::from(source()).accept(socket).await
+        });
+        // A shutdown does not wait for handshakes.
+        let Some(handshake) = self.stopping.run_until_cancelled(handshake).await else { return Ok(()) };
+        let stream = handshake.map_err(|_| Reason::HandshakeLate)?.map_err(|error| {
+            tracing::debug!(%error, "a tls handshake failed");
+            Reason::HandshakeFailed
+        })?;
+        self.options.counts.handshake_completed();
+        let certified = stream.get_ref().1.peer_certificates().is_some_and(|chain| !chain.is_empty());
+        self.serve_http(stream, Origin { address, certified }, guard).await
     }
 
-    /// HTTP, until one side has enough.
-    async fn converse<T>(&self, stream: T, origin: Origin, wire: Wire) -> Result<(), Reason>
+    async fn serve_http<T>(&self, stream: T, origin: Origin, guard: SocketGuard) -> Result<(), Reason>
     where
         T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let Options { protocol, header_timeout, floor, .. } = &self.options;
         let began = Instant::now();
-        let state = Arc::new(State::new(&self.options, origin, wire));
+        let state = Arc::new(ConnectionState::new(&self.options, origin, guard));
         let answering = state.clone();
-        let service = service_fn(|request| answer(answering.clone(), &self.service, request));
-        let builder = builder(protocol, *header_timeout, InPlace(state.clone()));
-        let stream = Gathered::new(stream);
+        let service = service_fn(|request| handle(answering.clone(), &self.service, request));
+        let builder = builder(protocol, *header_timeout, InlineExecutor(state.clone()));
+        let stream = CoalescingWriter::new(stream);
         let connection = builder.serve_connection(TokioIo::new(stream.clone()), service);
         let mut connection = pin!(floor.watch(connection));
-        // Polled when it was woken, and not with each request.
+        // `FuturesUnordered` polls the supervision only when it was woken, not on each request.
         let mut supervision = FuturesUnordered::from_iter([self.supervise(&state)]);
         let (mut turns, mut waiting, mut is_last_round) =
-            (Turns::default(), Waiting::new(state.clone()), false);
+            (Turns::default(), PendingStreams::new(state.clone()), false);
         let mut work = |context: &mut Context<'_>| {
             loop {
-                // First, so that what they send goes out with this turn.
+                // Polled first, so that their output is sent in this turn.
                 waiting.poll(context);
                 match connection.as_mut().poll(context) {
                     Poll::Ready(Ok(ended)) => return Poll::Ready(Ok(ended)),
@@ -131,51 +132,56 @@ impl<S: Answers> Hall<S> {
             Ok(ended) => ended,
             Err(reason) => return reason.map_or(Ok(()), Err),
         };
-        let has_come_late = !state.has_asked() && began.elapsed() >= *header_timeout;
+        let is_late = !state.has_requests() && began.elapsed() >= *header_timeout;
         match ended {
-            Ok(()) if has_come_late => Err(Reason::RequestLate),
+            Ok(()) if is_late => Err(Reason::RequestLate),
             Ok(()) => Ok(()),
             Err(error) => {
                 tracing::debug!(error, "a connection ended early");
                 let timed_out = error.downcast_ref().is_some_and(hyper::Error::is_timeout);
-                match has_come_late || (timed_out && !state.has_asked()) {
+                match is_late || (timed_out && !state.has_requests()) {
                     true => Err(Reason::RequestLate),
-                    false if state.wire.has_had_enough() || is_abuse(&*error) => Err(Reason::Protocol),
+                    false if state.guard.is_flooded() || is_abuse(&*error) => Err(Reason::Protocol),
                     false => Ok(()),
                 }
             }
         }
     }
 
-    /// Ends when the connection must, with the reason if that is the client's. Before that it may tell it to close.
-    async fn supervise(&self, state: &State) -> Option<Reason> {
+    /// Resolves when the connection must be aborted, with a reason if the client is at fault. May start a
+    /// graceful shutdown before that.
+    async fn supervise(&self, state: &ConnectionState) -> Option<Reason> {
         let no_request = async {
-            // hyper's own timeouts begin only once it knows which protocol is spoken, and HTTP/2 has none.
+            // hyper's timeouts start only after protocol detection, and HTTP/2 has none.
             sleep(state.header_timeout).await;
-            if !state.has_asked() {
+            if !state.has_requests() {
                 state.close();
-                sleep(GOODBYE).await;
+                sleep(GOAWAY_TIMEOUT).await;
             }
-            if state.has_asked() {
+            if state.has_requests() {
                 pending().await
             }
         };
         let stopped = async {
             self.stopping.cancelled().await;
             state.close();
-            self.time_is_up.cancelled().await;
+            self.abort.cancelled().await;
         };
         tokio::select! {
             () = no_request => Some(Reason::RequestLate),
             () = stopped => None,
-            () = state.nobody_reads() => Some(Reason::TooSlow),
-            () = state.close_in_a_pause() => None,
-            () = state.wire.overdue(&state.floor) => Some(Reason::TooSlow),
+            () = state.stalled() => Some(Reason::TooSlow),
+            () = state.close_when_idle() => None,
+            () = state.guard.overdue(&state.floor) => Some(Reason::TooSlow),
         }
     }
 }
 
-fn builder(protocol: &Protocol, header_timeout: Duration, streams: InPlace) -> Builder<InPlace> {
+fn builder(
+    protocol: &Protocol,
+    header_timeout: Duration,
+    streams: InlineExecutor,
+) -> Builder<InlineExecutor> {
     let Protocol { http1, header_bytes, streams_per_connection, ping_interval, ping_timeout } = *protocol;
     let mut builder = Builder::new(streams);
     builder
@@ -190,14 +196,14 @@ fn builder(protocol: &Protocol, header_timeout: Duration, streams: InPlace) -> B
         .max_header_list_size(header_bytes)
         .max_concurrent_streams(streams_per_connection)
         .max_send_buf_size(SEND_BUFFER_BYTES)
-        .max_pending_accept_reset_streams(RESETS_PENDING)
-        .max_local_error_reset_streams(RESETS_PROVOKED)
+        .max_pending_accept_reset_streams(MAX_PENDING_RESETS)
+        .max_local_error_reset_streams(MAX_ERROR_RESETS)
         .keep_alive_interval(ping_interval)
         .keep_alive_timeout(ping_timeout);
     if http1 { builder } else { builder.http2_only() }
 }
 
-/// Whether the client broke the rules. Networks fail, clients go away, and some idle: that is nobody's fault.
+/// Whether the client violated the protocol. Network errors, disconnects and idle timeouts do not count.
 fn is_abuse(error: &(dyn Error + 'static)) -> bool {
     let Some(known) = error.downcast_ref::<hyper::Error>() else { return false };
     let mut causes = std::iter::successors(Some(error), |error| (*error).source());
@@ -206,3 +212,154 @@ fn is_abuse(error: &(dyn Error + 'static)) -> bool {
         known.is_timeout() || known.is_incomplete_message() || known.is_user() || known.is_canceled();
     !is_broken && !is_innocent
 }
+
+pub(super) type StreamTask = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+/// Polls each new HTTP/2 stream inline, and leaves a pending one to the connection task.
+///
+/// Dropping a stream resets it. A slow reader or a panic therefore ends one stream, not the connection.
+#[derive(Clone)]
+struct InlineExecutor(Arc<ConnectionState>);
+
+impl<F> Executor<F> for InlineExecutor
+where
+    F: Future + Send + 'static,
+{
+    fn execute(&self, stream: F) {
+        let open = OpenStream::new(&self.0);
+        let sent = AssertUnwindSafe(self.0.floor.watch(stream)).catch_unwind();
+        let ended = sent.map(move |sent| open.end(matches!(sent, Ok(Err(TooSlowError)))));
+        // Uses the task's budget, so that a client with thousands of requests cannot keep the thread.
+        let mut stream: StreamTask = Box::pin(cooperative(ended));
+        if stream.as_mut().now_or_never().is_none() {
+            self.0.wait_for(stream);
+        }
+    }
+}
+
+/// The pending streams of a connection. Its own task polls them, so that a publish wakes no second task.
+struct PendingStreams {
+    streams: FuturesUnordered<StreamTask>,
+    state: Arc<ConnectionState>,
+}
+
+impl PendingStreams {
+    fn new(state: Arc<ConnectionState>) -> Self {
+        Self { streams: FuturesUnordered::new(), state }
+    }
+
+    /// Polls woken streams while the task has budget.
+    fn poll(&mut self, context: &mut Context<'_>) {
+        while has_budget_remaining() {
+            if !matches!(self.streams.poll_next_unpin(context), Poll::Ready(Some(()))) {
+                return;
+            }
+        }
+        // The remaining streams are not woken again.
+        context.waker().wake_by_ref();
+    }
+
+    /// Adopts the streams opened in this turn. Returns whether there are any: they need a poll to register
+    /// the task's waker.
+    fn take_opened(&mut self) -> bool {
+        let opened = self.state.take_opened();
+        let any = !opened.is_empty();
+        self.streams.extend(opened);
+        any
+    }
+}
+
+impl Drop for PendingStreams {
+    /// Breaks the reference cycle between the state and streams opened in the connection's last turn.
+    fn drop(&mut self) {
+        drop(self.state.take_opened());
+    }
+}
+
+/// Counts a stream as open until dropped, including by a panic.
+struct OpenStream {
+    state: Arc<ConnectionState>,
+    was_too_slow: bool,
+}
+
+impl OpenStream {
+    fn new(state: &Arc<ConnectionState>) -> Self {
+        state.stream_opened();
+        Self { state: state.clone(), was_too_slow: false }
+    }
+
+    fn end(mut self, was_too_slow: bool) {
+        self.was_too_slow = was_too_slow;
+    }
+}
+
+impl Drop for OpenStream {
+    fn drop(&mut self) {
+        self.state.stream_ended(self.was_too_slow);
+    }
+}
+
+const ASLEEP: u8 = 0;
+const RUNNING: u8 = 1;
+const WOKEN: u8 = 2;
+
+/// Limits repolls that consume no budget. HTTP needs fewer.
+const MAX_ROUNDS: usize = 16;
+
+/// Forwards a wake-up only while the task is asleep.
+struct TurnWaker {
+    state: AtomicU8,
+    task: Waker,
+}
+
+impl Wake for TurnWaker {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        if self.state.swap(WOKEN, Ordering::AcqRel) == ASLEEP {
+            self.task.wake_by_ref();
+        }
+    }
+}
+
+/// Repolls a task that wakes itself within the same turn, until its budget is spent.
+///
+/// HTTP/2 wakes the connection task on each send, even while that task runs. The runtime would schedule it
+/// again and wake another thread.
+#[derive(Default)]
+struct Turns(Option<(Arc<TurnWaker>, Waker)>);
+
+impl Turns {
+    fn poll<T>(
+        &mut self,
+        context: &mut Context<'_>,
+        mut work: impl FnMut(&mut Context<'_>) -> Poll<T>,
+    ) -> Poll<T> {
+        let (shared, waker) = self.0.get_or_insert_with(|| {
+            let shared = Arc::new(TurnWaker { state: AtomicU8::new(ASLEEP), task: context.waker().clone() });
+            (shared.clone(), shared.into())
+        });
+        for _ in 0..MAX_ROUNDS {
+            shared.state.store(RUNNING, Ordering::Release);
+            if let Poll::Ready(output) = work(&mut Context::from_waker(waker)) {
+                return Poll::Ready(output);
+            }
+            let woken = shared.state.compare_exchange(RUNNING, ASLEEP, Ordering::AcqRel, Ordering::Acquire);
+            if woken.is_ok() {
+                return Poll::Pending;
+            }
+            if !has_budget_remaining() {
+                break;
+            }
+        }
+        // The state stays `WOKEN`, so that only the runtime wakes the task, after it has polled other
+        // sockets.
+        let _ = pin!(yield_now()).poll(context);
+        Poll::Pending
+    }
+}
+
+#[cfg(test)]
+mod tests;

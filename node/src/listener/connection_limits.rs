@@ -1,31 +1,31 @@
-//! How many may be connected: in total, from one address, and in the middle of a handshake.
+//! Limits on connections and concurrent TLS handshakes, in total and per address.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use meridian_ratelimit::Peer;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
-/// Of the places, one in so many is kept for addresses that have few: a handful of strangers who fill the rest must not
-/// keep operators out.
+/// One slot in this many is reserved for addresses with few connections, so that a handful of hostile clients
+/// cannot lock operators out.
 const RESERVED_SHARE: usize = 32;
 
-/// Connections that an address may have and still get one of these places.
-const FEW: usize = 8;
+/// An address with this many connections gets no reserved slot.
+const MAX_CONNECTIONS_WHEN_CROWDED: usize = 8;
 
-/// TLS handshakes at once. Each may hold some tens of kilobytes of what a stranger sends.
-const HANDSHAKES: usize = 1_024;
+/// Each handshake may buffer some tens of kilobytes from an unauthenticated client.
+const MAX_HANDSHAKES: usize = 1_024;
 
-/// Of these, from one address: the rest is for others while it never finishes any.
-const HANDSHAKES_PER_PEER: usize = 256;
+/// Leaves permits for other addresses when one never finishes its handshakes.
+const MAX_HANDSHAKES_PER_PEER: usize = 256;
 
-/// Descriptors that connections leave to the log, to peers, to the admin listener and to whatever the process opens:
-/// a write to the log must never fail because many clients came.
+/// File descriptors kept for the Raft log, peers and the admin listener, because a log write must never fail
+/// when many clients connect.
 const RESERVED_DESCRIPTORS: u64 = 1_024;
 
-/// The places of all listeners that share them. Cheap to clone.
+/// Connection slots, shared by listeners. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct ConnectionLimits {
     shared: Arc<Shared>,
@@ -38,7 +38,7 @@ struct Shared {
     reserved: usize,
     per_peer: usize,
     handshakes: Semaphore,
-    /// Of addresses with a connection, so never more than there are places, and one per listener that waits for one.
+    /// Holds only connected addresses, so it is bounded by the slots plus one per waiting listener.
     peers: Mutex<HashMap<Peer, Entry>>,
 }
 
@@ -48,29 +48,28 @@ struct Entry {
     handshakes: Arc<Semaphore>,
 }
 
-/// The right of an address to one of its places.
+/// Counts a connection against the limit of its address until dropped.
 #[derive(Debug)]
-pub(super) struct Share {
+pub(super) struct PeerPermit {
     peer: Peer,
     handshakes: Arc<Semaphore>,
     shared: Arc<Shared>,
 }
 
-/// A place; given back when dropped.
+/// Counts a connection against both limits until dropped.
 #[derive(Debug)]
-pub(super) struct Place {
-    share: Share,
+pub(super) struct Slot {
+    peer_permit: PeerPermit,
     _of_all: OwnedSemaphorePermit,
 }
 
-/// The right to make a handshake; given back when dropped.
-pub(super) struct Turn<'a> {
+pub(super) struct HandshakePermit<'a> {
     _of_peer: SemaphorePermit<'a>,
     _of_all: SemaphorePermit<'a>,
 }
 
 impl ConnectionLimits {
-    /// So many connections, and so many of them from one address. At least 1 each.
+    /// Both limits are raised to at least 1.
     pub fn new(all: usize, per_peer: usize) -> Self {
         let all = all.clamp(1, Semaphore::MAX_PERMITS);
         let shared = Shared {
@@ -78,76 +77,69 @@ impl ConnectionLimits {
             count: all,
             reserved: all / RESERVED_SHARE,
             per_peer: per_peer.max(1),
-            handshakes: Semaphore::new(HANDSHAKES),
+            handshakes: Semaphore::new(MAX_HANDSHAKES),
             peers: Mutex::default(),
         };
         Self { shared: Arc::new(shared) }
     }
 
-    /// As [`ConnectionLimits::new`], but never so many that the process, which may open so many files, could not open those that
-    /// it needs for anything else.
+    /// Like [`Self::new`], but leaves enough of the process's file `descriptors` for other uses.
     pub fn within(descriptors: Option<u64>, all: usize, per_peer: usize) -> Self {
         let Some(descriptors) = descriptors else { return Self::new(all, per_peer) };
-        // Where next to nothing is allowed, half of it.
+        // Under a very low limit, connections get half.
         let most = descriptors.saturating_sub(RESERVED_DESCRIPTORS).max(descriptors / 2);
         Self::new(all.min(usize::try_from(most).unwrap_or(usize::MAX)), per_peer)
     }
 
-    /// How many there are.
     pub fn count(&self) -> usize {
         self.shared.count
     }
 
-    /// How many are taken.
     pub fn taken(&self) -> usize {
         self.shared.count.saturating_sub(self.shared.all.available_permits())
     }
 
-    /// `None` if the address has all the places it may have: fewer when there are hardly any left.
-    pub(super) fn share_of(&self, address: IpAddr) -> Option<Share> {
+    /// `None` if the address has reached its limit, which is lower while only reserved slots are left.
+    pub(super) fn admit_peer(&self, address: IpAddr) -> Option<PeerPermit> {
         let peer = Peer::from(address);
-        let mut peers = self.shared.peers();
+        let mut peers = self.shared.peers.lock();
         let entry = peers.entry(peer).or_insert_with(|| Entry {
             connections: 0,
-            handshakes: Arc::new(Semaphore::new(HANDSHAKES_PER_PEER)),
+            handshakes: Arc::new(Semaphore::new(MAX_HANDSHAKES_PER_PEER)),
         });
         let is_crowded = self.shared.all.available_permits() < self.shared.reserved;
-        let most = if is_crowded { FEW.min(self.shared.per_peer) } else { self.shared.per_peer };
+        let most = if is_crowded {
+            MAX_CONNECTIONS_WHEN_CROWDED.min(self.shared.per_peer)
+        } else {
+            self.shared.per_peer
+        };
         if entry.connections >= most {
             return None;
         }
         entry.connections += 1;
         let handshakes = entry.handshakes.clone();
         drop(peers);
-        Some(Share { peer, handshakes, shared: self.shared.clone() })
+        Some(PeerPermit { peer, handshakes, shared: self.shared.clone() })
     }
 }
 
-impl Shared {
-    fn peers(&self) -> MutexGuard<'_, HashMap<Peer, Entry>> {
-        self.peers.lock()
-    }
-}
-
-impl Share {
-    /// A place, if one is free.
-    pub(super) fn try_place(self) -> Result<Place, Self> {
+impl PeerPermit {
+    pub(super) fn try_slot(self) -> Result<Slot, Self> {
         match self.shared.all.clone().try_acquire_owned() {
-            Ok(permit) => Ok(Place { share: self, _of_all: permit }),
+            Ok(permit) => Ok(Slot { peer_permit: self, _of_all: permit }),
             Err(_) => Err(self),
         }
     }
 
-    /// A place, when one is free.
-    pub(super) async fn place(self) -> Place {
+    pub(super) async fn slot(self) -> Slot {
         let permit = self.shared.all.clone().acquire_owned().await;
-        Place { share: self, _of_all: permit.expect("nobody closes the semaphore") }
+        Slot { peer_permit: self, _of_all: permit.expect("the semaphore is never closed") }
     }
 }
 
-impl Drop for Share {
+impl Drop for PeerPermit {
     fn drop(&mut self) {
-        let mut peers = self.shared.peers();
+        let mut peers = self.shared.peers.lock();
         if let Some(entry) = peers.get_mut(&self.peer) {
             entry.connections -= 1;
             if entry.connections == 0 {
@@ -157,14 +149,13 @@ impl Drop for Share {
     }
 }
 
-impl Place {
-    /// The right to make a handshake, when it is this connection's turn. First the turn among those of its address, so
-    /// that one address never stands in the way of another.
-    pub(super) async fn handshake(&self) -> Turn<'_> {
-        const OPEN: &str = "nobody closes the semaphore";
-        let of_peer = self.share.handshakes.acquire().await.expect(OPEN);
-        let of_all = self.share.shared.handshakes.acquire().await.expect(OPEN);
-        Turn { _of_peer: of_peer, _of_all: of_all }
+impl Slot {
+    /// Waits for the permit of the address first, so that one address cannot block the queue of all.
+    pub(super) async fn handshake(&self) -> HandshakePermit<'_> {
+        const OPEN: &str = "the semaphore is never closed";
+        let of_peer = self.peer_permit.handshakes.acquire().await.expect(OPEN);
+        let of_all = self.peer_permit.shared.handshakes.acquire().await.expect(OPEN);
+        HandshakePermit { _of_peer: of_peer, _of_all: of_all }
     }
 }
 
@@ -180,60 +171,61 @@ mod tests {
     }
 
     #[test]
-    fn an_address_has_its_share_and_gets_it_back() {
+    fn peer_limit_is_enforced_and_released() {
         let places = ConnectionLimits::new(10, 2);
         let (one, other) = (address("192.0.2.1"), address("192.0.2.2"));
-        let first = places.share_of(one).unwrap().try_place().unwrap();
-        let second = places.share_of(one).unwrap().try_place().unwrap();
-        assert!(places.share_of(one).is_none());
-        // The same customer's network, and the same address in other clothes.
-        assert!(places.share_of(address("::ffff:192.0.2.1")).is_none());
-        assert!(places.share_of(other).is_some());
+        let first = places.admit_peer(one).unwrap().try_slot().unwrap();
+        let second = places.admit_peer(one).unwrap().try_slot().unwrap();
+        assert!(places.admit_peer(one).is_none());
+        // An IPv4-mapped address is the same peer.
+        assert!(places.admit_peer(address("::ffff:192.0.2.1")).is_none());
+        assert!(places.admit_peer(other).is_some());
         drop(second);
-        assert!(places.share_of(one).is_some());
+        assert!(places.admit_peer(one).is_some());
         drop(first);
-        assert!(places.shared.peers().is_empty());
+        assert!(places.shared.peers.lock().is_empty());
     }
 
     #[test]
-    fn two_addresses_do_not_keep_everybody_else_out() {
+    fn reserved_slots_stay_free_for_small_peers() {
         let places = ConnectionLimits::new(640, 320);
-        let place = |from| places.share_of(address(from)).and_then(|share| share.try_place().ok());
-        let all_that_it_gets = |from| std::iter::from_fn(|| place(from)).collect::<Vec<_>>();
-        let first = all_that_it_gets("192.0.2.1");
-        let second = all_that_it_gets("192.0.2.2");
+        let slot =
+            |from| places.admit_peer(address(from)).and_then(|peer_permit| peer_permit.try_slot().ok());
+        let fill = |from| std::iter::from_fn(|| slot(from)).collect::<Vec<_>>();
+        let first = fill("192.0.2.1");
+        let second = fill("192.0.2.2");
         assert_eq!((first.len(), second.len()), (320, 301));
-        let few = all_that_it_gets("192.0.2.3");
-        assert_eq!(few.len(), FEW);
-        assert!(place("192.0.2.4").is_some());
+        let few = fill("192.0.2.3");
+        assert_eq!(few.len(), MAX_CONNECTIONS_WHEN_CROWDED);
+        assert!(slot("192.0.2.4").is_some());
         drop(first);
-        assert_eq!(all_that_it_gets("192.0.2.3").len(), 312);
+        assert_eq!(fill("192.0.2.3").len(), 312);
     }
 
     #[tokio::test]
-    async fn when_all_places_are_taken_the_next_one_waits() {
+    async fn connection_waits_when_all_slots_are_taken() {
         let places = ConnectionLimits::new(1, 2);
-        let place = places.share_of(address("192.0.2.1")).unwrap().try_place().unwrap();
-        let share = places.share_of(address("192.0.2.2")).unwrap().try_place().unwrap_err();
-        let mut waiting = Box::pin(share.place());
+        let slot = places.admit_peer(address("192.0.2.1")).unwrap().try_slot().unwrap();
+        let peer_permit = places.admit_peer(address("192.0.2.2")).unwrap().try_slot().unwrap_err();
+        let mut waiting = Box::pin(peer_permit.slot());
         assert!(waiting.as_mut().now_or_never().is_none());
-        drop(place);
+        drop(slot);
         assert!(waiting.now_or_never().is_some());
-        assert!(places.shared.peers().is_empty());
+        assert!(places.shared.peers.lock().is_empty());
     }
 
     #[test]
-    fn an_address_that_finishes_no_handshake_holds_up_nobody_else() {
+    fn stalled_handshakes_do_not_block_other_peers() {
         let places = ConnectionLimits::new(1_000, 1_000);
-        let place = |text| places.share_of(address(text)).unwrap().try_place().unwrap();
-        let hostile: Vec<Place> = (0..=HANDSHAKES_PER_PEER).map(|_| place("192.0.2.1")).collect();
-        let turns: Vec<_> = hostile.iter().map(|place| place.handshake().now_or_never()).collect();
+        let slot = |text| places.admit_peer(address(text)).unwrap().try_slot().unwrap();
+        let hostile: Vec<Slot> = (0..=MAX_HANDSHAKES_PER_PEER).map(|_| slot("192.0.2.1")).collect();
+        let turns: Vec<_> = hostile.iter().map(|slot| slot.handshake().now_or_never()).collect();
         assert_eq!(turns.iter().filter(|turn| turn.is_none()).count(), 1);
-        assert!(place("192.0.2.2").handshake().now_or_never().is_some());
+        assert!(slot("192.0.2.2").handshake().now_or_never().is_some());
     }
 
     #[test]
-    fn the_log_can_always_be_written() {
+    fn limits_reserve_file_descriptors() {
         for (descriptors, asked, left) in [
             (None, 20_000, 20_000),
             (Some(1_000_000), 20_000, 20_000),

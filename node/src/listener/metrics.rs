@@ -1,4 +1,4 @@
-//! What listeners count, and the one line they log about whom they turned away.
+//! Listener metrics, and the periodic log summary of rejected connections.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,24 +9,21 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-/// Why a connection was closed before it wanted to be.
+/// Why a connection or stream was closed early. The variant names are metric labels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelValue)]
 pub enum Reason {
-    /// Its network may not connect.
+    /// The network filter denies the address.
     Denied,
-    /// Its address has all the places it may have.
+    /// The address has reached its connection limit.
     Peer,
-    /// What it sent was no TLS, or its certificate was not accepted.
+    /// The client does not speak TLS, or its certificate was rejected.
     HandshakeFailed,
-    /// The handshake took too long.
     HandshakeLate,
-    /// No complete request came in time.
     RequestLate,
-    /// The body of a request came too slowly.
     BodyLate,
-    /// What it spoke was no HTTP, or more of it than is allowed: headers, resets, tiny frames.
+    /// Invalid HTTP, or too many header bytes, resets or control frames.
     Protocol,
-    /// It took its answer too slowly.
+    /// The client read below the minimum throughput.
     TooSlow,
 }
 
@@ -49,7 +46,7 @@ struct Listener {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Refusal {
+struct ReasonLabels {
     listener: &'static str,
     reason: Reason,
 }
@@ -59,39 +56,37 @@ struct Refusal {
 pub struct Metrics {
     open: Family<Listener, Gauge>,
     accepted: Family<Listener, Counter>,
-    refused: Family<Refusal, Counter>,
+    refused: Family<ReasonLabels, Counter>,
     full: Family<Listener, Counter>,
     accept_errors: Family<Listener, Counter>,
     handshakes: Family<Listener, Counter>,
 }
 
 impl Metrics {
-    /// Makes the counters and shows them in `registry`.
     pub fn register(registry: &mut Registry) -> Self {
         let metrics = Self::default();
         let registry = registry.sub_registry_with_prefix("meridian_listener");
         registry.register("connections", "Open connections", metrics.open.clone());
-        registry.register("accepted", "Connections that were given a place", metrics.accepted.clone());
+        registry.register("accepted", "Accepted connections", metrics.accepted.clone());
         registry.register(
             "refused",
-            "Connections, and answers on them, that were ended early, by reason",
+            "Connections and streams closed early, by reason",
             metrics.refused.clone(),
         );
         registry.register(
             "full",
-            "Connections that waited because all places were taken",
+            "Connections that waited because the connection limit was reached",
             metrics.full.clone(),
         );
         registry.register(
             "accept_errors",
-            "Failed tries to accept a connection, mostly for want of file descriptors",
+            "Failed accepts, mostly because file descriptors ran out",
             metrics.accept_errors.clone(),
         );
         registry.register("handshakes", "Finished TLS handshakes", metrics.handshakes.clone());
         metrics
     }
 
-    /// The counters of one listener.
     pub fn of(&self, listener: &'static str) -> Counts {
         let label = Listener { listener };
         Counts(Arc::new(Counters {
@@ -99,7 +94,7 @@ impl Metrics {
             open: self.open.get_or_create_owned(&label),
             accepted: self.accepted.get_or_create_owned(&label),
             refused: Reason::ALL
-                .map(|reason| self.refused.get_or_create_owned(&Refusal { listener, reason })),
+                .map(|reason| self.refused.get_or_create_owned(&ReasonLabels { listener, reason })),
             full: self.full.get_or_create_owned(&label),
             accept_errors: self.accept_errors.get_or_create_owned(&label),
             handshakes: self.handshakes.get_or_create_owned(&label),
@@ -107,7 +102,7 @@ impl Metrics {
     }
 }
 
-/// The counters of one listener. Cheap to clone, which each request does.
+/// The counters of one listener. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Counts(Arc<Counters>);
 
@@ -124,7 +119,7 @@ struct Counters {
 }
 
 impl Counts {
-    pub(super) fn turned_away(&self, reason: Reason) {
+    pub(super) fn rejected(&self, reason: Reason) {
         self.0.refused[reason as usize].inc();
     }
 
@@ -132,15 +127,15 @@ impl Counts {
         self.0.full.inc();
     }
 
-    pub(super) fn could_not_accept(&self) {
+    pub(super) fn accept_failed(&self) {
         self.0.accept_errors.inc();
     }
 
-    pub(super) fn shaken_hands(&self) {
+    pub(super) fn handshake_completed(&self) {
         self.0.handshakes.inc();
     }
 
-    /// Counts a connection as open until what is returned is dropped.
+    /// Counts a connection as open until the guard is dropped.
     pub(super) fn opened(&self) -> Open {
         self.0.accepted.inc();
         self.0.open.inc();
@@ -148,7 +143,6 @@ impl Counts {
     }
 }
 
-/// An open connection.
 pub(super) struct Open(Gauge);
 
 impl Drop for Open {
@@ -157,30 +151,28 @@ impl Drop for Open {
     }
 }
 
-/// Tells in the log what has been counted since it last did. A flood must not fill the disk with its own story.
+/// Logs counter increments periodically, because a line per rejection would let a flood fill the disk.
 pub(super) struct Summary {
     counts: Counts,
-    told: [u64; Self::LINES],
+    logged: [u64; Self::LINES],
 }
 
 impl Summary {
     const LINES: usize = Reason::ALL.len() + 2;
 
-    /// At most one line in this time.
     const INTERVAL: Duration = Duration::from_secs(5);
 
     pub(super) fn of(counts: Counts) -> Self {
         // Counters outlive listeners.
-        let told = Self::read(&counts);
-        Self { counts, told }
+        let logged = Self::read(&counts);
+        Self { counts, logged }
     }
 
-    /// Never ends.
-    pub(super) async fn keep_telling(mut self) {
+    pub(super) async fn run(mut self) {
         loop {
             tokio::time::sleep(Self::INTERVAL).await;
-            if let Some(news) = self.news() {
-                tracing::warn!(listener = self.counts.0.listener, "in the last seconds: {news}");
+            if let Some(increments) = self.increments() {
+                tracing::warn!(listener = self.counts.0.listener, "in the last seconds: {increments}");
             }
         }
     }
@@ -194,26 +186,26 @@ impl Summary {
         read
     }
 
-    fn news(&mut self) -> Option<String> {
+    fn increments(&mut self) -> Option<String> {
         const WORDS: [&str; Summary::LINES] = [
             "from denied networks",
-            "past the share of their address",
+            "over the limit of their address",
             "without a valid tls handshake",
-            "too late with their handshake",
-            "too late with their first request",
-            "too late with the body of a request",
-            "against the protocol",
+            "handshake timeouts",
+            "first request timeouts",
+            "request body timeouts",
+            "protocol violations",
             "too slow readers",
-            "had to wait for a place",
-            "failed tries to accept one",
+            "waited for a connection slot",
+            "failed accepts",
         ];
         let now = Self::read(&self.counts);
-        let told = std::mem::replace(&mut self.told, now);
-        let news: Vec<String> = (0..Self::LINES)
-            .filter(|line| now[*line] > told[*line])
-            .map(|line| format!("{} {}", now[line] - told[line], WORDS[line]))
+        let logged = std::mem::replace(&mut self.logged, now);
+        let increments: Vec<String> = (0..Self::LINES)
+            .filter(|line| now[*line] > logged[*line])
+            .map(|line| format!("{} {}", now[line] - logged[line], WORDS[line]))
             .collect();
-        (!news.is_empty()).then(|| news.join(", "))
+        (!increments.is_empty()).then(|| increments.join(", "))
     }
 }
 
@@ -222,21 +214,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reasons_are_counted_in_their_own_places_and_told_once() {
+    fn summary_reports_each_increment_once() {
         let counts = Metrics::default().of("grpc");
         let mut summary = Summary::of(counts.clone());
         for (place, reason) in Reason::ALL.into_iter().enumerate() {
             assert_eq!(reason as usize, place);
         }
-        assert_eq!(summary.news(), None);
-        counts.turned_away(Reason::TooSlow);
-        counts.turned_away(Reason::Denied);
-        counts.turned_away(Reason::TooSlow);
-        counts.could_not_accept();
+        assert_eq!(summary.increments(), None);
+        counts.rejected(Reason::TooSlow);
+        counts.rejected(Reason::Denied);
+        counts.rejected(Reason::TooSlow);
+        counts.accept_failed();
         assert_eq!(
-            summary.news().as_deref(),
-            Some("1 from denied networks, 2 too slow readers, 1 failed tries to accept one")
+            summary.increments().as_deref(),
+            Some("1 from denied networks, 2 too slow readers, 1 failed accepts")
         );
-        assert_eq!(summary.news(), None);
+        assert_eq!(summary.increments(), None);
     }
 }

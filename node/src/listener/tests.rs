@@ -44,7 +44,6 @@ pub(super) fn options() -> Options {
     }
 }
 
-/// A listener like this one, but for what the test changes.
 async fn start(change: impl FnOnce(&mut Options)) -> Served {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -72,7 +71,7 @@ async fn panics() -> &'static str {
 }
 
 impl Served {
-    /// What comes back for these bytes until the server closes.
+    /// Sends the bytes and reads until the server closes.
     async fn exchange(&self, sent: &[u8]) -> Vec<u8> {
         let mut socket = TcpStream::connect(self.address).await.unwrap();
         // The server may close before it has read everything.
@@ -82,20 +81,34 @@ impl Served {
         answer
     }
 
+    async fn serves_other_address(&self) -> bool {
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.2:0".parse().unwrap()).unwrap();
+        let mut socket = socket.connect(self.address).await.unwrap();
+        socket.write_all(GET).await.unwrap();
+        let mut response = Vec::new();
+        socket.read_to_end(&mut response).await.unwrap();
+        response.ends_with(b"here")
+    }
+
     async fn is_serving(&self) -> bool {
         self.exchange(GET).await.ends_with(b"here")
     }
 
     fn refused(&self, reason: &str) -> u64 {
+        self.counter(&format!(r#"refused_total{{listener="test",reason="{reason}"}}"#))
+    }
+
+    fn counter(&self, series: &str) -> u64 {
         let mut shown = String::new();
         text::encode(&mut shown, &self.registry).unwrap();
-        let line = format!("meridian_listener_refused_total{{listener=\"test\",reason=\"{reason}\"}} ");
+        let line = format!("meridian_listener_{series} ");
         shown.lines().find_map(|shown| shown.strip_prefix(&line)).unwrap().parse().unwrap()
     }
 }
 
 #[tokio::test]
-async fn garbage_ends_its_own_connection_only() {
+async fn garbage_closes_only_its_connection() {
     let served = start(|_| ()).await;
     let huge_header = [&b"GET / HTTP/1.1\r\nx: "[..], &[b'a'; 100_000], b"\r\n\r\n"].concat();
     let h2_garbage = [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &[0xff; 64]].concat();
@@ -113,7 +126,7 @@ async fn garbage_ends_its_own_connection_only() {
 }
 
 #[tokio::test]
-async fn a_panic_ends_its_own_connection_only() {
+async fn http1_panic_closes_only_its_connection() {
     let served = start(|options| options.places = ConnectionLimits::new(1, 1)).await;
     assert_eq!(served.exchange(b"GET /panic HTTP/1.1\r\nhost: a\r\n\r\n").await, b"");
     assert!(served.is_serving().await);
@@ -121,8 +134,7 @@ async fn a_panic_ends_its_own_connection_only() {
 
 type Answer = Result<StatusCode, h2::Error>;
 
-/// Sends a request to each path on one HTTP/2 connection, all of them at once. The answers, and whether the server ended the
-/// connection after them.
+/// Requests all paths concurrently on one HTTP/2 connection. Also returns whether the server closed it.
 async fn ask_at_once(served: &Served, paths: &[&str]) -> (Vec<Answer>, bool) {
     let socket = TcpStream::connect(served.address).await.unwrap();
     let mut builder = h2::client::Builder::new();
@@ -141,7 +153,7 @@ async fn ask_at_once(served: &Served, paths: &[&str]) -> (Vec<Answer>, bool) {
 }
 
 #[tokio::test]
-async fn a_panic_ends_its_own_stream_only() {
+async fn http2_panic_resets_only_its_stream() {
     let served = start(|_| ()).await;
     let (answers, has_ended) = ask_at_once(&served, &["/", "/panic", "/"]).await;
     assert_eq!(answers[0].as_ref().unwrap(), &StatusCode::OK);
@@ -150,9 +162,9 @@ async fn a_panic_ends_its_own_stream_only() {
     assert!(!has_ended);
 }
 
-/// On the one thread of this test, a connection that answers them all in one turn keeps the others waiting.
+/// The test has one thread, so a connection that never yields would starve the other.
 #[tokio::test]
-async fn thousands_of_requests_on_one_connection_keep_nobody_waiting() {
+async fn request_burst_does_not_starve_other_connections() {
     const REQUESTS: usize = 4_000;
     let served = start(|options| options.protocol.streams_per_connection = REQUESTS as u32).await;
     let mut other = TcpStream::connect(served.address).await.unwrap();
@@ -162,7 +174,7 @@ async fn thousands_of_requests_on_one_connection_keep_nobody_waiting() {
             let mut answer = [0; 1_000];
             let bytes = other.read(&mut answer).await.unwrap();
             let answer = str::from_utf8(&answer[..bytes]).unwrap();
-            // The first one while they are under way.
+            // Waits for the first response during the burst.
             match answer.lines().last().unwrap().parse::<usize>().unwrap() {
                 0 => {}
                 counted => return counted,
@@ -174,9 +186,9 @@ async fn thousands_of_requests_on_one_connection_keep_nobody_waiting() {
     assert!(counted < REQUESTS, "{counted} were answered before another client was");
 }
 
-/// More than a task may do in one turn.
+/// Opens more streams than the budget of one turn allows.
 #[tokio::test]
-async fn all_streams_of_a_connection_that_wait_are_woken() {
+async fn pending_streams_beyond_task_budget_are_woken() {
     const STREAMS: usize = 1_000;
     let served = start(|options| options.protocol.streams_per_connection = STREAMS as u32 + 1).await;
     let paths = [["/wait"; STREAMS].as_slice(), &["/open"]].concat();
@@ -186,7 +198,7 @@ async fn all_streams_of_a_connection_that_wait_are_woken() {
 }
 
 #[tokio::test]
-async fn an_answer_is_the_last_one_where_clients_should_go_elsewhere() {
+async fn connection_closes_after_response_when_draining_or_old() {
     let leaving = |options: &mut Options| options.service.drain(Duration::ZERO);
     let old = |options: &mut Options| options.age = Duration::ZERO;
     for (change, is_last) in
@@ -207,7 +219,7 @@ async fn an_answer_is_the_last_one_where_clients_should_go_elsewhere() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_silent_client_gives_its_place_back() {
+async fn silent_client_times_out_and_frees_slot() {
     for http1 in [true, false] {
         let served = start(|options| {
             options.places = ConnectionLimits::new(1, 1);
@@ -225,7 +237,7 @@ async fn a_silent_client_gives_its_place_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_header_that_trickles_is_not_waited_for() {
+async fn trickling_header_times_out() {
     let served = start(|_| ()).await;
     let mut socket = TcpStream::connect(served.address).await.unwrap();
     let began = tokio::time::Instant::now();
@@ -238,14 +250,14 @@ async fn a_header_that_trickles_is_not_waited_for() {
 }
 
 #[tokio::test]
-async fn the_denied_are_not_heard() {
+async fn denied_network_is_closed() {
     let served = start(|options| options.door.deny.push("127.0.0.0/8".parse().unwrap())).await;
     assert_eq!(served.exchange(GET).await, b"");
     assert_eq!(served.refused("Denied"), 1);
 }
 
 #[tokio::test]
-async fn an_address_past_its_share_is_closed_and_others_are_served() {
+async fn peer_over_limit_is_closed_and_others_served() {
     let served = start(|options| options.places = ConnectionLimits::new(8, 2)).await;
     let held = [
         TcpStream::connect(served.address).await.unwrap(),
@@ -253,54 +265,29 @@ async fn an_address_past_its_share_is_closed_and_others_are_served() {
     ];
     assert_eq!(served.exchange(GET).await, b"");
     assert_eq!(served.refused("Peer"), 1);
-    let elsewhere = tokio::net::TcpSocket::new_v4().unwrap();
-    elsewhere.bind("127.0.0.2:0".parse().unwrap()).unwrap();
-    let mut elsewhere = elsewhere.connect(served.address).await.unwrap();
-    elsewhere.write_all(GET).await.unwrap();
-    let mut answer = Vec::new();
-    elsewhere.read_to_end(&mut answer).await.unwrap();
-    assert!(answer.ends_with(b"here"));
+    assert!(served.serves_other_address().await);
     drop(held);
 }
 
 #[tokio::test]
-async fn listeners_share_places_and_whoever_has_none_waits() {
+async fn listeners_share_slots_and_queue_when_full() {
     let places = ConnectionLimits::new(1, 1);
     let one = start(|options| options.places = places.clone()).await;
     let other = start(|options| options.places = places.clone()).await;
     let held = TcpStream::connect(one.address).await.unwrap();
-    let waiting = AtomicU64::new(0);
-    let served = async {
-        // From another address, so that only the places of all are short.
-        let socket = tokio::net::TcpSocket::new_v4().unwrap();
-        socket.bind("127.0.0.2:0".parse().unwrap()).unwrap();
-        let mut socket = socket.connect(other.address).await.unwrap();
-        waiting.store(1, Ordering::Relaxed);
-        socket.write_all(GET).await.unwrap();
-        let mut answer = Vec::new();
-        socket.read_to_end(&mut answer).await.unwrap();
-        answer
-    };
+    // Uses another address, so that only the total limit applies.
+    let served = other.serves_other_address();
     let freed = async {
-        while waiting.load(Ordering::Relaxed) == 0 || !shown(&other, "full_total") {
+        while other.counter(r#"full_total{listener="test"}"#) == 0 {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         drop(held);
     };
-    let (answer, ()) =
-        tokio::time::timeout(HEADER_TIMEOUT, async { tokio::join!(served, freed) }).await.unwrap();
-    assert!(answer.ends_with(b"here"));
-}
-
-/// Whether a counter of the listener is 1.
-fn shown(served: &Served, name: &str) -> bool {
-    let mut shown = String::new();
-    text::encode(&mut shown, &served.registry).unwrap();
-    shown.lines().any(|line| line == format!("meridian_listener_{name}{{listener=\"test\"}} 1"))
+    assert!(tokio::time::timeout(HEADER_TIMEOUT, async { tokio::join!(served, freed).0 }).await.unwrap());
 }
 
 #[tokio::test]
-async fn requests_know_where_they_come_from() {
+async fn request_carries_origin() {
     let served = start(|_| ()).await;
     let answer = served.exchange(b"GET /who HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n").await;
     let answer = String::from_utf8(answer).unwrap();
@@ -309,7 +296,7 @@ async fn requests_know_where_they_come_from() {
 }
 
 #[tokio::test]
-async fn it_ends_with_idle_clients_connected() {
+async fn listener_stops_with_idle_clients() {
     let served = start(|_| ()).await;
     let mut idle = TcpStream::connect(served.address).await.unwrap();
     idle.write_all(b"GET / HTTP/1.1\r\nhost: a\r\n\r\n").await.unwrap();

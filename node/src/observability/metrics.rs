@@ -20,8 +20,8 @@ use prometheus_client::registry::{Registry, Unit};
 use tokio::runtime::{self, RuntimeMetrics};
 
 use crate::config::Config;
-use crate::lifecycle::health::Health;
-use crate::lifecycle::serving_state::Phase;
+use crate::lifecycle::Health;
+use crate::lifecycle::Phase;
 use crate::render::cache::Renderings;
 
 mod format;
@@ -469,7 +469,7 @@ mod tests {
         let mut registry = Registry::default();
         grpc::Metrics::register(&mut registry);
         crate::reads::streams::Streams::register(Admission::new(&Limits::default()), &mut registry);
-        http::config::Metrics::register(&mut registry);
+        http::Metrics::register(&mut registry);
         consistency::Metrics::register(&mut registry);
         events::Metrics::register(&mut registry);
         listener::Metrics::register(&mut registry);

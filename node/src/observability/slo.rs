@@ -22,7 +22,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
 use crate::config::{Objectives, Slo};
-use crate::lifecycle::serving_state::ServingState;
+use crate::lifecycle::ServingState;
 
 mod book;
 mod canary;

@@ -1,4 +1,4 @@
-//! What readers are served from, whatever protocol they speak, and whether somebody who was let in still may read.
+//! The context of all reads, and the checks that every protocol shares.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,79 +12,82 @@ use meridian_replication::reads::catalog::View;
 use crate::admission::Admission;
 use crate::auth::{Auth, Holder, Reason};
 use crate::events::Events;
-use crate::lifecycle::health::Health;
-use crate::lifecycle::serving_state::Away;
+use crate::lifecycle::Health;
+use crate::lifecycle::NotServingError;
 use crate::observability::telemetry::Requests;
-use crate::reads::consistency::{Demand, Prover, Unproved};
-use crate::reads::freshness::{Stamp, Stamper};
-use crate::reads::streams::Streams;
+use crate::reads::consistency::{Consistency, ConsistencyChecker, ConsistencyError};
+use crate::reads::consistency::{Stamp, Stamper};
+use crate::reads::streams::{StreamPermit, Streams};
 use crate::render::cache::Renderings;
 
-/// Decides who reads what on this node, and whether it can be shown as they demand. All listeners share one.
+/// Everything that a read needs. All listeners share one.
 pub struct Access {
-    /// The state, and whether it may be shown.
     pub replica: Arc<dyn Replica>,
-    /// Who is asking.
     pub auth: Auth,
-    /// Whether this node is in service.
     pub health: Health,
-    /// What answers are stamped with.
     pub stamper: Stamper,
-    /// Proves what readers demand.
-    pub prover: Prover,
-    /// How much readers may ask.
+    pub checker: ConsistencyChecker,
     pub admission: Admission,
-    /// Where it is noted who comes and who is turned away.
     pub events: Events,
-    /// Documents in the forms in which they go.
     pub renderings: Renderings,
-    /// How many config streams are open.
     pub streams: Arc<Streams>,
-    /// Which requests are followed.
     pub requests: Requests,
 }
 
-/// Somebody who may read one environment.
+/// A client that is authorized for one environment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Reader {
     pub(crate) environment: EnvironmentRef,
     pub(crate) holder: Holder,
 }
 
-/// Why a reader who was let in is served no further. Another node may serve them, unless it is for their credential.
+/// Why an authorized reader is not served further. Except after a revocation, another node may serve it.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Ended {
+pub(crate) enum AccessError {
     #[error("this credential was revoked, or it expired")]
     Revoked,
     #[error("this node is {0}: another one may serve")]
-    Away(Away),
+    NotServing(NotServingError),
     #[error("this stream has reached its age: open it again")]
     Aged,
     #[error(transparent)]
-    Unproved(Box<Unproved>),
+    Inconsistent(Box<ConsistencyError>),
     #[error(transparent)]
     Limited(#[from] LimitError),
 }
 
-impl From<Unproved> for Ended {
-    fn from(unproved: Unproved) -> Self {
-        Self::Unproved(Box::new(unproved))
+impl From<ConsistencyError> for AccessError {
+    fn from(inconsistent: ConsistencyError) -> Self {
+        Self::Inconsistent(Box::new(inconsistent))
     }
 }
 
 impl Access {
-    /// What to answer this reader from: proved, and then looked up.
-    pub(crate) async fn look(&self, demand: &Demand, reader: &Reader) -> Result<(Arc<View>, Stamp), Ended> {
-        if *demand != Demand::default() {
-            self.prover.prove(demand, &reader.environment).await?;
+    /// The view to respond from, taken after the consistency check.
+    pub(crate) async fn look(
+        &self,
+        consistency: &Consistency,
+        reader: &Reader,
+    ) -> Result<(Arc<View>, Stamp), AccessError> {
+        if *consistency != Consistency::default() {
+            self.checker.check(consistency, &reader.environment).await?;
         }
         let (view, stamp) = self.stamper.look();
         // A key that was revoked before a linearizable read must not read.
-        self.may_go_on(reader, &view.directory)?;
+        self.reauthorize(reader, &view.directory)?;
         Ok((view, stamp))
     }
 
-    /// Charges a request to the project that it reads, and to its credential.
+    pub(crate) fn open_stream(
+        &self,
+        reader: &Reader,
+        from: Option<SocketAddr>,
+    ) -> Result<StreamPermit, LimitError> {
+        let open = self.streams.open(reader.holder);
+        open.inspect_err(|refused| self.events.turned_away(&reader.environment, from, refused))
+    }
+
+    /// Charges a request to the quotas of its project and credential.
     pub(crate) fn charge(
         &self,
         environment: &EnvironmentRef,
@@ -95,13 +98,12 @@ impl Access {
         admitted.inspect_err(|refused| self.events.turned_away(environment, from, refused))
     }
 
-    /// Whether what let the reader in is still there.
-    pub(crate) fn may_go_on(&self, reader: &Reader, directory: &Directory) -> Result<(), Ended> {
+    pub(crate) fn reauthorize(&self, reader: &Reader, directory: &Directory) -> Result<(), AccessError> {
         if reader.holder.still_reads(&reader.environment, directory) {
             return Ok(());
         }
         self.auth.denials().note(Reason::Revoked, None, None);
-        self.events.turned_away(&reader.environment, None, &Ended::Revoked);
-        Err(Ended::Revoked)
+        self.events.turned_away(&reader.environment, None, &AccessError::Revoked);
+        Err(AccessError::Revoked)
     }
 }

@@ -1,64 +1,63 @@
-//! What a reader wants proved before it is answered, and the proof.
+//! Read consistency: the requirements of a request, and the freshness stamp of a response.
 //!
-//! Readers who demand nothing are always served. The order is: prove, then answer from a view taken after the proof,
-//! so that a proof is never about another state than the one shown. Nothing here needs a clock that others share.
+//! A read without requirements is always served. Otherwise the node checks first and takes its view
+//! afterwards, so that the check holds for the served state. No check needs synchronized clocks.
+//!
+//! A stamp has two measures. `fresh_as_of` is the leader's wall clock and is only informational. `staleness`
+//! is the monotonic time since the node last confirmed that it was up to date, and decides all checks.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::{HeaderMap, HeaderName};
-use meridian_model::{EnvironmentRef, Version};
+use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use meridian_model::{EnvironmentRef, Release, Version};
 use meridian_proto::config;
 use meridian_replication::failpoint::planted;
 use meridian_replication::reads::catalog::View;
-use meridian_replication::{BarrierError, Replica};
+use meridian_replication::{BarrierError, Replica, utc};
 use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
 use tokio::time::{Instant, timeout_at};
 
+use crate::config::Freshness;
+use crate::millis;
 use crate::observability::metrics::show;
-use crate::reads::freshness::{Stamp, Stamper};
 
-/// How long a read waits for a version, or for one question to the leader. A client that cannot be helped here should
-/// go elsewhere soon.
-const SHORT: Duration = Duration::from_millis(500);
+/// The wait for a version or a round trip to the leader. Short, so that the client can try another node.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// A reader who asks for everything pays a round trip to the leader, and may wait through an election. Less than the two
-/// seconds that our client gives an attempt: it should hear why, and not its own clock.
-const LINEARIZABLE: Duration = Duration::from_millis(1_500);
+/// Allows for an election. Below the client library's 2 s per attempt, so that the client learns the reason.
+const LINEARIZABLE_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 static MAX_STALENESS_MS: HeaderName = HeaderName::from_static("meridian-max-staleness-ms");
 static AT_LEAST_VERSION: HeaderName = HeaderName::from_static("meridian-at-least-version");
 static LINEARIZABLE_READ: HeaderName = HeaderName::from_static("meridian-linearizable");
 
-/// What must be proved. The default is nothing.
+/// The consistency requirements of a read. The default has none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Demand {
-    /// The answer lacks nothing that was committed longer ago.
+pub struct Consistency {
+    /// The response includes everything committed longer ago than this.
     pub max_staleness: Option<Duration>,
-    /// The answer is this version or a newer one.
     pub at_least_version: Version,
-    /// The answer holds everything that was committed before the request came in.
+    /// The response includes everything committed before the request arrived.
     pub linearizable: bool,
 }
 
-/// A demand that cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{header} is malformed: write {way_out}")]
-pub struct Malformed {
+#[error("{header} is malformed: write {hint}")]
+pub struct HeaderError {
     header: &'static HeaderName,
-    way_out: &'static str,
+    hint: &'static str,
 }
 
-impl Demand {
-    /// Out of headers or metadata.
-    pub fn from_headers(headers: &HeaderMap) -> Result<Self, Malformed> {
+impl Consistency {
+    pub fn from_headers(headers: &HeaderMap) -> Result<Self, HeaderError> {
         let number = |header: &'static HeaderName| {
             let parsed = headers.get(header).map(|value| value.to_str().ok()?.trim().parse().ok());
             match parsed {
-                Some(None) => Err(Malformed { header, way_out: "a whole number of 0 or more" }),
+                Some(None) => Err(HeaderError { header, hint: "a whole number of 0 or more" }),
                 Some(number) => Ok(number),
                 None => Ok(None),
             }
@@ -66,7 +65,7 @@ impl Demand {
         let linearizable = match headers.get(&LINEARIZABLE_READ).map(|value| value.as_bytes()) {
             None | Some(b"false") => false,
             Some(b"true") => true,
-            Some(_) => return Err(Malformed { header: &LINEARIZABLE_READ, way_out: "true or false" }),
+            Some(_) => return Err(HeaderError { header: &LINEARIZABLE_READ, hint: "true or false" }),
         };
         Ok(Self {
             max_staleness: number(&MAX_STALENESS_MS)?.map(Duration::from_millis),
@@ -75,8 +74,8 @@ impl Demand {
         })
     }
 
-    /// Out of a message, or else out of the metadata beside it.
-    pub fn from_message(message: Option<&config::Demand>, metadata: &HeaderMap) -> Result<Self, Malformed> {
+    /// Falls back to the metadata if the message has no requirements.
+    pub fn from_message(message: Option<&config::Demand>, metadata: &HeaderMap) -> Result<Self, HeaderError> {
         let Some(message) = message else { return Self::from_headers(metadata) };
         Ok(Self {
             max_staleness: message.max_staleness_ms.map(Duration::from_millis),
@@ -86,14 +85,11 @@ impl Demand {
     }
 }
 
-/// Which part of a demand could not be proved.
+/// The requirement that failed. The variant names are metric labels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelValue)]
 pub enum Kind {
-    /// [`Demand::max_staleness`].
     MaxStaleness,
-    /// [`Demand::at_least_version`].
     AtLeastVersion,
-    /// [`Demand::linearizable`].
     Linearizable,
 }
 
@@ -101,20 +97,18 @@ impl Kind {
     const ALL: [Self; 3] = [Self::MaxStaleness, Self::AtLeastVersion, Self::Linearizable];
 }
 
-/// A demand that this node cannot prove. Another one may.
+/// A requirement that this node cannot meet. Another node may.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{reason}")]
-pub struct Unproved {
-    /// Why, for people.
+pub struct ConsistencyError {
     pub reason: String,
-    /// What this node has.
     pub stamp: Stamp,
-    /// What it would have served; 0 for nothing.
+    /// The version that the node serves, or 0.
     pub version: Version,
 }
 
-impl Unproved {
-    /// In the details of a refusal.
+impl ConsistencyError {
+    /// The details of the refusal.
     pub fn stale(&self) -> config::Stale {
         config::Stale {
             freshness: Some(self.stamp.freshness()),
@@ -124,78 +118,82 @@ impl Unproved {
     }
 }
 
-/// Proves demands. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Prover {
+pub struct ConsistencyChecker {
     replica: Arc<dyn Replica>,
     stamper: Stamper,
     metrics: Metrics,
 }
 
-/// Counts demands that were refused.
 #[derive(Clone, Debug)]
 pub struct Metrics {
-    refused: Family<Refused, Counter>,
+    refused: Family<Labels, Counter>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Refused {
+struct Labels {
     kind: Kind,
 }
 
 impl Metrics {
-    /// Makes the counters and shows them in `registry`.
     pub fn register(registry: &mut Registry) -> Self {
         let metrics = Self { refused: Family::default() };
-        show(&metrics.refused, Kind::ALL.map(|kind| Refused { kind }));
+        show(&metrics.refused, Kind::ALL.map(|kind| Labels { kind }));
         registry.sub_registry_with_prefix("meridian_demand").register(
             "refused",
-            "Reads refused because what they demanded could not be proved, by kind of demand",
+            "Reads refused because a consistency requirement was not met, by kind",
             metrics.refused.clone(),
         );
         metrics
     }
 }
 
-impl Prover {
-    /// Proves what `replica` can prove, and refuses with stamps of `stamper`.
+impl ConsistencyChecker {
     pub fn new(replica: Arc<dyn Replica>, stamper: Stamper, metrics: Metrics) -> Self {
         Self { replica, stamper, metrics }
     }
 
-    /// Proves all of a demand about one environment. The view that is taken afterwards satisfies it.
-    pub async fn prove(&self, demand: &Demand, at: &EnvironmentRef) -> Result<(), Unproved> {
-        if demand.at_least_version > 0 {
-            self.at_least_version(demand.at_least_version, at).await?;
+    /// On success, any view taken afterwards meets the requirements.
+    pub async fn check(
+        &self,
+        consistency: &Consistency,
+        at: &EnvironmentRef,
+    ) -> Result<(), ConsistencyError> {
+        if consistency.at_least_version > 0 {
+            self.at_least_version(consistency.at_least_version, at).await?;
         }
-        if demand.linearizable && !planted("local-is-linearizable") {
-            if let Err(why) = self.replica.barrier(LINEARIZABLE).await {
+        if consistency.linearizable && !planted("local-is-linearizable") {
+            if let Err(why) = self.replica.barrier(LINEARIZABLE_TIMEOUT).await {
                 return Err(self.refuse(
                     Kind::Linearizable,
                     at,
                     format!("a linearizable read failed: {why}"),
                 ));
             }
-        } else if let Some(most) = demand.max_staleness {
-            self.max_staleness(most, at).await?;
+        } else if let Some(limit) = consistency.max_staleness {
+            self.max_staleness(limit, at).await?;
         }
         Ok(())
     }
 
-    /// Gets everything that was committed before this call, briefly. For who demands something of a node that does not
-    /// know them, or what they ask for: it may only be behind.
+    /// Waits briefly for everything committed before this call, because an unknown key or name may only mean
+    /// that this node lags.
     pub async fn catch_up(&self) -> Result<(), BarrierError> {
-        self.replica.barrier(SHORT).await.map(drop)
+        self.replica.barrier(CATCH_UP_TIMEOUT).await.map(drop)
     }
 
-    /// Proves that nothing older is missing: by what is known, else by asking the leader once. Says until when that
-    /// holds by itself.
-    pub async fn max_staleness(&self, most: Duration, at: &EnvironmentRef) -> Result<Instant, Unproved> {
+    /// Checks the staleness, and asks the leader once if necessary. Returns the time until which the result
+    /// holds.
+    pub async fn max_staleness(
+        &self,
+        limit: Duration,
+        at: &EnvironmentRef,
+    ) -> Result<Instant, ConsistencyError> {
         let began = Instant::now();
-        if let Some(left) = self.replica.staleness().and_then(|staleness| most.checked_sub(staleness)) {
+        if let Some(left) = self.replica.staleness().and_then(|staleness| limit.checked_sub(staleness)) {
             return Ok(began + left);
         }
-        let Err(why) = self.replica.barrier(SHORT).await else { return Ok(began + most) };
+        let Err(why) = self.replica.barrier(CATCH_UP_TIMEOUT).await else { return Ok(began + limit) };
         let known = match self.replica.staleness() {
             Some(staleness) => format!("this node may have missed the last {} ms", staleness.as_millis()),
             None => "this node has heard from no leader since it started".to_owned(),
@@ -203,9 +201,9 @@ impl Prover {
         Err(self.refuse(Kind::MaxStaleness, at, format!("{known}, and {why}")))
     }
 
-    async fn at_least_version(&self, least: Version, at: &EnvironmentRef) -> Result<(), Unproved> {
-        let deadline = Instant::now() + SHORT;
-        // First the ear, then the eye: a publish between the two is not lost.
+    async fn at_least_version(&self, least: Version, at: &EnvironmentRef) -> Result<(), ConsistencyError> {
+        let deadline = Instant::now() + CATCH_UP_TIMEOUT;
+        // Subscribes before reading, so that a publish in between is not lost.
         let mut changes = self.replica.catalog().subscribe(at, ());
         loop {
             let served = version(&self.replica.catalog().view(), at);
@@ -219,10 +217,10 @@ impl Prover {
         }
     }
 
-    fn refuse(&self, kind: Kind, at: &EnvironmentRef, reason: String) -> Unproved {
-        self.metrics.refused.get_or_create(&Refused { kind }).inc();
+    fn refuse(&self, kind: Kind, at: &EnvironmentRef, reason: String) -> ConsistencyError {
+        self.metrics.refused.get_or_create(&Labels { kind }).inc();
         let (view, stamp) = self.stamper.look();
-        Unproved { reason, stamp, version: version(&view, at) }
+        ConsistencyError { reason, stamp, version: version(&view, at) }
     }
 }
 
@@ -230,49 +228,112 @@ fn version(view: &View, at: &EnvironmentRef) -> Version {
     view.served(at).map_or(0, |served| served.release.version)
 }
 
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use super::*;
+const VERSION: HeaderName = HeaderName::from_static("meridian-version");
+const DIGEST: HeaderName = HeaderName::from_static("meridian-digest");
+const REVISION: HeaderName = HeaderName::from_static("meridian-revision");
+const FRESH_AS_OF_MS: HeaderName = HeaderName::from_static("meridian-fresh-as-of-ms");
+const STALENESS_MS: HeaderName = HeaderName::from_static("meridian-staleness-ms");
+const REGION: HeaderName = HeaderName::from_static("meridian-region");
+const NODE: HeaderName = HeaderName::from_static("meridian-node");
+const DEGRADED: HeaderName = HeaderName::from_static("meridian-degraded");
 
-    #[test]
-    fn a_demand_is_read_or_refused() {
-        let ms = Duration::from_millis;
-        let none = Demand::default();
-        let check = |headers: &[(&HeaderName, &str)], expected: Result<Demand, &str>| {
-            let headers = headers.iter().map(|(name, value)| ((*name).clone(), value.parse().unwrap()));
-            let read = Demand::from_headers(&HeaderMap::from_iter(headers));
-            match expected {
-                Ok(demand) => assert_eq!(read, Ok(demand)),
-                Err(header) => assert!(read.unwrap_err().to_string().starts_with(header)),
-            }
-        };
-        check(&[], Ok(none));
-        check(&[(&MAX_STALENESS_MS, "0")], Ok(Demand { max_staleness: Some(ms(0)), ..none }));
-        check(&[(&MAX_STALENESS_MS, " 250 ")], Ok(Demand { max_staleness: Some(ms(250)), ..none }));
-        check(&[(&AT_LEAST_VERSION, "7")], Ok(Demand { at_least_version: 7, ..none }));
-        check(&[(&LINEARIZABLE_READ, "true")], Ok(Demand { linearizable: true, ..none }));
-        check(&[(&LINEARIZABLE_READ, "false")], Ok(none));
-        for (header, value) in [
-            (&MAX_STALENESS_MS, "-1"),
-            (&MAX_STALENESS_MS, "1s"),
-            (&MAX_STALENESS_MS, ""),
-            (&MAX_STALENESS_MS, "99999999999999999999"),
-            (&AT_LEAST_VERSION, "v1"),
-            (&AT_LEAST_VERSION, "1.0"),
-            (&LINEARIZABLE_READ, "yes"),
-            (&LINEARIZABLE_READ, ""),
-        ] {
-            check(&[(header, value)], Err(header.as_str()));
+/// Creates the freshness stamps of a node. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Stamper(Arc<StamperInner>);
+
+#[derive(Debug)]
+struct StamperInner {
+    replica: Arc<dyn Replica>,
+    freshness: Freshness,
+    region: HeaderValue,
+}
+
+/// The freshness of a response.
+#[derive(Clone, Debug)]
+pub struct Stamp {
+    node: Arc<StamperInner>,
+    revision: u64,
+    fresh_as_of_ms: u64,
+    /// `None` if the node has not heard from a leader since it started.
+    pub staleness: Option<Duration>,
+}
+
+impl Stamper {
+    pub fn new(replica: Arc<dyn Replica>, freshness: Freshness) -> Self {
+        let region = HeaderValue::from_str(replica.catalog().region().as_str());
+        let region = region.expect("a name has no character that a header forbids");
+        Self(Arc::new(StamperInner { replica, freshness, region }))
+    }
+
+    /// The current view and its stamp. Reads the staleness first, because a later proof may not hold for an
+    /// earlier view.
+    pub fn look(&self) -> (Arc<View>, Stamp) {
+        let staleness = self.0.replica.staleness();
+        let view = self.0.replica.catalog().view();
+        let (revision, fresh_as_of_ms) = (view.revision, view.fresh_as_of_ms());
+        (view, Stamp { node: self.0.clone(), revision, fresh_as_of_ms, staleness })
+    }
+}
+
+impl Stamp {
+    /// A readable ASCII explanation of why newer versions may be missing.
+    pub fn degraded(&self) -> Option<String> {
+        degraded(self.staleness, self.node.freshness.degraded_after, self.fresh_as_of_ms)
+    }
+
+    pub fn freshness(&self) -> config::Freshness {
+        config::Freshness {
+            revision: self.revision,
+            fresh_as_of_ms: self.fresh_as_of_ms,
+            region: self.node.replica.catalog().region().to_string(),
+            node: self.node.replica.node_id(),
+            degraded: self.degraded().unwrap_or_default(),
+            staleness_ms: self.staleness.map(millis),
         }
     }
 
-    #[test]
-    fn a_message_beats_the_metadata() {
-        let headers = HeaderMap::from_iter([(AT_LEAST_VERSION.clone(), "7".parse().unwrap())]);
-        let message = config::Demand { max_staleness_ms: Some(5), ..Default::default() };
-        let read = Demand::from_message(Some(&message), &headers).unwrap();
-        assert_eq!((read.at_least_version, read.max_staleness), (0, Some(Duration::from_millis(5))));
-        assert_eq!(Demand::from_message(None, &headers).unwrap().at_least_version, 7);
+    pub fn write(&self, release: Option<&Release>, headers: &mut HeaderMap) {
+        if let Some(release) = release {
+            write_release(release, headers);
+        }
+        headers.insert(REVISION, self.revision.into());
+        headers.insert(FRESH_AS_OF_MS, self.fresh_as_of_ms.into());
+        if let Some(staleness) = self.staleness {
+            let mut staleness = HeaderValue::from(millis(staleness));
+            // Keeps this ever-changing value out of the HPACK table, where it would evict useful entries.
+            staleness.set_sensitive(true);
+            headers.insert(STALENESS_MS, staleness);
+        }
+        headers.insert(REGION, self.node.region.clone());
+        headers.insert(NODE, self.node.replica.node_id().into());
+        if let Some(Ok(degraded)) = self.degraded().map(HeaderValue::try_from) {
+            headers.insert(DEGRADED, degraded);
+        }
     }
 }
+
+/// Writes the immutable part of a stamp: the version and digest of the release.
+pub fn write_release(release: &Release, headers: &mut HeaderMap) {
+    headers.insert(VERSION, release.version.into());
+    if let Ok(digest) = HeaderValue::try_from(release.digest.to_hex()) {
+        headers.insert(DIGEST, digest);
+    }
+}
+
+fn degraded(staleness: Option<Duration>, after: Duration, fresh_as_of_ms: u64) -> Option<String> {
+    match staleness {
+        None if fresh_as_of_ms > 0 => Some(format!(
+            "has heard from no leader since it started, and holds what there was at {}: newer versions may be missing",
+            utc(fresh_as_of_ms)
+        )),
+        None => Some("has heard from no leader since it started: newer versions may be missing".to_owned()),
+        Some(staleness) if staleness > after => Some(format!(
+            "has heard from no leader for {} s: newer versions may be missing",
+            staleness.as_secs()
+        )),
+        Some(_) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,4 +1,4 @@
-//! How many config streams may be open, over gRPC and HTTP together: on this node, and with one credential.
+//! Limits and metrics of open config streams, for gRPC and HTTP together.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::admission::Admission;
 use crate::auth::Holder;
 use crate::observability::metrics::show;
 
-/// Counts the open streams. Checking and counting are one step, so no burst of opens gets past a bound.
+/// Counts open streams. Checks and counts under one lock, so that a burst cannot exceed a limit.
 #[derive(Debug)]
 pub struct Streams {
     counts: Mutex<Counts>,
@@ -41,7 +41,7 @@ pub(crate) enum StreamBound {
     Strangers,
 }
 
-/// Holders without a stream have no entry, so the map is no larger than the number of streams.
+/// Holds only credentials with a stream, so the map is bounded by the number of streams.
 #[derive(Debug, Default)]
 struct Counts {
     open: usize,
@@ -73,9 +73,8 @@ impl Streams {
         self.refused.get_or_create(&Labels { bound: StreamBound::Node }).get()
     }
 
-    /// Counts one more stream for as long as the answer lives.
-    pub(crate) fn open(self: &Arc<Self>, holder: Holder) -> Result<Open, LimitError> {
-        let most = self.admission.most_streams();
+    pub(crate) fn open(self: &Arc<Self>, holder: Holder) -> Result<StreamPermit, LimitError> {
+        let most = self.admission.stream_limits();
         let mut counts = self.counts.lock();
         let held = counts.by_holder.get(&holder).copied().unwrap_or(0);
         if counts.open >= most.on_node {
@@ -87,30 +86,30 @@ impl Streams {
         counts.open += 1;
         counts.by_holder.insert(holder, held + 1);
         self.open.inc();
-        Ok(Open { streams: self.clone(), holder })
+        Ok(StreamPermit { streams: self.clone(), holder })
     }
 
     pub(crate) fn refuse(&self, bound: StreamBound, limit: Limit) -> LimitError {
         self.refused.get_or_create(&Labels { bound }).inc();
-        self.admission.no_place(limit)
+        self.admission.refuse_stream(limit)
     }
 }
 
-/// One open stream.
+/// Counts a stream as open until dropped.
 #[derive(Debug)]
-pub(crate) struct Open {
+pub(crate) struct StreamPermit {
     streams: Arc<Streams>,
     holder: Holder,
 }
 
-impl Open {
-    /// A release was sent on it, so long after it was published.
+impl StreamPermit {
+    /// Records the time from a publish to its push.
     pub(crate) fn pushed(&self, after: Duration) {
         self.streams.push_seconds.observe(after.as_secs_f64());
     }
 }
 
-impl Drop for Open {
+impl Drop for StreamPermit {
     fn drop(&mut self) {
         let mut counts = self.streams.counts.lock();
         counts.open -= 1;
@@ -148,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn each_bound_is_told_and_room_comes_back() {
+    fn stream_limits_are_enforced_and_released() {
         let streams = streams(3, 2);
         let first = streams.open(holder("a")).unwrap();
         let second = streams.open(holder("a")).unwrap();
@@ -165,9 +164,9 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_of_opens_stays_within_the_bound() {
+    fn concurrent_opens_stay_within_limit() {
         let streams = streams(1_000, 10);
-        let opened: Vec<Open> = std::thread::scope(|scope| {
+        let opened: Vec<StreamPermit> = std::thread::scope(|scope| {
             let burst = || (0..100).filter_map(|_| streams.open(holder("a")).ok()).collect::<Vec<_>>();
             let bursts: Vec<_> = (0..8).map(|_| scope.spawn(burst)).collect();
             bursts.into_iter().flat_map(|burst| burst.join().unwrap()).collect()

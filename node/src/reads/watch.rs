@@ -1,14 +1,12 @@
-//! Config streams: what each of them has in common, whatever protocol it speaks.
+//! The protocol-independent part of a config stream. A protocol supplies the messages as a [`Feed`].
 //!
-//! There is no queue. A stream remembers what its client holds, and when the client is ready for more, it takes the
-//! newest view: a slow reader skips, and never costs more than one message. It subscribes before it first looks, so
-//! a change in between is not lost. It ends when its key is revoked, when its node leaves service, when what it demands
-//! can be proved no longer, and when it has reached its age. All it waits for are timers and two shared notices, so that
-//! thousands of silent streams cost nothing; and, once it has a document to send, the bytes that it may have under way.
+//! A stream has no queue. It stores the version that its client has, and sends the latest one when the client
+//! can accept a message. A slow reader therefore skips versions and buffers at most one message. The stream
+//! subscribes before its first read, so that no change is lost.
 //!
-//! A protocol says who asks, how many may ([`Open`]) and what its messages are ([`Feed`]); [`Watch`] does the rest.
+//! A stream ends when its key is revoked, its node leaves service, its staleness limit is exceeded or it
+//! reaches its maximum age. An idle stream waits only on a timer and two shared notifications.
 
-use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -16,27 +14,22 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures::FutureExt as _;
+use meridian_model::Version;
 use meridian_replication::Cause;
 use meridian_replication::reads::catalog::{Subscription, View};
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use crate::admission::Held;
-use crate::lifecycle::serving_state::{Away, Departure};
-use crate::reads::access::{Access, Ended, Reader};
-use crate::reads::consistency::Demand;
-use crate::reads::freshness::Stamp;
-use crate::reads::streams::Open;
+use crate::admission::BytePermit;
+use crate::lifecycle::StreamDeadline;
+use crate::reads::access::{Access, AccessError, Reader};
+use crate::reads::consistency::{Consistency, Stamp};
+use crate::reads::streams::StreamPermit;
 
-mod position;
+/// The lowest staleness limit of a stream, because the node confirms its freshness about twice a second.
+const MIN_STALENESS_LIMIT: Duration = Duration::from_secs(1);
 
-pub(crate) use position::{Position, Step};
-
-/// What a stream may demand of its whole life at least: proof comes about twice a second.
-const MAX_STALENESS_MIN: Duration = Duration::from_secs(1);
-
-/// What goes behind a message, and is not copied into it.
+/// A document that is sent after its message without being copied.
 pub(crate) trait Payload: Default + Send + 'static {
-    /// Nothing belongs to the message.
     fn is_empty(&self) -> bool;
 }
 
@@ -46,255 +39,318 @@ impl Payload for Bytes {
     }
 }
 
-/// A message and its document, if there is something to say.
 type Next<M, D, E> = Result<Option<(M, D)>, E>;
 
-/// What one protocol sends.
+/// Produces the messages of one protocol.
 pub(crate) trait Feed: Send + 'static {
-    /// One message.
     type Message: Send + 'static;
 
-    /// The document of one, in the form in which it goes.
     type Document: Payload;
 
-    /// Why there is none.
-    type Error: From<Ended> + Send + 'static;
+    type Error: From<AccessError> + Send + 'static;
 
-    /// Finds out in which form the client would get its document from this view, where there is a choice. On streams only.
+    /// Chooses the encoding of the document in this view. Called for streams only.
     fn prepare(&mut self, _: &View, _: &Access) -> impl Future<Output = Result<(), Self::Error>> + Send {
         std::future::ready(Ok(()))
     }
 
-    /// Bytes that the client would get from this view, which was prepared; 0 for none.
+    /// The bytes that [`Feed::next`] would send from the prepared view.
     fn weigh(&self, view: &View) -> u64;
 
-    /// What the client gets from this view; nothing if it holds that already. The first call is the beginning of
-    /// the stream. The document is apart, and missing in the message.
+    /// The next message and its document, or `None` if the client is up to date. The first call starts the
+    /// stream.
     fn next(
         &mut self,
         view: &View,
         stamp: &Stamp,
+        access: &Access,
     ) -> impl Future<Output = Next<Self::Message, Self::Document, Self::Error>> + Send;
 
-    /// Silence after which it says that there is nothing new, if it does.
-    fn silence(&self) -> Option<Duration> {
+    /// The idle time after which a heartbeat is sent.
+    fn heartbeat_interval(&self) -> Option<Duration> {
         None
     }
 
-    /// What it says then, if it can.
-    fn nothing_new(&self, _: &Stamp) -> Option<Self::Message> {
+    fn heartbeat(&self, _: &Stamp) -> Option<Self::Message> {
         None
     }
 }
 
-/// One message on its way.
-pub(crate) struct Sent<F: Feed> {
+pub(crate) struct Update<F: Feed> {
     pub(crate) message: F::Message,
-    /// Empty if none belongs to it.
+    /// Empty if the message has none.
     pub(crate) document: F::Document,
-    /// What the document holds until it has gone.
-    pub(crate) held: Held,
+    pub(crate) permit: BytePermit,
 }
 
-/// One stream. It holds its place among the open ones until it is dropped.
 pub(crate) struct Watch<F> {
     access: Arc<Access>,
     changes: Subscription,
-    departure: Departure,
+    stream_deadline: StreamDeadline,
     reader: Reader,
     feed: F,
-    proof: Option<Proof>,
-    spoke: Instant,
-    ends: Instant,
-    /// For whatever is due first. It may ring too early: to set it anew for each message would cost more.
-    alarm: Pin<Box<Sleep>>,
-    /// It has sent its first message, which says nothing about how soon releases come.
-    has_begun: bool,
-    /// Counts the stream for as long as it lives.
-    open: Open,
+    staleness: Option<StalenessCheck>,
+    last_sent: Instant,
+    expires_at: Instant,
+    /// Fires at or before the earliest deadline, because resetting it for each message would cost more.
+    timer: Pin<Box<Sleep>>,
+    /// The revision of the view behind the last message.
+    sent_revision: Option<u64>,
+    open: StreamPermit,
 }
 
-/// That nothing is missing which is older than this, while the stream lives.
-struct Proof {
+/// The staleness limit of a stream, and the time of its next check.
+struct StalenessCheck {
     max_staleness: Duration,
     until: Instant,
 }
 
-/// What ends a wait.
-enum Woken {
-    /// By this, if that is followed.
+enum Event {
+    /// With the cause if the change is sampled.
     Changed(Option<Cause>),
-    Silence,
-    Away(Away),
-    ProofIsDue,
-    Aged,
+    Heartbeat,
+    StalenessCheck,
 }
 
-/// A demand that no stream can keep up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "max staleness of a stream is {} ms: at least {} ms can be proved all the time",
-    .0.as_millis(), MAX_STALENESS_MIN.as_millis()
+    .0.as_millis(), MIN_STALENESS_LIMIT.as_millis()
 )]
-pub(crate) struct TooStrict(Duration);
+pub(crate) struct StalenessLimitError(Duration);
 
-/// Refuses what no stream can keep up.
-pub(crate) fn check(demand: &Demand) -> Result<(), TooStrict> {
-    match demand.max_staleness {
-        Some(most) if most < MAX_STALENESS_MIN => Err(TooStrict(most)),
+pub(crate) fn check(consistency: &Consistency) -> Result<(), StalenessLimitError> {
+    match consistency.max_staleness {
+        Some(limit) if limit < MIN_STALENESS_LIMIT => Err(StalenessLimitError(limit)),
         _ => Ok(()),
     }
 }
 
 impl<F: Feed> Watch<F> {
-    /// What is demanded of the beginning must have been proved.
+    /// The caller has already checked `consistency` for the first message.
     pub(crate) fn new(
         access: Arc<Access>,
         reader: Reader,
         from: Option<SocketAddr>,
-        open: Open,
-        demand: &Demand,
+        open: StreamPermit,
+        consistency: &Consistency,
         feed: F,
     ) -> Self {
-        let spoke = Instant::now();
-        let ends = spoke + access.admission.stream_age();
+        let last_sent = Instant::now();
+        let expires_at = last_sent + access.admission.stream_age();
         Self {
             changes: access.replica.catalog().subscribe(&reader.environment, from),
-            departure: access.health.service().departure(),
-            proof: demand.max_staleness.map(|max_staleness| Proof { max_staleness, until: spoke }),
-            ends,
-            alarm: Box::pin(sleep_until(ends)),
+            stream_deadline: access.health.service().stream_deadline(),
+            staleness: consistency
+                .max_staleness
+                .map(|max_staleness| StalenessCheck { max_staleness, until: last_sent }),
+            expires_at,
+            timer: Box::pin(sleep_until(expires_at)),
             access,
             reader,
             feed,
-            spoke,
-            has_begun: false,
+            last_sent,
+            sent_revision: None,
             open,
         }
     }
 
-    /// Waits until there is something to say to the client. Ends with an error only.
-    pub(crate) async fn next(&mut self) -> Result<Sent<F>, F::Error> {
+    /// Waits for the next message. A stream ends only with an error.
+    pub(crate) async fn next(&mut self) -> Result<Update<F>, F::Error> {
         let sent = self.newest().await?;
-        self.spoke = Instant::now();
+        self.last_sent = Instant::now();
         Ok(sent)
     }
 
-    async fn newest(&mut self) -> Result<Sent<F>, F::Error> {
-        // A stream that always has something to say must go too.
+    async fn newest(&mut self) -> Result<Update<F>, F::Error> {
+        // A stream that never waits must end too.
         if self.access.health.service().ready().is_err()
-            && let Some(away) = self.departure.due().now_or_never()
+            && let Some(away) = self.stream_deadline.due().now_or_never()
         {
-            return Err(Ended::Away(away).into());
+            return Err(AccessError::NotServing(away).into());
         }
-        if self.ends <= Instant::now() {
-            return Err(Ended::Aged.into());
+        if self.expires_at <= Instant::now() {
+            return Err(AccessError::Aged.into());
         }
-        let mut held = Held::default();
+        // Skips the second evaluation of the view that was just pushed. Any later change wakes the stream.
+        let mut is_current = self.sent_revision == Some(self.access.replica.catalog().view().revision);
         let mut woken_by: Option<(Cause, SystemTime)> = None;
         loop {
-            let (view, stamp) = self.access.stamper.look();
-            self.access.may_go_on(&self.reader, &view.directory)?;
-            // Boxed, as all that a stream does while it has news: it would hold on to the room for that while it is silent.
-            Box::pin(self.feed.prepare(&view, &self.access)).await?;
-            let bytes = self.feed.weigh(&view);
-            if !held.covers(bytes) {
-                drop(std::mem::take(&mut held));
-                let project = &self.reader.environment.project;
-                match self.access.admission.deliver(project, bytes).now_or_never() {
-                    Some(at_once) => held = at_once.map_err(Ended::from)?,
-                    None => {
-                        // A view holds on to documents that are no longer served.
-                        drop((view, stamp));
-                        // Boxed: it is rare, and would otherwise be a part of every stream.
-                        held = Box::pin(self.stand_in_line(bytes)).await?;
-                        continue;
-                    }
-                }
-            }
-            if let Some((message, document)) = Box::pin(self.feed.next(&view, &stamp)).await? {
+            // Boxed, so that idle streams do not hold the memory for this future.
+            if !std::mem::take(&mut is_current)
+                && let Some(sent) = Box::pin(self.update()).await?
+            {
                 if let Some((cause, at)) = woken_by {
                     cause.led_to("push", &self.reader.environment, at);
                 }
-                if std::mem::replace(&mut self.has_begun, true) && !document.is_empty() {
-                    self.note_push(&view);
-                }
-                return Ok(Sent { message, document, held });
+                return Ok(sent);
             }
-            drop((view, std::mem::take(&mut held)));
-            match self.woken().await {
-                Woken::Changed(cause) => woken_by = cause.map(|cause| (cause, SystemTime::now())),
-                Woken::Silence => match self.feed.nothing_new(&self.access.stamper.look().1) {
+            match self.next_event().await? {
+                Event::Changed(cause) => woken_by = cause.map(|cause| (cause, SystemTime::now())),
+                Event::Heartbeat => match self.feed.heartbeat(&self.access.stamper.look().1) {
                     Some(message) => {
-                        return Ok(Sent { message, document: F::Document::default(), held: Held::default() });
+                        return Ok(Update {
+                            message,
+                            document: F::Document::default(),
+                            permit: BytePermit::default(),
+                        });
                     }
-                    None => self.spoke = Instant::now(),
+                    None => self.last_sent = Instant::now(),
                 },
-                Woken::Away(away) => return Err(Ended::Away(away).into()),
-                Woken::ProofIsDue => self.prove().await?,
-                Woken::Aged => return Err(Ended::Aged.into()),
+                Event::StalenessCheck => self.check_staleness().await?,
             }
         }
     }
 
-    fn note_push(&self, view: &View) {
+    /// The message for the current view, or `None` if the client is up to date.
+    async fn update(&mut self) -> Result<Option<Update<F>>, F::Error> {
+        let mut permit = BytePermit::default();
+        loop {
+            let (view, stamp) = self.access.stamper.look();
+            self.access.reauthorize(&self.reader, &view.directory)?;
+            self.feed.prepare(&view, &self.access).await?;
+            let bytes = self.feed.weigh(&view);
+            if !permit.covers(bytes) {
+                drop(permit);
+                let project = &self.reader.environment.project;
+                let Some(at_once) = self.access.admission.deliver(project, bytes).now_or_never() else {
+                    // A view keeps outdated documents alive.
+                    drop((view, stamp));
+                    permit = Box::pin(self.wait_for_budget(bytes)).await?;
+                    continue;
+                };
+                permit = at_once.map_err(AccessError::from)?;
+            }
+            let Some((message, document)) = self.feed.next(&view, &stamp, &self.access).await? else {
+                return Ok(None);
+            };
+            // The first message does not count towards the push latency.
+            if self.sent_revision.replace(view.revision).is_some() && !document.is_empty() {
+                self.record_push(&view);
+            }
+            return Ok(Some(Update { message, document, permit }));
+        }
+    }
+
+    fn record_push(&self, view: &View) {
         let published_ms = view.served(&self.reader.environment).map(|served| served.release.time_ms);
         let clock = self.access.replica.leader_clock();
         let after = clock.zip(published_ms).and_then(|(clock, at_ms)| clock.since(at_ms, Instant::now()));
         after.into_iter().for_each(|after| self.open.pushed(after));
     }
 
-    /// Waits for so many bytes. A stream that has to end does not do so behind all who came before it.
-    async fn stand_in_line(&mut self, bytes: u64) -> Result<Held, Ended> {
+    /// Waits for the byte budget. The stream can still end while it is queued.
+    async fn wait_for_budget(&mut self, bytes: u64) -> Result<BytePermit, AccessError> {
         let (admission, project) = (self.access.admission.clone(), self.reader.environment.project.clone());
         let mut delivery = pin!(admission.deliver(&project, bytes));
         loop {
-            let woken = tokio::select! {
-                held = &mut delivery => return Ok(held?),
-                woken = self.woken() => woken,
+            let next_event = tokio::select! {
+                permit = &mut delivery => return Ok(permit?),
+                next_event = self.next_event() => next_event?,
             };
-            match woken {
-                Woken::Changed(_) => {
-                    self.access.may_go_on(&self.reader, &self.access.stamper.look().0.directory)?
+            match next_event {
+                Event::Changed(_) => {
+                    self.access.reauthorize(&self.reader, &self.access.stamper.look().0.directory)?
                 }
-                // It has something to say, and will.
-                Woken::Silence => self.spoke = Instant::now(),
-                Woken::Away(away) => return Err(Ended::Away(away)),
-                Woken::ProofIsDue => self.prove().await?,
-                Woken::Aged => return Err(Ended::Aged),
+                // Skips the heartbeat, because a document is about to follow.
+                Event::Heartbeat => self.last_sent = Instant::now(),
+                Event::StalenessCheck => self.check_staleness().await?,
             }
         }
     }
 
-    async fn woken(&mut self) -> Woken {
+    async fn next_event(&mut self) -> Result<Event, AccessError> {
         loop {
             let (due, why) = self.due();
             if due <= Instant::now() {
-                return why;
+                return why.ok_or(AccessError::Aged);
             }
-            if due < self.alarm.deadline() || self.alarm.is_elapsed() {
-                self.alarm.as_mut().reset(due);
+            if due < self.timer.deadline() || self.timer.is_elapsed() {
+                self.timer.as_mut().reset(due);
             }
             tokio::select! {
-                cause = self.changes.changed() => return Woken::Changed(cause),
-                away = self.departure.due() => return Woken::Away(away),
-                () = &mut self.alarm => {}
+                // A push then skips the lock that all streams share in the serving state.
+                biased;
+                cause = self.changes.changed() => return Ok(Event::Changed(cause)),
+                away = self.stream_deadline.due() => return Err(AccessError::NotServing(away)),
+                () = &mut self.timer => {}
             }
         }
     }
 
-    /// What comes first by itself.
-    fn due(&self) -> (Instant, Woken) {
-        let silence = self.feed.silence().map(|silence| (self.spoke + silence, Woken::Silence));
-        let proof = self.proof.as_ref().map(|proof| (proof.until, Woken::ProofIsDue));
-        let all = [silence, proof].into_iter().flatten();
-        all.fold((self.ends, Woken::Aged), |first, one| if one.0 < first.0 { one } else { first })
+    /// The earliest deadline and its event. `None` stands for the maximum age.
+    fn due(&self) -> (Instant, Option<Event>) {
+        let heartbeat_interval = self
+            .feed
+            .heartbeat_interval()
+            .map(|heartbeat_interval| (self.last_sent + heartbeat_interval, Some(Event::Heartbeat)));
+        let staleness =
+            self.staleness.as_ref().map(|staleness| (staleness.until, Some(Event::StalenessCheck)));
+        let all = [heartbeat_interval, staleness].into_iter().flatten();
+        all.fold((self.expires_at, None), |first, one| if one.0 < first.0 { one } else { first })
     }
 
-    async fn prove(&mut self) -> Result<(), Ended> {
-        let Some(proof) = &mut self.proof else { return Ok(()) };
-        let proved = self.access.prover.max_staleness(proof.max_staleness, &self.reader.environment).await;
-        proof.until = proved?;
+    async fn check_staleness(&mut self) -> Result<(), AccessError> {
+        let Some(staleness) = &mut self.staleness else { return Ok(()) };
+        let proved =
+            self.access.checker.max_staleness(staleness.max_staleness, &self.reader.environment).await;
+        staleness.until = proved?;
         Ok(())
+    }
+}
+
+/// The version that a stream's client has. It never decreases (invariant I4).
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Position {
+    pub(crate) version: Version,
+    begun: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    Send,
+    /// The stream starts, and the client already has the latest version.
+    UpToDate,
+    Wait,
+}
+
+impl Position {
+    pub(crate) fn after(version: Version) -> Self {
+        Self { version, begun: false }
+    }
+
+    /// Decides what to do when this version is served.
+    pub(crate) fn step(&mut self, served: Option<Version>) -> Step {
+        let first = !std::mem::replace(&mut self.begun, true);
+        match served {
+            Some(version) if version > self.version => {
+                self.version = version;
+                Step::Send
+            }
+            _ if first => Step::UpToDate,
+            _ => Step::Wait,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+
+    #[test]
+    fn position_starts_with_message_and_never_regresses() {
+        use Step::{Send, UpToDate, Wait};
+        let check = |since: Version, served: &[Option<Version>], expected: &[Step]| {
+            let mut position = Position::after(since);
+            let steps: Vec<Step> = served.iter().map(|version| position.step(*version)).collect();
+            assert_eq!(steps, expected, "since {since}: {served:?}");
+        };
+        check(0, &[Some(1), Some(1), Some(2)], &[Send, Wait, Send]);
+        check(0, &[None, None, Some(1)], &[UpToDate, Wait, Send]);
+        check(3, &[Some(3), Some(7)], &[UpToDate, Send]);
+        // A lagging node, or a pointer that was moved back.
+        check(5, &[Some(3), Some(4), Some(5), Some(6)], &[UpToDate, Wait, Wait, Send]);
+        check(1, &[Some(3), Some(2), Some(4)], &[Send, Wait, Send]);
     }
 }

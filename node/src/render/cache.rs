@@ -1,70 +1,49 @@
-//! Renderings of served releases: made once per release, shared by all who read it, over gRPC and HTTP.
+//! The cache of rendered documents, shared by gRPC and HTTP and bounded in bytes.
 //!
-//! A rendering is found by the digest of its document, and by whatever else of its release the protocol shows, so an
-//! entry is never wrong and never has to be invalidated. However many ask at once, one of them renders. The
-//! cache is bounded by bytes; what falls out is made again.
+//! A key contains every input of its rendering, so entries never need invalidation. Concurrent requests for
+//! one key render it once.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use bytes::Bytes;
 use meridian_model::document::{Encoding, OpenError};
-use meridian_model::{Digest, Document, EnvironmentRef, Format};
+use meridian_model::{Digest, Document, EnvironmentRef, Format, Release};
 use meridian_replication::platform::offload;
 use meridian_replication::reads::catalog::Served;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
+use tower::BoxError;
 
 use super::coding::Coding;
 use super::patch::Patches;
-use super::{event, flagd, patch, statsig};
+use super::{event, patch};
 
-/// How many bytes of renderings are kept unless told otherwise: the plain and the Statsig form of 30 projects of the
-/// largest size, or of 300 of the usual one.
+/// Fits the plain and Statsig forms of 30 projects of the largest size, or 300 of a typical size.
 pub const DEFAULT_CAPACITY_BYTES: u64 = 256 << 20;
 
-/// Documents up to this size are opened where they are asked for: that takes less than handing them to another
-/// thread and back. Larger ones would hold up everybody else on this one.
-const INLINE_BYTES: u64 = 16 << 10;
+/// A document up to this size is rendered inline, because a hand-off to another thread would take longer.
+const MAX_INLINE_BYTES: u64 = 16 << 10;
 
-/// Shards let readers of different projects pass each other, but an entry larger than its shard is not kept at all:
-/// with four of them a shard of the default size holds a dozen of the largest documents.
+/// Few shards, because an entry larger than its shard is not cached. By default a shard holds a dozen of the
+/// largest documents.
 const SHARDS: usize = 4;
 
-/// A served document that cannot be shown. The bytes were good when they were published: this node's copy is
-/// damaged, or the rules have changed since.
+/// The document was valid at publish, so this node's copy is damaged or the rules have changed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The stored bytes are damaged.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// The document has no such rendering.
-    #[error("document {digest} cannot be rendered for statsig sdks")]
-    Statsig {
-        /// Which one.
-        digest: Digest,
-        /// Why.
-        #[source]
-        source: statsig::Error,
-    },
-    /// See [`Error::Statsig`].
-    #[error("document {digest} cannot be rendered for flagd's providers")]
-    Flagd {
-        /// Which one.
-        digest: Digest,
-        /// Why.
-        #[source]
-        source: serde_json::Error,
-    },
-    /// It cannot be packed.
+    #[error("document {digest} cannot be rendered for {format} sdks")]
+    Format { digest: Digest, format: Format, source: BoxError },
     #[error("packing a document")]
     Pack(#[source] std::io::Error),
-    /// The thread that worked on it panicked, or the process is stopping.
+    /// The worker thread panicked, or the process is stopping.
     #[error("rendering was interrupted")]
     Interrupted,
 }
 
-/// The shared renderings of one node. Cheap to clone.
+/// Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Renderings(Arc<Inner>);
 
@@ -72,7 +51,7 @@ pub struct Renderings(Arc<Inner>);
 struct Inner {
     cache: Cache<Key, Bytes, ByBytes>,
     patches: Patches,
-    asked: AtomicU64,
+    requests: AtomicU64,
     made: AtomicU64,
 }
 
@@ -81,8 +60,7 @@ enum Key {
     Plain(Digest),
     Packed(Digest, Coding),
     Event(Digest),
-    Statsig(Digest, u64, Coding),
-    Flagd(Digest, EnvironmentRef),
+    Foreign { digest: Digest, format: Format, time_ms: u64, scope: Option<EnvironmentRef>, coding: Coding },
 }
 
 #[derive(Clone, Debug)]
@@ -97,7 +75,6 @@ impl Weighter<Key, Bytes> for ByBytes {
 }
 
 impl Renderings {
-    /// An empty cache of at most this many bytes.
     pub fn new(capacity_bytes: u64) -> Self {
         /// Only sizes the first allocation.
         const EXPECTED_ITEMS: usize = 256;
@@ -108,22 +85,21 @@ impl Renderings {
             .build()
             .expect("capacity, expected items and shards are all given");
         let cache = Cache::with_options(options, ByBytes, Default::default(), Default::default());
-        let (asked, made) = (AtomicU64::default(), AtomicU64::default());
-        Self(Arc::new(Inner { cache, patches: Patches::default(), asked, made }))
+        let (requests, made) = (AtomicU64::default(), AtomicU64::default());
+        Self(Arc::new(Inner { cache, patches: Patches::default(), requests, made }))
     }
 
-    /// How much it holds, bookkeeping included.
+    /// The cache size, including overhead.
     pub fn bytes(&self) -> u64 {
         self.0.cache.weight()
     }
 
-    /// How many renderings were asked for, and how many of them had to be made.
+    /// The numbers of requests and misses.
     pub fn counts(&self) -> (u64, u64) {
-        (self.0.asked.load(Relaxed), self.0.made.load(Relaxed))
+        (self.0.requests.load(Relaxed), self.0.made.load(Relaxed))
     }
 
-    /// What became of patches.
-    pub fn patch_counts(&self) -> patch::Counts {
+    pub fn patch_counts(&self) -> patch::PatchStats {
         self.0.patches.counts()
     }
 
@@ -131,13 +107,13 @@ impl Renderings {
         &self.0.patches
     }
 
-    /// A document as published, if it is still there.
-    pub(super) fn kept(&self, digest: Digest) -> Option<Bytes> {
+    /// The published document, if it is cached.
+    pub(super) fn cached_plain(&self, digest: Digest) -> Option<Bytes> {
         self.0.cache.get(&Key::Plain(digest))
     }
 
     async fn get<E>(&self, key: Key, make: impl Future<Output = Result<Bytes, E>>) -> Result<Bytes, E> {
-        self.0.asked.fetch_add(1, Relaxed);
+        self.0.requests.fetch_add(1, Relaxed);
         let make = async {
             self.0.made.fetch_add(1, Relaxed);
             make.await
@@ -153,7 +129,7 @@ impl Renderings {
         self.get(Key::Plain(served.release.digest), open(served.document.clone())).await
     }
 
-    /// The document with this digest, in a content coding of HTTP. `load` brings it, if nobody else has asked for that.
+    /// The document in an HTTP content coding. `load` runs only on a cache miss.
     pub async fn coded<E: From<Error>>(
         &self,
         digest: Digest,
@@ -166,7 +142,7 @@ impl Renderings {
         };
         let make = async {
             let document = load.await?;
-            Ok(away(document.size_bytes, move || coding.apply(&document)).await?)
+            Ok(run_sized(document.size_bytes, move || coding.apply(&document)).await?)
         };
         self.get(key, make).await
     }
@@ -174,11 +150,11 @@ impl Renderings {
     /// The document as the data of a server-sent event.
     pub async fn event(&self, served: &Served) -> Result<Bytes, Error> {
         let document = served.document.clone();
-        let make = away(document.size_bytes, move || Ok(event::render(&document.open()?)));
+        let make = run_sized(document.size_bytes, move || Ok(event::render(&document.open()?)));
         self.get(Key::Event(served.release.digest), make).await
     }
 
-    /// The document as published, as one zstd frame; `None` where that would not be shorter.
+    /// The published document as one zstd frame, or `None` if it is stored uncompressed.
     pub async fn packed(&self, served: &Served) -> Result<Option<Bytes>, Error> {
         let document = &served.document;
         match document.encoding {
@@ -190,58 +166,47 @@ impl Renderings {
         }
     }
 
-    /// The project as Statsig's SDKs read it: JSON text, in a content coding of HTTP. `None` for a release in another format.
-    pub async fn statsig(&self, served: &Served, coding: Coding) -> Result<Option<Bytes>, Error> {
-        if served.release.format != Format::Statsig {
-            return Ok(None);
-        }
-        let (digest, time_ms) = (served.release.digest, served.release.time_ms);
-        let key = |coding| Key::Statsig(digest, time_ms, coding);
-        let render = async {
-            let (document, plain) = (served.document.clone(), self.0.cache.get(&key(Coding::Identity)));
-            away(document.size_bytes, move || {
-                // Nothing is kept on the way, also not by `plain`: who reads one form seldom reads the others.
-                let text = match plain {
+    /// The release as a foreign protocol serves it. The output of `render` may depend only on the document,
+    /// the format and time of the release, and `scope`.
+    pub(crate) async fn foreign(
+        &self,
+        served: &Served,
+        scope: Option<&EnvironmentRef>,
+        coding: Coding,
+        render: impl FnOnce(&Bytes) -> Result<Bytes, BoxError> + Send + 'static,
+    ) -> Result<Bytes, Error> {
+        let Release { digest, format, time_ms, .. } = *served.release;
+        let key = |coding| Key::Foreign { digest, format, time_ms, scope: scope.cloned(), coding };
+        let make = async {
+            let (document, cached) = (served.document.clone(), self.0.cache.get(&key(Coding::Identity)));
+            // Intermediate forms are not cached, because the clients of a release rarely need several.
+            run_sized(document.size_bytes, move || {
+                coding.pack(match cached {
                     Some(text) => text,
-                    None => statsig::render(&document.open()?, time_ms)
-                        .map_err(|source| Error::Statsig { digest, source })?
-                        .into(),
-                };
-                coding.pack(text)
+                    None => render(&document.open()?).map_err(|source| Error::Format {
+                        digest,
+                        format,
+                        source,
+                    })?,
+                })
             })
             .await
         };
-        self.get(key(coding), render).await.map(Some)
-    }
-
-    /// The flag set of this environment as flagd's providers read it: JSON text. `None` for a release in another format.
-    pub async fn flagd(&self, served: &Served, at: &EnvironmentRef) -> Result<Option<Bytes>, Error> {
-        if served.release.format != Format::Flagd {
-            return Ok(None);
-        }
-        let digest = served.release.digest;
-        let render = async {
-            let (document, at) = (served.document.clone(), at.clone());
-            away(document.size_bytes, move || {
-                flagd::render(&document.open()?, &at).map_err(|source| Error::Flagd { digest, source })
-            })
-            .await
-        };
-        self.get(Key::Flagd(digest, at.clone()), render).await.map(Some)
+        self.get(key(coding), make).await
     }
 }
 
-/// Opens a document without keeping it.
+/// Decompresses a document without caching it.
 pub async fn open(document: Document) -> Result<Bytes, Error> {
-    away(document.size_bytes, move || Ok(document.open()?)).await
+    run_sized(document.size_bytes, move || Ok(document.open()?)).await
 }
 
-/// Does work that grows with `size_bytes` where it holds nobody up.
-async fn away<T: Send + 'static>(
+/// Moves large work off the async threads.
+async fn run_sized<T: Send + 'static>(
     size_bytes: u64,
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {
-    if size_bytes <= INLINE_BYTES {
+    if size_bytes <= MAX_INLINE_BYTES {
         return work();
     }
     offload(work).await.unwrap_or(Err(Error::Interrupted))
@@ -250,9 +215,9 @@ async fn away<T: Send + 'static>(
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use meridian_model::Release;
-
     use super::*;
+    use crate::protocols::flagd::render as flagd;
+    use crate::protocols::statsig::render as statsig;
 
     const PROJECT: &str = r#"{"feature_gates":{},"dynamic_configs":{},"layer_configs":{},"condition_map":{},"experiment_to_layer":{}}"#;
 
@@ -272,7 +237,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_rendering_is_made_once_and_shared() {
+    async fn rendering_is_computed_once_and_shared() {
         let renderings = Renderings::new(DEFAULT_CAPACITY_BYTES);
         let large = format!("{PROJECT}{}", " ".repeat(100_000));
         for document in [PROJECT, &large] {
@@ -281,19 +246,19 @@ mod tests {
             let (one, other) = (one.unwrap(), other.unwrap());
             assert_eq!(one, document);
             assert_eq!(one.as_ptr(), other.as_ptr());
-            let text = renderings.statsig(&release, Coding::Identity).await.unwrap().unwrap();
+            let text = statsig::cached(&renderings, &release, Coding::Identity).await.unwrap();
             assert_eq!(text, statsig::render(document.as_bytes(), 5).unwrap());
             assert_eq!(
                 text.as_ptr(),
-                renderings.statsig(&release, Coding::Identity).await.unwrap().unwrap().as_ptr()
+                statsig::cached(&renderings, &release, Coding::Identity).await.unwrap().as_ptr()
             );
         }
-        // The small one lies in memory as it was published.
+        // The small document needs no plain rendering.
         assert_eq!(renderings.counts(), (6, 3));
     }
 
     #[tokio::test]
-    async fn each_coding_is_made_once_and_a_document_loaded_only_for_that() {
+    async fn concurrent_requests_load_once_per_coding() {
         let renderings = Renderings::new(DEFAULT_CAPACITY_BYTES);
         let loaded = AtomicU64::default();
         let document = served(Format::Json, &"a".repeat(100_000), 5).document;
@@ -316,51 +281,41 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_same_document_at_another_time_is_another_rendering() {
+    async fn statsig_rendering_depends_on_release_time() {
         let renderings = Renderings::new(DEFAULT_CAPACITY_BYTES);
-        let first = renderings
-            .statsig(&served(Format::Statsig, PROJECT, 5), Coding::Identity)
+        let first = statsig::cached(&renderings, &served(Format::Statsig, PROJECT, 5), Coding::Identity)
             .await
-            .unwrap()
             .unwrap();
-        let again = renderings
-            .statsig(&served(Format::Statsig, PROJECT, 6), Coding::Identity)
+        let again = statsig::cached(&renderings, &served(Format::Statsig, PROJECT, 6), Coding::Identity)
             .await
-            .unwrap()
             .unwrap();
         assert_ne!(first, again);
     }
 
     #[tokio::test]
-    async fn only_statsig_releases_have_a_statsig_rendering() {
+    async fn malformed_statsig_release_fails_to_render() {
         let renderings = Renderings::new(DEFAULT_CAPACITY_BYTES);
-        for format in [Format::Json, Format::Flagd] {
-            assert_eq!(
-                renderings.statsig(&served(format, PROJECT, 5), Coding::Identity).await.unwrap(),
-                None
-            );
-        }
-        let malformed = renderings.statsig(&served(Format::Statsig, "[]", 5), Coding::Identity).await;
-        assert!(matches!(malformed, Err(Error::Statsig { .. })));
+        let malformed =
+            statsig::cached(&renderings, &served(Format::Statsig, "[]", 5), Coding::Identity).await;
+        assert!(matches!(malformed, Err(Error::Format { .. })));
     }
 
     #[tokio::test]
-    async fn a_flag_set_is_rendered_for_each_environment() {
+    async fn flagd_rendering_depends_on_environment() {
         let renderings = Renderings::new(DEFAULT_CAPACITY_BYTES);
         let release = served(Format::Flagd, r#"{"flags":{}}"#, 5);
         for environment in ["live", "test", "live"] {
             let at = EnvironmentRef::parse("shop", environment).unwrap();
-            let rendered = renderings.flagd(&release, &at).await.unwrap().unwrap();
+            let rendered = flagd::cached(&renderings, &release, &at).await.unwrap();
             assert_eq!(rendered, flagd::empty(&at));
         }
         let at = EnvironmentRef::parse("shop", "live").unwrap();
-        assert_eq!(renderings.flagd(&served(Format::Statsig, PROJECT, 5), &at).await.unwrap(), None);
-        let malformed = renderings.flagd(&served(Format::Flagd, "[]", 5), &at).await;
-        assert!(matches!(malformed, Err(Error::Flagd { .. })));
+        let malformed = flagd::cached(&renderings, &served(Format::Flagd, "[]", 5), &at).await;
+        assert!(matches!(malformed, Err(Error::Format { .. })));
     }
 
     #[tokio::test]
-    async fn the_cache_stays_within_its_bytes() {
+    async fn cache_stays_within_capacity() {
         const CAPACITY_BYTES: u64 = 100_000;
         let renderings = Renderings::new(CAPACITY_BYTES);
         for n in 0..100 {

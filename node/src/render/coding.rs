@@ -1,4 +1,4 @@
-//! The content codings in which whole documents go out over HTTP.
+//! HTTP content codings.
 
 use std::io::{self, Write as _};
 
@@ -9,15 +9,11 @@ use meridian_model::document::Encoding;
 
 use super::cache::Error;
 
-/// A content coding, as HTTP names them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Coding {
-    /// As published.
     Identity,
-    /// Everybody understands it.
     Gzip,
-    /// Packs as well in a fraction of the time, which newer clients know. No window is larger than 8 MB, as HTTP demands
-    /// (RFC 9659): no document is either.
+    /// The window is within the 8 MB of RFC 9659, because documents are smaller.
     Zstd,
 }
 
@@ -31,7 +27,7 @@ impl Coding {
         }
     }
 
-    /// A stored document in this coding, proven by its digest first. What is stored packed already goes out as it is.
+    /// Verifies the digest and encodes a stored document. Reuses the stored bytes if they have this coding.
     pub(super) fn apply(self, document: &Document) -> Result<Bytes, Error> {
         let plain = document.open()?;
         match (self, document.encoding) {
@@ -40,7 +36,6 @@ impl Coding {
         }
     }
 
-    /// Bytes in this coding.
     pub(super) fn pack(self, plain: Bytes) -> Result<Bytes, Error> {
         let packed = match self {
             Self::Identity => return Ok(plain),
@@ -67,7 +62,7 @@ mod tests {
 
     use super::*;
 
-    /// What HTTP clients set aside for a window at most.
+    /// The largest window that HTTP clients accept.
     const WINDOW_LOG: u32 = 23;
 
     fn opened(coding: Coding, mut bytes: &[u8]) -> Vec<u8> {
@@ -86,8 +81,8 @@ mod tests {
     }
 
     #[test]
-    fn every_coding_gives_back_what_was_published() {
-        // Noise is stored unpacked, and the largest document needs the largest window.
+    fn codings_round_trip() {
+        // Noise is stored uncompressed, and the largest document needs the largest window.
         let mut random = fastrand::Rng::with_seed(7);
         let noise: Vec<u8> = (0..2_000).map(|_| random.u8(..)).collect();
         let large: Vec<u8> = (0..MAX_DOCUMENT_BYTES).map(|_| random.u8(b'a'..b'e')).collect();
@@ -107,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_document_goes_out_in_no_coding() {
+    fn damaged_document_fails_in_every_coding() {
         let good = Document::seal(Format::Json, vec![b'a'; 10_000].into());
         let damaged =
             Document { stored: Document::seal(Format::Json, vec![b'b'; 10_000].into()).stored, ..good };

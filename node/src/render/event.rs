@@ -1,10 +1,9 @@
-//! A document as the data of a server-sent event: each of its lines behind `data: `, and an empty one at the end.
+//! Renders a document as the data of a server-sent event.
 //!
-//! The client puts the lines together again with line feeds, whichever ends they had. To JSON that is the same.
+//! The client joins the lines with line feeds. That changes other line endings, which JSON ignores.
 
 use bytes::Bytes;
 
-/// Renders a published document, which is text.
 pub fn render(document: &[u8]) -> Bytes {
     const FIELD: &[u8] = b"data: ";
     let mut event = Vec::with_capacity(document.len() + 64);
@@ -29,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_line_of_a_document_can_be_taken_for_another_field() {
+    fn event_prefixes_every_line_with_data() {
         for (document, expected) in [
             ("{}", "data: {}\n\n"),
             ("", "data: \n\n"),

@@ -1,8 +1,8 @@
-//! What makes a newer document out of an older one, for readers who hold that.
+//! Delta encoding: a patch turns the document that a client has into the served one.
 //!
-//! A patch is a zstd frame whose window begins with the older document (`zstd --patch-from`). It is made once for each two
-//! documents, however many ask at once, away from the threads that serve, and kept within a bound. It is never owed: where
-//! it saves little, where the older document is gone, and where too many are being made, the whole document goes.
+//! A patch is a zstd frame with the older document as prefix (`zstd --patch-from`). It is computed once per
+//! pair, off the async threads, and cached. The whole document is sent instead if the patch saves little, the
+//! older document is gone or too many patches are being computed.
 
 use std::io;
 use std::sync::Arc;
@@ -22,31 +22,29 @@ use zstd::zstd_safe::CParameter;
 
 use super::cache::{Error, Renderings, open};
 
-/// Patches that are kept: a hundred thousand of the usual few hundred bytes.
+/// About 100,000 patches of a few hundred bytes.
 const CAPACITY_BYTES: u64 = 32 << 20;
 
-/// Documents that are no longer than this when compressed go whole: with what is said of their release, that is two packets
-/// instead of one.
-const WHOLE_BYTES: usize = 2 << 10;
+/// A document up to this compressed size is sent whole, because a patch would save one packet at most.
+const MIN_DOCUMENT_BYTES: usize = 2 << 10;
 
-/// A patch goes if the whole document is at least so many times longer, both compressed.
-const WORTH: usize = 2;
+/// The minimum ratio of compressed document size to patch size.
+const MIN_SAVING_RATIO: usize = 2;
 
-/// How many are made at once. For documents of the largest size each takes some 30 MB of memory meanwhile.
-const MAKERS: usize = 2;
+/// Each takes about 30 MB for the largest documents.
+const MAX_WORKERS: usize = 2;
 
-/// Whoever finds others at work waits so long at most: readers would rather have the whole document soon.
-const PATIENCE: Duration = Duration::from_millis(100);
+/// After this wait for a worker, the client gets the whole document.
+const WORKER_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// The window has room for two documents of the largest size, 2 to the power of this. Decompressors take up to 27 unasked.
+/// Fits two of the largest documents. Decompressors accept up to 27 by default.
 const WINDOW_LOG: u32 = 23;
 
-/// The patches of one node.
 #[derive(Debug)]
 pub(super) struct Patches {
-    /// By the digests of the older and the newer document. `None`: the whole document goes.
+    /// Keyed by the old and new digest. `None` means that the whole document is sent.
     cache: Cache<Pair, Option<Bytes>, ByBytes, DefaultHashBuilder, Evictions>,
-    making: Semaphore,
+    workers: Semaphore,
     made: AtomicU64,
     declined: AtomicU64,
     evicted: Arc<AtomicU64>,
@@ -54,16 +52,14 @@ pub(super) struct Patches {
 
 type Pair = (Digest, Digest);
 
-/// What became of patches since the process started.
+/// Patch statistics since the process started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Counts {
-    /// They were made.
+pub struct PatchStats {
     pub made: u64,
-    /// Two documents between which none is sent.
+    /// Pairs of documents that get no patch.
     pub declined: u64,
-    /// They had to make room for others.
     pub evicted: u64,
-    /// What the kept ones take, bookkeeping included.
+    /// The cache size, including overhead.
     pub bytes: u64,
 }
 
@@ -99,7 +95,7 @@ impl Patches {
     fn new(capacity_bytes: u64) -> Self {
         /// Only sizes the first allocation.
         const EXPECTED_ITEMS: usize = 256;
-        /// The longest patch must fit into one.
+        /// The largest patch must fit into one shard.
         const SHARDS: usize = 4;
         let options = OptionsBuilder::new()
             .shards(SHARDS)
@@ -110,16 +106,15 @@ impl Patches {
         let evicted = Arc::new(AtomicU64::default());
         Self {
             cache: Cache::with_options(options, ByBytes, Default::default(), Evictions(evicted.clone())),
-            making: Semaphore::new(MAKERS),
+            workers: Semaphore::new(MAX_WORKERS),
             made: AtomicU64::default(),
             declined: AtomicU64::default(),
             evicted,
         }
     }
 
-    /// What became of them.
-    pub(super) fn counts(&self) -> Counts {
-        Counts {
+    pub(super) fn counts(&self) -> PatchStats {
+        PatchStats {
             made: self.made.load(Relaxed),
             declined: self.declined.load(Relaxed),
             evicted: self.evicted.load(Relaxed),
@@ -129,8 +124,8 @@ impl Patches {
 }
 
 impl Renderings {
-    /// What makes the served document out of that of an older release; `None` where the whole one goes. `load` reads the
-    /// older one from the disk, and is only asked if it is no longer in memory.
+    /// The patch from `old` to `new`, or `None` if the whole document is to be sent. `load` reads the old
+    /// document from disk on a cache miss.
     pub async fn patch(
         &self,
         old: &Release,
@@ -138,7 +133,7 @@ impl Renderings {
         load: impl Future<Output = Option<Document>>,
     ) -> Option<Bytes> {
         let whole_bytes = new.document.stored.len();
-        if whole_bytes <= WHOLE_BYTES {
+        if whole_bytes <= MIN_DOCUMENT_BYTES {
             return None;
         }
         let patches = self.patches();
@@ -151,7 +146,7 @@ impl Renderings {
                 tracing::debug!(%error, old = old.version, new = new.release.version, "no patch");
                 None
             });
-            let patch = patch.filter(|patch| patch.len() * WORTH <= whole_bytes);
+            let patch = patch.filter(|patch| patch.len() * MIN_SAVING_RATIO <= whole_bytes);
             let count = if patch.is_some() { &patches.made } else { &patches.declined };
             count.fetch_add(1, Relaxed);
             Ok::<_, std::convert::Infallible>(patch)
@@ -165,31 +160,30 @@ impl Renderings {
         new: &Served,
         load: impl Future<Output = Option<Document>>,
     ) -> Result<Option<Bytes>, Error> {
-        let Ok(Ok(_making)) = timeout(PATIENCE, self.patches().making.acquire()).await else {
+        let Ok(Ok(_making)) = timeout(WORKER_TIMEOUT, self.patches().workers.acquire()).await else {
             return Ok(None);
         };
-        let old = match self.kept(old.digest) {
+        let old = match self.cached_plain(old.digest) {
             Some(old) => old,
             None => match load.await {
                 Some(stored) => open(stored).await?,
                 None => return Ok(None),
             },
         };
-        // It stays in memory: the next release will be patched from it.
+        // Caches the document, because it is the base of the next patch.
         let new = self.plain(new).await?;
-        // The same document again, as after a rollback: zstd finds nothing in a prefix that is the very memory it compresses.
+        // Both can be one buffer after a rollback, and zstd ignores a prefix that overlaps its input.
         let old = if old.as_ptr() == new.as_ptr() { Bytes::copy_from_slice(&old) } else { old };
         let patch = offload(move || make(&old, &new)).await.map_err(|_| Error::Interrupted)?;
         Ok(patch.inspect_err(|error| tracing::warn!(%error, "zstd makes no patch")).ok().map(Bytes::from))
     }
 }
 
-/// What makes `new` out of `old`.
 fn make(old: &[u8], new: &[u8]) -> io::Result<Vec<u8>> {
     let mut compressor = Compressor::default();
     compressor.set_parameter(CParameter::CompressionLevel(3))?;
     compressor.set_parameter(CParameter::WindowLog(WINDOW_LOG))?;
-    // Finds what has moved by megabytes.
+    // Finds content that moved by megabytes.
     compressor.set_parameter(CParameter::EnableLongDistanceMatching(true))?;
     compressor.set_parameter(CParameter::ChecksumFlag(true))?;
     compressor.context_mut().ref_prefix(old).map_err(|_| io::Error::other("zstd takes no prefix"))?;

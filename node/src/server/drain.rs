@@ -1,8 +1,6 @@
-//! Takes this node out of service when the cluster says so, and puts it back: watches its own entry in the replicated
-//! set of drained nodes.
+//! Drains and undrains this node according to the replicated set of drained nodes, and reports the progress.
 //!
-//! Leadership is handed over by replication, which looks at the same set. Here readers are let go of: streams over the
-//! window, single reads at its end. The others are told how far this node is.
+//! Streams end during the drain window, and fetches at its end. Replication hands over leadership by itself.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -12,16 +10,15 @@ use meridian_replication::{Handle, ServiceState};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::lifecycle::serving_state::{Phase, ServingState};
+use crate::lifecycle::{Phase, ServingState};
 use crate::reads::streams::Streams;
 
-/// How soon a drain begins once it is applied here, and how old what others are told may be.
-const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+/// The longest delay until a drain starts or progress is reported.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How long a stream whose client reads nothing, and so does not notice its end, may keep a node from being drained.
-const STUCK: Duration = Duration::from_secs(5);
+/// How long a stream with a stalled reader may delay the end of a drain.
+const STALLED_STREAM_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Watches over one node.
 pub(super) struct Drainer {
     pub(super) handle: Handle,
     pub(super) service: ServingState,
@@ -30,20 +27,19 @@ pub(super) struct Drainer {
 }
 
 impl Drainer {
-    /// For a node that comes up: if it was drained before, it serves nobody in between.
+    /// Keeps a drained node drained across a restart.
     pub(super) fn begin(&self) {
         if self.is_drained() {
             self.service.drained();
         }
-        self.tell();
+        self.report();
     }
 
-    /// Until cancelled.
     pub(super) async fn run(self, stopping: CancellationToken) -> Result<(), Infallible> {
-        let mut ticks = tokio::time::interval(LOOK_INTERVAL);
+        let mut ticks = tokio::time::interval(POLL_INTERVAL);
         while stopping.run_until_cancelled(ticks.tick()).await.is_some() {
             self.step();
-            self.tell();
+            self.report();
         }
         Ok(())
     }
@@ -57,8 +53,8 @@ impl Drainer {
                 );
                 self.service.drain(self.window);
             }
-            (Phase::Draining { until }, true) if self.let_go(until) => {
-                tracing::info!(streams = self.streams.open_streams(), "drained: this node serves nobody");
+            (Phase::Draining { until }, true) if self.is_finished(until) => {
+                tracing::info!(streams = self.streams.open_streams(), "drained: this node serves no clients");
                 self.service.drained();
             }
             (Phase::Draining { .. } | Phase::Drained, false) => {
@@ -71,16 +67,15 @@ impl Drainer {
         }
     }
 
-    /// The window is over, and so are the streams.
-    fn let_go(&self, until: Instant) -> bool {
+    fn is_finished(&self, until: Instant) -> bool {
         let now = Instant::now();
-        now >= until && (self.streams.open_streams() == 0 || now >= until + STUCK)
+        now >= until && (self.streams.open_streams() == 0 || now >= until + STALLED_STREAM_TIMEOUT)
     }
 
-    fn tell(&self) {
+    fn report(&self) {
         let state = match self.service.phase() {
             Phase::Serving => ServiceState::Serving,
-            // One that leads is not safe to stop.
+            // A leader is not safe to stop.
             Phase::Drained if !self.leads() => ServiceState::Drained,
             Phase::Drained | Phase::Draining { .. } | Phase::Stopping { .. } => ServiceState::Draining,
         };

@@ -1,7 +1,6 @@
-//! An edge from start to end: a node's front over a copy of the state that somebody else tells.
+//! Starts and stops an edge: the frontend of a node over a copy of an upstream's state.
 //!
-//! Up: listeners are bound, health and metrics answer, the copy on disk is read and served, then somebody is followed. Down: not
-//! ready any more, streams are ended with `UNAVAILABLE` one by one and reads still answered, listeners closed.
+//! The edge serves its copy on disk before it connects upstream. It shuts down like a member, without Raft.
 
 use std::sync::Arc;
 
@@ -14,14 +13,16 @@ use tokio_util::sync::CancellationToken;
 use super::frontend::Frontend;
 #[cfg(not(feature = "simulation"))]
 use super::{Process, asked_to_stop};
-use super::{STREAMS_END, Stop, TASKS_END, let_go, raise_descriptor_limit, unless_stopping};
+use super::{
+    STREAM_SHUTDOWN_WINDOW, Stop, TASK_STOP_TIMEOUT, raise_descriptor_limit, unless_stopping,
+    wait_for_streams,
+};
 use crate::config::Edge;
 use crate::server::edge_upstream::{self, Place};
 use crate::server::supervisor::{Policy, Supervisor};
 use crate::server::systemd;
 use crate::{grpc, http};
 
-/// The three listeners of an edge, bound.
 #[cfg_attr(not(feature = "simulation"), derive(Debug))]
 pub struct Listeners {
     /// SDKs, proxies and further edges.
@@ -34,7 +35,6 @@ pub struct Listeners {
 
 #[cfg(not(feature = "simulation"))]
 impl Listeners {
-    /// Binds all of them, or none.
     pub fn bind(listen: &crate::config::Listen) -> anyhow::Result<Self> {
         Ok(Self {
             grpc: super::bind("grpc", listen.grpc)?,
@@ -44,7 +44,7 @@ impl Listeners {
     }
 }
 
-/// Runs an edge as a process of its own, as [`super::process`] runs a node.
+/// Runs an edge until a signal arrives or stdin closes.
 #[cfg(not(feature = "simulation"))]
 pub fn process(edge: Edge, until_stdin_closes: bool) -> Process {
     Box::pin(async move {
@@ -54,20 +54,25 @@ pub fn process(edge: Edge, until_stdin_closes: bool) -> Process {
     })
 }
 
-/// Runs an edge until `stop`, or until it cannot go on. Needs a runtime with several threads.
+/// Runs an edge until `stop` resolves or a task fails. Needs a multi-threaded runtime.
 pub async fn run(
     Edge { common: config, upstream }: Edge,
     listeners: Listeners,
     stop: impl Future<Output = Stop>,
 ) -> anyhow::Result<()> {
-    let (front, mut metrics) = Frontend::new(&config, raise_descriptor_limit())?;
+    let (frontend, mut metrics) = Frontend::new(&config, raise_descriptor_limit())?;
     let edge_metrics = edge_upstream::Metrics::register(metrics.registry());
     let console = http::console::Source::default();
     let admin_stopping = CancellationToken::new();
     let _stops_admin = admin_stopping.clone().drop_guard();
     let metrics = Arc::new(metrics);
-    let admin =
-        front.answer_probes(&config, listeners.admin, metrics.clone(), console.clone(), admin_stopping)?;
+    let admin = frontend.start_admin_listener(
+        &config,
+        listeners.admin,
+        metrics.clone(),
+        console.clone(),
+        admin_stopping,
+    )?;
 
     let upstream = Client::new(upstream).context("cannot follow the upstream")?.upstream();
     let followed = upstream.witness();
@@ -77,23 +82,23 @@ pub async fn run(
         region: config.region.clone(),
     };
     let stale_after = config.freshness.degraded_after;
-    let (relay, follower) = edge_upstream::open(place, upstream, stale_after, edge_metrics).await?;
-    let state = grpc::Backend::Edge(relay.clone(), followed);
-    let health = front.health.clone();
-    let access = front.access(&config, &state);
+    let (replica, follower) = edge_upstream::open(place, upstream, stale_after, edge_metrics).await?;
+    let state = grpc::Backend::Edge(replica.clone(), followed);
+    let health = frontend.health.clone();
+    let access = frontend.access(&config, &state);
     health.running(state.replica(), state.member().cloned(), config.freshness);
 
     let tasks = Supervisor::default();
     let stopping = tasks.stopping();
     tasks.spawn("admin listener", Policy::Essential, unless_stopping(stopping.clone(), admin));
-    front.start_listeners(&config, state, &access, (listeners.grpc, listeners.http), &console, &tasks)?;
-    front.push_metrics(&config, metrics, &tasks)?;
+    frontend.start_listeners(&config, state, &access, (listeners.grpc, listeners.http), &console, &tasks)?;
+    frontend.push_metrics(&config, metrics, &tasks)?;
     tasks.spawn("follower", Policy::Essential, follower.run(stopping.clone()));
-    let proving = async move { relay.keep_proving().await };
+    let proving = async move { replica.keep_proving().await };
     let proving = unless_stopping::<std::convert::Infallible>(stopping.clone(), proving.map(Ok));
     tasks.spawn("freshness", Policy::Essential, proving);
-    if systemd::listens() {
-        let told = systemd::keep_told(health.clone(), async || (), stopping.clone());
+    if systemd::is_enabled() {
+        let told = systemd::report_status(health.clone(), async || (), stopping.clone());
         tasks.spawn("systemd", Policy::Essential, told);
     }
 
@@ -102,10 +107,10 @@ pub async fn run(
         failure = tasks.failed() => health.failed(failure.to_string()),
     }
     systemd::stopping();
-    health.service().stop(STREAMS_END);
-    let_go(&front.streams).await;
-    tasks.stop(TASKS_END).await;
-    if let Some(export) = front.export {
+    health.service().stop(STREAM_SHUTDOWN_WINDOW);
+    wait_for_streams(&frontend.streams).await;
+    tasks.stop(TASK_STOP_TIMEOUT).await;
+    if let Some(export) = frontend.export {
         export.finish().await;
     }
     match tasks.failed().now_or_never() {

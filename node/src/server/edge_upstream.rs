@@ -1,5 +1,4 @@
-//! How an edge gets what it serves: follows one node or edge of those it was told, takes in what that says, and turns to
-//! another one when it is lost, or knows too little itself.
+//! Keeps an edge's copy up to date from one upstream, and switches when that is lost or stale.
 
 use std::convert::Infallible;
 use std::path::PathBuf;
@@ -17,16 +16,14 @@ use prost::Message as _;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-/// Between two looks at how stale whoever is followed has become.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Whoever tells of another cluster, or what makes no state, would do it again at once.
-const PAUSE_AFTER_NONSENSE: Duration = Duration::from_secs(1);
+/// An upstream that sent invalid state, or that of another cluster, would send it again at once.
+const INVALID_STATE_BACKOFF: Duration = Duration::from_secs(1);
 
-/// Where nobody knows better, an edge goes from one to the next ever more seldom: each time it is told all rows.
-const LONGEST_STAY: Duration = Duration::from_secs(300);
+/// Caps the backoff between switches while all upstreams are stale. Each switch transfers all rows.
+const MAX_STAY: Duration = Duration::from_secs(300);
 
-/// What happens between an edge and whoever it follows.
 #[derive(Clone, Debug, Default)]
 pub struct Metrics {
     connected: Gauge,
@@ -36,12 +33,11 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// Makes the counters and shows them in `registry`.
     pub fn register(registry: &mut Registry) -> Self {
         let metrics = Self::default();
         let registry = registry.sub_registry_with_prefix("meridian_edge");
-        registry.register("connected", "1 while somebody is followed, else 0", metrics.connected.clone());
-        registry.register("connects", "Streams that were opened to be followed", metrics.connects.clone());
+        registry.register("connected", "1 while connected to an upstream, else 0", metrics.connected.clone());
+        registry.register("connects", "Streams opened to an upstream", metrics.connects.clone());
         registry.register_with_unit(
             "received",
             "Bytes of messages about the state, documents compressed",
@@ -50,57 +46,55 @@ impl Metrics {
         );
         registry.register(
             "behind",
-            "States that were told and not shown, since readers had seen a later one",
+            "Upstream states ignored because the edge already served a later one",
             metrics.behind.clone(),
         );
         metrics
     }
 }
 
-/// Where the copy is, and whose it is.
 pub(crate) struct Place {
     pub(crate) data_dir: PathBuf,
     pub(crate) cluster_id: Name,
     pub(crate) region: Name,
 }
 
-/// Keeps a copy up to date.
-pub(crate) struct Follower {
+pub(crate) struct UpstreamSync {
     upstream: Upstream,
     receiver: Receiver,
-    relay: EdgeReplica,
+    replica: EdgeReplica,
     metrics: Metrics,
-    /// Whoever is followed may have missed so much.
+    /// The staleness beyond which the edge looks for another upstream.
     stale_after: Duration,
-    /// For so long it is followed all the same.
+    /// The minimum time on an upstream, even a stale one.
     stay: Duration,
     connected_at: Option<Instant>,
-    /// It was said that this one is behind.
-    told_behind: bool,
+    /// Whether the lag of this upstream was logged.
+    logged_behind: bool,
 }
 
-/// Opens the copy on disk, which may take seconds, beside the runtime.
+/// Opens the copy on disk off the runtime, because that may take seconds.
 pub(crate) async fn open(
     place: Place,
     upstream: Upstream,
     stale_after: Duration,
     metrics: Metrics,
-) -> Result<(EdgeReplica, Follower), StartError> {
+) -> Result<(EdgeReplica, UpstreamSync), StartError> {
     let ask = ask(upstream.witness());
     let opened = offload(move || edge::open(&place.data_dir, &place.cluster_id, &place.region, ask)).await;
-    let (relay, receiver) =
+    let (replica, receiver) =
         opened.unwrap_or_else(|panicked| std::panic::resume_unwind(panicked.into_panic()))?;
-    let follower = Follower {
+    let follower = UpstreamSync {
         upstream,
         receiver,
-        relay: relay.clone(),
+        replica: replica.clone(),
         metrics,
         stale_after,
         stay: stale_after,
         connected_at: None,
-        told_behind: false,
+        logged_behind: false,
     };
-    Ok((relay, follower))
+    Ok((replica, follower))
 }
 
 fn ask(witness: Witness) -> ProofSource {
@@ -118,19 +112,18 @@ fn ask(witness: Witness) -> ProofSource {
     })
 }
 
-impl Follower {
-    /// Until cancelled.
+impl UpstreamSync {
     pub(crate) async fn run(mut self, stopping: CancellationToken) -> Result<(), Infallible> {
         while stopping.run_until_cancelled(self.step()).await.is_some() {}
         Ok(())
     }
 
     async fn step(&mut self) {
-        let Self { upstream, receiver, relay, connected_at, stale_after, stay, .. } = self;
+        let Self { upstream, receiver, replica, connected_at, stale_after, stay, .. } = self;
         let outstayed = async {
             loop {
-                sleep(LOOK_INTERVAL).await;
-                let is_stale = relay.staleness().is_none_or(|staleness| staleness > *stale_after);
+                sleep(POLL_INTERVAL).await;
+                let is_stale = replica.staleness().is_none_or(|staleness| staleness > *stale_after);
                 if is_stale && connected_at.is_some_and(|at| at.elapsed() > *stay) {
                     return;
                 }
@@ -139,7 +132,7 @@ impl Follower {
         let news = tokio::select! {
             news = upstream.next(|| receiver.begin()) => news,
             () = outstayed => {
-                self.stay = (self.stay * 2).min(LONGEST_STAY);
+                self.stay = (self.stay * 2).min(MAX_STAY);
                 self.leave("it may have missed something for too long");
                 return;
             }
@@ -147,24 +140,24 @@ impl Follower {
         match news {
             Ok(News::Connected { endpoint }) => {
                 tracing::info!(%endpoint, "following");
-                self.relay.waits_for(format!("{endpoint} has begun to send one"));
+                self.replica.waits_for(format!("{endpoint} has begun to send one"));
                 self.metrics.connects.inc();
                 self.metrics.connected.set(1);
-                (self.connected_at, self.told_behind) = (Some(Instant::now()), false);
+                (self.connected_at, self.logged_behind) = (Some(Instant::now()), false);
             }
             Ok(News::Message(message)) => {
                 self.metrics.received.inc_by(message.encoded_len() as u64);
                 match self.receiver.take(*message).await {
                     Ok(Taken::Part) => {}
                     Ok(Taken::Shown(_)) => {
-                        if self.relay.staleness().is_some_and(|staleness| staleness <= self.stale_after) {
+                        if self.replica.staleness().is_some_and(|staleness| staleness <= self.stale_after) {
                             self.stay = self.stale_after;
                         }
                     }
                     Ok(Taken::Behind { told, shown }) => self.note_behind(told, shown),
                     Err(error) => {
                         self.leave(&error.to_string());
-                        sleep(PAUSE_AFTER_NONSENSE).await;
+                        sleep(INVALID_STATE_BACKOFF).await;
                     }
                 }
             }
@@ -173,14 +166,14 @@ impl Follower {
         }
     }
 
-    /// Not for long as a rule: a node that was just started catches up.
+    /// Usually brief, while a restarted upstream catches up.
     fn note_behind(&mut self, told: u64, shown: u64) {
         self.metrics.behind.inc();
-        if !std::mem::replace(&mut self.told_behind, true) {
+        if !std::mem::replace(&mut self.logged_behind, true) {
             tracing::warn!(
                 told,
                 shown,
-                "whoever is followed has an earlier state than readers have seen here: not shown until it has caught up; if \
+                "the upstream has an earlier state than this edge serves: ignored until it has caught up; if \
                  the cluster was restored from a backup, empty this edge's data_dir"
             );
         }
@@ -194,8 +187,8 @@ impl Follower {
     }
 
     fn note_lost(&mut self, why: &str) {
-        tracing::warn!(why, "following nobody: readers are served what is here");
-        self.relay.waits_for(why);
+        tracing::warn!(why, "no upstream: serving the local copy");
+        self.replica.waits_for(why);
         self.metrics.connected.set(0);
         self.connected_at = None;
     }

@@ -1,5 +1,4 @@
-//! What readers and operators meet, whoever keeps the state behind it: the public listeners and the admin one, with all that
-//! is counted, bounded and proved on them.
+//! The listeners, limits and metrics that members and edges have in common.
 
 use std::sync::Arc;
 
@@ -14,44 +13,44 @@ use crate::auth::{Auth, Denials};
 use crate::config::{Config, Door};
 use crate::events::{self, Events};
 use crate::grpc::{self, Backend};
-use crate::http;
-use crate::lifecycle::health::Health;
-use crate::lifecycle::serving_state::ServingState;
+use crate::lifecycle::Health;
+use crate::lifecycle::ServingState;
 use crate::listener::{self, ConnectionLimits, Protocol};
 use crate::observability::metrics::{Metrics, Pusher, Pushes};
 use crate::observability::telemetry::{self, Export, Requests};
 use crate::reads::access::Access;
-use crate::reads::consistency::{self, Prover};
-use crate::reads::freshness::Stamper;
+use crate::reads::consistency::Stamper;
+use crate::reads::consistency::{self, ConsistencyChecker};
 use crate::reads::streams::Streams;
 use crate::render::cache::{DEFAULT_CAPACITY_BYTES, Renderings};
 use crate::server::supervisor::{Policy, Supervisor};
 use crate::tls::signing::Signing;
 use crate::tls::{self, ServerTls, Tls};
+use crate::{http, protocols};
 
-/// All of it that is there before there is a state.
+/// The parts that exist before the state is loaded.
 pub struct Frontend {
     pub(super) health: Health,
     pub(super) admission: Admission,
     pub(super) requests: Requests,
     pub(super) streams: Arc<Streams>,
-    /// Of the public listeners.
+    /// Shared by the public listeners.
     pub(super) places: ConnectionLimits,
     pub(super) tls: Tls,
     pub(super) tls_metrics: tls::Metrics,
     pub(super) grpc_metrics: grpc::Metrics,
-    pub(super) http_metrics: http::config::Metrics,
+    pub(super) http_metrics: http::Metrics,
     pub(super) event_metrics: events::Metrics,
     pub(super) export: Option<Export>,
     pushes: Pushes,
-    demand_metrics: consistency::Metrics,
+    consistency_metrics: consistency::Metrics,
     listener_metrics: listener::Metrics,
     denials: Denials,
     renderings: Renderings,
 }
 
 impl Frontend {
-    /// Reads certificates, and sets up what counts and bounds. `descriptors`: files that the process may open.
+    /// Reads the certificates and registers the metrics. `descriptors` is the limit of open files.
     pub fn new(config: &Config, descriptors: Option<u64>) -> anyhow::Result<(Self, Metrics)> {
         let tls = tls::open(&config.into())?;
         let health = Health::default();
@@ -64,7 +63,7 @@ impl Frontend {
         let requests = Requests::new(&config.telemetry, telemetry_metrics.clone());
         let collector = config.telemetry.collector.as_ref();
         let limits = &config.limits;
-        let front = Self {
+        let frontend = Self {
             health,
             streams: Streams::register(admission.clone(), registry),
             admission,
@@ -73,10 +72,10 @@ impl Frontend {
             tls_metrics: tls::Metrics::register(registry, tls.peers()),
             tls,
             grpc_metrics: grpc::Metrics::register(registry).counting_requests(config.counts_requests),
-            http_metrics: http::config::Metrics::register(registry).counting_requests(config.counts_requests),
+            http_metrics: http::Metrics::register(registry).counting_requests(config.counts_requests),
             event_metrics: events::Metrics::register(registry),
             pushes: Pushes::register(registry),
-            demand_metrics: consistency::Metrics::register(registry),
+            consistency_metrics: consistency::Metrics::register(registry),
             listener_metrics: listener::Metrics::register(registry),
             denials: Denials::register(registry),
             renderings,
@@ -84,12 +83,11 @@ impl Frontend {
                 .map(|collector| Export::start(config, collector, telemetry_metrics))
                 .transpose()?,
         };
-        Ok((front, metrics))
+        Ok((frontend, metrics))
     }
 
-    /// Starts the admin listener, which has a thread of its own. First of all and last of all: it must answer while a large
-    /// catalog is read, and while the node drains.
-    pub(super) fn answer_probes(
+    /// The admin listener starts first and stops last, because it must respond during loading and draining.
+    pub(super) fn start_admin_listener(
         &self,
         config: &Config,
         listener: platform::Bound,
@@ -108,7 +106,7 @@ impl Frontend {
             .context("cannot start the admin thread")
     }
 
-    /// Sends metrics where the configuration says, if it does.
+    /// Starts the metrics push if it is configured.
     pub(super) fn push_metrics(
         &self,
         config: &Config,
@@ -122,7 +120,7 @@ impl Frontend {
         Ok(())
     }
 
-    /// What readers are served from, now that there is a state.
+    /// Builds the read context once the state is loaded.
     pub fn access(&self, config: &Config, state: &Backend) -> Arc<Access> {
         let replica = state.replica();
         let stamper = Stamper::new(replica.clone(), config.freshness);
@@ -131,7 +129,11 @@ impl Frontend {
         Arc::new(Access {
             auth: if config.console_is_open { auth.with_onlookers() } else { auth },
             health: self.health.clone(),
-            prover: Prover::new(replica.clone(), stamper.clone(), self.demand_metrics.clone()),
+            checker: ConsistencyChecker::new(
+                replica.clone(),
+                stamper.clone(),
+                self.consistency_metrics.clone(),
+            ),
             stamper,
             admission: self.admission.clone(),
             events: Events::new(replica.node_id(), self.event_metrics.clone()),
@@ -142,7 +144,7 @@ impl Frontend {
         })
     }
 
-    /// Lets readers and operators in, with tasks of `tasks`.
+    /// Starts the public listeners and their background tasks.
     pub fn start_listeners(
         &self,
         config: &Config,
@@ -152,12 +154,12 @@ impl Frontend {
         console: &http::console::Source,
         tasks: &Supervisor,
     ) -> anyhow::Result<()> {
-        let (health, admission, stopping) = (&self.health, &self.admission, tasks.stopping());
-        let reporter = HealthReporter::new();
+        let (admission, stopping) = (&self.admission, tasks.stopping());
         let services = grpc::Services {
             state,
             access: access.clone(),
-            health: reporter.clone(),
+            health: HealthReporter::new(),
+            foreign: protocols::grpc_services(),
             metrics: self.grpc_metrics.clone(),
             stopping: stopping.clone(),
         };
@@ -166,7 +168,7 @@ impl Frontend {
         }
         let (door, tls) = (&config.network.grpc, self.tls.grpc());
         let options = self.options(config, "grpc", grpc::PROTOCOL, door, self.places.clone(), tls);
-        let service = grpc::service(services).context("cannot serve grpc")?;
+        let service = grpc::service(services.clone()).context("cannot serve grpc")?;
         let serving = listener::serve(adopted(grpc_listener)?, service, options, stopping.clone());
         tasks.spawn("grpc listener", Policy::Essential, serving);
 
@@ -185,9 +187,9 @@ impl Frontend {
             }
         };
         let metrics = self.http_metrics.clone();
-        let polled = http::statsig::Source { access: access.clone(), metrics: metrics.clone() };
         let caching = http::config::Caching::new(&config.caching);
-        let configs = http::config::router(http::config::Source { access: access.clone(), caching, metrics });
+        let context = http::Context { access: access.clone(), caching, metrics };
+        let configs = http::config::routes().with_state(context.clone());
         let signed = http::bundle::Source {
             configs: configs.clone(),
             access: access.clone(),
@@ -198,7 +200,7 @@ impl Frontend {
         let sent = http::events::Source { access: access.clone(), outbox, metrics };
         let router = configs
             .merge(http::bundle::router(signed))
-            .merge(http::statsig::router(polled))
+            .merge(protocols::http_routes().with_state(context))
             .merge(http::events::router(sent))
             .layer(admission.http_layer());
         let (door, tls) = (&config.network.http, self.tls.http());
@@ -210,7 +212,7 @@ impl Frontend {
         tasks.spawn("quotas", Policy::Essential, quotas);
         let pressure = admission::watch_pressure(admission.clone(), stopping.clone());
         tasks.spawn("pressure", Policy::Essential, pressure);
-        tasks.spawn("health report", Policy::Essential, health.clone().report(reporter, stopping.clone()));
+        tasks.spawn("health report", Policy::Essential, grpc::report_health(services));
         let certificates = self.tls.clone().watch(self.tls_metrics.clone(), stopping.clone());
         tasks.spawn("certificates", Policy::Dispensable, certificates);
         Ok(())

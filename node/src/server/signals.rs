@@ -1,21 +1,20 @@
-//! How a process is asked to stop: SIGTERM, SIGINT, or the end of stdin; and SIGUSR1, if it is for good.
+//! Shutdown triggers: SIGTERM, SIGINT, the end of stdin, and SIGUSR1 to leave the cluster.
 
 use std::io;
 
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 
-/// What is to become of a node that stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stop {
-    /// It comes back, with its data.
+    /// The node returns with its data.
     ForNow,
-    /// It does not: a learner leaves the cluster first.
+    /// The node does not return. A learner leaves the cluster first.
     ForGood,
 }
 
-/// Resolves at the first signal; with `until_stdin_closes` also at the end of stdin. A second signal ends the process
-/// at once, with code 1. Signals are caught from the moment this returns. Needs a runtime.
+/// Resolves at the first signal or, optionally, at the end of stdin. A second signal exits with code 1.
+/// Signals are caught as soon as this function returns. Needs a runtime.
 pub fn asked_to_stop(until_stdin_closes: bool) -> io::Result<impl Future<Output = Stop>> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
@@ -28,9 +27,9 @@ pub fn asked_to_stop(until_stdin_closes: bool) -> io::Result<impl Future<Output 
         }
     };
     let (signalled, first_signal) = oneshot::channel();
-    #[allow(clippy::disallowed_methods, reason = "whoever signals twice wants no graceful stop")]
+    #[allow(clippy::disallowed_methods, reason = "a second signal skips the graceful stop")]
     tokio::spawn(async move {
-        // Nobody waits any more when stdin was first.
+        // The receiver is gone if stdin closed first.
         let _ = signalled.send(next().await);
         next().await;
         tracing::warn!("a second signal: ending at once");
@@ -51,11 +50,11 @@ pub fn asked_to_stop(until_stdin_closes: bool) -> io::Result<impl Future<Output 
     })
 }
 
-/// On a thread of its own: tokio's stdin would keep the runtime from ending while a read hangs in it.
+/// Uses its own thread, because a pending read of tokio's stdin blocks the runtime's shutdown.
 fn end_of_stdin() -> io::Result<oneshot::Receiver<()>> {
     let (ended, end) = oneshot::channel();
     std::thread::Builder::new().name("stdin".to_owned()).spawn(move || {
-        // Whatever it fails with, nothing more will come.
+        // An error counts as the end.
         let _ = io::copy(&mut io::stdin().lock(), &mut io::sink());
         let _ = ended.send(());
     })?;

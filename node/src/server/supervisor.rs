@@ -1,8 +1,7 @@
-//! Every long-lived task of the daemon: its name, what its failure means, and how it ends.
+//! Supervises the long-lived tasks of the daemon.
 //!
-//! A task ends because [`Supervisor::stopping`] was cancelled. One that is essential and ends before that, fails or
-//! panics, is a [`Failure`] of the node; the first one is told to whoever waits in [`Supervisor::failed`]. Nothing is
-//! restarted in here: what could be in a bad state goes with the process, and whoever runs it starts it again.
+//! A task ends when [`Supervisor::stopping`] is cancelled. An essential task that ends earlier, fails or
+//! panics stops the node. Tasks are not restarted, because only a process restart discards all bad state.
 
 use std::error::Error;
 use std::future::Future;
@@ -18,32 +17,28 @@ use tokio_util::task::TaskTracker;
 
 use crate::observability::telemetry::with_causes;
 
-/// What it means when a task ends on its own.
+/// The consequence of a task's unexpected end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Policy {
-    /// The node cannot do its work without it: the process stops.
+    /// The process stops.
     Essential,
-    /// The node works on without it: it is logged.
+    /// The failure is logged.
     Dispensable,
 }
 
-/// Why the node cannot go on.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{task}: {cause}")]
-pub struct Failure {
-    /// The task.
+pub struct TaskError {
     pub task: &'static str,
-    /// What it said.
     pub cause: String,
 }
 
-/// Owns the tasks.
 #[derive(Debug)]
 pub struct Supervisor {
     tasks: TaskTracker,
     stopping: CancellationToken,
-    first_failure: watch::Sender<Option<Failure>>,
-    /// Names of those that have not ended, as many as were spawned at most: a handful.
+    first_failure: watch::Sender<Option<TaskError>>,
+    /// Names of the unfinished tasks.
     running: Arc<Mutex<Vec<&'static str>>>,
 }
 
@@ -59,7 +54,6 @@ impl Default for Supervisor {
 }
 
 impl Supervisor {
-    /// Cancelled when the tasks shall end.
     pub fn stopping(&self) -> &CancellationToken {
         &self.stopping
     }
@@ -84,7 +78,7 @@ impl Supervisor {
             drop(names);
             let cause = match ended {
                 Ok(Ok(())) if stopping.is_cancelled() => return,
-                Ok(Ok(())) => "ended although nobody asked it to".to_owned(),
+                Ok(Ok(())) => "ended unexpectedly".to_owned(),
                 Ok(Err(error)) => with_causes(&error),
                 Err(_) => "panicked; the log says where".to_owned(),
             };
@@ -93,7 +87,7 @@ impl Supervisor {
                 Policy::Essential => {
                     first_failure.send_if_modified(|first| {
                         let is_first = first.is_none();
-                        first.get_or_insert(Failure { task: name, cause });
+                        first.get_or_insert(TaskError { task: name, cause });
                         is_first
                     });
                 }
@@ -101,22 +95,21 @@ impl Supervisor {
         });
     }
 
-    /// Waits for the first failure of an essential task; for ever if there is none.
-    pub async fn failed(&self) -> Failure {
+    /// Waits for the first failure of an essential task.
+    pub async fn failed(&self) -> TaskError {
         let mut failures = self.first_failure.subscribe();
         match failures.wait_for(Option::is_some).await.map(|failure| failure.clone()) {
             Ok(Some(failure)) => failure,
-            // The sender lives as long as `self`, and `wait_for` gave what it was asked for.
+            // Unreachable, because `self` owns the sender.
             _ => std::future::pending().await,
         }
     }
 
-    /// Asks all tasks to end, and waits for them at most so long. Those that have not ended by then are named in the
-    /// log and go with the process.
-    pub async fn stop(&self, patience: Duration) {
+    /// Cancels all tasks and waits up to `timeout`. Logs the names of tasks that are still running.
+    pub async fn stop(&self, timeout: Duration) {
         self.stopping.cancel();
         self.tasks.close();
-        if tokio::time::timeout(patience, self.tasks.wait()).await.is_err() {
+        if tokio::time::timeout(timeout, self.tasks.wait()).await.is_err() {
             tracing::warn!(tasks = ?*self.running.lock(), "left behind: they did not end in time");
         }
     }
@@ -130,7 +123,6 @@ mod tests {
 
     const LONG: Duration = Duration::from_secs(10);
 
-    /// What one task's end means for the node.
     async fn outcome(
         policy: Policy,
         task: impl Future<Output = io::Result<()>> + Send + 'static,
@@ -143,16 +135,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_an_essential_task_stops_the_node() {
+    async fn only_essential_task_failure_stops_node() {
         use Policy::{Dispensable, Essential};
         let fails = || async { Err(io::Error::other("no disk")) };
         let ends = || async { Ok(()) };
         let panics = || async { panic!("oh") };
         assert_eq!(outcome(Essential, fails()).await.as_deref(), Some("it: no disk"));
-        assert_eq!(
-            outcome(Essential, ends()).await.as_deref(),
-            Some("it: ended although nobody asked it to")
-        );
+        assert_eq!(outcome(Essential, ends()).await.as_deref(), Some("it: ended unexpectedly"));
         assert_eq!(outcome(Essential, panics()).await.as_deref(), Some("it: panicked; the log says where"));
         assert_eq!(outcome(Dispensable, fails()).await, None);
         assert_eq!(outcome(Dispensable, ends()).await, None);
@@ -160,7 +149,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_first_failure_counts() {
+    async fn supervisor_keeps_first_failure() {
         let supervisor = Supervisor::default();
         supervisor.spawn("first", Policy::Essential, async { Err(io::Error::other("a")) });
         assert_eq!(supervisor.failed().await.task, "first");
@@ -170,7 +159,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_task_that_ends_when_asked_is_no_failure() {
+    async fn cancelled_task_is_not_a_failure() {
         let supervisor = Supervisor::default();
         let stopping = supervisor.stopping().clone();
         supervisor.spawn("polite", Policy::Essential, async move {
@@ -183,7 +172,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_task_that_does_not_end_is_left_behind() {
+    async fn stop_times_out_on_hanging_task() {
         let supervisor = Supervisor::default();
         supervisor.spawn("stubborn", Policy::Essential, std::future::pending::<io::Result<()>>());
         supervisor.stop(LONG).await;

@@ -1,14 +1,10 @@
-//! Tells systemd how this node is: that it has started, that it lives, that it stops, and in words why it may not serve.
+//! Notifies systemd of startup, liveness, status and shutdown if `NOTIFY_SOCKET` is set.
 //!
-//! *Started* means that it has read its disk and answers, not that it is ready: a node may wait for hours until the others
-//! are there to form a cluster, or until they let it in, and a limit for its start would end it meanwhile. What it waits for
-//! is in the status text, which says what `/readyz` says.
+//! `READY` means that the node has loaded its state and responds. It does not wait for readiness, because
+//! forming or joining a cluster can outlast any start timeout. The status text mirrors `/readyz`.
 //!
-//! *Lives* is said after a task has gone through both runtimes, that of the readers and that of Raft. If either hangs,
-//! nothing is said, and systemd ends the process and starts another. A disk that hangs is no reason: readers are served
-//! from memory.
-//!
-//! Nothing is sent where there is no `NOTIFY_SOCKET`.
+//! The watchdog is fed only after a task has run on both the serving and the Raft runtime. A hanging disk
+//! does not trigger it, because reads are served from memory.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -16,26 +12,24 @@ use std::time::Duration;
 use sd_notify::NotifyState;
 use tokio_util::sync::CancellationToken;
 
-use crate::lifecycle::health::Health;
+use crate::lifecycle::Health;
 
-/// How old the status text may be. Signs of life come as often, or more often if systemd has little patience.
+/// The status update interval. A short watchdog timeout shortens it.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Whether it wants to be told.
-pub fn listens() -> bool {
+pub fn is_enabled() -> bool {
     std::env::var_os("NOTIFY_SOCKET").is_some()
 }
 
-/// Says that the node has started, and from then on how it is, until cancelled. `pulse` comes back while all that matters beside
-/// this runtime is alive.
-pub async fn keep_told(
+/// Reports startup, then status and liveness until cancelled. `pulse` resolves if the other runtime is alive.
+pub async fn report_status(
     health: Health,
     pulse: impl AsyncFn(),
     stopping: CancellationToken,
 ) -> Result<(), Infallible> {
-    tell(&[NotifyState::Ready]);
-    let patience = sd_notify::watchdog_enabled().unwrap_or(INTERVAL * 2);
-    let mut ticks = tokio::time::interval((patience / 2).clamp(Duration::from_millis(1), INTERVAL));
+    notify(&[NotifyState::Ready]);
+    let timeout = sd_notify::watchdog_enabled().unwrap_or(INTERVAL * 2);
+    let mut ticks = tokio::time::interval((timeout / 2).clamp(Duration::from_millis(1), INTERVAL));
     let mut sign_of_life = async || {
         ticks.tick().await;
         pulse().await;
@@ -43,23 +37,22 @@ pub async fn keep_told(
     while stopping.run_until_cancelled(sign_of_life()).await.is_some() {
         let status =
             health.ready().map_or_else(|unfit| one_line(&unfit.to_string()), |()| "ready".to_owned());
-        tell(&[NotifyState::Watchdog, NotifyState::Status(&status)]);
+        notify(&[NotifyState::Watchdog, NotifyState::Status(&status)]);
     }
     Ok(())
 }
 
-/// Says that the node is about to end.
 pub fn stopping() {
-    tell(&[NotifyState::Stopping]);
+    notify(&[NotifyState::Stopping]);
 }
 
-fn tell(states: &[NotifyState<'_>]) {
+fn notify(states: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(states) {
-        tracing::warn!(%error, "systemd cannot be told how this node is");
+        tracing::warn!(%error, "cannot notify systemd");
     }
 }
 
-/// Each line is a message of its own, and other nodes have a say in the text.
+/// Prevents injection, because each line is a message and the text can come from other nodes.
 fn one_line(text: &str) -> String {
     text.replace(char::is_control, " ")
 }
@@ -69,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_others_say_is_no_message_to_systemd() {
+    fn status_text_cannot_inject_messages() {
         assert_eq!(one_line("waiting for node 2: gone\nMAINPID=1"), "waiting for node 2: gone MAINPID=1");
     }
 }

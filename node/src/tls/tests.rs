@@ -30,7 +30,7 @@ use super::material::provider;
 use super::testing::{Authority, ClientAuth, ServerAuth, Signed, Wanted, write, year};
 use super::*;
 use crate::config::{Clients, Door};
-use crate::lifecycle::serving_state::ServingState;
+use crate::lifecycle::ServingState;
 use crate::listener::{self, ConnectionLimits};
 
 const DEADLINE: Duration = Duration::from_secs(20);

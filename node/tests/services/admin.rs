@@ -164,8 +164,8 @@ async fn invalid_change_is_refused_with_reason() {
     for (request, code, says) in [
         (publish(Format::Json, "{"), InvalidArgument, "the document is refused: error at $"),
         (publish(Format::Flagd, "{}"), InvalidArgument, "the document is refused: error at $"),
-        (publish(Format::Unspecified, "1"), InvalidArgument, "use json, statsig or flagd"),
-        (PublishRequest { format: 99, ..good() }, InvalidArgument, "use json, statsig or flagd"),
+        (publish(Format::Unspecified, "1"), InvalidArgument, "use one of json, statsig, flagd"),
+        (PublishRequest { format: 99, ..good() }, InvalidArgument, "use one of json, statsig, flagd"),
         (publish(Format::Json, &"1".repeat(4_190_001)), InvalidArgument, "4190001 bytes"),
         (PublishRequest { project: "nul\0".to_owned(), ..good() }, InvalidArgument, "project: \"nul\\0\""),
         (PublishRequest { project: "blog".to_owned(), ..good() }, NotFound, "blog"),

@@ -2,7 +2,7 @@
 
 use axum::http::Request;
 use http_body_util::BodyExt as _;
-use meridian::render::statsig::{EMPTY, NO_UPDATES};
+use meridian::protocols::statsig::render::{EMPTY, NO_UPDATES};
 use meridian_proto::config::Format;
 use reqwest::Client;
 use reqwest::header::{ACCEPT_ENCODING, CONTENT_ENCODING, VARY};
@@ -48,7 +48,8 @@ async fn statsig_poll_returns_each_project_once() {
     assert_eq!(poll(node, 1).await, (NO_UPDATES.to_owned(), Some(1), true));
 
     let first = cluster.publish(Format::Statsig, PROJECT).await.time_ms;
-    let rendered = |time_ms| meridian::render::statsig::render(PROJECT.as_bytes(), time_ms).unwrap();
+    let rendered =
+        |time_ms| meridian::protocols::statsig::render::render(PROJECT.as_bytes(), time_ms).unwrap();
     for (since_time, expected) in [
         (0, (rendered(first), Some(first), false)),
         (first - 1, (rendered(first), Some(first), false)),
@@ -81,7 +82,7 @@ async fn statsig_poll_negotiates_coding() {
     let cluster = Cluster::start(&["a"], &[]).await;
     let large = gates(200);
     let time_ms = cluster.publish(Format::Statsig, &large).await.time_ms;
-    let expected = meridian::render::statsig::render(large.as_bytes(), time_ms).unwrap();
+    let expected = meridian::protocols::statsig::render::render(large.as_bytes(), time_ms).unwrap();
     let url = format!("http://{}{PATH}", cluster.nodes[0].listen.http);
     let ask = async |accepts: &str, since_time: u64| {
         let by_get =

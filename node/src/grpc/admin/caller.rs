@@ -19,7 +19,7 @@ use super::change::{self, Change};
 use super::permission::{Asks, Need};
 use super::{Admin, Shared, publish};
 use crate::auth::{self, Lack, Operator, Reason};
-use crate::grpc::{deadline, lookup, status};
+use crate::grpc::{call, lookup, status};
 use crate::observability::telemetry;
 
 /// How long a change may take when the caller does not say: several elections.
@@ -228,8 +228,8 @@ impl Caller {
 
 /// How long the caller waits, less a tenth, so that they hear from us and not from their own clock.
 fn timeout(metadata: &MetadataMap) -> Result<Duration, Status> {
-    let Some(header) = metadata.as_ref().get(&deadline::TIMEOUT) else { return Ok(DEFAULT_TIMEOUT) };
-    let given = header.to_str().ok().and_then(deadline::parse);
+    let Some(header) = metadata.as_ref().get(&call::TIMEOUT_HEADER) else { return Ok(DEFAULT_TIMEOUT) };
+    let given = header.to_str().ok().and_then(call::parse_timeout);
     let given = given.ok_or_else(|| Status::invalid_argument("grpc-timeout is malformed"))?;
     Ok((given - given / 10).min(LONGEST_TIMEOUT))
 }

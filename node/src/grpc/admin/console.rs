@@ -25,8 +25,8 @@ use super::caller::Caller;
 use super::events::{Beside, Tail};
 use super::{Admin, OperatorsOnly};
 use crate::auth;
-use crate::grpc::access::Access;
 use crate::grpc::{reason, status};
+use crate::reads::access::Access;
 
 mod told;
 

@@ -10,7 +10,7 @@ use tonic::Status;
 
 use super::caller::Caller;
 use super::change::{overlap, text, validity};
-use crate::grpc::{ANSWER_BYTES, lookup, status, wire};
+use crate::grpc::{MAX_RESPONSE_BYTES, lookup, status, wire};
 
 impl Caller {
     pub(super) async fn create_key(&self, asked: CreateKeyRequest) -> Result<CreateKeyResponse, Status> {
@@ -36,7 +36,7 @@ impl Caller {
         };
         keys.sort_by(|a, b| (&a.environment, a.created_at_ms).cmp(&(&b.environment, b.created_at_ms)));
         let answer = ListKeysResponse { keys: keys.into_iter().map(wire::sdk_key).collect() };
-        if answer.encoded_len() > ANSWER_BYTES {
+        if answer.encoded_len() > MAX_RESPONSE_BYTES {
             return Err(Status::failed_precondition(format!(
                 "{} keys are too many for one answer: name a project and an environment",
                 answer.keys.len()

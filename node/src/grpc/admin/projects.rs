@@ -9,7 +9,7 @@ use meridian_proto::admin::{
 use tonic::Status;
 
 use super::caller::Caller;
-use crate::grpc::{lookup, wire};
+use crate::grpc::lookup;
 
 impl Caller {
     pub(super) async fn create_project(
@@ -66,7 +66,7 @@ fn environment(directory: &Directory, at: &EnvironmentRef) -> Environment {
         name,
         created_at_ms: known.created_at_ms,
         version: known.head,
-        format: newest.map_or(0, |release| wire::format(release.format).into()),
+        format: newest.map_or(0, |release| meridian_proto::config::Format::from(release.format).into()),
         digest: newest.map(|release| release.digest.to_string()).unwrap_or_default(),
     }
 }

@@ -32,8 +32,9 @@ impl Caller {
     pub(super) async fn publish(&self, asked: PublishRequest) -> Result<PublishResponse, Status> {
         let change = self.change(&asked.request_id)?;
         let environment = lookup::environment_name(&asked.project, &asked.environment)?;
-        let format = wire::parse_format(asked.format).ok_or_else(|| {
-            Status::invalid_argument("format is none that this node knows: use json, statsig or flagd")
+        let format = Format::from_proto(asked.format).ok_or_else(|| {
+            let known = Format::ALL.map(Format::as_str).join(", ");
+            Status::invalid_argument(format!("format is unknown to this node: use one of {known}"))
         })?;
         let message = text("message", asked.message)?;
         let Admitted { document, warnings } = self.check_and_seal(format, asked.document).await?;

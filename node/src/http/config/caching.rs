@@ -1,46 +1,43 @@
-//! What answers say to caches on the way.
+//! `Cache-Control` and `Vary` headers.
 //!
-//! A config is for whoever has a credential, so by itself no cache that several clients have in common may keep it (RFC 9111,
-//! 3.5). `public` lifts that, and `Vary: authorization` makes each credential an entry of its own. But there are caches that
-//! look at no `Vary` but that of `accept-encoding`: behind one of those `public` hands configs to anybody. Only an operator
-//! knows what stands in front, so it is said only if they say so.
+//! A shared cache must not store an authenticated response (RFC 9111, 3.5). `public` allows it, and `Vary:
+//! authorization` gives each credential its own entry. Some caches honor only `Vary: accept-encoding` and
+//! would serve configs without a credential, so the operator has to opt in to `public`.
 
 use axum::http::HeaderValue;
 
 use crate::config;
 
-/// What answers depend on, beside their URL.
 pub(super) const VARY: HeaderValue = HeaderValue::from_static("accept-encoding, authorization");
 
-/// `Cache-Control` of everything that has a moment: polls, streams, refusals.
-pub(super) const NEVER: HeaderValue = HeaderValue::from_static("no-store");
+/// For polls, streams and refusals.
+pub(super) const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 
-/// `Cache-Control` of one node. Cheap to clone.
+/// The `Cache-Control` values of a node. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Caching {
-    /// Of what is served now.
+    /// For the served release.
     pub(super) newest: HeaderValue,
-    /// Of one version, which never changes.
+    /// For an immutable version.
     pub(super) version: HeaderValue,
 }
 
 impl Caching {
-    /// As configured.
     pub fn new(config: &config::Caching) -> Self {
         const YEAR_S: u64 = 31_536_000;
         let config::Caching { shared, max_age, stale_if_error } = config;
         let (max_age_s, stale_s) = (max_age.as_secs(), stale_if_error.as_secs());
         let newest = match shared {
-            // While nodes answer, nobody gets what is older than twice that.
+            // While the nodes respond, a cached config is at most twice `max_age` old.
             true => format!(
                 "public, max-age={max_age_s}, stale-while-revalidate={max_age_s}, stale-if-error={stale_s}"
             ),
-            // A client asks each time: that costs it a 304, and it goes by what is newest.
+            // The client revalidates each time, at the cost of a 304.
             false => format!("private, max-age=0, stale-if-error={stale_s}"),
         };
-        let whose = if *shared { "public" } else { "private" };
+        let scope = if *shared { "public" } else { "private" };
         let value = |text| HeaderValue::try_from(text).expect("words and numbers are header text");
-        Self { newest: value(newest), version: value(format!("{whose}, max-age={YEAR_S}, immutable")) }
+        Self { newest: value(newest), version: value(format!("{scope}, max-age={YEAR_S}, immutable")) }
     }
 }
 
@@ -49,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_is_public_unless_an_operator_says_so() {
+    fn cache_control_is_private_by_default() {
         let check = |config, newest, version| {
             let caching = Caching::new(&config);
             assert_eq!((caching.newest, caching.version), (newest, version));

@@ -1,7 +1,7 @@
-//! Clients that are told of newer releases over HTTP: by an answer that is kept waiting, or by server-sent events.
+//! Long polls and server-sent events.
 //!
-//! Both are [`Watch`]es like the streams over gRPC, and share their places. One that waits ends with the first news; events go
-//! on, each with its version as `id`, until the node says goodbye with an event `end` and a time to come back at.
+//! Both are [`Watch`]es and share the stream limits with gRPC. An event's `id` is its version. The last event
+//! is `end`, with a retry delay.
 
 use std::convert::Infallible;
 use std::fmt::Write as _;
@@ -20,110 +20,106 @@ use meridian_model::{EnvironmentRef, Version};
 use meridian_replication::reads::catalog::View;
 use serde_json::json;
 
-use super::caching::NEVER;
-use super::{Asked, Refusal, Source, wrong_header};
-use crate::admission::Carried;
-use crate::reads::access::{Ended, Reader};
-use crate::reads::consistency::Demand;
-use crate::reads::freshness::Stamp;
-use crate::reads::streams::Open;
-use crate::reads::watch::{self, Feed, Position, Sent, Step, Watch};
-use crate::render::cache::Renderings;
+use super::caching::NO_STORE;
+use super::{Conditions, Context, Refusal, invalid_header};
+use crate::admission::MeteredBody;
+use crate::reads::access::{Access, AccessError, Reader};
+use crate::reads::consistency::Consistency;
+use crate::reads::consistency::Stamp;
+use crate::reads::streams::StreamPermit;
+use crate::reads::watch::{self, Feed, Position, Step, Update, Watch};
 
-/// Proxies take a connection that is silent for a minute for dead.
-const KEEP_ALIVE: Duration = Duration::from_secs(25);
+/// Proxies close a connection after a minute of silence.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(25);
 
-/// When a client comes back whose stream broke: each at a moment of its own.
-const COMEBACK_MS: std::ops::Range<u64> = 1_000..3_000;
+/// The jittered reconnect delay.
+const RETRY_AFTER_MS: std::ops::Range<u64> = 1_000..3_000;
 
-/// Tells nginx to hand events on as they come, and not in pages.
+/// Turns off nginx's response buffering.
 const UNBUFFERED: (HeaderName, HeaderValue) =
     (HeaderName::from_static("x-accel-buffering"), HeaderValue::from_static("no"));
 
-impl Source {
-    /// Waits until there is something newer for this client, for as long as it would. What it then gets is looked up anew.
+impl Context {
+    /// Waits up to `wait` for a newer release. The caller then takes a new view.
     pub(super) async fn wait(
         &self,
         reader: &Reader,
-        demand: &Demand,
-        asked: &Asked,
+        consistency: &Consistency,
+        conditions: &Conditions,
         wait: Duration,
         from: Option<SocketAddr>,
     ) -> Result<(), Refusal> {
-        let feed = News { environment: reader.environment.clone(), asked: asked.clone() };
-        if feed.is_there(&self.access.look(demand, reader).await?.0) {
+        let feed = LongPollFeed { environment: reader.environment.clone(), conditions: conditions.clone() };
+        if feed.has_update(&self.access.look(consistency, reader).await?.0) {
             return Ok(());
         }
         let open = self.open(reader, from)?;
-        let mut watch = Watch::new(self.access.clone(), reader.clone(), from, open, &Demand::default(), feed);
+        let mut watch =
+            Watch::new(self.access.clone(), reader.clone(), from, open, &Consistency::default(), feed);
         match tokio::time::timeout(wait, watch.next()).await {
-            // It is answered with what there is: better than a failure.
+            // On a timeout or a drain, the current state is better than an error.
             Err(_) | Ok(Ok(_)) => Ok(()),
             Ok(Err(refusal)) if refusal.status() == StatusCode::SERVICE_UNAVAILABLE => Ok(()),
             Ok(Err(refusal)) => Err(refusal),
         }
     }
 
-    /// Server-sent events: every newer release than the one that the client holds.
+    /// Streams the releases newer than `since` as server-sent events.
     pub(super) async fn events(
         &self,
         reader: Reader,
-        demand: &Demand,
+        consistency: &Consistency,
         since: Version,
         from: Option<SocketAddr>,
     ) -> Result<Response, Refusal> {
-        watch::check(demand).map_err(wrong_header)?;
+        watch::check(consistency).map_err(invalid_header)?;
         let open = self.open(&reader, from)?;
-        let (_, stamp) = self.access.look(demand, &reader).await?;
+        let (_, stamp) = self.access.look(consistency, &reader).await?;
         self.access.events.connected(&reader.environment, from);
         let feed = Events {
-            renderings: self.access.renderings.clone(),
             environment: reader.environment.clone(),
             position: Position::after(since),
             has_begun: false,
         };
-        let watch = Watch::new(self.access.clone(), reader, from, open, demand, feed);
+        let watch = Watch::new(self.access.clone(), reader, from, open, consistency, feed);
         let sent = stream::try_unfold(watch, |mut watch| async {
             let sent = watch.next().await?;
             Ok::<_, Refusal>(Some((sent, watch)))
         });
         let frames = sent.flat_map(|sent| {
             let (text, document) = match sent {
-                Ok(Sent { message, document, held }) => (message, Carried::new(document, held)),
-                Err(refusal) => (goodbye(&refusal), Carried::default()),
+                Ok(Update { message, document, permit }) => (message, MeteredBody::new(document, permit)),
+                Err(refusal) => (end_event(&refusal), MeteredBody::default()),
             };
             stream::once(future::ready(Ok::<_, Infallible>(Frame::data(text))))
                 .chain(BodyStream::new(document))
         });
-        let mut headers = HeaderMap::from_iter([UNBUFFERED, (CACHE_CONTROL, NEVER)]);
+        let mut headers = HeaderMap::from_iter([UNBUFFERED, (CACHE_CONTROL, NO_STORE)]);
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
         stamp.write(None, &mut headers);
         Ok((headers, Body::new(StreamBody::new(frames))).into_response())
     }
 
-    /// A place among the streams. A node that leaves service has none.
-    fn open(&self, reader: &Reader, from: Option<SocketAddr>) -> Result<Open, Refusal> {
-        self.access.health.service().ready().map_err(Ended::Away)?;
-        let open = self.access.streams.open(reader.holder);
-        let open =
-            open.inspect_err(|refused| self.access.events.turned_away(&reader.environment, from, refused));
-        Ok(open?)
+    /// A node that is leaving service opens no streams.
+    fn open(&self, reader: &Reader, from: Option<SocketAddr>) -> Result<StreamPermit, Refusal> {
+        self.access.health.service().ready().map_err(AccessError::NotServing)?;
+        Ok(self.access.open_stream(reader, from)?)
     }
 }
 
-/// Ends the wait of an answer.
-struct News {
+/// Yields once the client is out of date.
+struct LongPollFeed {
     environment: EnvironmentRef,
-    asked: Asked,
+    conditions: Conditions,
 }
 
-impl News {
-    fn is_there(&self, view: &View) -> bool {
-        view.served(&self.environment).is_some_and(|served| self.asked.is_news(&served.release))
+impl LongPollFeed {
+    fn has_update(&self, view: &View) -> bool {
+        view.served(&self.environment).is_some_and(|served| self.conditions.is_update(&served.release))
     }
 }
 
-impl Feed for News {
+impl Feed for LongPollFeed {
     type Message = ();
     type Document = Bytes;
     type Error = Refusal;
@@ -132,14 +128,13 @@ impl Feed for News {
         0
     }
 
-    async fn next(&mut self, view: &View, _: &Stamp) -> Result<Option<((), Bytes)>, Refusal> {
-        Ok(self.is_there(view).then(Default::default))
+    async fn next(&mut self, view: &View, _: &Stamp, _: &Access) -> Result<Option<((), Bytes)>, Refusal> {
+        Ok(self.has_update(view).then(Default::default))
     }
 }
 
-/// Each message is what stands before the data of an event; or a comment, which clients pass over.
+/// A message holds the fields before an event's data, or a comment.
 struct Events {
-    renderings: Renderings,
     environment: EnvironmentRef,
     position: Position,
     has_begun: bool,
@@ -152,22 +147,27 @@ impl Feed for Events {
 
     fn weigh(&self, view: &View) -> u64 {
         let newer = view.served(&self.environment);
-        let newer = newer.filter(|served| served.release.version > self.position.held);
+        let newer = newer.filter(|served| served.release.version > self.position.version);
         newer.map_or(0, |served| served.document.size_bytes)
     }
 
-    async fn next(&mut self, view: &View, _: &Stamp) -> Result<Option<(Bytes, Bytes)>, Refusal> {
+    async fn next(
+        &mut self,
+        view: &View,
+        _: &Stamp,
+        access: &Access,
+    ) -> Result<Option<(Bytes, Bytes)>, Refusal> {
         let served = view.served(&self.environment);
         let mut text = String::new();
         if !std::mem::replace(&mut self.has_begun, true) {
-            writeln!(text, "retry: {}", fastrand::u64(COMEBACK_MS))
+            writeln!(text, "retry: {}", fastrand::u64(RETRY_AFTER_MS))
                 .expect("writing to a string does not fail");
         }
         let data = match (self.position.step(served.map(|served| served.release.version)), served) {
             (Step::Wait, _) => return Ok(None),
             (Step::Send, Some(served)) => {
                 writeln!(text, "id: {}", served.release.version).expect("writing to a string does not fail");
-                self.renderings.event(served).await?
+                access.renderings.event(served).await?
             }
             (Step::Send | Step::UpToDate, _) => {
                 text.push_str(": nothing is newer\n\n");
@@ -177,17 +177,17 @@ impl Feed for Events {
         Ok(Some((text.into(), data)))
     }
 
-    fn silence(&self) -> Option<Duration> {
-        Some(KEEP_ALIVE)
+    fn heartbeat_interval(&self) -> Option<Duration> {
+        Some(HEARTBEAT_INTERVAL)
     }
 
-    fn nothing_new(&self, _: &Stamp) -> Option<Bytes> {
+    fn heartbeat(&self, _: &Stamp) -> Option<Bytes> {
         Some(Bytes::from_static(b":\n\n"))
     }
 }
 
-/// The last event. Whoever cannot come back hears that when it tries.
-fn goodbye(refusal: &Refusal) -> Bytes {
+/// Always has a retry delay: a client that may not return learns that when it reconnects.
+fn end_event(refusal: &Refusal) -> Bytes {
     let why = json!({ "error": refusal.to_string() });
-    format!("retry: {}\nevent: end\ndata: {why}\n\n", fastrand::u64(COMEBACK_MS)).into()
+    format!("retry: {}\nevent: end\ndata: {why}\n\n", fastrand::u64(RETRY_AFTER_MS)).into()
 }

@@ -1,49 +1,44 @@
-//! What a client says about versions: from which on it wants to hear, and how long it would wait for that.
+//! Parses the parameters of long polls and event streams.
 
 use std::time::Duration;
 
 use axum::http::{HeaderMap, HeaderName};
 use meridian_model::Version;
 
-/// In which a client of server-sent events that comes back says what it got last.
+/// Sent by a reconnecting client of server-sent events.
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 
-/// Proxies and balancers give up on a silent answer after a minute, unless they are told otherwise.
-const LONGEST_WAIT: Duration = Duration::from_secs(60);
+/// The default idle timeout of proxies and load balancers.
+const MAX_WAIT: Duration = Duration::from_secs(60);
 
 /// `?since=7&wait=30s`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Poll {
-    /// The version that it holds; nothing up to it is sent.
+    /// The version that the client has.
     pub since: Option<Version>,
-    /// How long it waits for a newer one. At most a minute.
+    /// At most [`MAX_WAIT`].
     pub wait: Option<Duration>,
 }
 
-/// A poll that cannot be read, or would take too long.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// No version.
     #[error("since is {0:?}: write the number of a version")]
     Since(String),
-    /// No duration.
     #[error("wait is {0:?}: write seconds, such as 30s")]
     Wait(String),
-    /// No answer is kept waiting for so long.
-    #[error("wait is {} s: {} s at most, then ask again", .0.as_secs(), LONGEST_WAIT.as_secs())]
+    #[error("wait is {} s: {} s at most, then ask again", .0.as_secs(), MAX_WAIT.as_secs())]
     TooLong(Duration),
-    /// See [`Error::Since`].
     #[error("last-event-id is {0:?}: send back the id of an event, or nothing")]
     LastEventId(String),
 }
 
 impl Poll {
-    /// Out of the query of a URL. What it says beside `since` and `wait` is for others.
+    /// Ignores parameters other than `since` and `wait`.
     pub fn from_query(query: &str) -> Result<Self, Error> {
         let mut poll = Self::default();
         for (name, value) in form_urlencoded::parse(query.as_bytes()) {
             match &*name {
-                "since" => poll.since = Some(value.parse().map_err(|_| Error::Since(cut(&value)))?),
+                "since" => poll.since = Some(value.parse().map_err(|_| Error::Since(truncate(&value)))?),
                 "wait" => poll.wait = Some(duration(&value)?),
                 _ => {}
             }
@@ -51,11 +46,11 @@ impl Poll {
         Ok(poll)
     }
 
-    /// For a stream of events. Who comes back sends the same URL, and with it what was true when it came first.
+    /// Lets `Last-Event-ID` override `since`, because a reconnecting client repeats its original URL.
     pub fn resumed(self, headers: &HeaderMap) -> Result<Self, Error> {
         let Some(id) = headers.get(LAST_EVENT_ID).filter(|id| !id.is_empty()) else { return Ok(self) };
         let version = id.to_str().ok().and_then(|id| id.trim().parse().ok());
-        let unknown = || Error::LastEventId(cut(&String::from_utf8_lossy(id.as_bytes())));
+        let unknown = || Error::LastEventId(truncate(&String::from_utf8_lossy(id.as_bytes())));
         Ok(Self { since: Some(version.ok_or_else(unknown)?), ..self })
     }
 }
@@ -66,15 +61,15 @@ fn duration(text: &str) -> Result<Duration, Error> {
         Some(number) => (number, Duration::from_millis(1)),
         None => (text.strip_suffix('s').unwrap_or(text), Duration::from_secs(1)),
     };
-    let number: u32 = number.parse().map_err(|_| Error::Wait(cut(text)))?;
+    let number: u32 = number.parse().map_err(|_| Error::Wait(truncate(text)))?;
     match unit.saturating_mul(number) {
-        wait if wait > LONGEST_WAIT => Err(Error::TooLong(wait)),
+        wait if wait > MAX_WAIT => Err(Error::TooLong(wait)),
         wait => Ok(wait),
     }
 }
 
-/// Enough of it for an error.
-fn cut(text: &str) -> String {
+/// Truncates input for an error message.
+fn truncate(text: &str) -> String {
     const SHOWN_CHARACTERS: usize = 40;
     text.chars().take(SHOWN_CHARACTERS).collect()
 }
@@ -85,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_poll_is_read_or_refused() {
+    fn poll_query_is_parsed_or_rejected() {
         let poll = |since, wait_ms: Option<u64>| Ok(Poll { since, wait: wait_ms.map(Duration::from_millis) });
         let shown = |text: &str| text.to_owned();
         for (query, expected) in [
@@ -116,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn who_comes_back_says_what_came_last() {
+    fn last_event_id_overrides_since() {
         let first = Poll { since: Some(3), wait: None };
         for (sent, expected) in [
             (None, Ok(Some(3))),

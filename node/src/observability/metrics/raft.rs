@@ -9,7 +9,7 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Unit;
 
-use crate::lifecycle::health::Health;
+use crate::lifecycle::Health;
 
 /// Read when asked; nothing until replication is up.
 #[derive(Debug)]

@@ -1,0 +1,109 @@
+#![allow(clippy::unwrap_used)]
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use super::*;
+
+#[test]
+fn grpc_path_determines_class() {
+    for (path, expected) in [
+        ("/meridian.admin.v1.AdminService/Publish", Class::Operators),
+        ("/grpc.health.v1.Health/Check", Class::Health),
+        ("/meridian.relay.v1.RelayService/Follow", Class::Edge),
+        ("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", Class::Health),
+        ("/", Class::Fetch),
+        ("", Class::Fetch),
+        ("/meridian.admin.v1", Class::Fetch),
+    ] {
+        assert_eq!(Class::of_grpc(path), expected, "{path}");
+    }
+}
+
+#[test]
+fn http_long_poll_and_sse_are_streams() {
+    for (target, expected) in [
+        ("/v1/projects/shop/environments/live/config", Class::Fetch),
+        ("/v1/projects/shop/environments/live/config?since=7", Class::Fetch),
+        ("/v1/projects/shop/environments/live/config?since=7&wait=30s", Class::Stream),
+        ("/v1/projects/shop/environments/live/config/stream", Class::Stream),
+        ("/v1/log_event", Class::Fetch),
+    ] {
+        assert_eq!(Class::of_http(&target.parse().unwrap()), expected, "{target}");
+    }
+}
+
+#[test]
+fn total_limit_exempts_operators_health_and_edges() {
+    let limits =
+        Limits { total: Quota::new(1.0, 2).ok(), peer: Quota::new(1.0, 6).ok(), ..Limits::default() };
+    let admission = Admission::new(&limits);
+    let enter = |class| admission.enter(IpAddr::V4(Ipv4Addr::LOCALHOST), class).map_err(|why| why.limit);
+    for (class, expected) in [
+        (Class::Fetch, Ok(())),
+        (Class::Stream, Ok(())),
+        (Class::Fetch, Err(Limit::Total)),
+        (Class::Stream, Err(Limit::Total)),
+        (Class::Operators, Ok(())),
+        (Class::Health, Ok(())),
+        (Class::Operators, Ok(())),
+        (Class::Edge, Ok(())),
+        (Class::Operators, Err(Limit::Peer)),
+        (Class::Health, Err(Limit::Peer)),
+    ] {
+        assert_eq!(enter(class), expected, "{class:?}");
+    }
+}
+
+#[test]
+fn tracked_keys_stay_bounded_under_flood() {
+    let limits = Limits { remembered: 1_024, total: None, ..Limits::default() };
+    let admission = Admission::new(&limits);
+    let project: Name = "shop".parse().unwrap();
+    for client in 0..100_000 {
+        let peer = IpAddr::V4(Ipv4Addr::from_bits(client));
+        if admission.enter(peer, Class::Fetch).is_ok() {
+            let mut hash = KeyHash([0; 32]);
+            hash.0[..4].copy_from_slice(&client.to_be_bytes());
+            _ = admission.admit(&project, &hash);
+        }
+    }
+    for (limit, counts) in admission.0.limits.counts() {
+        assert!(counts.keys <= 1_024, "{limit:?}: {counts:?}");
+    }
+}
+
+fn refused(pressure: &LoadShedder) -> [bool; 4] {
+    [Class::Operators, Class::Health, Class::Stream, Class::Fetch]
+        .map(|class| pressure.check(class, &RetryAfter::default()).is_err())
+}
+
+#[test]
+fn shedding_grows_with_lag_and_spares_operators() {
+    let ms = Duration::from_millis;
+    let pressure = LoadShedder::new(Some(ms(100)), Some(ms(250)));
+    let check = |readings: usize, late_ms: u64, expected: [bool; 4]| {
+        (0..readings).for_each(|_| pressure.record_lag(ms(late_ms)));
+        assert_eq!(refused(&pressure), expected, "{late_ms} ms: {pressure:?}");
+    };
+    check(100, 90, [false, false, false, false]);
+    check(100, 110, [false, false, false, true]);
+    // Hysteresis between half the threshold and the threshold.
+    check(100, 60, [false, false, false, true]);
+    check(100, 300, [false, false, true, true]);
+    check(100, 130, [false, false, true, true]);
+    check(100, 110, [false, false, false, true]);
+    check(100, 10, [false, false, false, false]);
+    // One stall of a minute.
+    check(1, 60_000, [false, false, false, false]);
+    check(2, 60_000, [false, false, false, true]);
+    let shed = [&pressure.streams, &pressure.fetches].map(Shed::refused);
+    assert_eq!(shed, [2, 6]);
+}
+
+#[test]
+fn shedding_when_off_refuses_nothing() {
+    let pressure = LoadShedder::new(None, None);
+    (0..100).for_each(|_| pressure.record_lag(Duration::from_secs(10)));
+    assert_eq!(refused(&pressure), [false; 4]);
+    assert!(pressure.late() > Duration::from_millis(400));
+}

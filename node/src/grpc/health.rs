@@ -1,0 +1,91 @@
+//! Feeds `grpc.health.v1`. The server as a whole must be ready, and the SDK services must also be fresh.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use meridian_proto::admin::admin_service_server;
+use tonic_health::ServingStatus;
+use tonic_health::server::HealthReporter;
+
+use super::{SdkService, Services, sdk_services};
+use crate::lifecycle::{Health, HealthError, NotServingError};
+
+/// How often the gRPC health service is updated.
+const REPORT_INTERVAL: Duration = Duration::from_millis(100);
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Serving {
+    node: bool,
+    configs: bool,
+    operators: bool,
+}
+
+/// Updates the health service until the listener stops.
+pub async fn report_health(services: Services) -> Result<(), Infallible> {
+    let Services { access, health: reporter, foreign, stopping, .. } = services;
+    let mut reported = None;
+    let mut ticks = tokio::time::interval(REPORT_INTERVAL);
+    while stopping.run_until_cancelled(ticks.tick()).await.is_some() {
+        let serving = Serving::of(&access.health);
+        if reported.replace(serving) != Some(serving) {
+            serving.report(&reporter, &foreign).await;
+        }
+    }
+    Serving::default().report(&reporter, &foreign).await;
+    Ok(())
+}
+
+impl Serving {
+    fn of(health: &Health) -> Self {
+        let ready = health.ready();
+        // Operators must reach a drained node to undrain it.
+        let operators = matches!(
+            ready,
+            Ok(()) | Err(HealthError::NotServing(NotServingError::Draining | NotServingError::Drained))
+        );
+        Self { node: ready.is_ok(), configs: ready.is_ok() && health.fresh(), operators }
+    }
+
+    async fn report(self, reporter: &HealthReporter, foreign: &[SdkService]) {
+        let mut services = vec![("", self.node), (admin_service_server::SERVICE_NAME, self.operators)];
+        services.extend(sdk_services(foreign).iter().map(|service| (service.name, self.configs)));
+        for (service, serves) in services {
+            let status = if serves { ServingStatus::Serving } else { ServingStatus::NotServing };
+            reporter.set_service_status(service, status).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use tonic_health::pb::HealthCheckRequest;
+    use tonic_health::pb::health_check_response::ServingStatus as Reported;
+    use tonic_health::pb::health_server::Health as _;
+    use tonic_health::server::HealthService;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn health_reports_every_service() {
+        let reporter = HealthReporter::new();
+        let service = HealthService::from_health_reporter(reporter.clone());
+        let all = Serving { node: true, configs: true, operators: true };
+        for serving in
+            [all, Serving { configs: false, ..all }, Serving { operators: true, ..Serving::default() }]
+        {
+            serving.report(&reporter, &crate::protocols::grpc_services()).await;
+            for (name, serves) in [
+                ("", serving.node),
+                ("meridian.config.v1.ConfigService", serving.configs),
+                ("meridian.admin.v1.AdminService", serving.operators),
+                ("statsig_forward_proxy.StatsigForwardProxy", serving.configs),
+                ("flagd.sync.v1.FlagSyncService", serving.configs),
+            ] {
+                let request = tonic::Request::new(HealthCheckRequest { service: name.to_owned() });
+                let expected = if serves { Reported::Serving } else { Reported::NotServing };
+                assert_eq!(service.check(request).await.unwrap().get_ref().status(), expected, "{name}");
+            }
+        }
+    }
+}

@@ -1,0 +1,321 @@
+//! Wrappers around the socket of a connection: an abuse guard and write coalescing.
+//!
+//! **Backlog.** A client that does not read fills the kernel's buffer and then the node's. From the first
+//! blocked write, the client must read at the minimum throughput, plus a grace period.
+//!
+//! **Control frames.** No request limit sees HTTP/2 pings, settings, resets or empty data frames. The guard
+//! therefore counts received bytes up to [`MAX_CONTROL_BYTES`]. A request resets the count. Body bytes, time
+//! and sent data, which the client has to acknowledge, reduce it.
+
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use meridian_ratelimit::min_throughput::MinThroughput;
+use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+/// About 60,000 pings, or four receive windows.
+const MAX_CONTROL_BYTES: u64 = 1 << 20;
+
+/// Decay per second. A client that pings once a second uses a thousandth of it.
+const CONTROL_BYTES_PER_S: u64 = 16 << 10;
+
+/// Credit per response frame: two window updates and a ping, each in its own TLS record. Without it,
+/// thousands of streams with heartbeats on one connection would look like an attack.
+const CONTROL_BYTES_PER_FRAME: u64 = 128;
+
+/// Sent bytes per byte of credit. Clients acknowledge 16 KiB with 26 bytes.
+const SENT_PER_CONTROL_BYTE: u64 = 64;
+
+/// Reports the traffic of a socket to its [`SocketGuard`].
+#[derive(Debug)]
+pub(super) struct GuardedSocket<S> {
+    socket: S,
+    guard: SocketGuard,
+}
+
+/// Detects a stalled reader and a flood of control frames. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(super) struct SocketGuard {
+    traffic: Arc<Mutex<Traffic>>,
+    /// Notified when a backlog starts.
+    backlogged: Arc<Notify>,
+}
+
+#[derive(Debug)]
+struct Traffic {
+    /// Start of the backlog, and bytes sent since.
+    backlog: Option<(Instant, u64)>,
+    /// Unexplained received bytes as of `control_at`.
+    control_bytes: u64,
+    control_at: Instant,
+    /// Sent bytes that are not yet credited.
+    sent: u64,
+    is_flooded: bool,
+}
+
+impl<S> GuardedSocket<S> {
+    pub(super) fn new(socket: S) -> (Self, SocketGuard) {
+        let traffic = Traffic {
+            backlog: None,
+            control_bytes: 0,
+            control_at: Instant::now(),
+            sent: 0,
+            is_flooded: false,
+        };
+        let guard = SocketGuard { traffic: Arc::new(Mutex::new(traffic)), backlogged: Arc::default() };
+        (Self { socket, guard: guard.clone() }, guard)
+    }
+}
+
+impl SocketGuard {
+    pub(super) fn on_request(&self) {
+        self.traffic.lock().control_bytes = 0;
+    }
+
+    pub(super) fn on_response_frame(&self) {
+        let mut traffic = self.traffic.lock();
+        traffic.control_bytes = traffic.control_bytes.saturating_sub(CONTROL_BYTES_PER_FRAME);
+    }
+
+    pub(super) fn on_body_frame(&self, bytes: usize) {
+        let mut traffic = self.traffic.lock();
+        traffic.control_bytes = traffic.control_bytes.saturating_sub(bytes as u64);
+    }
+
+    /// Whether the client exceeded [`MAX_CONTROL_BYTES`]. Reads fail from then on.
+    pub(super) fn is_flooded(&self) -> bool {
+        self.traffic.lock().is_flooded
+    }
+
+    /// Resolves at most half a grace period after the reader became too slow.
+    pub(super) async fn overdue(&self, floor: &MinThroughput) {
+        loop {
+            // Runs no timer without a backlog, because most connections are idle.
+            if self.traffic.lock().backlog.is_none() {
+                self.backlogged.notified().await;
+            }
+            tokio::time::sleep(floor.grace / 2).await;
+            if self.is_overdue(floor) {
+                return;
+            }
+        }
+    }
+
+    fn is_overdue(&self, floor: &MinThroughput) -> bool {
+        let Some((since, bytes)) = self.traffic.lock().backlog else { return false };
+        let allowed = floor.allowed(bytes as usize);
+        since.elapsed() > floor.grace + allowed
+    }
+}
+
+impl Traffic {
+    /// Returns whether the connection is flooded.
+    fn received(&mut self, bytes: usize) -> bool {
+        let now = Instant::now();
+        let passed_ms = now.saturating_duration_since(self.control_at).as_millis() as u64;
+        let forgotten = passed_ms.saturating_mul(CONTROL_BYTES_PER_S) / 1_000;
+        if forgotten > 0 {
+            self.control_at = now;
+        }
+        let answered = self.sent / SENT_PER_CONTROL_BYTE;
+        self.sent %= SENT_PER_CONTROL_BYTE;
+        self.control_bytes =
+            self.control_bytes.saturating_sub(forgotten.saturating_add(answered)) + bytes as u64;
+        self.is_flooded |= self.control_bytes > MAX_CONTROL_BYTES;
+        self.is_flooded
+    }
+
+    fn sent(&mut self, bytes: usize) {
+        self.sent += bytes as u64;
+        if let Some((_, out)) = &mut self.backlog {
+            *out += bytes as u64;
+        }
+    }
+
+    /// Returns whether the backlog is new.
+    fn start_backlog(&mut self) -> bool {
+        let is_new = self.backlog.is_none();
+        self.backlog.get_or_insert_with(|| (Instant::now(), 0));
+        is_new
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for GuardedSocket<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
+        ready!(Pin::new(&mut self.socket).poll_read(context, buffer))?;
+        if self.guard.traffic.lock().received(buffer.filled().len() - before) {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl<S> GuardedSocket<S> {
+    fn written(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        match &written {
+            Poll::Ready(Ok(bytes)) => self.guard.traffic.lock().sent(*bytes),
+            Poll::Ready(Err(_)) => {}
+            Poll::Pending => {
+                if self.guard.traffic.lock().start_backlog() {
+                    self.guard.backlogged.notify_one();
+                }
+            }
+        }
+        written
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for GuardedSocket<S> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.socket).poll_write(context, bytes);
+        self.written(written)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.socket).poll_write_vectored(context, slices);
+        self.written(written)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.socket.is_write_vectored()
+    }
+
+    /// A flush means that the writer has no backlog.
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let flushed = ready!(Pin::new(&mut self.socket).poll_flush(context));
+        self.guard.traffic.lock().backlog = None;
+        Poll::Ready(flushed)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.socket).poll_shutdown(context)
+    }
+}
+
+/// Four HTTP/2 frames of the default size. A larger write bypasses the buffer.
+const MAX_BUFFER_BYTES: usize = 4 * ((16 << 10) + FRAME_HEAD_BYTES);
+
+const FRAME_HEAD_BYTES: usize = 9;
+
+/// Buffers the writes of one turn of the connection task and sends them in one system call, because a system
+/// call costs more than the node's own work on a response.
+///
+/// hyper and the connection task each hold a handle. The lock is never contended.
+#[derive(Debug)]
+pub(super) struct CoalescingWriter<T>(Arc<Mutex<WriteBuffer<T>>>);
+
+#[derive(Debug)]
+struct WriteBuffer<T> {
+    stream: T,
+    /// Freed after each send, so that idle connections hold no buffer.
+    buffer: Vec<u8>,
+    /// Size of the last send and capacity of the next buffer, because growing a buffer copies it.
+    last_bytes: usize,
+    sent: usize,
+}
+
+impl<T> Clone for CoalescingWriter<T> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
+
+impl<T: AsyncWrite + Unpin> CoalescingWriter<T> {
+    pub(super) fn new(stream: T) -> Self {
+        let inner = WriteBuffer { stream, buffer: Vec::new(), last_bytes: 0, sent: 0 };
+        Self(Arc::new(Mutex::new(inner)))
+    }
+
+    pub(super) fn end_turn(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut inner = self.0.lock();
+        if inner.buffer.is_empty() { Poll::Ready(Ok(())) } else { inner.poll_send(context) }
+    }
+}
+
+impl<T: AsyncWrite + Unpin> WriteBuffer<T> {
+    fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while self.sent < self.buffer.len() {
+            let rest = &self.buffer[self.sent..];
+            match ready!(Pin::new(&mut self.stream).poll_write(context, rest))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                bytes => self.sent += bytes,
+            }
+        }
+        self.last_bytes = self.buffer.len();
+        (self.buffer, self.sent) = (Vec::new(), 0);
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+}
+
+impl<T: AsyncRead + Unpin> AsyncRead for CoalescingWriter<T> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let mut inner = self.0.lock();
+        Pin::new(&mut inner.stream).poll_read(context, buffer)
+    }
+}
+
+impl<T: AsyncWrite + Unpin> AsyncWrite for CoalescingWriter<T> {
+    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(context, &[IoSlice::new(bytes)])
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let mut inner = self.0.lock();
+        let bytes = slices.iter().map(|slice| slice.len()).sum();
+        if inner.buffer.len() + bytes > MAX_BUFFER_BYTES {
+            ready!(inner.poll_send(context))?;
+        }
+        if bytes > MAX_BUFFER_BYTES {
+            return Pin::new(&mut inner.stream).poll_write_vectored(context, slices);
+        }
+        if inner.buffer.is_empty() {
+            inner.buffer = Vec::with_capacity(inner.last_bytes.max(bytes));
+        }
+        slices.iter().for_each(|slice| inner.buffer.extend_from_slice(slice));
+        Poll::Ready(Ok(bytes))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    /// Deferred to [`CoalescingWriter::end_turn`].
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut inner = self.0.lock();
+        ready!(inner.poll_send(context))?;
+        Pin::new(&mut inner.stream).poll_shutdown(context)
+    }
+}
+
+#[cfg(test)]
+mod tests;

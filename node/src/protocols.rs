@@ -1,0 +1,52 @@
+//! Foreign SDK protocols. Each has one module with one [`Protocol`] descriptor.
+//!
+//! To add a document format:
+//!
+//! 1. Add it to `Format` in `config.proto` and `command.proto`, and to the table in `proto/src/formats.rs`.
+//! 2. Write its validation in `replication/model/src/formats/`.
+//! 3. Add it to [`Protocol::of`]. The native API serves every format. If its SDKs speak their own protocol,
+//!    add a module like [`flagd`].
+
+use axum::Router;
+use meridian_model::{EnvironmentRef, Format};
+use meridian_replication::reads::catalog::{Served, View};
+
+use crate::grpc::SdkService;
+use crate::http::Context;
+
+pub mod flagd;
+pub mod statsig;
+
+/// The endpoints of a protocol. Routing, admission, health checks and reflection follow from it.
+pub struct Protocol {
+    grpc: Option<SdkService>,
+    http: fn() -> Router<Context>,
+}
+
+impl Protocol {
+    pub fn of(format: Format) -> Option<Self> {
+        match format {
+            Format::Json => None,
+            Format::Statsig => Some(statsig::PROTOCOL),
+            Format::Flagd => Some(flagd::PROTOCOL),
+        }
+    }
+
+    fn all() -> impl Iterator<Item = Self> {
+        Format::ALL.into_iter().filter_map(Self::of)
+    }
+}
+
+pub(crate) fn grpc_services() -> Vec<SdkService> {
+    Protocol::all().filter_map(|protocol| protocol.grpc).collect()
+}
+
+pub(crate) fn http_routes() -> Router<Context> {
+    Protocol::all().fold(Router::new(), |router, protocol| router.merge((protocol.http)()))
+}
+
+/// The served release, if it has this format.
+fn served_as<'a>(format: Format, view: &'a View, at: &EnvironmentRef) -> Option<&'a Served> {
+    let served = view.served(at)?;
+    (served.release.format == format).then_some(&**served)
+}

@@ -1,0 +1,134 @@
+//! `flagd.sync.v1.FlagSyncService`, for unmodified flagd and its in-process providers.
+//!
+//! The protocol has no credential, so the selector is the SDK key. A client that sends `authorization`
+//! selects `project/environment` instead.
+//!
+//! Each message replaces the client's whole flag set, so there are no heartbeats. Only an environment without
+//! a release gives the empty set. One with another format is refused, so that clients keep their values.
+
+use std::time::Duration;
+
+use axum::http::Response;
+use bytes::Bytes;
+use meridian_model::{EnvironmentRef, Format};
+use meridian_proto::flagd::{
+    FetchAllFlagsRequest, GetMetadataResponse, SyncFlagsRequest, SyncFlagsResponse, flag_sync_service_server,
+};
+use meridian_replication::reads::catalog::View;
+use tonic::Status;
+
+use super::{Protocol, served_as};
+use crate::admission::BytePermit;
+use crate::auth;
+use crate::grpc::{
+    CallKind, Caller, FrameStream, GrpcFrame, Handler, SdkService, SharedFields, decode, watch,
+};
+use crate::reads::access::{Access, Reader};
+use crate::reads::consistency::{Consistency, Stamp};
+use crate::reads::watch::{Feed, Position, Step};
+
+pub mod render;
+
+pub(super) const PROTOCOL: Protocol = Protocol {
+    grpc: Some(SdkService {
+        name: flag_sync_service_server::SERVICE_NAME,
+        key_header: Some(SELECTOR_HEADER),
+        methods: &[
+            ("SyncFlags", Handler::Stream(|caller, body| Box::pin(sync_flags(caller, body)))),
+            ("FetchAllFlags", Handler::Unary(|caller, body| Box::pin(fetch_all_flags(caller, body)))),
+            ("GetMetadata", Handler::Unary(|_, _| Box::pin(get_metadata()))),
+        ],
+    }),
+    http: axum::Router::new,
+};
+
+/// Older providers send the selector in the message instead.
+const SELECTOR_HEADER: &str = "flagd-selector";
+
+/// Providers take at least this long to reconnect, so a fresher node has all that they received elsewhere.
+const MAX_STALENESS: Duration = Duration::from_secs(1);
+
+/// The field number of `flag_configuration` in both response types.
+const FLAGS_FIELD: u32 = 1;
+
+async fn sync_flags(caller: &Caller<'_>, body: Bytes) -> Result<Response<FrameStream>, Status> {
+    let request: SyncFlagsRequest = decode(body)?;
+    let (reader, consistency, feed) = admit(caller, CallKind::Stream, &request.selector).await?;
+    watch::follow(caller, reader, &consistency, feed).await
+}
+
+async fn fetch_all_flags(caller: &Caller<'_>, body: Bytes) -> Result<Response<GrpcFrame>, Status> {
+    let request: FetchAllFlagsRequest = decode(body)?;
+    let (reader, consistency, feed) = admit(caller, CallKind::Read, &request.selector).await?;
+    watch::first(caller.access, &reader, &consistency, feed).await
+}
+
+/// Always empty. Some providers call it before each stream without a deadline, and fail without the field.
+async fn get_metadata() -> Result<Response<GrpcFrame>, Status> {
+    let empty = GetMetadataResponse { metadata: Some(Default::default()) };
+    Ok(Response::new(GrpcFrame::new(&empty, SharedFields::default(), BytePermit::default())))
+}
+
+async fn admit(
+    caller: &Caller<'_>,
+    kind: CallKind,
+    selector: &str,
+) -> Result<(Reader, Consistency, FlagdFeed), Status> {
+    let Caller { access, headers, .. } = caller;
+    let consistency = Consistency::from_headers(headers)?;
+    let selector = headers.get(SELECTOR_HEADER).and_then(|value| value.to_str().ok()).unwrap_or(selector);
+    let look_up = || match auth::bearer(headers) {
+        Some(_) => {
+            let (project, environment) = selector.split_once('/').unwrap_or((selector, ""));
+            caller.by_bearer(kind, project, environment)
+        }
+        None => caller
+            .by_key(kind, selector)
+            .map_err(|error| error.with_hint("the selector must be the sdk key of an environment")),
+    };
+    let reader = caller.admit(&consistency, look_up).await?;
+    // Clients send no version, so a lagging node would roll them back. Without a leader it serves anyway.
+    if access.replica.staleness().is_none_or(|staleness| staleness > MAX_STALENESS) {
+        let _ = access.checker.catch_up().await;
+    }
+    let feed = FlagdFeed { environment: reader.environment.clone(), position: Position::after(0) };
+    Ok((reader, consistency, feed))
+}
+
+struct FlagdFeed {
+    environment: EnvironmentRef,
+    position: Position,
+}
+
+impl Feed for FlagdFeed {
+    type Message = SyncFlagsResponse;
+    type Document = SharedFields;
+    type Error = Status;
+
+    fn weigh(&self, view: &View) -> u64 {
+        let served = served_as(Format::Flagd, view, &self.environment);
+        let newer = served.filter(|served| served.release.version > self.position.version);
+        newer.map_or(0, |served| served.document.size_bytes)
+    }
+
+    async fn next(
+        &mut self,
+        view: &View,
+        _: &Stamp,
+        access: &Access,
+    ) -> Result<Option<(SyncFlagsResponse, SharedFields)>, Status> {
+        let at = &self.environment;
+        let served = served_as(Format::Flagd, view, at);
+        let flags = match (self.position.step(served.map(|served| served.release.version)), served) {
+            (Step::Wait, _) => return Ok(None),
+            (_, Some(served)) => render::cached(&access.renderings, served, at).await?,
+            (_, None) if view.directory.is_published(at) => {
+                return Err(Status::failed_precondition(format!(
+                    "the release of {at} is not a flagd flag set: publish one with `--format flagd`"
+                )));
+            }
+            (_, None) => render::empty(at),
+        };
+        Ok(Some((SyncFlagsResponse::default(), SharedFields::plain(FLAGS_FIELD, flags))))
+    }
+}

@@ -1,0 +1,195 @@
+//! `statsig_forward_proxy.StatsigForwardProxy`, for unmodified Statsig SDKs. The SDK key is in the message.
+//!
+//! The SDKs ignore status codes and retry later. They depend on the first message: a stream always starts
+//! with one, and a client without values never gets "no updates", which it would treat as success.
+//!
+//! Only an environment without a release gives the empty project, which turns every gate off. One with
+//! another format refuses a client without values, and has no updates for any other.
+
+use std::time::Duration;
+
+use axum::http::Response;
+use bytes::Bytes;
+use meridian_model::{EnvironmentRef, Format};
+use meridian_proto::statsig::config_spec_request::ApiVersion;
+use meridian_proto::statsig::{ConfigSpecRequest, ConfigSpecResponse, statsig_forward_proxy_server};
+use meridian_replication::reads::catalog::View;
+use tonic::Status;
+
+use super::{Protocol, served_as};
+use crate::grpc::{
+    CallKind, Caller, FrameStream, GrpcFrame, Handler, SdkService, SharedFields, decode, watch,
+};
+use crate::reads::access::{Access, Reader};
+use crate::reads::consistency::{Consistency, Stamp};
+use crate::reads::watch::{Feed, Position, Step};
+use crate::render::coding::Coding;
+
+mod http;
+pub mod render;
+
+use render::{EMPTY, EMPTY_TIME_MS, NO_UPDATES};
+
+pub(super) const PROTOCOL: Protocol = Protocol {
+    grpc: Some(SdkService {
+        name: statsig_forward_proxy_server::SERVICE_NAME,
+        key_header: None,
+        methods: &[
+            ("getConfigSpec", Handler::Unary(|caller, body| Box::pin(get_config_spec(caller, body)))),
+            ("StreamConfigSpec", Handler::Stream(|caller, body| Box::pin(stream_config_spec(caller, body)))),
+        ],
+    }),
+    http: http::routes,
+};
+
+/// Keeps proxies from closing an idle stream.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Leaves room for the other fields within the clients' message limit.
+const MAX_SPEC_BYTES: usize = crate::grpc::MAX_RESPONSE_BYTES - 1_024;
+
+/// The field number of `spec` in a response.
+const SPEC_FIELD: u32 = 1;
+
+async fn get_config_spec(caller: &Caller<'_>, body: Bytes) -> Result<Response<GrpcFrame>, Status> {
+    let (reader, consistency, feed) = admit(caller, CallKind::Read, decode(body)?).await?;
+    watch::first(caller.access, &reader, &consistency, feed).await
+}
+
+async fn stream_config_spec(caller: &Caller<'_>, body: Bytes) -> Result<Response<FrameStream>, Status> {
+    let (reader, consistency, feed) = admit(caller, CallKind::Stream, decode(body)?).await?;
+    watch::follow(caller, reader, &consistency, feed).await
+}
+
+async fn admit(
+    caller: &Caller<'_>,
+    kind: CallKind,
+    request: ConfigSpecRequest,
+) -> Result<(Reader, Consistency, StatsigFeed), Status> {
+    check_version(&request)?;
+    let consistency = Consistency::from_headers(caller.headers)?;
+    let reader = caller.admit(&consistency, || caller.by_key(kind, &request.sdk_key)).await?;
+    let feed = StatsigFeed::new(reader.environment.clone(), request.since_time());
+    Ok((reader, consistency, feed))
+}
+
+/// Only version 2 of the document is served; every SDK that streams asks for it.
+fn check_version(request: &ConfigSpecRequest) -> Result<(), Status> {
+    match request.version() {
+        ApiVersion::V2 => Ok(()),
+        ApiVersion::NoVersion | ApiVersion::V1 => Err(Status::invalid_argument(
+            "only version 2 of the config spec is served: ask for `version: v2`",
+        )),
+    }
+}
+
+struct StatsigFeed {
+    environment: EnvironmentRef,
+    /// Statsig's version is the `time` of a project.
+    position: Position,
+    served_ms: u64,
+}
+
+impl StatsigFeed {
+    fn new(environment: EnvironmentRef, since_ms: u64) -> Self {
+        Self { environment, position: Position::after(since_ms), served_ms: since_ms }
+    }
+
+    /// The empty project stands in for a missing release. Only a client without values is older than it.
+    fn step(&mut self, served_ms: Option<u64>) -> Step {
+        self.served_ms = served_ms.unwrap_or(EMPTY_TIME_MS);
+        self.position.step(Some(self.served_ms))
+    }
+
+    fn response(&self, spec: String) -> ConfigSpecResponse {
+        ConfigSpecResponse { spec, last_updated: self.served_ms, zstd_dict_id: None }
+    }
+}
+
+impl Feed for StatsigFeed {
+    type Message = ConfigSpecResponse;
+    type Document = SharedFields;
+    type Error = Status;
+
+    fn weigh(&self, view: &View) -> u64 {
+        bytes_due(view, &self.environment, self.position.version)
+    }
+
+    async fn next(
+        &mut self,
+        view: &View,
+        _: &Stamp,
+        access: &Access,
+    ) -> Result<Option<(ConfigSpecResponse, SharedFields)>, Status> {
+        let served = served_as(Format::Statsig, view, &self.environment);
+        let spec = match (self.step(served.map(|served| served.release.time_ms)), served) {
+            (Step::Wait, _) => return Ok(None),
+            (Step::UpToDate, _) => NO_UPDATES.into(),
+            (Step::Send, Some(served)) => {
+                render::cached(&access.renderings, served, Coding::Identity).await?
+            }
+            (Step::Send, None) if view.directory.is_published(&self.environment) => {
+                return Err(Status::failed_precondition(format!(
+                    "what {} serves here is not a Statsig project: publish one with `--format statsig`",
+                    self.environment
+                )));
+            }
+            (Step::Send, None) => EMPTY.into(),
+        };
+        if spec.len() > MAX_SPEC_BYTES {
+            return Err(Status::out_of_range(format!(
+                "the project is {} bytes as statsig sdks read it, which take {MAX_SPEC_BYTES} at most",
+                spec.len()
+            )));
+        }
+        Ok(Some((self.response(String::new()), SharedFields::plain(SPEC_FIELD, spec))))
+    }
+
+    fn heartbeat_interval(&self) -> Option<Duration> {
+        Some(HEARTBEAT_INTERVAL)
+    }
+
+    fn heartbeat(&self, _: &Stamp) -> Option<ConfigSpecResponse> {
+        Some(self.response(NO_UPDATES.to_owned()))
+    }
+}
+
+/// The size of the served project if it is newer than `since_ms`, or 0.
+fn bytes_due(view: &View, at: &EnvironmentRef, since_ms: u64) -> u64 {
+    let newer = served_as(Format::Statsig, view, at).filter(|served| served.release.time_ms > since_ms);
+    newer.map_or(0, |served| served.document.size_bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn statsig_stream_starts_with_message_and_never_regresses() {
+        use Step::{Send, UpToDate, Wait};
+        let check = |since_ms: u64, served_ms: &[Option<u64>], expected: &[(Step, u64)]| {
+            let mut feed = StatsigFeed::new(EnvironmentRef::parse("shop", "live").unwrap(), since_ms);
+            let steps: Vec<_> =
+                served_ms.iter().map(|time_ms| (feed.step(*time_ms), feed.served_ms)).collect();
+            assert_eq!(steps, expected, "since {since_ms}: {served_ms:?}");
+        };
+        check(0, &[Some(70), Some(70), Some(80)], &[(Send, 70), (Wait, 70), (Send, 80)]);
+        check(70, &[Some(70), Some(80)], &[(UpToDate, 70), (Send, 80)]);
+        check(90, &[Some(70), Some(80), Some(91)], &[(UpToDate, 70), (Wait, 80), (Send, 91)]);
+        // Without a release, a client without values gets the empty project once.
+        check(0, &[None, None, Some(70)], &[(Send, 1), (Wait, 1), (Send, 70)]);
+        check(1, &[None, Some(70)], &[(UpToDate, 1), (Send, 70)]);
+        check(70, &[None, Some(80), None], &[(UpToDate, 1), (Send, 80), (Wait, 1)]);
+    }
+
+    #[test]
+    fn only_version_2_is_served() {
+        for (version, served) in
+            [(None, false), (Some(0), false), (Some(1), false), (Some(2), true), (Some(3), false)]
+        {
+            let request = ConfigSpecRequest { version, ..Default::default() };
+            assert_eq!(check_version(&request).is_ok(), served, "{version:?}");
+        }
+    }
+}

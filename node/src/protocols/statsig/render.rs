@@ -1,0 +1,130 @@
+//! Renders a Statsig project as "download config specs" version 2.
+//!
+//! The output is the published JSON, byte for byte and in order, with three exceptions:
+//!
+//! - `has_updates`, `time` and `checksum` come first and replace the published values. An SDK applies a
+//!   document only if `time` is not older and `checksum` differs. `time` is that of the release and the
+//!   checksum covers it, so that a rollback is applied too.
+//! - A disabled spec gets the rules `[]` and so its default value, because SDKs evaluate the rules of
+//!   disabled gates. Validation warns about this at publish.
+//! - Whitespace between top-level members is dropped.
+//!
+//! The output grows by at most [`STATSIG_ENVELOPE_BYTES`].
+
+use std::fmt::{self, Write as _};
+
+use bytes::Bytes;
+use meridian_model::formats::STATSIG_ENVELOPE_BYTES;
+use meridian_replication::reads::catalog::Served;
+use serde::Deserialize;
+use serde::de::{Deserializer, MapAccess, Visitor};
+use serde_json::value::RawValue;
+use sha2::{Digest as _, Sha256};
+
+use crate::render::cache::{self, Renderings};
+use crate::render::coding::Coding;
+
+/// Tells an SDK that it is up to date. Never sent to an SDK without values, which would report success.
+pub const NO_UPDATES: &str = r#"{"has_updates":false}"#;
+
+/// Served when an environment has no release, so that SDKs start with defaults. Any release is newer.
+pub const EMPTY: &str = r#"{"has_updates":true,"time":1,"feature_gates":{},"dynamic_configs":{},"layer_configs":{},"condition_map":{},"experiment_to_layer":{}}"#;
+
+/// The `time` in [`EMPTY`].
+pub const EMPTY_TIME_MS: u64 = 1;
+
+/// The stored document is not a Statsig project: it is damaged, or was validated by other rules.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("stored statsig document is not UTF-8: publish it again")]
+    NotUtf8(#[from] std::str::Utf8Error),
+    #[error("stored statsig document is malformed: publish it again")]
+    Malformed(#[from] serde_json::Error),
+}
+
+/// Renders a release through the cache.
+pub async fn cached(renderings: &Renderings, served: &Served, coding: Coding) -> Result<Bytes, cache::Error> {
+    let time_ms = served.release.time_ms;
+    renderings.foreign(served, None, coding, move |document| Ok(render(document, time_ms)?.into())).await
+}
+
+/// Takes three passes and builds no tree. A document that `formats::check` accepts always renders.
+pub fn render(document: &[u8], time_ms: u64) -> Result<String, Error> {
+    let text = std::str::from_utf8(document)?;
+    let checksum = checksum(document, time_ms);
+    let mut out = String::with_capacity(text.len() + STATSIG_ENVELOPE_BYTES);
+    write!(out, r#"{{"has_updates":true,"time":{time_ms},"checksum":"{checksum}""#)
+        .expect("writing to a string does not fail");
+    for (key, value) in members(text)? {
+        let name: String = serde_json::from_str(key)?;
+        if matches!(&*name, "has_updates" | "time" | "checksum") {
+            continue;
+        }
+        out.extend([",", key, ":"]);
+        match &*name {
+            "feature_gates" | "dynamic_configs" | "layer_configs" => push_specs(&mut out, value)?,
+            _ => out.push_str(value),
+        }
+    }
+    out.push('}');
+    Ok(out)
+}
+
+/// 16 hex digits that change with the content and with the release.
+fn checksum(document: &[u8], time_ms: u64) -> String {
+    let hash = Sha256::new().chain_update(document).chain_update(time_ms.to_be_bytes()).finalize();
+    hex::encode(&hash[..8])
+}
+
+/// Copies a map of specs, with `[]` in place of the rules of the disabled ones.
+fn push_specs(out: &mut String, specs: &str) -> Result<(), serde_json::Error> {
+    #[derive(Deserialize)]
+    struct Spec<'a> {
+        enabled: bool,
+        #[serde(borrow)]
+        rules: &'a RawValue,
+    }
+
+    let mut copied = 0;
+    for (_, spec) in members(specs)? {
+        let spec: Spec<'_> = serde_json::from_str(spec)?;
+        let rules = spec.rules.get();
+        if !spec.enabled && rules.starts_with('[') {
+            // A raw value borrows from the input, so its address gives its offset.
+            let start = rules.as_ptr().addr() - specs.as_ptr().addr();
+            out.extend([&specs[copied..start], "[]"]);
+            copied = start + rules.len();
+        }
+    }
+    out.push_str(&specs[copied..]);
+    Ok(())
+}
+
+/// The members of an object in order, as written. Keys keep their quotes.
+fn members(object: &str) -> Result<Vec<(&str, &str)>, serde_json::Error> {
+    struct InOrder;
+
+    impl<'de> Visitor<'de> for InOrder {
+        type Value = Vec<(&'de str, &'de str)>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("an object")
+        }
+
+        fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<Self::Value, A::Error> {
+            let mut members = Vec::new();
+            while let Some((key, value)) = object.next_entry::<&'de RawValue, &'de RawValue>()? {
+                members.push((key.get(), value.get()));
+            }
+            Ok(members)
+        }
+    }
+
+    let mut reader = serde_json::Deserializer::from_str(object);
+    let members = reader.deserialize_map(InOrder)?;
+    reader.end()?;
+    Ok(members)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,126 @@
+//! Checks of the source tree: module layering, test names in the docs, and wording.
+
+#![allow(clippy::unwrap_used)]
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+const CRATES: [&str; 5] = ["chaos", "node", "proto", "ratelimit", "replication"];
+
+fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
+}
+
+/// The paths and texts of the files below `path` whose names end in `suffix`.
+fn files(path: impl AsRef<Path>, suffix: &str) -> Vec<(PathBuf, String)> {
+    let path = root().join(path);
+    let name = path.file_name().unwrap().to_string_lossy();
+    if name.starts_with('.') || ["target", "node_modules", "generated"].contains(&&*name) {
+        Vec::new()
+    } else if path.is_dir() {
+        fs::read_dir(&path).unwrap().flat_map(|entry| files(entry.unwrap().path(), suffix)).collect()
+    } else if name.ends_with(suffix) {
+        vec![(path.clone(), fs::read_to_string(&path).unwrap())]
+    } else {
+        Vec::new()
+    }
+}
+
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty())
+}
+
+/// The source without comments and without its inline test module.
+fn code(source: &str) -> String {
+    let source = source.split("\nmod tests {").next().unwrap();
+    source.lines().flat_map(|line| [line.split("//").next().unwrap(), "\n"]).collect()
+}
+
+/// The first segments of the use tree at the start of `text`: `a` and `c` for `{a::{b}, c}`.
+fn first_segments(text: &str) -> Vec<&str> {
+    let (mut segments, mut depth) = (Vec::from_iter(words(text).next()), 0);
+    for (offset, c) in text.char_indices() {
+        depth += i32::from(c == '{') - i32::from(c == '}');
+        if depth == 0 {
+            break;
+        }
+        if depth == 1 && c == ',' && !text[offset + 1..].trim_start().starts_with('}') {
+            segments.extend(words(&text[offset..]).next());
+        }
+    }
+    segments
+}
+
+/// Pairs of importing and imported top-level modules. Follows the re-exports of `lib.rs` and skips tests.
+fn imports(src: &str) -> BTreeSet<(String, String)> {
+    let src = root().join(src);
+    let lib = code(&fs::read_to_string(src.join("lib.rs")).unwrap());
+    let mut exporters = BTreeMap::new();
+    for export in lib.split(';').filter_map(|item| Some(item.split_once("use ")?.1)) {
+        let mut names = words(export).filter(|word| !["crate", "self"].contains(word));
+        let module = names.next().unwrap();
+        exporters.extend(names.map(|name| (name, module)));
+    }
+    let mut imports = BTreeSet::new();
+    for (path, source) in files(&src, ".rs") {
+        let path = path.strip_prefix(&src).unwrap().with_extension("");
+        let path: Vec<_> = path.iter().map(|part| part.to_str().unwrap()).collect();
+        if path.iter().any(|part| ["test", "tests", "testing"].iter().any(|end| part.ends_with(end))) {
+            continue;
+        }
+        let code = code(&source).replace(&"super::".repeat(path.len()), "crate::");
+        for name in code.split("crate::").skip(1).flat_map(first_segments) {
+            let is_module = lib.contains(&format!("mod {name};"));
+            let module = exporters.get(name).filter(|_| !is_module).unwrap_or(&name);
+            imports.insert((path[0].to_owned(), (*module).to_owned()));
+        }
+    }
+    imports.retain(|(from, to)| from != to);
+    imports
+}
+
+#[test]
+fn top_level_modules_have_no_import_cycle() {
+    for src in ["node/src", "replication/src"] {
+        let mut imports = imports(src);
+        assert!(imports.len() > 10, "the imports of {src} were not found");
+        // An import on a cycle has both a predecessor and a successor.
+        for _ in 0..imports.len() {
+            let (importing, imported): (BTreeSet<_>, BTreeSet<_>) = imports.iter().cloned().unzip();
+            imports.retain(|(from, to)| imported.contains(from) && importing.contains(to));
+        }
+        assert!(imports.is_empty(), "{src} has a cycle among these imports: {imports:?}");
+    }
+}
+
+/// Every snake-case name in backticks must occur in the Rust sources.
+#[test]
+fn invariants_name_existing_tests() {
+    let (_, page) = files("docs", "INVARIANTS.md").pop().unwrap();
+    let sources: Vec<_> = CRATES.iter().flat_map(|path| files(path, ".rs")).collect();
+    let identifiers: BTreeSet<_> = sources.iter().flat_map(|(_, source)| words(source)).collect();
+    let mut names: Vec<_> = page.split('`').skip(1).step_by(2).collect();
+    names.retain(|name| name.contains('_') && words(name).next() == Some(name));
+    assert!(names.len() > 10, "the test names in INVARIANTS.md were not found");
+    names.retain(|name| !identifiers.contains(name));
+    assert!(names.is_empty(), "INVARIANTS.md names tests that do not exist: {names:#?}");
+}
+
+/// Text in backticks is exempt, because it quotes code or output.
+#[test]
+fn comments_and_docs_name_the_actor() {
+    const VAGUE: [&str; 6] = ["whoever", "whom", "somebody", "nobody", "anybody", "everybody"];
+    let sources = CRATES.iter().flat_map(|path| files(path, ".rs")).map(|file| (file, "//"));
+    let pages = ["README.md", "docs"].iter().flat_map(|path| files(path, ".md")).map(|file| (file, ""));
+    let mut hits = Vec::new();
+    for ((path, text), marker) in sources.chain(pages) {
+        for (number, line) in (1..).zip(text.lines()) {
+            let prose = line.trim_start().strip_prefix(marker).unwrap_or_default().to_lowercase();
+            if prose.split('`').step_by(2).flat_map(words).any(|word| VAGUE.contains(&word)) {
+                hits.push(format!("{}:{number}", path.display()));
+            }
+        }
+    }
+    assert!(hits.is_empty(), "name the actor (client, node, operator) instead of {VAGUE:?}: {hits:#?}");
+}

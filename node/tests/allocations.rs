@@ -1,6 +1,6 @@
-//! What a fetch from memory allocates, counted, beside a bare tonic server that answers the same.
+//! Counts the allocations of a fetch from memory, compared with a bare tonic server.
 //!
-//! A binary of its own: the counting allocator is that of the whole process.
+//! This is a separate binary, because the counting allocator is global.
 
 #![allow(clippy::unwrap_used)]
 
@@ -23,7 +23,10 @@ use tonic::service::Routes;
 use tonic::{Response, Status};
 use tonic_health::server::HealthReporter;
 
-// The harness of the services, of which this needs a part.
+// Uses a part of the `services` harness.
+#[allow(dead_code)]
+#[path = "services/client.rs"]
+mod client;
 #[allow(dead_code)]
 #[path = "services/daemon.rs"]
 mod daemon;
@@ -31,15 +34,16 @@ mod daemon;
 #[path = "services/node.rs"]
 mod node;
 
+use client::GrpcServer as _;
 use node::{KEY, Node};
 
-/// How many allocations fewer than in a bare server a fetch must make: as many as it does. More is better.
-const SPARED: u64 = 12;
+/// How many fewer allocations a fetch must make than a bare server.
+const MIN_SAVED: u64 = 12;
 
 const FROM: Origin =
     Origin { address: SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1), certified: false };
 
-/// Answers what it was given.
+/// Returns a fixed response.
 struct Bare(GetConfigResponse);
 
 #[tonic::async_trait]
@@ -78,7 +82,7 @@ fn request(message: &GetConfigRequest) -> Request<Body> {
         .unwrap()
 }
 
-/// How many allocations one answer takes, and the answer. It must not wait for anything.
+/// Counts the allocations of one response, which must be ready at once.
 fn count(service: &impl Handler, message: &GetConfigRequest) -> (u64, GetConfigResponse) {
     let request = request(message);
     let mut answer = None;
@@ -105,7 +109,7 @@ async fn a_fetch_from_memory_waits_for_nothing_and_allocates_little() {
         stopping: CancellationToken::new(),
     });
     let ours = ours.unwrap();
-    // Renders the document, and makes what each method has for itself.
+    // Renders the document, and creates the metric series.
     let first = ours.handle(FROM, request(&GetConfigRequest::default())).await;
     let Ok(first) = first.into_body().collect().await else { panic!("it is answered") };
     let first = first.to_bytes();
@@ -116,7 +120,10 @@ async fn a_fetch_from_memory_waits_for_nothing_and_allocates_little() {
         let (ours, answer) = count(&ours, &message);
         assert_eq!(answer.document.len(), document_bytes);
         let (bare, _) = count(&bare, &message);
-        assert!(ours + SPARED <= bare, "since {since_version}: {ours} allocations, {bare} in a bare server");
+        assert!(
+            ours + MIN_SAVED <= bare,
+            "since {since_version}: {ours} allocations, {bare} in a bare server"
+        );
     }
     node.stop().await;
 }

@@ -314,12 +314,15 @@ async fn run(
     let _ = stop.wait_for(|stop| *stop).await;
     state.raft.begin_stop();
     leadership::leave(coordinator).await;
-    compaction::before_stop(raft, &state.store).await;
+    let last_snapshot = compaction::prepare_stop(raft, &state.store).await;
     if let Err(error) = state.raft.shutdown().await {
         tracing::warn!(%error, "raft did not end in order");
     }
     // This closes the peer listener too.
     tasks.shutdown().await;
+    if let Some(snapshot) = last_snapshot {
+        snapshot.await;
+    }
     state.store.close().await;
     drop(state.data_dir.lock().take());
 }

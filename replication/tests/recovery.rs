@@ -285,3 +285,25 @@ async fn a_bad_backup_is_refused_and_nothing_is_touched() {
     let meant = Restore { from_cluster: Some("test".to_owned()), ..other };
     restored(path, meant).await.unwrap();
 }
+
+/// As after a crash between the arrival of a snapshot and the purge of the log.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn survivor_with_snapshot_ahead_of_its_log_is_recovered() {
+    let mut cluster = Cluster::started(3).await;
+    cluster.create(&shop()).await;
+    cluster.ready(3).await;
+    cluster.stop(3).await;
+    cluster.publish(&shop(), "missed").await;
+    cluster.served(1, &shop(), "missed").await;
+    let revision = cluster.up[&1].export().await.unwrap().revision;
+    cluster.stop(1).await;
+    cluster.stop(2).await;
+    copy(&cluster.disk(1).join("group-1/snapshots"), &cluster.disk(3).join("group-1/snapshots"));
+
+    let verdict = judge(&inspect(cluster.disk(3)).await, &[]).unwrap();
+    assert_eq!(verdict.last.index, revision);
+    recover(cluster.disk(3), verdict).await;
+    cluster.start(3).await;
+    cluster.served(3, &shop(), "missed").await;
+    cluster.publish(&shop(), "after").await;
+}

@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver as _;
+use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::machine::StateMachine;
-use super::store::Store;
+use super::store::{Capture, Store};
 use crate::platform::offload;
 use crate::storage::Error;
 use crate::storage::snapshot::SnapshotFile;
@@ -79,18 +80,36 @@ pub(crate) async fn run(raft: &Raft, store: &Arc<Store>, sending: impl Fn() -> O
 /// Returns a snapshot that holds every entry that was applied before the call.
 pub(crate) async fn snapshot(raft: &Raft, store: &Arc<Store>) -> Result<SnapshotFile, Error> {
     let lock = store.lock_snapshots().await;
-    let capture = raft.with_state_machine(|machine| Box::pin(std::future::ready(machine.capture())));
-    let (capture, store) = (capture.await.map_err(|_| Error::Closed)?, store.clone());
-    offload(move || store.write_snapshot(&capture, &lock)).await.map_err(|_| Error::Closed)?
+    write(store, capture(raft).await?, lock).await
 }
 
-/// Spares the next start a long replay.
-pub(crate) async fn before_stop(raft: &Raft, store: &Arc<Store>) {
-    if entries_since_snapshot(raft, store) > SNAPSHOT_AT_STOP_ENTRIES
-        && !matches!(timeout(SNAPSHOT_AT_STOP_TIMEOUT, snapshot(raft, store)).await, Ok(Ok(_)))
-    {
-        tracing::info!("stopping without a new snapshot; the next start replays the log");
+/// Captures the state if the next start would have a long replay. The returned future writes the snapshot. Await
+/// it after Raft has stopped, so that the member cannot be elected meanwhile.
+pub(crate) async fn prepare_stop(raft: &Raft, store: &Arc<Store>) -> Option<impl Future<Output = ()>> {
+    if entries_since_snapshot(raft, store) <= SNAPSHOT_AT_STOP_ENTRIES {
+        return None;
     }
+    let capture = timeout(SNAPSHOT_AT_STOP_TIMEOUT, capture(raft)).await.ok()?.ok()?;
+    let written = async { write(store, capture, store.lock_snapshots().await).await };
+    Some(async {
+        if !matches!(timeout(SNAPSHOT_AT_STOP_TIMEOUT, written).await, Ok(Ok(_))) {
+            tracing::info!("stopping without a new snapshot; the next start replays the log");
+        }
+    })
+}
+
+async fn capture(raft: &Raft) -> Result<Capture, Error> {
+    let capture = raft.with_state_machine(|machine| Box::pin(std::future::ready(machine.capture())));
+    capture.await.map_err(|_| Error::Closed)
+}
+
+async fn write(
+    store: &Arc<Store>,
+    capture: Capture,
+    lock: OwnedMutexGuard<()>,
+) -> Result<SnapshotFile, Error> {
+    let store = store.clone();
+    offload(move || store.write_snapshot(&capture, &lock)).await.map_err(|_| Error::Closed)?
 }
 
 fn newest_index(store: &Store) -> u64 {

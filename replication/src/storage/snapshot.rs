@@ -3,7 +3,7 @@
 //! A file counts as a snapshot only after it was synced and read back, because the log is purged on the
 //! strength of it. Its name is derived from its content, so that an interrupted transfer can continue from any
 //! member that has the same file. The directory holds the newest two snapshots, one incoming transfer, and the
-//! last file that was found damaged.
+//! files that were last found damaged.
 
 mod format;
 mod incoming;
@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use meridian_model::Digest;
+use rustix::io::Errno;
 
 use self::format::Writer;
 pub(crate) use self::format::{MAX_MEMBERSHIP_BYTES, Meta, Reader, Record};
@@ -111,11 +112,13 @@ impl SnapshotDir {
     /// # Errors
     /// Also for a file of a newer version or of another cluster, because skipping it would lose its state.
     pub(crate) fn newest(&self) -> Result<Option<SnapshotFile>, Error> {
-        for path in newest_first(&self.dir)? {
+        for (skipped, path) in newest_first(&self.dir)?.into_iter().enumerate() {
             match self.verify(&path) {
                 Err(damaged @ Error::Damaged { .. }) => {
                     tracing::error!(%damaged, "setting a snapshot aside");
-                    files::remove_matching(&self.dir, |name| name.ends_with(DAMAGED_SUFFIX))?;
+                    if skipped == 0 {
+                        files::remove_matching(&self.dir, |name| name.ends_with(DAMAGED_SUFFIX))?;
+                    }
                     let mut aside = path.as_os_str().to_owned();
                     aside.push(DAMAGED_SUFFIX);
                     fs::rename(&path, &aside).map_err(Error::io("rename", &path))?;
@@ -230,13 +233,14 @@ impl SnapshotFile {
     pub(crate) fn document(&self, digest: &Digest) -> Result<Option<Bytes>, Error> {
         let Some(extent) = self.extent(digest) else { return Ok(None) };
         let mut stored = vec![0; extent.length as usize];
-        match self.content.file.read_exact_at(&mut stored, extent.offset) {
-            Ok(()) if crc32fast::hash(&stored) == extent.crc => Ok(Some(stored.into())),
-            Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => {
-                Err(Error::io("read", &self.path)(error))
-            }
-            _ => Err(Error::damaged(&self.path, format!("document {digest} does not match its checksum"))),
+        self.content
+            .file
+            .read_exact_at(&mut stored, extent.offset)
+            .map_err(|error| read_error(&self.path, error))?;
+        if crc32fast::hash(&stored) != extent.crc {
+            return Err(Error::damaged(&self.path, format!("document {digest} does not match its checksum")));
         }
+        Ok(Some(stored.into()))
     }
 
     fn extent(&self, digest: &Digest) -> Option<&DocumentExtent> {
@@ -252,6 +256,17 @@ impl SnapshotFile {
 impl std::fmt::Debug for SnapshotFile {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.path.fmt(f)
+    }
+}
+
+/// A bad sector counts as damage, so that the older snapshot takes over.
+fn read_error(path: &Path, error: io::Error) -> Error {
+    if error.kind() == io::ErrorKind::UnexpectedEof {
+        Error::damaged(path, "it ends too early")
+    } else if Errno::from_io_error(&error) == Some(Errno::IO) {
+        Error::damaged(path, error.to_string())
+    } else {
+        Error::io("read", path)(error)
     }
 }
 

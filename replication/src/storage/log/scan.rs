@@ -13,6 +13,9 @@ use super::codec::{Stored, Types};
 use crate::storage::{Error, files};
 use crate::types::Entry;
 
+/// A start may still succeed, from the catalog of release 31027b3.
+const GAP: &str = "the log does not have it; start the node, which repairs this or names the way out";
+
 /// Passes the committed entries from index `next` on to `each`. If a record is damaged, `each` gets all entries
 /// before it. Holds one chunk in memory. A member may write and purge the log meanwhile.
 pub(crate) fn scan(
@@ -24,7 +27,7 @@ pub(crate) fn scan(
     let mut deliver = |uncommitted: &mut VecDeque<Entry>, upto: u64| {
         while let Some(entry) = uncommitted.pop_front_if(|entry| entry.log_id.index <= upto) {
             if entry.log_id.index > next {
-                return Err(damaged(format!("entry {next} is missing")));
+                return Err(Error::refused(format!("a replay from entry {next}"), GAP));
             } else if entry.log_id.index == next {
                 next += 1;
                 each(entry)?;
@@ -34,6 +37,8 @@ pub(crate) fn scan(
     };
     let mut names = files::names(dir)?;
     names.retain(|name| name.ends_with(".wal"));
+    // A crash during a change of chunks leaves an empty file after the one with the torn tail.
+    while names.pop_if(|name| fs::metadata(dir.join(name)).is_ok_and(|file| file.len() == 0)).is_some() {}
     let mut uncommitted = VecDeque::new();
     for name in &names {
         let chunk = match fs::read(dir.join(name)) {

@@ -14,7 +14,7 @@
 //! before memory is allocated.
 
 use std::fs::File;
-use std::io::{self, BufReader, Read, Seek, Write};
+use std::io::{BufReader, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -24,7 +24,7 @@ use meridian_proto::{formats, raft as proto};
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
-use super::BUFFER_BYTES;
+use super::{BUFFER_BYTES, read_error};
 use crate::storage::Error;
 use crate::types::{LeaderId, LogId, SnapshotMeta, StoredMembership};
 use crate::wire::Wire as _;
@@ -362,10 +362,7 @@ impl Reader {
     }
 
     fn fill(&mut self, bytes: &mut [u8]) -> Result<(), Error> {
-        self.file.read_exact(bytes).map_err(|error| match error.kind() {
-            io::ErrorKind::UnexpectedEof => self.damaged("it ends too early"),
-            _ => Error::io("read", &self.path)(error),
-        })?;
+        self.file.read_exact(bytes).map_err(|error| read_error(&self.path, error))?;
         self.left = self.left.saturating_sub(bytes.len() as u64);
         self.hash.update(bytes);
         Ok(())

@@ -1,5 +1,7 @@
 //! The errors of [`crate::Handle`]. Variants differ in what the caller can do.
 
+pub(crate) mod signal;
+
 use crate::time::utc;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,7 +12,6 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::error::{Fatal, Leader, ProposeError, ReadError};
 use crate::member::{MemberState, NodeStatus, Running, Shutdown};
-use crate::metrics::{Flushes, StorageMetrics};
 use crate::platform::offload;
 use crate::reads::barrier::BarrierError;
 use crate::reads::catalog::Catalog;
@@ -21,6 +20,7 @@ use crate::reads::readiness::Readiness;
 use crate::reads::replica::Replica;
 use crate::state::compaction;
 use crate::storage;
+use crate::storage::metrics::{Flushes, StorageMetrics};
 use crate::time::now_ms;
 use crate::trace::Step;
 use crate::types::{EncodedCommand, Reply, TypeConfig};

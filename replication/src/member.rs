@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
 
+use crate::error::signal::Alarm;
 use crate::error::{Fatal, StartError};
-use crate::fatal_signal::Alarm;
 use crate::membership::join::{self, LocalNode};
 use crate::membership::{
     Coordinator, bootstrap, failover, leadership, placement, promotion, repair, undrain,

@@ -12,8 +12,8 @@ use openraft::errors::Fatal as RaftFatal;
 use openraft::{Instant as _, RaftMetrics};
 use tokio::time::{MissedTickBehavior, interval};
 
+use crate::error::signal::Alarm;
 use crate::error::{Fatal, Leader};
-use crate::fatal_signal::Alarm;
 use crate::state::machine::StateMachine;
 use crate::time::now_ms;
 use crate::types::{EncodedCommand, Member, StoredMembership, TypeConfig};

@@ -7,6 +7,7 @@ pub(crate) mod error;
 pub(crate) mod files;
 pub(crate) mod identity;
 pub(crate) mod log;
+pub(crate) mod metrics;
 pub(crate) mod snapshot;
 
 pub(crate) use error::Error;

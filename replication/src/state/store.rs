@@ -9,9 +9,9 @@ use tokio::sync::OwnedMutexGuard;
 
 use super::applied::AppliedState;
 use super::documents::{DocumentIndex, missing};
-use crate::metrics::StorageMetrics;
 use crate::storage::identity::GroupDirs;
 use crate::storage::log::{LogStore, LogUsage};
+use crate::storage::metrics::StorageMetrics;
 use crate::storage::snapshot::{SnapshotDir, SnapshotFile};
 use crate::storage::{Error, files};
 

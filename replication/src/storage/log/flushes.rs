@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use crate::metrics::{FLUSH_MICROS, Flushes};
+use crate::storage::metrics::{FLUSH_MICROS, Flushes};
 
 /// Clones share the counts.
 #[derive(Clone, Debug, Default)]

@@ -16,7 +16,7 @@ use futures::FutureExt as _;
 #[cfg(not(feature = "simulation"))]
 use futures::future::LocalBoxFuture;
 use meridian_replication::platform::{self, adopt};
-use meridian_replication::{Fatal, Handle, Options, PeerTls};
+use meridian_replication::{FatalError, Handle, Options, PeerTls};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::runtime::{self, Runtime};
 use tokio::time::{Instant, timeout};
@@ -69,7 +69,7 @@ const REPLICATION_STOP_TIMEOUT: Duration = Duration::from_secs(7);
 /// The cluster rejects this node. A restart does not help.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
-pub struct RejectedError(Fatal);
+pub struct RejectedError(FatalError);
 
 /// Explains a bind error and names the next step.
 pub(crate) fn cannot_listen(key: &str, address: SocketAddr, error: io::Error) -> anyhow::Error {
@@ -211,7 +211,7 @@ pub async fn run(
         let handle = handle.clone();
         async move { Err(handle.failed().await) }
     };
-    tasks.spawn(REPLICATION, Policy::Essential, unless_stopping::<Fatal>(stopping.clone(), failed));
+    tasks.spawn(REPLICATION, Policy::Essential, unless_stopping::<FatalError>(stopping.clone(), failed));
     frontend.start_listeners(&config, state, &access, (listeners.grpc, listeners.http), &console, &tasks)?;
     tasks.spawn("slo", Policy::Dispensable, keeper.run(stopping.clone()));
     tasks.spawn("prober", Policy::Dispensable, prober.run(canaries, stopping.clone()));
@@ -265,10 +265,10 @@ pub async fn run(
     }
 }
 
-fn is_rejection(fatal: &Fatal) -> bool {
+fn is_rejection(fatal: &FatalError) -> bool {
     match fatal {
-        Fatal::Wiped(_) | Fatal::Removed { .. } | Fatal::NotLetIn(_) => true,
-        Fatal::Storage(_) | Fatal::Raft(_) => false,
+        FatalError::Wiped(_) | FatalError::Removed { .. } | FatalError::NotLetIn(_) => true,
+        FatalError::Storage(_) | FatalError::Raft(_) => false,
     }
 }
 

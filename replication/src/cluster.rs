@@ -17,7 +17,8 @@ use tokio::time::{Instant, timeout};
 use tonic::Status;
 
 use crate::handle::Handle;
-use crate::member::{ActivityHandler, NodeStatus, SampledHandler};
+use crate::member::NodeStatus;
+use crate::member::daemon::{ActivityHandler, SampledHandler};
 use crate::membership::change::ListedMember;
 use crate::network::peer::Client;
 use crate::time::{millis, now_ms};

@@ -72,7 +72,7 @@ pub enum StartError {
 
 /// A running node cannot continue. The daemon must stop.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Fatal {
+pub enum FatalError {
     /// Never retried, because the kernel may have dropped the pages after a failed fsync.
     #[error("storage failed: {0}")]
     Storage(String),

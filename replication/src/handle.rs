@@ -10,7 +10,7 @@ use openraft::errors::{ClientWriteError, ForwardToLeader, RaftError};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
-use crate::error::{Fatal, Leader, ProposeError, ReadError};
+use crate::error::{FatalError, Leader, ProposeError, ReadError};
 use crate::member::{MemberState, NodeStatus, Running, Shutdown};
 use crate::platform::offload;
 use crate::reads::barrier::BarrierError;
@@ -76,11 +76,11 @@ impl Handle {
     }
 
     pub fn cluster_id(&self) -> &str {
-        &self.state.home.cluster_id
+        &self.state.identity.cluster_id
     }
 
     pub fn node_id(&self) -> u64 {
-        self.state.home.node_id
+        self.state.identity.node_id
     }
 
     /// Appends a change, stamped with the leader's clock, and waits for its outcome. `actor` and its address
@@ -94,10 +94,10 @@ impl Handle {
         timeout: Duration,
     ) -> Result<Committed, ProposeError> {
         let deadline = Instant::now() + timeout;
-        if self.state.is_stopping() {
+        if self.state.raft.is_stopping() {
             return Err(ProposeError::Stopping);
         }
-        if !self.state.leads() {
+        if !self.state.raft.is_leader() {
             return Err(ProposeError::NotLeader { leader: self.state.raft.other_leader() });
         }
         let command = Command { request_id: Some(request_id), actor, origin, time_ms: now_ms(), mutation };
@@ -167,7 +167,7 @@ impl Handle {
         if matches!(error, storage::Error::Closed) {
             ReadError::Stopping
         } else if error.is_damage() {
-            self.state.alarm.ring(Fatal::Storage(error.to_string()));
+            self.state.fatal.raise(FatalError::Storage(error.to_string()));
             ReadError::Damaged(error.to_string())
         } else {
             ReadError::Machine(error.with_cause())
@@ -186,7 +186,7 @@ impl Handle {
 
     /// See [`Replica::barrier`]. Fails at once if no leader is known.
     pub async fn barrier(&self, timeout: Duration) -> Result<u64, BarrierError> {
-        if self.state.is_stopping() {
+        if self.state.raft.is_stopping() {
             return Err(BarrierError::Stopping);
         }
         self.state.prover.barrier(timeout).await
@@ -244,8 +244,8 @@ impl Handle {
     }
 
     /// Waits for a fatal error, after which the daemon must stop.
-    pub async fn failed(&self) -> Fatal {
-        self.state.alarm.wait().await
+    pub async fn failed(&self) -> FatalError {
+        self.state.fatal.wait().await
     }
 
     /// Transfers leadership, stops Raft, syncs the log and unlocks the data directory. Takes about seven
@@ -290,7 +290,7 @@ impl Replica for Handle {
 
 impl std::fmt::Debug for Handle {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Handle of node {}", self.state.home.node_id)
+        write!(f, "Handle of node {}", self.state.identity.node_id)
     }
 }
 
@@ -349,7 +349,7 @@ mod tests {
         let (handle, _dir) = start();
         handle.state.raft.external_request(|_| panic!("as an assertion of openraft would")).await.unwrap();
         let fatal = tokio::time::timeout(Duration::from_secs(10), handle.failed()).await.unwrap();
-        assert!(matches!(fatal, Fatal::Raft(_)), "{fatal}");
+        assert!(matches!(fatal, FatalError::Raft(_)), "{fatal}");
     }
 
     #[tokio::test]

@@ -31,7 +31,7 @@ mod types;
 mod wire;
 
 pub use cluster::NodeReport;
-pub use error::{Fatal, Leader, ProposeError, ReadError, StartError};
+pub use error::{FatalError, Leader, ProposeError, ReadError, StartError};
 pub use handle::{Committed, Export, Handle};
 pub use member::NodeStatus;
 pub use membership::change::{ChangeError, ListedMember, MembersChanged, MembershipChange};

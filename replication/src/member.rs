@@ -1,19 +1,18 @@
 //! Assembles a member from its parts, and starts and stops it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
 
-use futures::future::BoxFuture;
-use meridian_proto::admin::node::Service;
 use meridian_proto::raft as proto;
 use openraft::Config;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
 
-use crate::error::signal::Alarm;
-use crate::error::{Fatal, StartError};
+use self::daemon::Daemon;
+use crate::error::signal::FatalSignal;
+use crate::error::{FatalError, StartError};
 use crate::membership::join::{self, LocalNode};
 use crate::membership::{
     Coordinator, bootstrap, failover, leadership, placement, promotion, repair, undrain,
@@ -38,6 +37,7 @@ use crate::storage::log::FlushTimes;
 use crate::time::{millis, now_ms};
 use crate::types::Member;
 
+pub(crate) mod daemon;
 mod peer_service;
 
 /// Raft has one thread of its own. Its tasks pass each entry to one another, and waking a second thread each
@@ -51,7 +51,7 @@ const SHUTDOWN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 
 /// The parts of a running member, for the handle and the peer service.
 pub(crate) struct MemberState {
-    pub(crate) home: LocalIdentity,
+    pub(crate) identity: LocalIdentity,
     local: LocalNode,
     pub(crate) coordinator: Arc<Coordinator>,
     /// One export at a time, because each writes the whole state.
@@ -62,7 +62,7 @@ pub(crate) struct MemberState {
     pub(crate) peers: Peers,
     pub(crate) flushes: FlushTimes,
     pub(crate) store: Arc<Store>,
-    pub(crate) alarm: Alarm,
+    pub(crate) fatal: FatalSignal,
     pub(crate) catalog: Arc<Catalog>,
     /// Dropped after the stop, which unlocks the directory.
     pub(crate) data_dir: Mutex<Option<DataDir>>,
@@ -80,34 +80,6 @@ pub(crate) struct MemberState {
 /// A node's view of itself. `leader` is 0 if it knows none.
 pub type NodeStatus = proto::StatusResponse;
 
-pub(crate) type ActivityHandler =
-    Box<dyn Fn(proto::ActivityRequest) -> BoxFuture<'static, proto::ActivityResponse> + Send + Sync>;
-pub(crate) type SampledHandler = Box<dyn Fn(proto::SampledRequest) + Send + Sync>;
-
-/// Data and handlers that the daemon provides for peers. Replication only passes them on.
-#[derive(Default)]
-pub(crate) struct Daemon {
-    /// The status fields that only the daemon knows.
-    pub(crate) status: Mutex<NodeStatus>,
-    pub(crate) service_levels: Mutex<proto::ServiceLevelsResponse>,
-    pub(crate) on_activity: OnceLock<ActivityHandler>,
-    pub(crate) on_sampled: OnceLock<SampledHandler>,
-}
-
-impl Daemon {
-    fn new(software_version: String) -> Self {
-        let status = NodeStatus { software_version, service: Service::Serving as u32, ..Default::default() };
-        Self { status: Mutex::new(status), ..Self::default() }
-    }
-
-    pub(crate) async fn activity(&self, request: proto::ActivityRequest) -> proto::ActivityResponse {
-        match self.on_activity.get() {
-            Some(handler) => handler(request).await,
-            None => proto::ActivityResponse::default(),
-        }
-    }
-}
-
 impl MemberState {
     /// Latched, because every request asks and Raft's metrics are behind a lock that its core takes.
     pub(crate) fn has_membership(&self) -> bool {
@@ -120,7 +92,7 @@ impl MemberState {
     }
 
     /// Durably records that this node has voted or accepted entries, so that it never starts without its log.
-    pub(crate) fn mark_initialized(&self) -> Result<(), Fatal> {
+    pub(crate) fn mark_initialized(&self) -> Result<(), FatalError> {
         if self.initialized.load(Ordering::Acquire) {
             return Ok(());
         }
@@ -128,14 +100,14 @@ impl MemberState {
             Some(data_dir) => data_dir.mark_initialized(),
             None => Ok(()),
         })
-        .map_err(|error| Fatal::Storage(error.to_string()))?;
+        .map_err(|error| FatalError::Storage(error.to_string()))?;
         self.initialized.store(true, Ordering::Release);
         Ok(())
     }
 
     /// Durably records that this node has once held everything committed. From then on it serves even if it
     /// starts without peers.
-    pub(crate) fn mark_complete(&self) -> Result<(), Fatal> {
+    pub(crate) fn mark_complete(&self) -> Result<(), FatalError> {
         if self.complete.load(Ordering::Acquire) {
             return Ok(());
         }
@@ -143,24 +115,16 @@ impl MemberState {
             Some(data_dir) => data_dir.mark_complete(),
             None => Ok(()),
         })
-        .map_err(|error| Fatal::Storage(error.to_string()))?;
+        .map_err(|error| FatalError::Storage(error.to_string()))?;
         self.complete.store(true, Ordering::Release);
         Ok(())
     }
 
-    pub(crate) fn leads(&self) -> bool {
-        self.raft.is_leader()
-    }
-
-    pub(crate) fn is_stopping(&self) -> bool {
-        self.raft.is_stopping()
-    }
-
     pub(crate) fn readiness(&self) -> Readiness {
         let applied = self.catalog.revision();
-        Readiness::NotReady(if let Some(fatal) = self.alarm.rung() {
+        Readiness::NotReady(if let Some(fatal) = self.fatal.error() {
             NotReady::Failed(fatal.to_string())
-        } else if self.is_stopping() {
+        } else if self.raft.is_stopping() {
             NotReady::Stopping
         } else if !self.has_membership() {
             NotReady::NoMembership { waiting_for: self.local.waiting_for.lock().clone() }
@@ -186,7 +150,7 @@ impl MemberState {
         vitals.clock_ms = now_ms();
         vitals.round_trips = self.peers.round_trips.shortest();
         self.raft.with_metrics(|metrics| NodeStatus {
-            node_id: self.home.node_id,
+            node_id: self.identity.node_id,
             term: metrics.current_term,
             leader: metrics.current_leader.unwrap_or(0),
             last_index: metrics.last_log_index.unwrap_or(0),
@@ -239,7 +203,7 @@ pub(crate) fn start(options: Options, listener: platform::Bound) -> Result<Runni
             .thread_name("raft-worker")
             .enable_all()
             .build();
-        let runtime = match runtime.map_err(|source| machine("start the raft runtime", source)) {
+        let runtime = match runtime.map_err(|source| io_error("start the raft runtime", source)) {
             Ok(runtime) => runtime,
             Err(error) => return drop(started.send(Err(error))),
         };
@@ -248,8 +212,8 @@ pub(crate) fn start(options: Options, listener: platform::Bound) -> Result<Runni
         runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
         stopped.send_replace(true);
     });
-    spawned.map_err(|source| machine("start the raft thread", source))?;
-    let gone = |_| machine("start raft", std::io::Error::other("its thread ended"));
+    spawned.map_err(|source| io_error("start the raft thread", source))?;
+    let gone = |_| io_error("start raft", std::io::Error::other("its thread ended"));
     wait.recv().map_err(gone)?
 }
 
@@ -262,11 +226,11 @@ pub(crate) async fn start(options: Options, listener: platform::Bound) -> Result
         run(options, listener, shutdown, |result| started.send(result).is_ok()).await;
         stopped.send_replace(true);
     });
-    let gone = |_| machine("start raft", std::io::Error::other("its task ended"));
+    let gone = |_| io_error("start raft", std::io::Error::other("its task ended"));
     wait.await.map_err(gone)?
 }
 
-fn machine(what: &str, source: std::io::Error) -> StartError {
+fn io_error(what: &str, source: std::io::Error) -> StartError {
     StartError::Machine { what: format!("cannot {what}"), source }
 }
 
@@ -283,7 +247,7 @@ async fn run(
     let acceptor = Acceptor { tls: options.tls.clone(), admits: options.admits.clone() };
     let member = open(options).await.and_then(|state| {
         let listener =
-            platform::adopt(listener).map_err(|source| machine("use the peer listener", source))?;
+            platform::adopt(listener).map_err(|source| io_error("use the peer listener", source))?;
         Ok((state, listener))
     });
     let (state, listener) = match member {
@@ -301,7 +265,7 @@ async fn run(
     tasks.spawn(promotion::run(coordinator.clone()));
     tasks.spawn(raft::tick(raft.clone()));
     tasks.spawn(compact_log(state.clone()));
-    tasks.spawn(raft::watch(raft.clone(), state.alarm.clone()));
+    tasks.spawn(raft::watch(raft.clone(), state.fatal.clone()));
     tasks.spawn(keepalive::run(raft.clone(), peers.clone()));
     tasks.spawn(prove_freshness(state.clone()));
     tasks.spawn(placement::run(coordinator.clone()));
@@ -332,18 +296,18 @@ async fn stay_member(state: Arc<MemberState>, founders: BTreeMap<u64, Founder>) 
     if founders.contains_key(&state.local.id)
         && let Err(fatal) = bootstrap::run(&state.local, founders, || state.mark_initialized()).await
     {
-        return state.alarm.ring(fatal);
+        return state.fatal.raise(fatal);
     }
-    state.alarm.ring(join::run(&state.local, &state.prover).await);
+    state.fatal.raise(join::run(&state.local, &state.prover).await);
 }
 
 async fn compact_log(state: Arc<MemberState>) {
     let damage = compaction::run(&state.raft, &state.store, || state.peers.sending.index()).await;
-    state.alarm.ring(Fatal::Storage(damage.to_string()));
+    state.fatal.raise(FatalError::Storage(damage.to_string()));
 }
 
 async fn prove_freshness(state: Arc<MemberState>) {
-    state.alarm.ring(state.prover.run(|| state.mark_complete()).await);
+    state.fatal.raise(state.prover.run(|| state.mark_complete()).await);
 }
 
 /// Restores the state from the data directory, and starts Raft on it.
@@ -361,18 +325,18 @@ async fn open(options: Options) -> Result<Arc<MemberState>, StartError> {
     let (committed, last_index) = (applied.last, usage.stats().last_index);
     let (state_machine, catalog) = StateMachine::new(applied, region, store.clone())?;
 
-    let home = LocalIdentity { cluster_id, node_id, incarnation: data_dir.incarnation() };
-    let peers = Peers::new(home.clone(), tls);
+    let identity = LocalIdentity { cluster_id, node_id, incarnation: data_dir.incarnation() };
+    let peers = Peers::new(identity.clone(), tls);
     let raft = openraft::Raft::new(node_id, config, peers.clone(), log, state_machine).await;
     let raft = Raft::new(node_id, raft.map_err(|error| StartError::Storage(error.to_string()))?);
     let Join { wants_vote, forget_after_ms, .. } = join;
-    let member = Member { wants_vote, forget_after_ms, ..Member::founding(&own, home.incarnation) };
+    let member = Member { wants_vote, forget_after_ms, ..Member::founding(&own, identity.incarnation) };
     let coordinator = Arc::new(Coordinator::new(raft.clone(), peers.clone(), catalog.clone(), usage, join));
     let prover = Prover::new(catalog.clone(), read_index::proof_source(raft.clone(), peers.clone()));
     let initialized = AtomicBool::new(data_dir.initialized());
     let complete = AtomicBool::new(data_dir.was_complete());
     Ok(Arc::new(MemberState {
-        home,
+        identity,
         local: LocalNode { id: node_id, member, cluster: coordinator.clone(), waiting_for: Mutex::default() },
         coordinator,
         exporting: Semaphore::new(1),
@@ -381,7 +345,7 @@ async fn open(options: Options) -> Result<Arc<MemberState>, StartError> {
         peers,
         flushes,
         store,
-        alarm: Alarm::new(),
+        fatal: FatalSignal::new(),
         catalog,
         data_dir: Mutex::new(Some(data_dir)),
         initialized,

@@ -26,8 +26,6 @@ pub(crate) mod rules;
 mod testing;
 pub(crate) mod undrain;
 
-pub(crate) use crate::types::Member;
-
 /// Bounds concurrent join requests, because the leader calls each joining node back.
 const MAX_CONCURRENT_JOINS: usize = 8;
 

@@ -10,12 +10,11 @@ use meridian_model::{Command, Mutation, wire};
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::Fatal as RaftFatal;
 use openraft::{Instant as _, RaftMetrics};
-use tokio::time::{MissedTickBehavior, interval};
 
-use crate::error::signal::Alarm;
-use crate::error::{Fatal, Leader};
+use crate::error::signal::FatalSignal;
+use crate::error::{FatalError, Leader};
 use crate::state::machine::StateMachine;
-use crate::time::now_ms;
+use crate::time::{now_ms, ticker};
 use crate::types::{EncodedCommand, Member, StoredMembership, TypeConfig};
 
 /// How often the leader commits its clock. The `fresh_as_of` of a response is older by up to this.
@@ -121,8 +120,7 @@ pub(crate) fn quorum_age(metrics: &RaftMetrics<TypeConfig>) -> Option<Duration> 
 
 /// Commits the leader's clock. A failed tick is not repeated, because the next one replaces it.
 pub(crate) async fn tick(raft: Raft) {
-    let mut interval = interval(TICK_INTERVAL);
-    interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut interval = ticker(TICK_INTERVAL);
     loop {
         interval.tick().await;
         if raft.is_leader()
@@ -134,20 +132,20 @@ pub(crate) async fn tick(raft: Raft) {
 }
 
 /// Fails the member when openraft has stopped, which its handle does not show.
-pub(crate) async fn watch(raft: Raft, alarm: Alarm) {
+pub(crate) async fn watch(raft: Raft, fatal: FatalSignal) {
     // Polls, because the metrics change with each entry and would wake this task each time.
-    let mut interval = interval(WATCH_INTERVAL);
+    let mut interval = ticker(WATCH_INTERVAL);
     let mut metrics = raft.metrics();
-    alarm.ring(loop {
+    fatal.raise(loop {
         interval.tick().await;
         // A core that panics only drops the sender.
         let panicked = matches!(metrics.changed().now_or_never(), Some(Err(_)));
         match raft.with_metrics(|metrics| metrics.running_state.clone()) {
-            Ok(()) if panicked => break Fatal::Raft("it panicked; the log says where".to_owned()),
+            Ok(()) if panicked => break FatalError::Raft("it panicked; the log says where".to_owned()),
             Ok(()) => {}
-            Err(RaftFatal::StorageError(error)) => break Fatal::Storage(error.to_string()),
+            Err(RaftFatal::StorageError(error)) => break FatalError::Storage(error.to_string()),
             Err(RaftFatal::Stopped) if raft.is_stopping() => return,
-            Err(error) => break Fatal::Raft(error.to_string()),
+            Err(error) => break FatalError::Raft(error.to_string()),
         }
     });
 }

@@ -1,7 +1,6 @@
 //! Exposes the roles and the logs of nodes to the simulation's invariant checks.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
@@ -9,6 +8,7 @@ use parking_lot::Mutex;
 
 use crate::member::{MemberState, NodeStatus};
 use crate::storage::log;
+pub use crate::storage::log::{DurableLog, Written};
 
 /// The newest process of each node.
 static RUNNING: Mutex<BTreeMap<u64, Weak<MemberState>>> = Mutex::new(BTreeMap::new());
@@ -26,28 +26,12 @@ pub struct Seen {
     pub voters: Vec<BTreeSet<u64>>,
 }
 
-/// The synced part of a log, which survives a power cut.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct DurableLog {
-    /// Term and node id of the newest vote. Votes are ordered by both, because the higher id wins a term.
-    pub vote: (u64, u64),
-    pub purged: Option<u64>,
-    pub entries: BTreeMap<u64, Written>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Written {
-    /// Term and id of the leader that created the entry.
-    pub leader: (u64, u64),
-    pub fingerprint: u64,
-}
-
 pub(crate) fn register(state: &Arc<MemberState>) {
     if let Some(data_dir) = state.data_dir.lock().as_ref() {
-        LOGS.lock().insert(state.home.node_id, data_dir.dirs().log);
+        LOGS.lock().insert(state.identity.node_id, data_dir.dirs().log);
     }
     let mut running = RUNNING.lock();
-    running.insert(state.home.node_id, Arc::downgrade(state));
+    running.insert(state.identity.node_id, Arc::downgrade(state));
 }
 
 /// All nodes that are up.
@@ -65,11 +49,4 @@ pub fn nodes() -> Vec<Seen> {
 pub fn logs() -> BTreeMap<u64, DurableLog> {
     let dirs = LOGS.lock();
     dirs.iter().map(|(node_id, dir)| (*node_id, log::durable(dir))).collect()
-}
-
-pub(crate) fn fingerprint(bytes: &[u8]) -> u64 {
-    // `DefaultHasher::new` has fixed keys, so runs are reproducible.
-    let mut hasher = DefaultHasher::new();
-    bytes.hash(&mut hasher);
-    hasher.finish()
 }

@@ -25,29 +25,29 @@ pub(crate) trait Wire: Sized {
     fn into_message(self) -> Self::Message;
 
     /// Decodes and checks. The error names the first field that is wrong.
-    fn from_message(message: Self::Message) -> Result<Self, Malformed>;
+    fn from_message(message: Self::Message) -> Result<Self, MalformedError>;
 }
 
 /// A message that no correct node writes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("malformed message: {field} {why}")]
-pub(crate) struct Malformed {
+pub(crate) struct MalformedError {
     /// `Message.field`, as `peer.proto` names it.
     pub(crate) field: &'static str,
     pub(crate) why: String,
 }
 
-impl Malformed {
+impl MalformedError {
     pub(crate) fn new(field: &'static str, why: impl Into<String>) -> Self {
         Self { field, why: why.into() }
     }
 }
 
-fn required<T: Wire>(field: &'static str, message: Option<T::Message>) -> Result<T, Malformed> {
-    T::from_message(message.ok_or_else(|| Malformed::new(field, "is missing"))?)
+fn required<T: Wire>(field: &'static str, message: Option<T::Message>) -> Result<T, MalformedError> {
+    T::from_message(message.ok_or_else(|| MalformedError::new(field, "is missing"))?)
 }
 
-fn optional<T: Wire>(message: Option<T::Message>) -> Result<Option<T>, Malformed> {
+fn optional<T: Wire>(message: Option<T::Message>) -> Result<Option<T>, MalformedError> {
     message.map(T::from_message).transpose()
 }
 
@@ -58,7 +58,7 @@ impl Wire for LeaderId {
         proto::LeaderId { term: self.term, node_id: self.node_id }
     }
 
-    fn from_message(message: Self::Message) -> Result<Self, Malformed> {
+    fn from_message(message: Self::Message) -> Result<Self, MalformedError> {
         Ok(Self { term: message.term, node_id: message.node_id })
     }
 }
@@ -70,7 +70,7 @@ impl Wire for LogId {
         proto::LogId { leader: Some(self.leader_id.into_message()), index: self.index }
     }
 
-    fn from_message(message: Self::Message) -> Result<Self, Malformed> {
+    fn from_message(message: Self::Message) -> Result<Self, MalformedError> {
         Ok(Self { leader_id: required("LogId.leader", message.leader)?, index: message.index })
     }
 }
@@ -82,7 +82,7 @@ impl Wire for Vote {
         proto::Vote { leader: Some(self.leader_id.into_message()), committed: self.committed }
     }
 
-    fn from_message(message: Self::Message) -> Result<Self, Malformed> {
+    fn from_message(message: Self::Message) -> Result<Self, MalformedError> {
         Ok(Self { leader_id: required("Vote.leader", message.leader)?, committed: message.committed })
     }
 }
@@ -104,10 +104,10 @@ impl Wire for (u64, Member) {
         }
     }
 
-    fn from_message(message: Self::Message) -> Result<Self, Malformed> {
+    fn from_message(message: Self::Message) -> Result<Self, MalformedError> {
         let why = |_| format!("has {} bytes instead of 16", message.incarnation.len());
         let incarnation = message.incarnation.as_ref().try_into().map_err(why);
-        let incarnation = incarnation.map_err(|why| Malformed::new("Member.incarnation", why))?;
+        let incarnation = incarnation.map_err(|why| MalformedError::new("Member.incarnation", why))?;
         let member = Member {
             region: message.region,
             zone: message.zone,
@@ -134,32 +134,32 @@ impl Wire for Membership {
         }
     }
 
-    fn from_message(message: Self::Message) -> Result<Self, Malformed> {
+    fn from_message(message: Self::Message) -> Result<Self, MalformedError> {
         let mut members = BTreeMap::new();
         for member in message.members {
             let (id, member) = Wire::from_message(member)?;
             if members.insert(id, member).is_some() {
-                return Err(Malformed::new("Membership.members", format!("has node {id} twice")));
+                return Err(MalformedError::new("Membership.members", format!("has node {id} twice")));
             }
         }
         let configs =
             message.configs.into_iter().map(|set| voters(set, &members)).collect::<Result<Vec<_>, _>>()?;
         Membership::new(configs, members)
-            .map_err(|error| Malformed::new("Membership", format!("is invalid: {error}")))
+            .map_err(|error| MalformedError::new("Membership", format!("is invalid: {error}")))
     }
 }
 
-fn voters(set: proto::VoterSet, members: &BTreeMap<u64, Member>) -> Result<BTreeSet<u64>, Malformed> {
+fn voters(set: proto::VoterSet, members: &BTreeMap<u64, Member>) -> Result<BTreeSet<u64>, MalformedError> {
     if set.ids.is_empty() {
-        return Err(Malformed::new("VoterSet.ids", "is empty"));
+        return Err(MalformedError::new("VoterSet.ids", "is empty"));
     }
     let mut voters = BTreeSet::new();
     for id in set.ids {
         if !members.contains_key(&id) {
-            return Err(Malformed::new("VoterSet.ids", format!("has node {id}, which is not a member")));
+            return Err(MalformedError::new("VoterSet.ids", format!("has node {id}, which is not a member")));
         }
         if !voters.insert(id) {
-            return Err(Malformed::new("VoterSet.ids", format!("has node {id} twice")));
+            return Err(MalformedError::new("VoterSet.ids", format!("has node {id} twice")));
         }
     }
     Ok(voters)
@@ -175,11 +175,11 @@ impl Wire for StoredMembership {
         }
     }
 
-    fn from_message(message: Self::Message) -> Result<Self, Malformed> {
+    fn from_message(message: Self::Message) -> Result<Self, MalformedError> {
         let log_id: Option<LogId> = optional(message.log_id)?;
         let membership: Membership = required("StoredMembership.membership", message.membership)?;
         if log_id.is_some() && membership.get_joint_config().is_empty() {
-            return Err(Malformed::new(
+            return Err(MalformedError::new(
                 "StoredMembership.membership",
                 "has no voters although it was logged",
             ));
@@ -198,32 +198,33 @@ impl Wire for SnapshotMeta {
         }
     }
 
-    fn from_message(message: Self::Message) -> Result<Self, Malformed> {
+    fn from_message(message: Self::Message) -> Result<Self, MalformedError> {
         let last_log_id: Option<LogId> = optional(message.last_log_id)?;
         let last_membership: StoredMembership = required("SnapshotMeta.membership", message.membership)?;
         if *last_membership.log_id() > last_log_id {
-            return Err(Malformed::new("SnapshotMeta.membership", "is newer than the snapshot"));
+            return Err(MalformedError::new("SnapshotMeta.membership", "is newer than the snapshot"));
         }
         Ok(Self { last_log_id, last_membership })
     }
 }
 
 /// Checks that a leader with this vote may install this snapshot, because openraft panics otherwise.
-pub(crate) fn check_snapshot_sender(vote: &Vote, meta: &SnapshotMeta) -> Result<(), Malformed> {
+pub(crate) fn check_snapshot_sender(vote: &Vote, meta: &SnapshotMeta) -> Result<(), MalformedError> {
     check_leader("SnapshotHeader.vote", vote)?;
     match meta.last_log_id {
-        Some(last) if last.leader_id > vote.leader_id => {
-            Err(Malformed::new("SnapshotMeta.last_log_id", "is of a later leader than the one who sends it"))
-        }
+        Some(last) if last.leader_id > vote.leader_id => Err(MalformedError::new(
+            "SnapshotMeta.last_log_id",
+            "is of a later leader than the one who sends it",
+        )),
         _ => Ok(()),
     }
 }
 
-fn check_leader(field: &'static str, vote: &Vote) -> Result<(), Malformed> {
+fn check_leader(field: &'static str, vote: &Vote) -> Result<(), MalformedError> {
     if vote.committed {
         Ok(())
     } else {
-        Err(Malformed::new(field, "is a candidate's, but only a leader may ask this"))
+        Err(MalformedError::new(field, "is a candidate's, but only a leader may ask this"))
     }
 }
 
@@ -238,14 +239,14 @@ impl Wire for EntryPayload {
         }
     }
 
-    fn from_message(message: Self::Message) -> Result<Self, Malformed> {
+    fn from_message(message: Self::Message) -> Result<Self, MalformedError> {
         match message {
             proto::entry::Payload::Blank(proto::Blank {}) => Ok(Self::Blank),
             proto::entry::Payload::Command(bytes) => Ok(Self::Normal(EncodedCommand(bytes))),
             proto::entry::Payload::Membership(membership) => {
                 let membership = Membership::from_message(membership)?;
                 if membership.get_joint_config().is_empty() {
-                    return Err(Malformed::new("Entry.membership", "has no voters"));
+                    return Err(MalformedError::new("Entry.membership", "has no voters"));
                 }
                 Ok(Self::Membership(membership))
             }
@@ -260,7 +261,7 @@ impl Wire for Entry {
         proto::Entry { log_id: Some(self.log_id.into_message()), payload: Some(self.payload.into_message()) }
     }
 
-    fn from_message(message: Self::Message) -> Result<Self, Malformed> {
+    fn from_message(message: Self::Message) -> Result<Self, MalformedError> {
         Ok(Self {
             log_id: required("Entry.log_id", message.log_id)?,
             payload: required("Entry.payload", message.payload)?,
@@ -280,7 +281,7 @@ impl Wire for AppendEntriesRequest<TypeConfig> {
         }
     }
 
-    fn from_message(message: Self::Message) -> Result<Self, Malformed> {
+    fn from_message(message: Self::Message) -> Result<Self, MalformedError> {
         let request = Self {
             vote: required("AppendRequest.vote", message.vote)?,
             prev_log_id: optional(message.prev_log_id)?,
@@ -295,7 +296,7 @@ impl Wire for AppendEntriesRequest<TypeConfig> {
 
 /// Checks that entries follow `prev_log_id` without a gap, that terms never fall, and that none exceeds the
 /// sender's.
-fn check_chain(request: &AppendEntriesRequest<TypeConfig>) -> Result<(), Malformed> {
+fn check_chain(request: &AppendEntriesRequest<TypeConfig>) -> Result<(), MalformedError> {
     let mut previous = request.prev_log_id;
     for id in request.entries.iter().map(|entry| entry.log_id) {
         let follows = match previous {
@@ -306,12 +307,12 @@ fn check_chain(request: &AppendEntriesRequest<TypeConfig>) -> Result<(), Malform
         };
         if !follows {
             let before = previous.map_or_else(|| "the beginning".to_owned(), |id| id.to_string());
-            return Err(Malformed::new("AppendRequest.entries", format!("has {id} after {before}")));
+            return Err(MalformedError::new("AppendRequest.entries", format!("has {id} after {before}")));
         }
         previous = Some(id);
     }
     match previous {
-        Some(last) if last.leader_id > request.vote.leader_id => Err(Malformed::new(
+        Some(last) if last.leader_id > request.vote.leader_id => Err(MalformedError::new(
             "AppendRequest.entries",
             format!("has {last}, of a later leader than {}", request.vote),
         )),
@@ -336,13 +337,13 @@ impl Wire for AppendEntriesResponse<TypeConfig> {
         proto::AppendResponse { result: Some(answer) }
     }
 
-    fn from_message(message: Self::Message) -> Result<Self, Malformed> {
+    fn from_message(message: Self::Message) -> Result<Self, MalformedError> {
         match message.result {
             Some(AppendResult::Stored(proto::Stored { last: _ })) => Ok(Self::Success),
             Some(AppendResult::Partial(upto)) => partial(upto).map(Self::PartialSuccess),
             Some(AppendResult::Conflict(proto::Conflict { prev: _ })) => Ok(Self::Conflict),
             Some(AppendResult::HigherVote(vote)) => Vote::from_message(vote).map(Self::HigherVote),
-            None => Err(Malformed::new("AppendResponse.result", "is missing")),
+            None => Err(MalformedError::new("AppendResponse.result", "is missing")),
         }
     }
 }
@@ -362,7 +363,7 @@ impl Wire for StreamAppendResult<TypeConfig> {
         proto::AppendResponse { result: Some(answer) }
     }
 
-    fn from_message(message: Self::Message) -> Result<Self, Malformed> {
+    fn from_message(message: Self::Message) -> Result<Self, MalformedError> {
         match message.result {
             Some(AppendResult::Stored(proto::Stored { last })) => optional(last).map(Ok),
             Some(AppendResult::Partial(upto)) => partial(upto).map(Ok),
@@ -372,12 +373,12 @@ impl Wire for StreamAppendResult<TypeConfig> {
             Some(AppendResult::HigherVote(vote)) => {
                 Vote::from_message(vote).map(|vote| Err(StreamAppendError::HigherVote(vote)))
             }
-            None => Err(Malformed::new("AppendResponse.result", "is missing")),
+            None => Err(MalformedError::new("AppendResponse.result", "is missing")),
         }
     }
 }
 
-fn partial(upto: proto::LogId) -> Result<Option<LogId>, Malformed> {
+fn partial(upto: proto::LogId) -> Result<Option<LogId>, MalformedError> {
     if upto == proto::LogId::default() { Ok(None) } else { LogId::from_message(upto).map(Some) }
 }
 
@@ -392,10 +393,10 @@ impl Wire for VoteRequest<TypeConfig> {
         }
     }
 
-    fn from_message(message: Self::Message) -> Result<Self, Malformed> {
+    fn from_message(message: Self::Message) -> Result<Self, MalformedError> {
         let vote: Vote = required("VoteRequest.vote", message.vote)?;
         if vote.committed {
-            return Err(Malformed::new(
+            return Err(MalformedError::new(
                 "VoteRequest.vote",
                 "is a leader's, but only a candidate asks for votes",
             ));
@@ -416,7 +417,7 @@ impl Wire for VoteResponse<TypeConfig> {
         }
     }
 
-    fn from_message(message: Self::Message) -> Result<Self, Malformed> {
+    fn from_message(message: Self::Message) -> Result<Self, MalformedError> {
         Ok(Self {
             vote: required("VoteResponse.vote", message.vote)?,
             vote_granted: message.granted,
@@ -436,7 +437,7 @@ impl Wire for TransferLeaderRequest<TypeConfig> {
         }
     }
 
-    fn from_message(message: Self::Message) -> Result<Self, Malformed> {
+    fn from_message(message: Self::Message) -> Result<Self, MalformedError> {
         let from: Vote = required("TransferLeaderRequest.from_leader", message.from_leader)?;
         check_leader("TransferLeaderRequest.from_leader", &from)?;
         Ok(Self::new(from, message.to_node_id, optional(message.last_log_id)?))

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use meridian_model::{Mutation, Outcome};
 use meridian_replication::{
-    ChangeError, Fatal, ListedMember, MembersChanged, MembershipChange, NotReady, Readiness,
+    ChangeError, FatalError, ListedMember, MembersChanged, MembershipChange, NotReady, Readiness,
 };
 use tempfile::TempDir;
 
@@ -149,7 +149,7 @@ async fn refused_join_fails_node_with_reason() {
     ] {
         cluster.start(id).await;
         let fatal = cluster.failed(id).await;
-        assert!(matches!(&fatal, Fatal::NotLetIn(text) if text.contains(why)), "{fatal}");
+        assert!(matches!(&fatal, FatalError::NotLetIn(text) if text.contains(why)), "{fatal}");
         assert!(!cluster.up[&id].readiness().is_ready());
     }
     // The refusal is final only if every seed answers.
@@ -158,7 +158,7 @@ async fn refused_join_fails_node_with_reason() {
     cluster.start(13).await;
     let fatal = cluster.failed(13).await;
     assert!(
-        matches!(&fatal, Fatal::NotLetIn(text) if text.contains("belongs to cluster \"test\"")),
+        matches!(&fatal, FatalError::NotLetIn(text) if text.contains("belongs to cluster \"test\"")),
         "{fatal}"
     );
     assert_eq!(cluster.up[&leader].members().len(), 3);
@@ -173,7 +173,7 @@ async fn join_with_taken_id_is_refused() {
     cluster.invite(4, "eu-west", Some(TOKEN), false);
     cluster.start(4).await;
     let fatal = cluster.failed(4).await;
-    assert!(matches!(&fatal, Fatal::NotLetIn(why) if why.contains("another data directory")), "{fatal}");
+    assert!(matches!(&fatal, FatalError::NotLetIn(why) if why.contains("another data directory")), "{fatal}");
     eventually("it is ready", async || running.readiness().is_ready().then_some(())).await;
     assert_eq!(running.members()[3].member.peer_address, first.own.peer_address);
 }
@@ -269,7 +269,10 @@ async fn removed_node_fails_without_raising_term() {
     cluster.start(removed).await;
     let fatal = cluster.failed(removed).await;
     let text = fatal.to_string();
-    assert!(matches!(fatal, Fatal::Removed { node_id, at_ms } if node_id == removed && at_ms > 0), "{text}");
+    assert!(
+        matches!(fatal, FatalError::Removed { node_id, at_ms } if node_id == removed && at_ms > 0),
+        "{text}"
+    );
     assert!(text.contains("UTC: move its data directory away, and join with a new node id"), "{text}");
     let own_term = cluster.up[&removed].status().term;
     assert!(own_term <= term, "it campaigned: its term is {own_term}, the others' was {term}");
@@ -279,7 +282,7 @@ async fn removed_node_fails_without_raising_term() {
     // An empty disk does not make the old id usable either.
     cluster.disks[removed as usize - 1] = TempDir::new().unwrap();
     cluster.start(removed).await;
-    assert!(matches!(cluster.failed(removed).await, Fatal::Removed { .. }));
+    assert!(matches!(cluster.failed(removed).await, FatalError::Removed { .. }));
     cluster.stop(removed).await;
     let journal = cluster.journal(leader);
     let expected = format!("test: members: removed {removed} (forced: 2 voters");
@@ -297,7 +300,7 @@ async fn leader_is_removed_after_transfer() {
     let removed =
         eventually("it is removed", async || cluster.change(Remove(vec![leader]), true).await.ok()).await;
     assert_eq!(removed.members.iter().map(|listed| listed.node_id).collect::<Vec<_>>(), others);
-    assert!(matches!(cluster.failed(leader).await, Fatal::Removed { .. }));
+    assert!(matches!(cluster.failed(leader).await, FatalError::Removed { .. }));
     cluster.stop(leader).await;
     cluster.members(&others, &[]).await;
     cluster.publish(&at, "1").await;
@@ -421,7 +424,7 @@ async fn interrupted_change_is_finished_by_next_leader() {
     cluster.start(leaving).await;
     cluster.served(leaving, &at, "2").await;
     cluster.change(Remove(vec![leaving]), false).await.unwrap();
-    assert!(matches!(cluster.failed(leaving).await, Fatal::Removed { .. }));
+    assert!(matches!(cluster.failed(leaving).await, FatalError::Removed { .. }));
     cluster.stop(leaving).await;
     cluster.agree().await;
 }

@@ -150,11 +150,11 @@ async fn files_written_by_root_go_to_the_data_owner() {
     assert_eq!(owners(cluster.disk(1)), BTreeSet::from([SERVICE]), "after a recovery");
 
     let (_dir, backup, _) = backup().await;
-    let home = TempDir::new().unwrap();
-    let empty = home.path().join("empty");
+    let identity = TempDir::new().unwrap();
+    let empty = identity.path().join("empty");
     fs::create_dir(&empty).unwrap();
-    give(home.path(), SERVICE);
-    for data_dir in [empty, home.path().join("new")] {
+    give(identity.path(), SERVICE);
+    for data_dir in [empty, identity.path().join("new")] {
         let plan = into(&data_dir, 1, cluster.founders[&1].clone());
         restored(backup.clone(), plan).await.unwrap();
         assert_eq!(owners(&data_dir), BTreeSet::from([SERVICE]), "{}", data_dir.display());

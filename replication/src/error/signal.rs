@@ -2,20 +2,20 @@
 
 use tokio::sync::watch;
 
-use crate::error::Fatal;
+use crate::error::FatalError;
 
 /// Keeps the first error only. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(crate) struct Alarm {
-    reason: watch::Sender<Option<Fatal>>,
+pub(crate) struct FatalSignal {
+    reason: watch::Sender<Option<FatalError>>,
 }
 
-impl Alarm {
+impl FatalSignal {
     pub(crate) fn new() -> Self {
         Self { reason: watch::Sender::new(None) }
     }
 
-    pub(crate) fn ring(&self, fatal: Fatal) {
+    pub(crate) fn raise(&self, fatal: FatalError) {
         self.reason.send_if_modified(|reason| {
             let first = reason.is_none();
             if first {
@@ -26,11 +26,11 @@ impl Alarm {
         });
     }
 
-    pub(crate) fn rung(&self) -> Option<Fatal> {
+    pub(crate) fn error(&self) -> Option<FatalError> {
         self.reason.borrow().clone()
     }
 
-    pub(crate) async fn wait(&self) -> Fatal {
+    pub(crate) async fn wait(&self) -> FatalError {
         let mut reason = self.reason.subscribe();
         let raised = reason.wait_for(Option::is_some).await.expect("`self` owns the sender");
         raised.clone().expect("the wait ends with an error")

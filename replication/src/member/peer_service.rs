@@ -15,7 +15,7 @@ use tonic::transport::Server;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::MemberState;
-use crate::error::Fatal;
+use crate::error::FatalError;
 use crate::membership::enrollment;
 use crate::membership::failover::StreamGuard;
 use crate::network::acceptor::Acceptor;
@@ -27,13 +27,13 @@ use crate::network::{
 use crate::platform::TcpListener;
 use crate::trace::Step;
 use crate::types::TypeConfig;
-use crate::wire::{Malformed, Wire as _};
+use crate::wire::{MalformedError, Wire as _};
 
 /// Bounds the open calls on one connection. A healthy peer has three.
 const MAX_STREAMS_PER_CONNECTION: u32 = 64;
 
 pub(super) async fn serve(state: Arc<MemberState>, acceptor: Acceptor, listener: TcpListener) {
-    let check = IdentityCheck::new(state.home.clone(), acceptor.tls.is_some());
+    let check = IdentityCheck::new(state.identity.clone(), acceptor.tls.is_some());
     let service = PeerServiceServer::new(Service { state: state.clone(), receiving: Arc::default() })
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_MESSAGE_BYTES);
@@ -45,7 +45,7 @@ pub(super) async fn serve(state: Arc<MemberState>, acceptor: Acceptor, listener:
         .max_concurrent_streams(MAX_STREAMS_PER_CONNECTION)
         .add_service(InterceptedService::new(service, check));
     if let Err(error) = server.serve_with_incoming(acceptor.incoming(listener)).await {
-        state.alarm.ring(Fatal::Raft(format!("the peer listener failed: {error}")));
+        state.fatal.raise(FatalError::Raft(format!("the peer listener failed: {error}")));
     }
 }
 
@@ -61,7 +61,7 @@ impl Service {
     /// changed incarnation.
     fn check_caller<T>(&self, request: &Request<T>) -> Result<(), Status> {
         let caller = caller(request)?;
-        if caller.node_id == self.state.home.node_id {
+        if caller.node_id == self.state.identity.node_id {
             // openraft panics on a call from its own id.
             return Err(Status::failed_precondition(
                 "the caller has this node's id: check `node_id` and the peer addresses",
@@ -80,7 +80,7 @@ impl Service {
         let membership = stored.membership();
         // A learner has no vote to protect. It may also know only the caller's incarnation from before a
         // recovery, and would never receive the entry that updates it.
-        let votes = membership.voter_ids().any(|voter| voter == self.state.home.node_id);
+        let votes = membership.voter_ids().any(|voter| voter == self.state.identity.node_id);
         match membership.get_node(&caller.node_id) {
             Some(member) if votes && member.incarnation != caller.incarnation => {
                 Err(Status::failed_precondition(format!(
@@ -103,7 +103,7 @@ impl Service {
         message: proto::AppendRequest,
     ) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
         let request = AppendEntriesRequest::<TypeConfig>::from_message(message).map_err(malformed)?;
-        if request.vote.leader_id.node_id == self.state.home.node_id {
+        if request.vote.leader_id.node_id == self.state.identity.node_id {
             return Err(Status::invalid_argument("an append in this node's own name"));
         }
         Ok(request)
@@ -114,7 +114,7 @@ impl Service {
         self.state.mark_initialized().map_err(|error| {
             let text = error.to_string();
             // A failed write must not be retried by the next call.
-            self.state.alarm.ring(error);
+            self.state.fatal.raise(error);
             Status::unavailable(text)
         })
     }
@@ -129,18 +129,18 @@ impl PeerService for Service {
 
     async fn identify(&self, request: Request<proto::IdentifyRequest>) -> RpcResult<proto::IdentifyResponse> {
         let caller = caller(&request)?;
-        let home = &self.state.home;
+        let identity = &self.state.identity;
         let leader_peer_address = self.state.raft.leader_peer_address();
         let stored = self.state.raft.membership();
         let members = stored.membership().nodes();
         let members: Vec<_> = members.map(|(id, member)| (*id, member.clone()).into_message()).collect();
         Ok(Response::new(proto::IdentifyResponse {
-            cluster_id: home.cluster_id.clone(),
-            node_id: home.node_id,
-            incarnation: home.incarnation.to_vec().into(),
+            cluster_id: identity.cluster_id.clone(),
+            node_id: identity.node_id,
+            incarnation: identity.incarnation.to_vec().into(),
             initialized: !members.is_empty(),
             members,
-            self_: Some((home.node_id, self.state.local.member.clone()).into_message()),
+            self_: Some((identity.node_id, self.state.local.member.clone()).into_message()),
             caller_removed_at_ms: self
                 .state
                 .coordinator
@@ -307,7 +307,7 @@ fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {
     caller.copied().ok_or_else(|| Status::internal("a call bypassed the identity check"))
 }
 
-fn malformed(error: Malformed) -> Status {
+fn malformed(error: MalformedError) -> Status {
     Status::invalid_argument(error.to_string())
 }
 

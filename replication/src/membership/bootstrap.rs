@@ -12,7 +12,7 @@ use meridian_proto::raft as proto;
 use openraft::errors::{InitializeError, RaftError};
 
 use super::join::LocalNode;
-use crate::error::Fatal;
+use crate::error::FatalError;
 use crate::network::peer::member_of;
 use crate::options::Founder;
 use crate::types::Member;
@@ -27,19 +27,19 @@ const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) async fn run(
     node: &LocalNode,
     founders: BTreeMap<u64, Founder>,
-    mark_initialized: impl Fn() -> Result<(), Fatal>,
-) -> Result<(), Fatal> {
+    mark_initialized: impl Fn() -> Result<(), FatalError>,
+) -> Result<(), FatalError> {
     let others = founders.keys().filter(|id| **id != node.id);
     *node.waiting_for.lock() = others.map(|id| format!("node {id}, not asked yet")).collect();
     let mut logged = Vec::new();
     while node.cluster.raft.membership().nodes().next().is_none() {
         let answers = ask(node, &founders).await;
         if let Some(wiped) = wiped(node, &answers) {
-            return Err(Fatal::Wiped(wiped));
+            return Err(FatalError::Wiped(wiped));
         }
         let removed_at = answers.values().flatten().map(|answer| answer.caller_removed_at_ms);
         if let Some(at_ms) = removed_at.max().filter(|at_ms| *at_ms > 0) {
-            return Err(Fatal::Removed { node_id: node.id, at_ms });
+            return Err(FatalError::Removed { node_id: node.id, at_ms });
         }
         if founded_without(node.id, &answers) {
             tracing::info!("the cluster exists without this node, which joins it");

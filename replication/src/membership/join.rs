@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::Coordinator;
 use super::enrollment::{self, JoinError};
-use crate::error::Fatal;
+use crate::error::FatalError;
 use crate::network::identify::{IdentifyError, identify_peer};
 use crate::network::peer::member_of;
 use crate::reads::freshness::Prover;
@@ -72,11 +72,11 @@ enum Standing {
 enum Outcome {
     In,
     Retry(String),
-    Never(Fatal),
+    Never(FatalError),
 }
 
 /// Returns only if the cluster has refused or removed this node.
-pub(crate) async fn run(node: &LocalNode, prover: &Prover) -> Fatal {
+pub(crate) async fn run(node: &LocalNode, prover: &Prover) -> FatalError {
     let since = Instant::now();
     let mut pause = MIN_BACKOFF;
     let mut logged = String::new();
@@ -97,7 +97,7 @@ pub(crate) async fn run(node: &LocalNode, prover: &Prover) -> Fatal {
             },
             Outcome::Retry(why) => why,
             // A refused address change must not stop a member.
-            Outcome::Never(Fatal::NotLetIn(why)) if standing == Standing::Moved => {
+            Outcome::Never(FatalError::NotLetIn(why)) if standing == Standing::Moved => {
                 tracing::warn!("the membership does not say where this node is: {why}");
                 sleep(jittered(REFUSED_RETRY_INTERVAL)).await;
                 continue;
@@ -134,15 +134,15 @@ fn standing(node: &LocalNode, staleness: Duration) -> Standing {
     if known == own { Standing::Member } else { Standing::Moved }
 }
 
-fn removed(node: &LocalNode, at_ms: u64) -> Fatal {
-    Fatal::Removed { node_id: node.id, at_ms }
+fn removed(node: &LocalNode, at_ms: u64) -> FatalError {
+    FatalError::Removed { node_id: node.id, at_ms }
 }
 
 async fn update_own_entry(node: &LocalNode) -> Outcome {
     match enrollment::update_own_entry(&node.cluster, node.member.clone()).await {
         Ok(()) => Outcome::In,
         Err(JoinError::Retry(why)) => Outcome::Retry(why),
-        Err(JoinError::Final(why)) => Outcome::Never(Fatal::NotLetIn(why)),
+        Err(JoinError::Final(why)) => Outcome::Never(FatalError::NotLetIn(why)),
     }
 }
 
@@ -185,7 +185,7 @@ async fn ask_leader(node: &LocalNode, address: &str) -> Outcome {
     match answer.refused {
         refused if refused.is_empty() => Outcome::In,
         refused if answer.try_again => Outcome::Retry(refused),
-        refused => Outcome::Never(Fatal::NotLetIn(refused)),
+        refused => Outcome::Never(FatalError::NotLetIn(refused)),
     }
 }
 
@@ -207,7 +207,7 @@ async fn diagnose_silence(node: &LocalNode) -> Outcome {
     }
     if known.any(|known| known.is_some_and(|known| known.peer_address != node.member.peer_address)) {
         return match request_join(node).await {
-            Outcome::Never(Fatal::NotLetIn(why)) => Outcome::Retry(why),
+            Outcome::Never(FatalError::NotLetIn(why)) => Outcome::Retry(why),
             outcome => outcome,
         };
     }
@@ -227,19 +227,19 @@ async fn identify_peers(node: &LocalNode) -> Answers {
     join_all(addresses.iter().map(|address| identify_peer(&node.cluster.peers, address))).await
 }
 
-fn reported_removal(node: &LocalNode, answers: &Answers) -> Option<Fatal> {
+fn reported_removal(node: &LocalNode, answers: &Answers) -> Option<FatalError> {
     let removed_at = answers.iter().flatten().map(|answer| answer.caller_removed_at_ms);
     removed_at.filter(|at_ms| *at_ms > 0).min().map(|at_ms| removed(node, at_ms))
 }
 
 /// Returns an error if all peers report that this node belongs to another cluster.
-fn wrong_cluster(answers: &Answers) -> Option<Fatal> {
+fn wrong_cluster(answers: &Answers) -> Option<FatalError> {
     let why = answers.iter().map(|answer| match answer {
         Err(error @ IdentifyError::Refused { .. }) => Some(error.to_string()),
         _ => None,
     });
     let why: Vec<String> = why.collect::<Option<_>>()?;
-    (!why.is_empty()).then(|| Fatal::NotLetIn(why.join("; ")))
+    (!why.is_empty()).then(|| FatalError::NotLetIn(why.join("; ")))
 }
 
 fn no_leader_reason(node: &LocalNode, answers: &Answers) -> String {

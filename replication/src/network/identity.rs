@@ -46,11 +46,11 @@ pub(crate) struct IdentityInterceptor {
 
 impl IdentityInterceptor {
     /// See [`Caller`] for the calls that work without `to` or `to_incarnation`.
-    pub(crate) fn new(home: &LocalIdentity, to: Option<u64>, to_incarnation: Option<[u8; 16]>) -> Self {
+    pub(crate) fn new(identity: &LocalIdentity, to: Option<u64>, to_incarnation: Option<[u8; 16]>) -> Self {
         let mut texts = vec![
             (GROUP, GROUP_ID.to_string()),
-            (FROM, home.node_id.to_string()),
-            (FROM_INCARNATION, hex::encode(home.incarnation)),
+            (FROM, identity.node_id.to_string()),
+            (FROM_INCARNATION, hex::encode(identity.incarnation)),
         ];
         texts.extend(to.map(|to| (TO, to.to_string())));
         texts.extend(to_incarnation.map(|incarnation| (TO_INCARNATION, hex::encode(incarnation))));
@@ -61,7 +61,7 @@ impl IdentityInterceptor {
                 (MetadataKey::from_static(key), value)
             })
             .collect();
-        Self { cluster_id: MetadataValue::from_bytes(home.cluster_id.as_bytes()), texts, gate: None }
+        Self { cluster_id: MetadataValue::from_bytes(identity.cluster_id.as_bytes()), texts, gate: None }
     }
 
     /// Lets a drill block the calls.
@@ -90,22 +90,22 @@ impl Interceptor for IdentityInterceptor {
 /// Checks incoming calls and leaves the [`Caller`] in their extensions.
 #[derive(Clone, Debug)]
 pub(crate) struct IdentityCheck {
-    home: LocalIdentity,
+    identity: LocalIdentity,
     /// Whether callers must present a certificate.
     requires_certificate: bool,
 }
 
 impl IdentityCheck {
-    pub(crate) fn new(home: LocalIdentity, requires_certificate: bool) -> Self {
-        Self { home, requires_certificate }
+    pub(crate) fn new(identity: LocalIdentity, requires_certificate: bool) -> Self {
+        Self { identity, requires_certificate }
     }
 
     /// Checks the caller's claimed id against its certificate.
     fn check_certificate(&self, peer: Option<&PeerInfo>, node_id: u64) -> Result<(), Status> {
         let certificate = peer.and_then(|peer| peer.certificate.as_ref());
         match certificate {
-            Some(certificate) => certificate.check(&self.home.cluster_id, node_id).map_err(|why| {
-                Status::permission_denied(format!("node {} refuses the caller: {why}", self.home.node_id))
+            Some(certificate) => certificate.check(&self.identity.cluster_id, node_id).map_err(|why| {
+                Status::permission_denied(format!("node {} refuses the caller: {why}", self.identity.node_id))
             }),
             None if self.requires_certificate => {
                 Err(Status::unauthenticated("peers show a certificate here"))
@@ -121,12 +121,12 @@ impl IdentityCheck {
                 "this is the peer port: clients belong on the public gRPC port",
             ));
         };
-        let home = &self.home;
-        if cluster != home.cluster_id {
+        let identity = &self.identity;
+        if cluster != identity.cluster_id {
             return Err(Status::failed_precondition(format!(
                 "node {} belongs to cluster {:?}, the caller to {:?}: check `cluster_id` and the peer addresses",
-                home.node_id,
-                home.cluster_id,
+                identity.node_id,
+                identity.cluster_id,
                 String::from_utf8_lossy(&cluster[..cluster.len().min(64)]),
             )));
         }
@@ -136,20 +136,20 @@ impl IdentityCheck {
         let named = metadata.contains_key(TO);
         if named {
             let to = number(metadata, TO)?;
-            if to != home.node_id {
+            if to != identity.node_id {
                 return Err(Status::failed_precondition(format!(
                     "this is node {}, not node {to}: check the peer addresses",
-                    home.node_id
+                    identity.node_id
                 )));
             }
         }
         let names_incarnation = match metadata.get(TO_INCARNATION) {
             None => false,
-            Some(value) if value.as_bytes() == hex::encode(home.incarnation).as_bytes() => named,
+            Some(value) if value.as_bytes() == hex::encode(identity.incarnation).as_bytes() => named,
             Some(_) => {
                 return Err(Status::failed_precondition(format!(
                     "node {} was known with another data directory: its disk was wiped or replaced",
-                    home.node_id
+                    identity.node_id
                 )));
             }
         };
@@ -183,7 +183,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    fn home(cluster_id: &str, node_id: u64, incarnation: u8) -> LocalIdentity {
+    fn identity(cluster_id: &str, node_id: u64, incarnation: u8) -> LocalIdentity {
         LocalIdentity { cluster_id: cluster_id.to_owned(), node_id, incarnation: [incarnation; 16] }
     }
 
@@ -194,32 +194,38 @@ mod tests {
         to_incarnation: Option<[u8; 16]>,
     ) -> Result<Caller, String> {
         let request = IdentityInterceptor::new(&from, to, to_incarnation).call(Request::new(())).unwrap();
-        let admitted =
-            IdentityCheck::new(home("c", 2, 2), false).call(request).map_err(|s| s.message().to_owned())?;
+        let admitted = IdentityCheck::new(identity("c", 2, 2), false)
+            .call(request)
+            .map_err(|s| s.message().to_owned())?;
         Ok(*admitted.extensions().get::<Caller>().unwrap())
     }
 
     #[test]
     fn identity_check_refuses_wrong_cluster_node_or_incarnation() {
         let caller = Caller { node_id: 1, incarnation: [1; 16], names_id: true, names_incarnation: true };
-        assert_eq!(check(home("c", 1, 1), Some(2), Some([2; 16])), Ok(caller));
-        assert_eq!(check(home("c", 1, 1), Some(2), None), Ok(Caller { names_incarnation: false, ..caller }));
-        let lost = Caller { names_id: false, names_incarnation: false, ..caller };
-        assert_eq!(check(home("c", 1, 1), None, None), Ok(lost));
+        assert_eq!(check(identity("c", 1, 1), Some(2), Some([2; 16])), Ok(caller));
         assert_eq!(
-            check(home("c", 1, 1), None, Some([2; 16])),
+            check(identity("c", 1, 1), Some(2), None),
+            Ok(Caller { names_incarnation: false, ..caller })
+        );
+        let lost = Caller { names_id: false, names_incarnation: false, ..caller };
+        assert_eq!(check(identity("c", 1, 1), None, None), Ok(lost));
+        assert_eq!(
+            check(identity("c", 1, 1), None, Some([2; 16])),
             Ok(lost),
             "an incarnation alone opens nothing"
         );
-        assert!(check(home("other\n", 1, 1), Some(2), None).unwrap_err().contains("\"other\\n\""));
-        assert!(check(home("other", 1, 1), None, None).unwrap_err().contains("\"other\""));
-        assert!(check(home("c", 1, 1), Some(3), None).unwrap_err().contains("this is node 2, not node 3"));
-        assert!(check(home("c", 1, 1), Some(2), Some([9; 16])).unwrap_err().contains("wiped"));
+        assert!(check(identity("other\n", 1, 1), Some(2), None).unwrap_err().contains("\"other\\n\""));
+        assert!(check(identity("other", 1, 1), None, None).unwrap_err().contains("\"other\""));
+        assert!(
+            check(identity("c", 1, 1), Some(3), None).unwrap_err().contains("this is node 2, not node 3")
+        );
+        assert!(check(identity("c", 1, 1), Some(2), Some([9; 16])).unwrap_err().contains("wiped"));
     }
 
     #[test]
     fn call_without_identity_is_pointed_to_public_port() {
-        let refused = IdentityCheck::new(home("c", 2, 2), false).call(Request::new(())).unwrap_err();
+        let refused = IdentityCheck::new(identity("c", 2, 2), false).call(Request::new(())).unwrap_err();
         assert!(refused.message().contains("public gRPC port"));
     }
 }

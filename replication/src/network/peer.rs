@@ -33,7 +33,7 @@ use super::tls::PeerTls;
 use crate::failpoint::planted;
 use crate::storage::snapshot::{Snapshot, SnapshotFile};
 use crate::types::{Member, TypeConfig, Vote};
-use crate::wire::{Malformed, Wire};
+use crate::wire::{MalformedError, Wire};
 
 pub(crate) type Client = PeerServiceClient<InterceptedService<Channel, IdentityInterceptor>>;
 
@@ -49,7 +49,7 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 /// All connections to other nodes, kept open between uses. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Peers {
-    home: LocalIdentity,
+    identity: LocalIdentity,
     dialler: Dialler,
     /// One for each contacted member. [`Peers::update`] drops members that left.
     links: Arc<Mutex<HashMap<u64, Arc<Link>>>>,
@@ -78,11 +78,11 @@ struct Connections {
 }
 
 impl Peers {
-    pub(crate) fn new(home: LocalIdentity, tls: Option<PeerTls>) -> Self {
-        let dialler = Dialler { cluster_id: home.cluster_id.clone(), tls };
-        let drills = Drills::new(home.node_id);
+    pub(crate) fn new(identity: LocalIdentity, tls: Option<PeerTls>) -> Self {
+        let dialler = Dialler { cluster_id: identity.cluster_id.clone(), tls };
+        let drills = Drills::new(identity.node_id);
         Self {
-            home,
+            identity,
             dialler,
             links: Arc::default(),
             sending: Sending::default(),
@@ -92,7 +92,7 @@ impl Peers {
     }
 
     pub(super) fn cluster_id(&self) -> &str {
-        &self.home.cluster_id
+        &self.identity.cluster_id
     }
 
     pub(crate) fn control(&self, node_id: u64, member: &Member) -> Client {
@@ -129,19 +129,19 @@ impl Peers {
 
     /// Returns a client for a node of unknown incarnation, which accepts only `Identify` and `Join`.
     pub(crate) fn by_address(&self, node_id: u64, address: &str) -> Client {
-        let interceptor = IdentityInterceptor::new(&self.home, Some(node_id), None);
+        let interceptor = IdentityInterceptor::new(&self.identity, Some(node_id), None);
         client(self.dialler.channel(address, Expected::Node(node_id), CONTROL), interceptor)
     }
 
     /// Returns a client for an unknown node, which accepts only `Identify`, and the slot for its certificate.
     pub(crate) fn unidentified(&self, address: &str) -> (Client, CertificateSlot) {
         let (interceptor, shown) =
-            (IdentityInterceptor::new(&self.home, None, None), CertificateSlot::default());
+            (IdentityInterceptor::new(&self.identity, None, None), CertificateSlot::default());
         (client(self.dialler.channel(address, Expected::AnyNode(shown.clone()), CONTROL), interceptor), shown)
     }
 
     fn connect(&self, node_id: u64, member: &Member) -> Connections {
-        let interceptor = IdentityInterceptor::new(&self.home, Some(node_id), Some(member.incarnation));
+        let interceptor = IdentityInterceptor::new(&self.identity, Some(node_id), Some(member.incarnation));
         let interceptor = interceptor.with_gate(self.drills.gate(node_id));
         let address = &member.peer_address;
         let connect = |keepalive| {
@@ -344,7 +344,7 @@ fn rpc_error(status: Status) -> RpcError {
     }
 }
 
-fn malformed(error: Malformed) -> RpcError {
+fn malformed(error: MalformedError) -> RpcError {
     RPCError::Network(NetworkError::new(&error))
 }
 

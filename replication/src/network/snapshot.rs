@@ -150,7 +150,7 @@ pub(crate) async fn receive(
     parts: &mut Streaming<proto::SnapshotPart>,
     progress: &mpsc::Sender<Result<proto::SnapshotProgress, Status>>,
 ) -> Result<Received, Status> {
-    let malformed = |error: crate::wire::Malformed| Status::invalid_argument(error.to_string());
+    let malformed = |error: crate::wire::MalformedError| Status::invalid_argument(error.to_string());
     let first = next(parts).await?.and_then(|part| part.part);
     let Some(proto::snapshot_part::Part::Header(header)) = first else {
         return Err(Status::invalid_argument("a snapshot transfer begins with a header"));
@@ -261,9 +261,9 @@ mod tests {
     async fn unreachable_receiver_does_not_pin_snapshot() {
         let temp = tempfile::tempdir().unwrap();
         let file = file_at(at(3, 7), temp.path());
-        let home = LocalIdentity { cluster_id: "test".to_owned(), node_id: 1, incarnation: [1; 16] };
+        let identity = LocalIdentity { cluster_id: "test".to_owned(), node_id: 1, incarnation: [1; 16] };
         // Port 1 is closed.
-        let client = Peers::new(home, None).by_address(2, "127.0.0.1:1");
+        let client = Peers::new(identity, None).by_address(2, "127.0.0.1:1");
         let vote = Vote { leader_id: LeaderId { term: 3, node_id: 1 }, committed: true };
         let snapshot = file.into_raft().unwrap();
         let sending = Sending::default();

@@ -50,6 +50,8 @@ pub(crate) use self::flushes::FlushTimes;
 pub(crate) use self::scan::scan;
 #[cfg(feature = "simulation")]
 pub(crate) use self::simulated::durable;
+#[cfg(feature = "simulation")]
+pub use self::simulated::{DurableLog, Written};
 pub(crate) use self::usage::{LogStats, LogUsage};
 
 /// Largest encoded command. A larger one stops the node here, so refuse it before it is proposed.

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use meridian_model::{Digest, Document, EnvironmentRef, Format, Mutation, Outcome, RequestId};
-use meridian_replication::{Fatal, Founder, Handle, Join, NodeStatus, Options, PeerTls, Timing, start};
+use meridian_replication::{FatalError, Founder, Handle, Join, NodeStatus, Options, PeerTls, Timing, start};
 use tempfile::TempDir;
 use uuid::Uuid;
 
@@ -175,7 +175,7 @@ impl Cluster {
         (1..=3).find(|id| *id != leader).unwrap()
     }
 
-    pub async fn failed(&self, id: u64) -> Fatal {
+    pub async fn failed(&self, id: u64) -> FatalError {
         tokio::time::timeout(DEADLINE, self.up[&id].failed()).await.unwrap()
     }
 

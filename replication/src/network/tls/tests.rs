@@ -65,8 +65,8 @@ async fn assert_closed(mut stream: TcpStream) {
 }
 
 fn node_2(tls: Option<PeerTls>) -> Peers {
-    let home = LocalIdentity { cluster_id: "test".to_owned(), node_id: 2, incarnation: [2; 16] };
-    Peers::new(home, tls)
+    let identity = LocalIdentity { cluster_id: "test".to_owned(), node_id: 2, incarnation: [2; 16] };
+    Peers::new(identity, tls)
 }
 
 /// Waits until so many connections were refused.

@@ -13,7 +13,6 @@ use super::archive::Archive;
 use super::force_single_voter::{append, command, sole_voter, vote};
 use super::owner::Owner;
 use super::{Error, wait};
-use crate::membership::Member;
 use crate::options::Founder;
 use crate::state::applied::AppliedState;
 use crate::state::documents::missing;
@@ -21,7 +20,7 @@ use crate::storage;
 use crate::storage::identity::{DataDir, GroupDirs};
 use crate::storage::log::LogStore;
 use crate::storage::snapshot::SnapshotDir;
-use crate::types::StoredMembership;
+use crate::types::{Member, StoredMembership};
 
 /// The actor in the journal.
 const ACTOR: &str = "restore";

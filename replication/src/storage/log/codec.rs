@@ -15,7 +15,7 @@ use prost::Message;
 use super::MAX_ENTRY_BYTES;
 use super::group_commit::Synced;
 use crate::types::{EntryPayload, LogId, Vote};
-use crate::wire::{Malformed, Wire};
+use crate::wire::{MalformedError, Wire};
 
 /// A log id or a vote is three numbers; a frame that claims more is damaged.
 const MAX_SMALL_BYTES: usize = 64;
@@ -64,7 +64,7 @@ pub(super) trait Framed: Sized {
     type Message: Message + Default;
 
     fn to_message(&self) -> Self::Message;
-    fn from_message(message: Self::Message) -> Result<Self, Malformed>;
+    fn from_message(message: Self::Message) -> Result<Self, MalformedError>;
 }
 
 impl Framed for LogId {
@@ -76,7 +76,7 @@ impl Framed for LogId {
         self.into_message()
     }
 
-    fn from_message(message: Self::Message) -> Result<Self, Malformed> {
+    fn from_message(message: Self::Message) -> Result<Self, MalformedError> {
         Wire::from_message(message)
     }
 }
@@ -90,7 +90,7 @@ impl Framed for Vote {
         self.into_message()
     }
 
-    fn from_message(message: Self::Message) -> Result<Self, Malformed> {
+    fn from_message(message: Self::Message) -> Result<Self, MalformedError> {
         Wire::from_message(message)
     }
 }
@@ -106,8 +106,8 @@ impl Framed for EntryPayload {
         proto::Entry { log_id: None, payload: Some(self.clone().into_message()) }
     }
 
-    fn from_message(message: Self::Message) -> Result<Self, Malformed> {
-        let missing = || Malformed { field: "Entry.payload", why: "is missing".to_owned() };
+    fn from_message(message: Self::Message) -> Result<Self, MalformedError> {
+        let missing = || MalformedError { field: "Entry.payload", why: "is missing".to_owned() };
         Wire::from_message(message.payload.ok_or_else(missing)?)
     }
 }

@@ -5,6 +5,7 @@
 //! durable records and a random prefix of the others.
 
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
@@ -17,7 +18,6 @@ use tokio::time::{Instant, sleep_until};
 
 use super::codec::{CACHED_ENTRY_OVERHEAD_BYTES, Framed as _, Stored, Types, payload_bytes};
 use super::group_commit::Synced;
-use crate::simulation::{DurableLog, Written, fingerprint};
 use crate::types::{EntryPayload, LogId, Vote};
 
 /// How long a sync takes: mostly the first, now and then the second.
@@ -225,4 +225,27 @@ pub(crate) fn durable(dir: &Path) -> DurableLog {
     let entries = entries.iter().map(|(index, entry)| (*index, entry.written)).collect();
     let vote = vote.as_ref().map_or((0, 0), |vote| (vote.0.leader_id.term, vote.0.leader_id.node_id));
     DurableLog { vote, purged: purged.as_ref().map(|at| at.0.index), entries }
+}
+
+/// The synced part of a log, which survives a power cut.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DurableLog {
+    /// Term and node id of the newest vote. Votes are ordered by both, because the higher id wins a term.
+    pub vote: (u64, u64),
+    pub purged: Option<u64>,
+    pub entries: BTreeMap<u64, Written>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Written {
+    /// Term and id of the leader that created the entry.
+    pub leader: (u64, u64),
+    pub fingerprint: u64,
+}
+
+fn fingerprint(bytes: &[u8]) -> u64 {
+    // `DefaultHasher::new` has fixed keys, so runs are reproducible.
+    let mut hasher = DefaultHasher::new();
+    bytes.hash(&mut hasher);
+    hasher.finish()
 }

@@ -317,6 +317,8 @@ mod tests {
     /// Connects without a scheme. Returns the result, and the first bytes that the node got on each
     /// connection.
     async fn dial(node: Node) -> (Result<Scheme, String>, Vec<Vec<u8>>) {
+        // Loads the system's certificates first, because that would count against the connect timeout.
+        tls::system_config();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let (heard, mut hears) = mpsc::unbounded_channel();

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use meridian_client::proto::config::{Demand, GetConfigRequest};
-use meridian_client::{Circuit, Client, Config, Endpoint, Error, Event, Fetched, Options};
+use meridian_client::{Circuit, Client, Config, Endpoint, Error, Event, Fetched, Options, Resolver};
 
 use crate::fake::{Act, Node, client, closed_port, dying, eventually, pushed, stale};
 use crate::proxy::Proxy;
@@ -154,7 +154,9 @@ async fn live_events_detect_silence() {
 #[tokio::test]
 async fn unavailable_error_names_each_endpoint() {
     let wrong = [closed_port().await, dying().await, "no-such-host.invalid:7400".parse().unwrap()];
-    let error = read(&client(wrong.clone())).await.unwrap_err();
+    let resolver = Resolver::new(|_, _| async { Err(std::io::Error::other("no such name")) });
+    let options = Options { resolver, deadline: Duration::from_millis(1_500), ..Options::new(wrong.clone()) };
+    let error = read(&Client::new(options).unwrap()).await.unwrap_err();
     let Error::Unavailable { message } = error else { panic!("{error:?}") };
     for (endpoint, why) in wrong.iter().zip(["cannot connect: ", "", "cannot look its name up: "]) {
         let reported = message.split("; ").find(|reported| reported.starts_with(&format!("{endpoint}: ")));

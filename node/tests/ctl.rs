@@ -5,7 +5,7 @@
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
 #[allow(dead_code)]
-#[path = "../../client/tests/cluster/fake.rs"]
+#[path = "../client/tests/cluster/fake.rs"]
 mod fake;
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};

@@ -1,62 +1,24 @@
-//! Commands as processes: exact bytes on stdout, exit codes, closed pipes, Ctrl-C. The nodes are scripted.
-//!
-//! This executable is `meridian` when it is told to by [`AS_CLI`], and the test otherwise.
+//! The operator's commands against scripted nodes: exact output, exit codes, closed pipes and Ctrl-C.
 
-#![allow(clippy::unwrap_used, clippy::print_stdout)]
+#![allow(clippy::unwrap_used)]
 
 #[allow(dead_code)]
 #[path = "../client/tests/cluster/fake.rs"]
 mod fake;
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::process::{Child, Command, ExitCode, Output, Stdio};
+use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
-use clap::Parser;
 use fake::{Act, Node, closed_port, limited, pushed, refused, stale};
 use meridian_client::Endpoint;
 use meridian_ctl::exit;
 use tonic::{Code, Status};
 
-const AS_CLI: &str = "MERIDIAN_TEST_AS_CLI";
-
-#[derive(Parser)]
-#[command(name = "meridian")]
-struct Cli {
-    #[command(flatten)]
-    global: meridian_ctl::Global,
-    #[command(subcommand)]
-    command: meridian_ctl::Command,
-}
-
-fn main() -> ExitCode {
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    if std::env::var_os(AS_CLI).is_some() {
-        let Cli { global, command } = Cli::parse();
-        return runtime.block_on(meridian_ctl::run(global, command));
-    }
-    get_prints_the_document_alone(&runtime);
-    a_reader_that_goes_away_is_no_failure(&runtime);
-    each_failure_has_its_exit_code(&runtime);
-    errors_are_json_where_asked(&runtime);
-    what_is_not_well_is_shown_and_has_a_number(&runtime);
-    an_unknown_outcome_says_how_to_ask(&runtime);
-    a_document_comes_from_stdin(&runtime);
-    a_new_secret_is_alone_on_stdout(&runtime);
-    each_secret_is_made_here_and_told_once(&runtime);
-    a_limit_says_when_to_come_back(&runtime);
-    tls_flags_are_files(&runtime);
-    watch_counts_and_reconnects(&runtime);
-    ctrl_c_ends_a_watch_well(&runtime);
-    watch_gives_up_where_nobody_is(&runtime);
-    println!("process: all passed");
-    ExitCode::SUCCESS
-}
-
 /// `meridian LINE` at this endpoint.
 fn meridian(endpoint: &Endpoint, line: &str) -> Command {
-    let mut command = Command::new(std::env::current_exe().unwrap());
-    command.env(AS_CLI, "1").env("MERIDIAN_ENDPOINTS", endpoint.to_string()).env("MERIDIAN_TOKEN", "t");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_meridian"));
+    command.env("MERIDIAN_ENDPOINTS", endpoint.to_string()).env("MERIDIAN_TOKEN", "t");
     command.args(line.split(' ')).args(["--deadline", "900ms"]);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command
@@ -75,8 +37,9 @@ fn assert_exit(output: &Output, code: u8) {
     assert_eq!(output.status.code(), Some(code.into()), "stderr: {}", text(&output.stderr));
 }
 
-fn get_prints_the_document_alone(runtime: &tokio::runtime::Runtime) {
-    let node = runtime.block_on(Node::start(Act::Serve));
+#[tokio::test]
+async fn get_prints_the_document_alone() {
+    let node = Node::start(Act::Serve).await;
     node.serves(1, vec![b'x'; 5 << 20]);
     let output = output(&node.endpoint, "get shop/live");
     assert_exit(&output, exit::OK);
@@ -84,8 +47,9 @@ fn get_prints_the_document_alone(runtime: &tokio::runtime::Runtime) {
     assert!(output.stderr.is_empty(), "{}", text(&output.stderr));
 }
 
-fn a_reader_that_goes_away_is_no_failure(runtime: &tokio::runtime::Runtime) {
-    let node = runtime.block_on(Node::start(Act::Serve));
+#[tokio::test]
+async fn closed_pipe_exits_with_success() {
+    let node = Node::start(Act::Serve).await;
     node.serves(1, vec![b'x'; 5 << 20]);
     for line in ["get shop/live", "get shop/live --output json"] {
         let mut child = meridian(&node.endpoint, line).spawn().unwrap();
@@ -99,7 +63,8 @@ fn a_reader_that_goes_away_is_no_failure(runtime: &tokio::runtime::Runtime) {
     }
 }
 
-fn each_failure_has_its_exit_code(runtime: &tokio::runtime::Runtime) {
+#[tokio::test]
+async fn each_failure_has_its_exit_code() {
     let publish = "publish shop/live - --format json";
     for (act, line, code) in [
         (Act::Serve, "get shop", exit::USAGE),
@@ -134,19 +99,20 @@ fn each_failure_has_its_exit_code(runtime: &tokio::runtime::Runtime) {
         (Act::Serve, "limit show shop", exit::OK),
         (Act::Say(limited("LIMIT_KEY", Duration::from_secs(60))), "limit show", exit::BUSY),
     ] {
-        let node = runtime.block_on(Node::start(act));
+        let node = Node::start(act).await;
         let output = output(&node.endpoint, line);
         assert_exit(&output, code);
         assert_eq!(text(&output.stderr).contains("error: "), code != exit::OK, "{}", text(&output.stderr));
         assert_eq!(output.stdout.is_empty(), code != exit::OK, "{}", text(&output.stdout));
     }
-    let output = output(&runtime.block_on(closed_port()), "project list");
+    let output = output(&closed_port().await, "project list");
     assert_exit(&output, exit::UNAVAILABLE);
     assert!(text(&output.stderr).contains("\nhint: "), "{}", text(&output.stderr));
 }
 
-fn errors_are_json_where_asked(runtime: &tokio::runtime::Runtime) {
-    let node = runtime.block_on(Node::start(Act::Say(Status::not_found("no such environment"))));
+#[tokio::test]
+async fn json_error_is_one_line() {
+    let node = Node::start(Act::Say(Status::not_found("no such environment"))).await;
     let output = output(&node.endpoint, "get shop/live --output json");
     assert_exit(&output, exit::NOT_FOUND);
     let error: serde_json::Value = serde_json::from_slice(&output.stderr).unwrap();
@@ -155,8 +121,9 @@ fn errors_are_json_where_asked(runtime: &tokio::runtime::Runtime) {
     assert_eq!(text(&output.stderr).lines().count(), 1);
 }
 
-fn what_is_not_well_is_shown_and_has_a_number(runtime: &tokio::runtime::Runtime) {
-    let node = runtime.block_on(Node::start(Act::Serve));
+#[tokio::test]
+async fn status_unhealthy_sets_exit_code() {
+    let node = Node::start(Act::Serve).await;
     for (line, code) in [
         ("status", exit::OK),
         ("status --check", exit::UNHEALTHY),
@@ -170,14 +137,15 @@ fn what_is_not_well_is_shown_and_has_a_number(runtime: &tokio::runtime::Runtime)
     node.will(Act::Say(Status::permission_denied("not yours")));
     let refused = output(&node.endpoint, "status --wait healthy --timeout 20s");
     assert_exit(&refused, exit::NOT_ALLOWED);
-    let closed_port = runtime.block_on(closed_port());
+    let closed_port = closed_port().await;
     let output = output(&closed_port, "status");
     assert_exit(&output, exit::UNAVAILABLE);
     assert!(text(&output.stderr).contains(&closed_port.to_string()), "{}", text(&output.stderr));
 }
 
-fn an_unknown_outcome_says_how_to_ask(runtime: &tokio::runtime::Runtime) {
-    let node = runtime.block_on(Node::start(Act::Hang));
+#[tokio::test]
+async fn unknown_outcome_hints_at_lookup() {
+    let node = Node::start(Act::Hang).await;
     let output = output(&node.endpoint, "project create shop --output json");
     assert_exit(&output, exit::OUTCOME_UNKNOWN);
     let error: serde_json::Value = serde_json::from_slice(&output.stderr).unwrap();
@@ -186,8 +154,9 @@ fn an_unknown_outcome_says_how_to_ask(runtime: &tokio::runtime::Runtime) {
     assert!(hint.contains(&format!("`meridian outcome {id}`")), "{hint}");
 }
 
-fn a_document_comes_from_stdin(runtime: &tokio::runtime::Runtime) {
-    let node = runtime.block_on(Node::start(Act::Serve));
+#[tokio::test]
+async fn publish_reads_stdin() {
+    let node = Node::start(Act::Serve).await;
     let mut child =
         meridian(&node.endpoint, "publish shop/live - --format json --output json").spawn().unwrap();
     child.stdin.take().unwrap().write_all(b"{}").unwrap();
@@ -198,23 +167,15 @@ fn a_document_comes_from_stdin(runtime: &tokio::runtime::Runtime) {
     assert_eq!(node.asked().len(), 1);
 }
 
-fn a_new_secret_is_alone_on_stdout(runtime: &tokio::runtime::Runtime) {
-    let node = runtime.block_on(Node::start(Act::Serve));
-    let output = output(&node.endpoint, "key create shop/live --label web");
-    assert_exit(&output, exit::OK);
-    let secret = text(&output.stdout).strip_suffix('\n').unwrap();
-    assert!(secret.starts_with("secret-") && secret.len() == 39, "{secret}");
-    assert!(!text(&output.stderr).contains(secret));
-}
-
-fn each_secret_is_made_here_and_told_once(runtime: &tokio::runtime::Runtime) {
+#[tokio::test]
+async fn new_secret_is_printed_once_on_stdout() {
     for (line, start) in [
-        ("key create shop/live --expires 90d", "secret-"),
+        ("key create shop/live --label web --expires 90d", "secret-"),
         ("key rotate 9f86d081884c7d65 --overlap 1w", "secret-"),
         ("operator create ci --role publisher --project shop,web --expires 90d", "op-"),
         ("operator rotate", "op-"),
     ] {
-        let node = runtime.block_on(Node::start(Act::Serve));
+        let node = Node::start(Act::Serve).await;
         let shown = output(&node.endpoint, line);
         assert_exit(&shown, exit::OK);
         let secret = text(&shown.stdout).strip_suffix('\n').unwrap();
@@ -226,8 +187,8 @@ fn each_secret_is_made_here_and_told_once(runtime: &tokio::runtime::Runtime) {
         let json = output(&node.endpoint, &format!("{line} --output json"));
         assert_exit(&json, exit::OK);
         let json: serde_json::Value = serde_json::from_slice(&json.stdout).unwrap();
-        let told = json.get("secret").or(json.get("token")).and_then(|told| told.as_str()).unwrap();
-        assert!(told.starts_with(start) && told != secret, "{line}: made anew");
+        let wanted = json.get("secret").or(json.get("token")).and_then(|wanted| wanted.as_str()).unwrap();
+        assert!(wanted.starts_with(start) && wanted != secret, "{line}: made anew");
 
         node.will(Act::Hang);
         let lost = output(&node.endpoint, line);
@@ -236,8 +197,9 @@ fn each_secret_is_made_here_and_told_once(runtime: &tokio::runtime::Runtime) {
     }
 }
 
-fn a_limit_says_when_to_come_back(runtime: &tokio::runtime::Runtime) {
-    let node = runtime.block_on(Node::start(Act::Say(limited("LIMIT_PROJECT", Duration::from_secs(60)))));
+#[tokio::test]
+async fn busy_error_reports_retry_after() {
+    let node = Node::start(Act::Say(limited("LIMIT_PROJECT", Duration::from_secs(60)))).await;
     let shown = output(&node.endpoint, "get shop/live --output json");
     assert_exit(&shown, exit::BUSY);
     let error: serde_json::Value = serde_json::from_slice(&shown.stderr).unwrap();
@@ -246,9 +208,10 @@ fn a_limit_says_when_to_come_back(runtime: &tokio::runtime::Runtime) {
     assert_eq!(node.asked().len(), 1);
 }
 
-fn tls_flags_are_files(runtime: &tokio::runtime::Runtime) {
-    let node = runtime.block_on(Node::start(Act::Serve));
-    for (line, code, told) in [
+#[tokio::test]
+async fn tls_flags_are_files() {
+    let node = Node::start(Act::Serve).await;
+    for (line, code, wanted) in [
         ("status --ca absent.pem", exit::USAGE, "CA certificate cannot be used: cannot read absent.pem"),
         ("status --ca Cargo.toml", exit::USAGE, "it holds no certificate"),
         ("status --client-key Cargo.toml", exit::USAGE, "--client-certificate"),
@@ -258,7 +221,7 @@ fn tls_flags_are_files(runtime: &tokio::runtime::Runtime) {
     ] {
         let shown = output(&node.endpoint, line);
         assert_exit(&shown, code);
-        assert!(text(&shown.stderr).contains(told), "{line}: {}", text(&shown.stderr));
+        assert!(text(&shown.stderr).contains(wanted), "{line}: {}", text(&shown.stderr));
     }
     let unset = ["MERIDIAN_CA", "MERIDIAN_CLIENT_CERTIFICATE", "MERIDIAN_CLIENT_KEY", "MERIDIAN_SERVER_NAME"];
     let mut command = meridian(&node.endpoint, "status");
@@ -266,12 +229,13 @@ fn tls_flags_are_files(runtime: &tokio::runtime::Runtime) {
     assert_exit(&shown, exit::OK);
 }
 
-fn watch_counts_and_reconnects(runtime: &tokio::runtime::Runtime) {
-    let node = runtime.block_on(Node::start(Act::Serve));
+#[tokio::test]
+async fn watch_counts_and_reconnects() {
+    let node = Node::start(Act::Serve).await;
     for versions in [[1, 2], [2, 3]] {
         let stream = node.next_stream();
         for version in versions {
-            runtime.block_on(stream.send(pushed(version))).unwrap();
+            stream.send(pushed(version)).await.unwrap();
         }
     }
     let output = output(&node.endpoint, "watch shop/live --count 3 --output json");
@@ -282,10 +246,11 @@ fn watch_counts_and_reconnects(runtime: &tokio::runtime::Runtime) {
     assert_eq!(node.since(), [0, 2]);
 }
 
-fn ctrl_c_ends_a_watch_well(runtime: &tokio::runtime::Runtime) {
-    let node = runtime.block_on(Node::start(Act::Serve));
+#[tokio::test]
+async fn watch_interrupted_exits_with_success() {
+    let node = Node::start(Act::Serve).await;
     let stream = node.next_stream();
-    runtime.block_on(stream.send(pushed(1))).unwrap();
+    stream.send(pushed(1)).await.unwrap();
     let mut child: Child = meridian(&node.endpoint, "watch shop/live").spawn().unwrap();
     let mut line = String::new();
     BufReader::new(child.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
@@ -295,8 +260,9 @@ fn ctrl_c_ends_a_watch_well(runtime: &tokio::runtime::Runtime) {
     assert_exit(&child.wait_with_output().unwrap(), exit::OK);
 }
 
-fn watch_gives_up_where_nobody_is(runtime: &tokio::runtime::Runtime) {
-    let output = output(&runtime.block_on(closed_port()), "watch shop/live");
+#[tokio::test]
+async fn watch_without_nodes_is_unavailable() {
+    let output = output(&closed_port().await, "watch shop/live");
     assert_exit(&output, exit::UNAVAILABLE);
     assert!(text(&output.stderr).contains("cannot connect"), "{}", text(&output.stderr));
 }

@@ -3,8 +3,7 @@
 //! A backup is done when all of it was read back from where it was put: the file that came from a node was proved by the
 //! code that also restores ([`meridian_replication::offline::recovery::verify`]), and what the store gives back has its checksum.
 
-mod command;
-mod kept;
+mod retention;
 pub mod schedule;
 mod target;
 
@@ -14,7 +13,6 @@ use anyhow::{Context as _, ensure};
 use meridian_replication::offline::recovery::{self, Archive};
 use tempfile::NamedTempFile;
 
-pub use command::{Backup, run};
 pub use target::Target;
 
 /// Verifies a local backup file, stores it at `target`, and reads it back from there.
@@ -39,7 +37,7 @@ pub async fn verified(target: &Target, spool: &Path) -> anyhow::Result<(Archive,
     Ok((verify(fetched.path().to_owned()).await?, Some(fetched)))
 }
 
-fn temporary_file(directory: &Path) -> anyhow::Result<NamedTempFile> {
+pub(crate) fn temporary_file(directory: &Path) -> anyhow::Result<NamedTempFile> {
     NamedTempFile::new_in(directory)
         .with_context(|| format!("cannot make a temporary file in {}", directory.display()))
 }

@@ -114,7 +114,7 @@ pub(crate) enum Command {
     ///
     /// Any node can supply the backup, which is a consistent snapshot taken while the node serves. A local
     /// file is replaced atomically.
-    Backup(meridian::backup::Backup),
+    Backup(meridian::commands::backup::Backup),
 
     /// Manage signing keys and verify bundles, the signed configs from which applications start offline
     #[command(subcommand)]

@@ -1,6 +1,7 @@
 //! The subcommands of `meridian` that need the code of a node. Those that only call a cluster are in `meridian-ctl`.
 
 pub mod audit;
+pub mod backup;
 pub mod bench;
 pub mod bundle;
 pub mod cert;

@@ -6,16 +6,16 @@
 
 mod address;
 pub mod edge;
+mod error;
 mod explain;
 mod joining;
-pub mod known;
 mod limits;
 mod network;
-mod problem;
+mod parse;
 mod reader;
 mod rules;
+pub mod schema;
 mod serving;
-mod setting;
 mod slo;
 mod source;
 mod telemetry;
@@ -33,17 +33,17 @@ use meridian_replication::{AddressFilter, Options, Profile, Timing};
 
 pub use address::Address;
 pub use edge::Edge;
+pub use error::{Invalid, Problem};
 pub use explain::explain;
 pub use joining::{Advertise, Join, Role};
 use joining::{GivenAdvertise, Identity};
 pub use limits::Limits;
 pub use meridian_client::Secret;
 pub use network::{Door, Network};
-pub use problem::{Invalid, Problem};
+use parse::TokenHash;
 pub use reader::{Origin, Setting};
 use reader::{Reader, Table};
 pub use serving::{Backup, Caching, Drain, EventSink, Freshness, SinkFormat};
-use setting::TokenHash;
 pub use slo::{Objectives, Slo};
 pub use source::Sources;
 pub use telemetry::{Collector, MetricsPush, Protocol, Sampling, Telemetry};
@@ -292,7 +292,7 @@ impl Log {
         let mut table = root.table("log");
         let format = table.or("format", LogFormat::Text);
         // openraft logs every vote, and warns about every message to a node that is down.
-        let filter = table.or("level", setting::Filter("info,openraft=error".to_owned()));
+        let filter = table.or("level", parse::Filter("info,openraft=error".to_owned()));
         Self { format, filter: filter.0 }
     }
 }

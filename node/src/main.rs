@@ -5,8 +5,9 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser as _};
 use futures::future::BoxFuture;
-use meridian::backup;
-use meridian::commands::{audit, bench, bundle, cert, dev, doctor, init, interface, recover, restore, token};
+use meridian::commands::{
+    audit, backup, bench, bundle, cert, dev, doctor, init, interface, recover, restore, token,
+};
 use meridian::config::{self, Invalid, Loaded, Log, LogFormat, Sources};
 use meridian::observability::telemetry;
 use meridian::server::{self, Process};

@@ -17,7 +17,7 @@ use tempfile::NamedTempFile;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::kept::Kept;
+use super::retention::Kept;
 use super::{Target, blocking, store};
 use crate::config;
 use crate::observability::telemetry::with_causes;

@@ -99,7 +99,7 @@ impl Target {
         self.local.clone()
     }
 
-    pub(super) async fn exists(&self) -> anyhow::Result<bool> {
+    pub(crate) async fn exists(&self) -> anyhow::Result<bool> {
         match self.store.head(&self.path).await {
             Ok(_) => Ok(true),
             Err(object_store::Error::NotFound { .. }) => Ok(false),

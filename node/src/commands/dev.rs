@@ -14,11 +14,11 @@ use meridian_ctl::OutputFormat;
 use serde::{Deserialize, Serialize};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
-mod announce;
+mod banner;
 mod board;
-mod home;
-mod node;
+mod data_dir;
 mod ports;
+mod processes;
 mod regions;
 mod seed;
 
@@ -27,8 +27,8 @@ pub use regions::Regions;
 
 use crate::server::asked_to_stop;
 use board::{Board, Poller};
-use home::DataDir;
-use node::Nodes;
+use data_dir::DataDir;
+use processes::Nodes;
 
 /// Generous, because debug builds on a busy machine take seconds to elect their first leader.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -110,11 +110,11 @@ async fn supervise(
         }
         exit = nodes.first_exit() => return Err(exit),
     }
-    let banner = announce::text(dir);
+    let banner = banner::text(dir);
     let mut out = io::stdout();
     let on_terminal = out.is_terminal();
     match output {
-        OutputFormat::Json => writeln!(out, "{}", announce::json(dir, &nodes.processes()))?,
+        OutputFormat::Json => writeln!(out, "{}", banner::json(dir, &nodes.processes()))?,
         OutputFormat::Text if !on_terminal => writeln!(out, "{banner}")?,
         OutputFormat::Text => {}
     }

@@ -11,14 +11,14 @@ use clap::{Arg, ArgAction, Command};
 use meridian_model::{audit, formats};
 use meridian_ratelimit::Limit;
 
-use crate::config::known::{self, Known, Unset};
+use crate::config::schema::{self, Known, Unset};
 use crate::grpc::reason;
 use crate::http;
 
 pub fn lines(program: &Command) -> BTreeSet<String> {
     let mut lines = BTreeSet::new();
     of_command("command", program, &mut lines);
-    for (daemon, settings) in [("node", known::of_nodes()), ("edge", known::of_edges())] {
+    for (daemon, settings) in [("node", schema::of_nodes()), ("edge", schema::of_edges())] {
         with_aliases(settings).for_each(|setting| of_setting(daemon, &setting, &mut lines));
     }
     let public = [
@@ -43,7 +43,7 @@ pub fn lines(program: &Command) -> BTreeSet<String> {
 
 /// Returns the node settings inside tables and their allowed values, as JSON with one line per setting.
 pub fn settings() -> String {
-    let settings: BTreeSet<String> = with_aliases(known::of_nodes())
+    let settings: BTreeSet<String> = with_aliases(schema::of_nodes())
         .filter(|known| known.key.contains('.') && !known.key.contains('['))
         .map(|known| (known.key, serde_json::to_string(&known.takes).expect("texts and numbers are JSON")))
         .map(|(key, takes)| format!("  {key:?}: {takes}"))

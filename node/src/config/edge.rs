@@ -10,8 +10,8 @@ use meridian_client::{Endpoint, Options};
 use meridian_model::Name;
 use meridian_replication::Profile;
 
+use super::parse::ListItem;
 use super::reader::{Reader, Table};
-use super::setting::ListItem;
 use super::{
     Advertise, Caching, Config, Drain, EventSink, Freshness, Invalid, Join, Limits, Listen, Loaded, Log,
     MetricsPush, Network, Objectives, Role, Sources, Telemetry, Tls, joining, read_auth, read_bundle, rules,

@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 
 use meridian_model::Name;
 
+use super::parse::{TokenHash, parse_token};
 use super::reader::{Reader, Table};
-use super::setting::{TokenHash, parse_token};
 use super::{Address, Founder, Listen, Secret};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use ipnet::{IpNet, Ipv4Net};
 
+use super::parse::ListItem;
 use super::reader::Table;
-use super::setting::ListItem;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Network {

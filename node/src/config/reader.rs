@@ -6,9 +6,9 @@ use std::time::Duration;
 use figment::value::{Dict, Value};
 use figment::{Figment, Profile, Provider as _};
 
-use super::known::{Known, Unset};
-use super::problem::{Invalid, Problem};
-use super::setting::{Parse, Raw, show};
+use super::error::{Invalid, Problem};
+use super::parse::{Parse, Raw, show};
+use super::schema::{Known, Unset};
 use super::source::PREFIX;
 
 /// The file, variable or flag that set a value. `None` for a default.

@@ -4,8 +4,8 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::Secret;
+use super::parse::Word;
 use super::reader::{self, Table};
-use super::setting::Word;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Freshness {

@@ -6,9 +6,9 @@ use std::time::Duration;
 use figment::error::Actual;
 use figment::value::Value;
 
-use super::known::Takes;
+use super::parse::{Parse, Raw};
 use super::reader::{self, Table};
-use super::setting::{Parse, Raw};
+use super::schema::Takes;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Slo {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use figment::value::{Dict, Map, Value};
 use figment::{Figment, Metadata, Profile, Provider, util};
 
-use super::problem::Invalid;
+use super::error::Invalid;
 
 #[derive(Clone, Debug)]
 pub struct Sources {

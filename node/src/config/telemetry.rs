@@ -3,9 +3,9 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use super::parse::Word;
 use super::reader::{self, Table};
 use super::serving::is_url;
-use super::setting::Word;
 
 /// Request tracing. It is off if there is no collector and `log_requests` is false.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -7,8 +7,8 @@ use rustls::pki_types::ServerName;
 use meridian_model::Name;
 
 use super::Config;
+use super::parse::Word;
 use super::reader::{Reader, Table};
-use super::setting::Word;
 use crate::tls::settings::Settings;
 pub use crate::tls::settings::{Clients, PeerTls, Tls};
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 use std::{env, fs};
 
-use meridian::config::known::{self, Known, Unset};
+use meridian::config::schema::{self, Known, Unset};
 
 use crate::support::{Cluster, Collector, Handmade, Manner, http_get, meridian, meridian_with};
 
@@ -72,7 +72,7 @@ fn configuration_page_is_current() {
         };
         vec![format!("`{key}`"), default, values]
     };
-    let (nodes, edges) = (known::of_nodes(), known::of_edges());
+    let (nodes, edges) = (schema::of_nodes(), schema::of_edges());
     let common = nodes.iter().filter(|it| edges.contains(it)).map(row).collect();
     let only =
         |own: &[Known], other: &[Known]| own.iter().filter(|it| !other.contains(it)).map(row).collect();

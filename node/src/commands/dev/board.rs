@@ -10,8 +10,8 @@ use meridian_client::proto::admin::node::Service;
 use meridian_client::{Client, Fetched};
 use meridian_ctl::Table;
 
-use super::home::DataDir;
-use super::node::Process;
+use super::data_dir::DataDir;
+use super::processes::Process;
 use super::seed;
 use crate::commands::init::Site;
 

@@ -10,7 +10,7 @@ use meridian_client::{Client, Error};
 use tokio::time::sleep;
 
 use super::START_TIMEOUT;
-use super::home::DataDir;
+use super::data_dir::DataDir;
 
 pub(super) const PROJECT: &str = "demo";
 

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use serde_json::{Value, json};
 
 use super::Encryption;
-use super::home::{DataDir, SPARE_NAME};
-use super::node::Process;
+use super::data_dir::{DataDir, SPARE_NAME};
+use super::processes::Process;
 use super::seed::{ENVIRONMENT, PROJECT};
 use crate::commands::init::Site;
 
@@ -101,7 +101,7 @@ fn console_url(site: &Site) -> String {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use super::super::home::tests::temporary;
+    use super::super::data_dir::tests::temporary;
     use super::*;
 
     #[test]

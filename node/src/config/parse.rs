@@ -11,7 +11,7 @@ use meridian_replication::Profile;
 use tracing_subscriber::EnvFilter;
 
 use super::address::Address;
-use super::known::Takes;
+use super::schema::Takes;
 use super::{LogFormat, Role, Secret};
 
 #[derive(Clone, Copy)]

@@ -8,8 +8,8 @@ use figment::providers::Serialized;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::parse::Parse;
 use super::reader::{Reader, variable};
-use super::setting::Parse;
 use super::source::old_name;
 use super::{edge, read};
 

@@ -15,7 +15,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 use tokio::time::{sleep, timeout};
 
-use super::home::{DataDir, SPARE_NAME};
+use super::data_dir::{DataDir, SPARE_NAME};
 
 /// A node needs about five seconds to hand over leadership and close its files.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,7 +1,7 @@
-//! Copies of the whole cluster, outside of it: taken by an operator or on a schedule, verified, kept.
+//! Backups of the cluster's state, taken by an operator or on a schedule.
 //!
-//! A backup is done when all of it was read back from where it was put: the file that came from a node was proved by the
-//! code that also restores ([`meridian_replication::offline::recovery::verify`]), and what the store gives back has its checksum.
+//! A backup is complete once it has passed the same verification as a restore, and the stored copy has been
+//! read back with the right checksum.
 
 mod retention;
 pub mod schedule;

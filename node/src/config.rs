@@ -33,7 +33,7 @@ use meridian_replication::{AddressFilter, Options, Profile, Timing};
 
 pub use address::Address;
 pub use edge::Edge;
-pub use error::{Invalid, Problem};
+pub use error::{ConfigError, Problem};
 pub use explain::explain;
 pub use joining::{Advertise, Join, Role};
 use joining::{GivenAdvertise, Identity};
@@ -140,21 +140,21 @@ pub struct Loaded<C = Config> {
 }
 
 /// Reads, merges and checks a node's configuration. An unreadable or malformed file is reported alone.
-pub fn load(sources: Sources) -> Result<Loaded, Invalid> {
+pub fn load(sources: Sources) -> Result<Loaded, ConfigError> {
     let directory = sources.file.parent().map(Path::to_owned).unwrap_or_default();
     let mut reader = Reader::new(source::merge(sources)?)?;
     let config = read(&mut reader, &directory);
     let mut warnings = Vec::new();
     // The expected certificate names depend on the other settings.
-    if let Some(config) = config.as_ref().filter(|_| reader.is_content()) {
-        warnings.extend(rules::warnings_of_entry(config));
+    if let Some(config) = config.as_ref().filter(|_| reader.is_valid()) {
+        warnings.extend(rules::join_warnings(config));
         warnings.extend(config.warnings());
         warnings.extend(rules::certificates(&mut reader, config));
     }
     let (settings, problems) = reader.finish();
     match config {
         Some(config) if problems.is_empty() => Ok(Loaded { config, settings, warnings }),
-        _ => Err(Invalid { problems }),
+        _ => Err(ConfigError { problems }),
     }
 }
 
@@ -192,19 +192,19 @@ fn read(reader: &mut Reader, directory: &Path) -> Option<Config> {
     drop(root);
 
     rules::identity(reader, node_id, data_dir.as_ref());
-    if reader.are_good(&["listen"]) {
+    if reader.are_valid(&["listen"]) {
         rules::listen(reader, &listen);
         if console_is_open {
             rules::open_console(reader, &listen);
         }
-        if !insecure && reader.are_good(&["insecure", "tls", "peer_tls"]) {
+        if !insecure && reader.are_valid(&["insecure", "tls", "peer_tls"]) {
             rules::encryption(reader, &listen, tls.is_some(), peer_tls.is_some());
         }
     }
     if let (Some(cluster_id), Some(_)) = (&cluster_id, &peer_tls) {
         tls::check_cluster_id(reader, cluster_id);
     }
-    if reader.are_good(&["raft"]) {
+    if reader.are_valid(&["raft"]) {
         rules::timing(reader, &timing);
     }
     // Checked as a list, so that duplicate ids are found and problems name their index.
@@ -212,10 +212,10 @@ fn read(reader: &mut Reader, directory: &Path) -> Option<Config> {
     rules::founders(reader, &founders);
     let founders: BTreeMap<u64, Founder> = founders.into_iter().collect();
     let (node_id, region, zone) = (node_id?, region?, zone?);
-    if reader.are_good(&["role", "join"]) {
+    if reader.are_valid(&["role", "join"]) {
         joining::check(reader, &Identity { node_id, region: &region, zone: &zone, role }, &founders, &join);
     }
-    if !reader.are_good(&["advertise", "listen.grpc", "listen.peer"]) {
+    if !reader.are_valid(&["advertise", "listen.grpc", "listen.peer"]) {
         return None;
     }
     let advertise = joining::advertise(reader, given, founders.get(&node_id), &listen)?;

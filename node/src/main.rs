@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use meridian::commands::{
     audit, backup, bench, bundle, cert, dev, doctor, init, interface, recover, restore, token,
 };
-use meridian::config::{self, Invalid, Loaded, Log, LogFormat, Sources};
+use meridian::config::{self, ConfigError, Loaded, Log, LogFormat, Sources};
 use meridian::observability::telemetry;
 use meridian::server::{self, Process};
 use meridian_ctl::OutputFormat;
@@ -31,16 +31,16 @@ fn main() -> ExitCode {
         None => run(Cli::parse()),
     };
     result.unwrap_or_else(|error| {
-        if let Some(invalid) = error.downcast_ref::<Invalid>() {
-            invalid.problems.iter().for_each(|problem| complain(&problem.to_string()));
+        if let Some(invalid) = error.downcast_ref::<ConfigError>() {
+            invalid.problems.iter().for_each(|problem| print_error(&problem.to_string()));
             return USAGE.into();
         }
-        complain(&format!("{error:#}"));
+        print_error(&format!("{error:#}"));
         FAILED.into()
     })
 }
 
-fn run(Cli { global, command }: Cli) -> Ended {
+fn run(Cli { global, command }: Cli) -> CommandResult {
     let as_json = global.output == OutputFormat::Json;
     match command {
         Command::Serve(args) => return run_node(args),
@@ -61,7 +61,7 @@ fn run(Cli { global, command }: Cli) -> Ended {
         Command::Cert(command) => print(&cert::run(command, as_json)?)?,
         Command::Bundle(command) => print(&bundle::run(command, as_json)?)?,
         Command::Backup(command) => print(&block_on(backup::run(global, command))??)?,
-        Command::Restore(args) => return restored(args),
+        Command::Restore(args) => return run_restore(args),
         Command::Recover(command) => print(&recover::run(command, as_json)?)?,
         Command::Interface { settings: true } => print(&interface::settings())?,
         Command::Interface { settings: false } => {
@@ -78,20 +78,20 @@ fn block_on<T>(command: BoxFuture<'_, T>) -> io::Result<T> {
     Ok(Runtime::new()?.block_on(command))
 }
 
-type Ended = anyhow::Result<ExitCode>;
+type CommandResult = anyhow::Result<ExitCode>;
 
-fn run_node(args: Serve) -> Ended {
+fn run_node(args: Serve) -> CommandResult {
     let loaded = config::load(Sources::of_process(args.config, args.overrides.set));
     let until_stdin_closes = args.until_stdin_closes;
     run_process(loaded, |config| &config.log, |config| server::process(config, until_stdin_closes))
 }
 
-fn run_edge(args: Edge, as_json: bool) -> Ended {
+fn run_edge(args: Edge, as_json: bool) -> CommandResult {
     let mut flags = args.overrides.set;
     flags.extend(args.upstream.map(|endpoints| ("upstream.endpoints".to_owned(), endpoints)));
     let loaded = config::edge::load(Sources::of_process(args.config, flags));
     if args.check {
-        return checked(&loaded, as_json);
+        return report_check(&loaded, as_json);
     }
     let until_stdin_closes = args.until_stdin_closes;
     run_process(loaded, |edge| &edge.common.log, |edge| server::edge::process(edge, until_stdin_closes))
@@ -99,10 +99,10 @@ fn run_edge(args: Edge, as_json: bool) -> Ended {
 
 /// Runs a node or an edge until it stops.
 fn run_process<C>(
-    loaded: Result<Loaded<C>, Invalid>,
+    loaded: Result<Loaded<C>, ConfigError>,
     log: fn(&C) -> &Log,
     process: impl FnOnce(C) -> Process,
-) -> Ended {
+) -> CommandResult {
     let loaded = loaded?;
     telemetry::start(log(&loaded.config));
     for warning in &loaded.warnings {
@@ -115,18 +115,18 @@ fn run_process<C>(
     runtime.shutdown_background();
     let Err(error) = served else { return Ok(ExitCode::SUCCESS) };
     match log_format {
-        LogFormat::Text => complain(&format!("{error:#}")),
+        LogFormat::Text => print_error(&format!("{error:#}")),
         LogFormat::Json => tracing::error!("{error:#}"),
     }
     // Exit code 2 tells the supervisor not to restart a node that the cluster rejects.
     Ok(if error.is::<server::RejectedError>() { USAGE } else { FAILED }.into())
 }
 
-fn check(args: CheckConfig, as_json: bool) -> Ended {
-    checked(&config::load(Sources::of_process(args.config, args.overrides.set)), as_json)
+fn check(args: CheckConfig, as_json: bool) -> CommandResult {
+    report_check(&config::load(Sources::of_process(args.config, args.overrides.set)), as_json)
 }
 
-fn checked<C>(loaded: &Result<Loaded<C>, Invalid>, as_json: bool) -> Ended {
+fn report_check<C>(loaded: &Result<Loaded<C>, ConfigError>, as_json: bool) -> CommandResult {
     match (loaded, as_json) {
         (Err(invalid), false) => return Err(invalid.clone().into()),
         _ => print(&config::explain(loaded, as_json))?,
@@ -134,18 +134,18 @@ fn checked<C>(loaded: &Result<Loaded<C>, Invalid>, as_json: bool) -> Ended {
     Ok(if loaded.is_ok() { ExitCode::SUCCESS } else { USAGE.into() })
 }
 
-fn restored(args: Restore) -> Ended {
+fn run_restore(args: Restore) -> CommandResult {
     let loaded = config::load(Sources::of_process(args.config, args.overrides.set))?;
     print(&block_on(restore::run(args.source, &loaded.config))??)?;
     Ok(ExitCode::SUCCESS)
 }
 
-fn show_topic(topic: &str) -> Ended {
+fn show_topic(topic: &str) -> CommandResult {
     match manual::page(topic) {
         Some(text) => print(text.trim_end())?,
         None if topic == "topics" => print(&manual::topics())?,
         None => {
-            complain(&format!("{topic:?} is neither a command nor a topic\n\n{}", manual::topics()));
+            print_error(&format!("{topic:?} is neither a command nor a topic\n\n{}", manual::topics()));
             return Ok(USAGE.into());
         }
     }
@@ -161,6 +161,6 @@ fn print(text: &str) -> io::Result<()> {
 }
 
 /// If stderr is closed, only the exit code reports the error.
-fn complain(problem: &str) {
+fn print_error(problem: &str) {
     let _ = writeln!(io::stderr(), "error: {problem}");
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// `<cluster>-<time>-<revision>.meridian`. Ordered by revision first, because a node's clock can be wrong.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Kept {
+pub(super) struct BackupName {
     revision: u64,
     /// Unix time of the backup.
     at_ms: u64,
@@ -13,7 +13,7 @@ pub(super) struct Kept {
 
 const SUFFIX: &str = ".meridian";
 
-impl Kept {
+impl BackupName {
     pub(super) fn new(cluster_id: &str, at_ms: u64, revision: u64) -> Self {
         Self { at_ms, revision, cluster_id: cluster_id.to_owned() }
     }
@@ -40,7 +40,7 @@ impl Kept {
         kept
     }
 
-    /// Accepts only the exact output of [`Kept::name`].
+    /// Accepts only the exact output of [`BackupName::name`].
     fn parse(name: &str, cluster_id: &str) -> Option<Self> {
         let rest = name.strip_prefix(cluster_id)?.strip_prefix('-')?.strip_suffix(SUFFIX)?;
         let (at_ms, revision) = rest.split_once('-')?;
@@ -60,8 +60,8 @@ mod tests {
 
     #[test]
     fn backup_names_of_other_clusters_are_ignored() {
-        let ours = [Kept::new("acme", 1_763_769_600_000, 7), Kept::new("acme", 999, 6)];
-        let mut names: Vec<String> = ours.iter().map(Kept::name).collect();
+        let ours = [BackupName::new("acme", 1_763_769_600_000, 7), BackupName::new("acme", 999, 6)];
+        let mut names: Vec<String> = ours.iter().map(BackupName::name).collect();
         assert_eq!(names[0], "acme-1763769600000-7.meridian");
         for other in [
             "acme-eu-1763769600000-7.meridian",
@@ -74,16 +74,17 @@ mod tests {
             names.push(other.to_owned());
         }
         let [newer, older] = ours;
-        assert_eq!(Kept::among(&names, "acme"), [older, newer]);
-        assert_eq!(Kept::among(&names, "acme-eu"), [Kept::new("acme-eu", 1_763_769_600_000, 7)]);
+        assert_eq!(BackupName::among(&names, "acme"), [older, newer]);
+        assert_eq!(BackupName::among(&names, "acme-eu"), [BackupName::new("acme-eu", 1_763_769_600_000, 7)]);
     }
 
     #[test]
     fn backup_schedule_ignores_future_timestamps() {
         const HOUR: Duration = Duration::from_secs(3_600);
         let check = |taken_at_ms: &[u64], now_ms, due| {
-            let kept: Vec<Kept> = taken_at_ms.iter().map(|at_ms| Kept::new("acme", *at_ms, 7)).collect();
-            assert_eq!(Kept::is_next_due(&kept, now_ms, HOUR), due, "{taken_at_ms:?} at {now_ms}");
+            let kept: Vec<BackupName> =
+                taken_at_ms.iter().map(|at_ms| BackupName::new("acme", *at_ms, 7)).collect();
+            assert_eq!(BackupName::is_next_due(&kept, now_ms, HOUR), due, "{taken_at_ms:?} at {now_ms}");
         };
         check(&[], 0, true);
         check(&[10_000_000], 13_599_999, false);
@@ -100,11 +101,11 @@ mod tests {
     fn backup_retention_removes_oldest_revisions_but_not_newest_file() {
         // Times and revisions.
         let check = |before: &[(u64, u64)], written: (u64, u64), keep, removed: &[(u64, u64)]| {
-            let named = |(at_ms, revision): &(u64, u64)| Kept::new("acme", *at_ms, *revision);
+            let named = |(at_ms, revision): &(u64, u64)| BackupName::new("acme", *at_ms, *revision);
             let written = named(&written);
             let kept = before.iter().map(named).chain([written.clone()]).collect();
-            let removed: Vec<Kept> = removed.iter().map(named).collect();
-            assert_eq!(Kept::surplus(kept, &written, keep), removed, "{before:?}, {written:?}, {keep}");
+            let removed: Vec<BackupName> = removed.iter().map(named).collect();
+            assert_eq!(BackupName::surplus(kept, &written, keep), removed, "{before:?}, {written:?}, {keep}");
         };
         check(&[], (100, 1), 1, &[]);
         check(&[(100, 1)], (200, 2), 2, &[]);

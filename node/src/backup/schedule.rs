@@ -17,13 +17,13 @@ use tempfile::NamedTempFile;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::retention::Kept;
+use super::retention::BackupName;
 use super::{Target, blocking, store};
 use crate::config;
 use crate::observability::telemetry::with_causes;
 
 /// Shorter than most backup intervals, so that frequent leader changes do not postpone a backup.
-const LOOK_INTERVAL: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, Default)]
 pub struct Metrics {
@@ -61,7 +61,7 @@ pub async fn run(handle: Handle, config: config::Backup, metrics: Metrics, stopp
     let turns = async {
         let mut last = None;
         loop {
-            sleep(jittered(LOOK_INTERVAL.min(config.interval))).await;
+            sleep(jittered(POLL_INTERVAL.min(config.interval))).await;
             if handle.leader() != Some(handle.node_id()) {
                 continue;
             }
@@ -92,7 +92,7 @@ fn jittered(time: Duration) -> Duration {
     time.mul_f64(0.5 + fastrand::f64() / 2.0)
 }
 
-struct Taken {
+struct Completed {
     place: String,
     at_ms: u64,
     size_bytes: u64,
@@ -103,7 +103,7 @@ async fn take_if_due(
     handle: &Handle,
     config: &config::Backup,
     last: &mut Option<Instant>,
-) -> anyhow::Result<Option<Taken>> {
+) -> anyhow::Result<Option<Completed>> {
     let began = Instant::now();
     if last.is_some_and(|last| began.duration_since(last) < config.interval) {
         return Ok(None);
@@ -111,23 +111,24 @@ async fn take_if_due(
     let place = Target::place(&config.url)?;
     let cluster_id = handle.cluster_id();
     let at_ms = now_ms();
-    if !Kept::is_next_due(&Kept::among(&place.names().await?, cluster_id), at_ms, config.interval) {
+    if !BackupName::is_next_due(&BackupName::among(&place.names().await?, cluster_id), at_ms, config.interval)
+    {
         return Ok(None);
     }
 
     let export = handle.export().await.context("this node wrote no backup")?;
     let (revision, size_bytes) = (export.revision, export.size_bytes);
     let file = local_copy(export.file).await?;
-    let written = Kept::new(cluster_id, at_ms, revision);
+    let written = BackupName::new(cluster_id, at_ms, revision);
     let target = place.child(&written.name())?;
     store(file.path(), &target).await?;
     *last = Some(began);
 
-    let kept = Kept::among(&place.names().await?, cluster_id);
-    for old in Kept::surplus(kept, &written, config.keep) {
+    let kept = BackupName::among(&place.names().await?, cluster_id);
+    for old in BackupName::surplus(kept, &written, config.keep) {
         place.child(&old.name())?.remove().await?;
     }
-    Ok(Some(Taken { place: target.to_string(), at_ms, size_bytes }))
+    Ok(Some(Completed { place: target.to_string(), at_ms, size_bytes }))
 }
 
 /// Verification needs a path, which the exported file does not keep.

@@ -20,7 +20,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 /// The part size of a multipart upload. Object stores require at least 5 MB.
-const PIECE_BYTES: usize = 8 << 20;
+const PART_BYTES: usize = 8 << 20;
 
 /// One backup, or a directory of backups (see [`Target::child`]).
 #[derive(Clone, Debug)]
@@ -111,11 +111,11 @@ impl Target {
     pub(super) async fn put(&self, from: &Path) -> anyhow::Result<[u8; 32]> {
         let file = tokio::fs::File::open(from).await;
         let mut file = file.with_context(|| format!("cannot open {}", from.display()))?;
-        let mut writer = BufWriter::with_capacity(self.store.clone(), self.path.clone(), PIECE_BYTES);
+        let mut writer = BufWriter::with_capacity(self.store.clone(), self.path.clone(), PART_BYTES);
         let mut hash = Sha256::new();
         loop {
-            let mut piece = Vec::with_capacity(PIECE_BYTES);
-            let read = (&mut file).take(PIECE_BYTES as u64).read_to_end(&mut piece).await;
+            let mut piece = Vec::with_capacity(PART_BYTES);
+            let read = (&mut file).take(PART_BYTES as u64).read_to_end(&mut piece).await;
             if read.with_context(|| format!("cannot read {}", from.display()))? == 0 {
                 break;
             }
@@ -183,7 +183,7 @@ impl fmt::Display for Target {
 }
 
 fn unknown(text: &str) -> String {
-    format!("{text:?} is no place for a backup: write a path, file:///path, or s3://bucket/key")
+    format!("{text:?} is not a backup location: write a path, file:///path, or s3://bucket/key")
 }
 
 fn scheme(text: &str) -> Option<&str> {

@@ -47,16 +47,16 @@ async fn execute(global: Global, command: Backup) -> anyhow::Result<String> {
     if let Some(BackupCommand::Verify { target }) = command.verify {
         let target = Target::file(&target)?;
         let (archive, _fetched) = verified(&target, &std::env::temp_dir()).await?;
-        return Ok(shown("verified", &archive, &target, as_json));
+        return Ok(describe("verified", &archive, &target, as_json));
     }
     let target = Target::file(&command.target.unwrap_or_default())?;
     ensure!(
         command.overwrite || !target.exists().await?,
-        "{target} exists: choose another name, or say --overwrite"
+        "{target} exists: choose another name, or pass --overwrite"
     );
     let received = receive(global, &spool(&target)).await?;
     let archive = store(received.path(), &target).await?;
-    Ok(shown("backed up", &archive, &target, as_json))
+    Ok(describe("backed up", &archive, &target, as_json))
 }
 
 /// Prefers the directory of a local backup, because it must have room for the file anyway.
@@ -77,7 +77,7 @@ async fn receive(global: Global, spool: &Path) -> anyhow::Result<NamedTempFile> 
     Ok(file)
 }
 
-fn shown(done: &str, archive: &Archive, target: &Target, as_json: bool) -> String {
+fn describe(done: &str, archive: &Archive, target: &Target, as_json: bool) -> String {
     let Archive { cluster_id, revision, fresh_as_of_ms, environments, documents, .. } = archive;
     if as_json {
         let facts = json!({

@@ -76,7 +76,7 @@ pub fn run(command: Command, as_json: bool) -> anyhow::Result<String> {
                 file.display(),
                 about(age.as_secs())
             );
-            Ok(shown(&bundle, signer, age, as_json))
+            Ok(describe(&bundle, signer, age, as_json))
         }
     }
 }
@@ -100,7 +100,7 @@ fn make(path: &Path) -> anyhow::Result<()> {
     }
 }
 
-fn shown(bundle: &Bundle, signer: PublicKey, age: Duration, as_json: bool) -> String {
+fn describe(bundle: &Bundle, signer: PublicKey, age: Duration, as_json: bool) -> String {
     let Bundle { cluster_id, project, environment, config } = bundle;
     let (release, freshness) = (&config.release, &config.freshness);
     if as_json {

@@ -17,11 +17,11 @@ pub(crate) mod node;
 mod tests;
 mod view;
 
-use folder::{Folder, Order, Signer};
+use folder::{Ca, CertificateDir, CertificateRequest};
 pub use node::Node;
 
 /// Ten years, the lifetime of the CA.
-pub(crate) const MOST_DAYS: i64 = 3_650;
+pub(crate) const MAX_DAYS: i64 = 3_650;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -50,7 +50,7 @@ pub struct Dev {
     nodes: Vec<Node>,
 
     /// How long the certificates are valid
-    #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..=MOST_DAYS))]
+    #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..=MAX_DAYS))]
     days: u32,
 
     /// Renew the certificates of these nodes and of clients, with the existing authority
@@ -68,8 +68,8 @@ pub fn run(command: Command, as_json: bool) -> anyhow::Result<String> {
         bail!("node {} is given twice: list all its names in one --node", node.id);
     }
     let directory = std::path::absolute(&dir).with_context(|| format!("cannot use {}", dir.display()))?;
-    let folder = Folder::at(directory);
-    let order = Order { cluster_id, nodes, days };
-    folder.make(&order, if renew { Signer::Kept } else { Signer::New })?;
+    let folder = CertificateDir::at(directory);
+    let order = CertificateRequest { cluster_id, nodes, days };
+    folder.make(&order, if renew { Ca::Existing } else { Ca::New })?;
     Ok(if as_json { view::json(&folder, &order) } else { view::text(&folder, &order) })
 }

@@ -19,10 +19,10 @@ mod site;
 mod tests;
 mod view;
 
-use super::cert::MOST_DAYS;
-use super::cert::folder::{Folder, NodeFiles, Order, Signer, cannot_use};
+use super::cert::MAX_DAYS;
+use super::cert::folder::{Ca, CertificateDir, CertificateRequest, NodeFiles, cannot_use};
 use super::token;
-use crate::config::{self, ClientCertificates, Invalid, Problem, Sources};
+use crate::config::{self, ClientCertificates, ConfigError, Problem, Sources};
 pub(super) use node_config::NodeConfig;
 pub(super) use site::DEFAULT_BASE_PORT;
 pub use site::Site;
@@ -58,7 +58,7 @@ pub struct Init {
     client_certificates: ClientCertificates,
 
     /// How long the certificates are valid
-    #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=MOST_DAYS))]
+    #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=MAX_DAYS))]
     days: u32,
 
     /// Generate no certificates: put your own into the directories, under the names in the configurations
@@ -93,7 +93,7 @@ struct Cluster {
 
 /// Returns the text to print, which is the only copy of the tokens.
 pub fn run(args: Init, as_json: bool) -> anyhow::Result<String> {
-    fit_together(&args.nodes)?;
+    check_sites(&args.nodes)?;
     let directory = std::path::absolute(&args.directory).with_context(|| cannot_use(&args.directory))?;
     if fs::symlink_metadata(&directory).is_ok() && !is_empty_directory(&directory) {
         bail!(
@@ -117,7 +117,7 @@ pub fn run(args: Init, as_json: bool) -> anyhow::Result<String> {
 }
 
 /// Checks the rules that no single configuration reveals. Loading the configurations checks the rest.
-fn fit_together(nodes: &[Site]) -> anyhow::Result<()> {
+fn check_sites(nodes: &[Site]) -> anyhow::Result<()> {
     for (index, node) in nodes.iter().enumerate() {
         for other in &nodes[..index] {
             ensure!(
@@ -145,9 +145,9 @@ fn is_empty_directory(path: &Path) -> bool {
 
 /// Fills `directory`, loads each configuration, and returns the warnings.
 fn write(cluster: &Cluster, directory: &Path) -> anyhow::Result<Vec<String>> {
-    let folder = Folder::at(directory);
+    let folder = CertificateDir::at(directory);
     if !cluster.args.no_tls {
-        folder.make(&cluster.order(), Signer::New)?;
+        folder.make(&cluster.order(), Ca::New)?;
     }
     let mut warnings = Vec::new();
     for site in &cluster.args.nodes {
@@ -177,10 +177,10 @@ fn write(cluster: &Cluster, directory: &Path) -> anyhow::Result<Vec<String>> {
 }
 
 impl Cluster {
-    fn order(&self) -> Order {
+    fn order(&self) -> CertificateRequest {
         let Init { cluster_id, nodes, public_names, days, .. } = &self.args;
         let nodes = nodes.iter().map(|site| site.certificate_names(public_names)).collect();
-        Order { cluster_id: cluster_id.clone(), nodes, days: *days }
+        CertificateRequest { cluster_id: cluster_id.clone(), nodes, days: *days }
     }
 
     fn node_config<'a>(&'a self, site: &'a Site) -> NodeConfig<'a> {
@@ -214,10 +214,10 @@ fn public_name(text: &str) -> Result<ServerName<'static>, &'static str> {
     ServerName::try_from(text.to_owned()).map_err(|_| "is neither a host name nor an IP address")
 }
 
-fn listed(invalid: &Invalid) -> String {
-    let said = |problem: &Problem| match &problem.key {
+fn listed(invalid: &ConfigError) -> String {
+    let describe = |problem: &Problem| match &problem.key {
         Some(key) => format!("{key} {}", problem.problem),
         None => problem.problem.clone(),
     };
-    invalid.problems.iter().map(said).collect::<Vec<_>>().join("; ")
+    invalid.problems.iter().map(describe).collect::<Vec<_>>().join("; ")
 }

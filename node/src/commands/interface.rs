@@ -11,7 +11,7 @@ use clap::{Arg, ArgAction, Command};
 use meridian_model::{audit, formats};
 use meridian_ratelimit::Limit;
 
-use crate::config::schema::{self, Known, Unset};
+use crate::config::schema::{self, SettingSchema, Unset};
 use crate::grpc::reason;
 use crate::http;
 
@@ -51,7 +51,7 @@ pub fn settings() -> String {
     format!("{{\n{}\n}}", Vec::from_iter(settings).join(",\n"))
 }
 
-fn with_aliases(settings: Vec<Known>) -> impl Iterator<Item = Known> {
+fn with_aliases(settings: Vec<SettingSchema>) -> impl Iterator<Item = SettingSchema> {
     settings.into_iter().flat_map(|setting| setting.alias().into_iter().chain([setting]))
 }
 
@@ -100,11 +100,11 @@ fn of_argument(path: &str, argument: &Arg, lines: &mut BTreeSet<String>) {
     lines.extend(argument.get_value_delimiter().map(|delimiter| format!("{path} separated by {delimiter}")));
 }
 
-fn of_setting(daemon: &str, known: &Known, lines: &mut BTreeSet<String>) {
-    let Known { key, variable, takes, unset } = known;
+fn of_setting(daemon: &str, known: &SettingSchema, lines: &mut BTreeSet<String>) {
+    let SettingSchema { key, variable, takes, unset } = known;
     let path = format!("setting {daemon} {key}");
     let kind = [takes.kind].into_iter().chain(variable.as_deref()).collect::<Vec<_>>().join(" from ");
-    lines.insert(marked(&format!("{path} {kind}"), [(*unset == Unset::Refused, "required")]));
+    lines.insert(marked(&format!("{path} {kind}"), [(*unset == Unset::Required, "required")]));
     lines.extend(takes.among.iter().map(|word| format!("{path} takes {word}")));
     if let Unset::Default(value) = unset {
         lines.insert(format!("{path} = {value}"));

@@ -54,7 +54,7 @@ pub fn run(command: Recover, as_json: bool) -> anyhow::Result<String> {
     let survivors = command.survivor.iter().map(|path| read(path)).collect::<Result<Vec<_>, _>>()?;
     let verdict = judge(stopped.inspection(), &survivors)?;
     let warning = text::warning(stopped.inspection(), &verdict);
-    agree(&verdict, &warning, command.confirm.as_deref())?;
+    confirm(&verdict, &warning, command.confirm.as_deref())?;
     let Recovered { node_id, at } = stopped.recover(&verdict)?;
     Ok(match as_json {
         true => serde_json::json!({ "node_id": node_id, "term": at.term, "index": at.index }).to_string(),
@@ -65,11 +65,14 @@ pub fn run(command: Recover, as_json: bool) -> anyhow::Result<String> {
 fn read(path: &Path) -> anyhow::Result<Inspection> {
     let read = fs::read(path).map_err(anyhow::Error::from);
     read.and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)).with_context(|| {
-        format!("{} is no inspection: make it with `meridian recover inspect --output json`", path.display())
+        format!(
+            "{} is not an inspection: make it with `meridian recover inspect --output json`",
+            path.display()
+        )
     })
 }
 
-fn agree(verdict: &Verdict, warning: &str, confirmed: Option<&str>) -> anyhow::Result<()> {
+fn confirm(verdict: &Verdict, warning: &str, confirmed: Option<&str>) -> anyhow::Result<()> {
     let phrase = verdict.phrase();
     // A closed stderr is harmless, because the phrase is still required.
     let _ = writeln!(io::stderr(), "{warning}");

@@ -10,26 +10,26 @@ pub struct Address(String);
 
 #[derive(Debug, thiserror::Error)]
 #[error("is not host:port: write a host name or IP address, a colon and a port from 1 to 65535")]
-pub struct NotAnAddress;
+pub struct AddressError;
 
 /// Longest host name that DNS allows.
-const HOST_BYTES: usize = 253;
+const MAX_HOST_BYTES: usize = 253;
 
 impl FromStr for Address {
-    type Err = NotAnAddress;
+    type Err = AddressError;
 
-    fn from_str(text: &str) -> Result<Self, NotAnAddress> {
-        let (host, port) = text.rsplit_once(':').ok_or(NotAnAddress)?;
+    fn from_str(text: &str) -> Result<Self, AddressError> {
+        let (host, port) = text.rsplit_once(':').ok_or(AddressError)?;
         let host_is_valid = match host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
             Some(v6) => v6.parse::<Ipv6Addr>().is_ok(),
             None => {
-                (1..=HOST_BYTES).contains(&host.len())
+                (1..=MAX_HOST_BYTES).contains(&host.len())
                     && host.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'-' | b'_'))
             }
         };
         match port.parse::<u16>() {
             Ok(1..) if host_is_valid => Ok(Self(text.to_owned())),
-            _ => Err(NotAnAddress),
+            _ => Err(AddressError),
         }
     }
 }

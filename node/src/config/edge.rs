@@ -13,7 +13,7 @@ use meridian_replication::Profile;
 use super::parse::ListItem;
 use super::reader::{Reader, Table};
 use super::{
-    Advertise, Caching, Config, Drain, EventSink, Freshness, Invalid, Join, Limits, Listen, Loaded, Log,
+    Advertise, Caching, Config, ConfigError, Drain, EventSink, Freshness, Join, Limits, Listen, Loaded, Log,
     MetricsPush, Network, Objectives, Role, Sources, Telemetry, Tls, joining, read_auth, read_bundle, rules,
     source,
 };
@@ -28,20 +28,20 @@ pub struct Edge {
 /// The default of `--config`, because variables and flags are enough to configure an edge.
 pub const NO_FILE: &str = "/dev/null";
 
-pub fn load(sources: Sources) -> Result<Loaded<Edge>, Invalid> {
+pub fn load(sources: Sources) -> Result<Loaded<Edge>, ConfigError> {
     let has_file = sources.file != Path::new(NO_FILE);
     let directory = sources.file.parent().filter(|_| has_file).map(Path::to_owned).unwrap_or_default();
     let mut reader = Reader::new(source::merge(sources)?)?;
     let edge = read(&mut reader, &directory);
     let mut warnings = Vec::new();
-    if let Some(edge) = edge.as_ref().filter(|_| reader.is_content()) {
+    if let Some(edge) = edge.as_ref().filter(|_| reader.is_valid()) {
         warnings.extend(self::warnings(&edge.common));
         warnings.extend(rules::certificates(&mut reader, &edge.common));
     }
     let (settings, problems) = reader.finish();
     match edge {
         Some(config) if problems.is_empty() => Ok(Loaded { config, settings, warnings }),
-        _ => Err(Invalid { problems }),
+        _ => Err(ConfigError { problems }),
     }
 }
 
@@ -68,13 +68,13 @@ pub(super) fn read(reader: &mut Reader, directory: &Path) -> Option<Edge> {
     drop(root);
 
     rules::identity(reader, None, data_dir.as_ref());
-    if reader.are_good(&["listen"]) {
+    if reader.are_valid(&["listen"]) {
         rules::listen(reader, &listen);
-        if !insecure && reader.are_good(&["insecure", "tls"]) {
+        if !insecure && reader.are_valid(&["insecure", "tls"]) {
             rules::encryption(reader, &listen, tls.is_some(), true);
         }
     }
-    if let Some(upstream) = upstream.as_ref().filter(|_| !insecure && reader.are_good(&["insecure"])) {
+    if let Some(upstream) = upstream.as_ref().filter(|_| !insecure && reader.are_valid(&["insecure"])) {
         encryption(reader, upstream);
     }
     let nowhere: super::Address = "localhost:1".parse().expect("it is a host and a port");
@@ -132,7 +132,7 @@ fn read_upstream(root: &mut Table<'_>, directory: &Path) -> Option<Options> {
         let read = fs::read(directory.join(path?));
         read.map_err(|error| table.refuse(key, format!("cannot be read: {error}"))).ok()
     });
-    if !table.are_good(&["ca_file", "certificate_file", "key_file", "server_name", "token", "token_file"]) {
+    if !table.are_valid(&["ca_file", "certificate_file", "key_file", "server_name", "token", "token_file"]) {
         return None;
     }
     let identity = match (certificate_pem, key_pem) {
@@ -180,7 +180,7 @@ fn warnings(config: &Config) -> Vec<String> {
     }
     if config.data_dir.is_relative() {
         warnings.push(format!(
-            "data_dir {:?} is relative: started from another directory, this edge begins with nothing",
+            "data_dir {:?} is relative: started from another directory, this edge finds no data",
             config.data_dir
         ));
     }

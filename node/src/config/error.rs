@@ -36,11 +36,11 @@ impl fmt::Display for Problem {
 /// At least one problem. Displays one line for each.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", .problems.iter().map(Problem::to_string).collect::<Vec<_>>().join("\n"))]
-pub struct Invalid {
+pub struct ConfigError {
     pub problems: Vec<Problem>,
 }
 
-impl Invalid {
+impl ConfigError {
     /// A source that cannot be used at all.
     pub(super) fn source(origin: impl fmt::Display, problem: impl Into<String>) -> Self {
         let origin = Some(origin.to_string());

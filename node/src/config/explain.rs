@@ -6,12 +6,12 @@ use serde_json::{Map, Value, json};
 
 use super::reader::Setting;
 use super::source::old_name;
-use super::{Invalid, Loaded};
+use super::{ConfigError, Loaded};
 
 /// Renders text or one JSON object. Secrets are hidden.
-pub fn explain<C>(loaded: &Result<Loaded<C>, Invalid>, as_json: bool) -> String {
+pub fn explain<C>(loaded: &Result<Loaded<C>, ConfigError>, as_json: bool) -> String {
     match (loaded, as_json) {
-        (Ok(loaded), false) => for_people(loaded),
+        (Ok(loaded), false) => as_text(loaded),
         (Err(invalid), false) => invalid.to_string(),
         (Ok(loaded), true) => json!({
             "valid": true,
@@ -34,7 +34,7 @@ fn settings(settings: &[Setting]) -> Map<String, Value> {
     by_key
 }
 
-fn for_people<C>(loaded: &Loaded<C>) -> String {
+fn as_text<C>(loaded: &Loaded<C>) -> String {
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let key_width = width(loaded.settings.iter().map(|setting| setting.key.len()));
     let value_width = width(loaded.settings.iter().map(|setting| text(&setting.value).len()));
@@ -56,6 +56,6 @@ fn for_people<C>(loaded: &Loaded<C>) -> String {
 
 /// Ignores very long values, because they would push every origin off the screen.
 fn width(lengths: impl Iterator<Item = usize>) -> usize {
-    const WIDEST: usize = 36;
-    lengths.filter(|length| *length <= WIDEST).max().unwrap_or(0)
+    const MAX_WIDTH: usize = 36;
+    lengths.filter(|length| *length <= MAX_WIDTH).max().unwrap_or(0)
 }

@@ -86,9 +86,9 @@ pub(super) fn read_token(table: &mut Table<'_>) -> Option<Secret> {
 
 fn token_in(path: &Path) -> Result<Secret, String> {
     /// Bounds the read in case the path names a device or a log.
-    const FILE_BYTES: u64 = 4 << 10;
+    const MAX_FILE_BYTES: u64 = 4 << 10;
     let mut text = String::new();
-    let read = File::open(path).and_then(|file| file.take(FILE_BYTES).read_to_string(&mut text));
+    let read = File::open(path).and_then(|file| file.take(MAX_FILE_BYTES).read_to_string(&mut text));
     read.map_err(|error| format!("cannot be read: {error}"))?;
     parse_token(text.trim())
 }
@@ -122,7 +122,7 @@ pub(super) fn check(reader: &mut Reader, own: &Identity<'_>, founders: &BTreeMap
         if here != listed {
             reader.refuse(
                 key,
-                format!("is not what founders says of node {node_id} ({listed:?}): make them agree"),
+                format!("differs from the founders entry of node {node_id} ({listed:?}): make them agree"),
             );
         }
     }
@@ -147,7 +147,7 @@ pub(super) fn advertise(
             (Some(given), Some(listed)) if given != *listed => {
                 reader.refuse(
                     &key,
-                    format!("is not what founders says of this node ({listed}): make them agree"),
+                    format!("differs from the founders entry of this node ({listed}): make them agree"),
                 );
                 None
             }

@@ -47,7 +47,7 @@ impl Default for Limits {
 }
 
 /// Smaller tables make new keys share one quota too soon. Larger ones need more than a gigabyte.
-const REMEMBERED: RangeInclusive<u64> = 1_024..=4_194_304;
+const TRACKED_KEYS: RangeInclusive<u64> = 1_024..=4_194_304;
 
 /// The minimum fits the largest document.
 const DELIVERY_BYTES: RangeInclusive<u64> = 4 << 20..=1 << 40;
@@ -58,7 +58,7 @@ const COUNT: RangeInclusive<u64> = 1..=1_000_000;
 const STREAM_AGE_MS: RangeInclusive<u64> = 1_000..=604_800_000;
 
 /// With more, only the fastest clients would stay connected.
-const FLOOR_BYTES_PER_S: RangeInclusive<u64> = 1..=1 << 20;
+const MIN_BYTES_PER_S: RangeInclusive<u64> = 1..=1 << 20;
 
 /// With less, a lost packet would disconnect a client.
 const FLOOR_GRACE_MS: RangeInclusive<u64> = 1_000..=600_000;
@@ -78,7 +78,7 @@ impl Limits {
             peer: quota(limits, ["peer_per_s", "peer_burst"], [5_000, 10_000]),
             project: quota(limits, ["project_per_s", "project_burst"], [10_000, 20_000]),
             key: quota(limits, ["key_per_s", "key_burst"], [5_000, 10_000]),
-            remembered: limits.count("tracked_keys", 114_688, REMEMBERED, "of each kind"),
+            remembered: limits.count("tracked_keys", 114_688, TRACKED_KEYS, "of each kind"),
             delivery_bytes: limits.number("delivery_bytes", 128 << 20, DELIVERY_BYTES, "bytes"),
             delivery_waiting: limits.count("delivery_queue", 50_000, COUNT, "responses"),
             streams: limits.count("streams", 50_000, COUNT, "streams"),
@@ -87,25 +87,20 @@ impl Limits {
             connections: limits.count("connections", 20_000, COUNT, "connections"),
             connections_per_peer: limits.count("connections_per_peer", 10_000, COUNT, "connections"),
             floor: MinThroughput {
-                bytes_per_s: limits.number(
-                    "min_bytes_per_s",
-                    16 << 10,
-                    FLOOR_BYTES_PER_S,
-                    "bytes per second",
-                ),
+                bytes_per_s: limits.number("min_bytes_per_s", 16 << 10, MIN_BYTES_PER_S, "bytes per second"),
                 grace: limits.ms("floor_grace_ms", 20_000, FLOOR_GRACE_MS),
             },
             shed_fetches_after: shed(limits, "shed_fetches_after_ms", 100),
             shed_streams_after: shed(limits, "shed_streams_after_ms", 250),
         };
         if let (Some(fetches), Some(streams)) = (read.shed_fetches_after, read.shed_streams_after)
-            && limits.are_good(&["shed_fetches_after_ms", "shed_streams_after_ms"])
+            && limits.are_valid(&["shed_fetches_after_ms", "shed_streams_after_ms"])
             && streams < fetches
         {
             limits.refuse(
                 "shed_streams_after_ms",
                 format!(
-                    "must be at least limits.shed_fetches_after_ms ({}): a stream that is refused comes back as a herd",
+                    "must be at least limits.shed_fetches_after_ms ({}): refused streams reconnect and add load",
                     fetches.as_millis()
                 ),
             );
@@ -117,17 +112,17 @@ impl Limits {
 /// A rate of 0 means unlimited.
 fn quota(limits: &mut Table<'_>, [rate, burst]: [&'static str; 2], default: [u64; 2]) -> Option<Quota> {
     let (per_s, at_once) = (limits.or(rate, default[0]), limits.or(burst, default[1]));
-    if per_s == 0 || !limits.are_good(&[rate, burst]) {
+    if per_s == 0 || !limits.are_valid(&[rate, burst]) {
         return None;
     }
-    let (key, way_out, why) = match Quota::new(per_s as f64, i64::try_from(at_once).unwrap_or(i64::MAX)) {
+    let (key, remedy, why) = match Quota::new(per_s as f64, i64::try_from(at_once).unwrap_or(i64::MAX)) {
         Ok(quota) => return Some(quota),
         Err(why @ quota::Error::Rate(_)) => (rate, "or 0 for no limit".to_owned(), why),
         Err(why @ (quota::Error::Burst(_) | quota::Error::TooLong { .. })) => {
             (burst, format!("limits.{rate} being {per_s}"), why)
         }
     };
-    limits.refuse(key, format!("is no limit: {why}, {way_out}"));
+    limits.refuse(key, format!("is not a valid limit: {why}, {remedy}"));
     None
 }
 

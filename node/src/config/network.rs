@@ -120,7 +120,7 @@ mod tests {
 
     #[test]
     fn network_invalid_is_refused_with_remedy() {
-        for (text, way_out) in [
+        for (text, remedy) in [
             ("10.0.0.1/8", "write 10.0.0.0/8"),
             ("10.0.0.0/33", "write networks such as"),
             ("example.com", "write networks such as"),
@@ -128,7 +128,7 @@ mod tests {
             ("10.0.0.1:80", "write networks such as"),
         ] {
             let problem = IpNet::parse(text).unwrap_err();
-            assert!(problem.contains(way_out), "{problem}");
+            assert!(problem.contains(remedy), "{problem}");
         }
     }
 }

@@ -11,7 +11,7 @@ use meridian_replication::Profile;
 use tracing_subscriber::EnvFilter;
 
 use super::address::Address;
-use super::schema::Takes;
+use super::schema::AllowedValues;
 use super::{LogFormat, Role, Secret};
 
 #[derive(Clone, Copy)]
@@ -31,8 +31,8 @@ pub(super) trait Parse: Sized {
     /// False if an invalid value could be a misplaced secret.
     const MAY_BE_SHOWN: bool = true;
 
-    fn takes() -> Takes {
-        Takes::of("text")
+    fn takes() -> AllowedValues {
+        AllowedValues::of("text")
     }
 
     /// The error follows the key in a sentence, and includes the remedy.
@@ -49,8 +49,8 @@ pub(super) trait Word: Copy + PartialEq + 'static {
 }
 
 impl<T: Word> Parse for T {
-    fn takes() -> Takes {
-        Takes { among: T::WORDS.iter().map(|(word, _)| *word).collect(), ..Takes::of("text") }
+    fn takes() -> AllowedValues {
+        AllowedValues { among: T::WORDS.iter().map(|(word, _)| *word).collect(), ..AllowedValues::of("text") }
     }
 
     fn parse(raw: Raw<'_>) -> Result<Self, String> {
@@ -79,8 +79,8 @@ pub(super) trait ListItem: Sized + fmt::Display {
 impl<T: ListItem> Parse for Vec<T> {
     const MAY_BE_SHOWN: bool = T::MAY_BE_SHOWN;
 
-    fn takes() -> Takes {
-        Takes::of("list")
+    fn takes() -> AllowedValues {
+        AllowedValues::of("list")
     }
 
     fn parse(raw: Raw<'_>) -> Result<Self, String> {
@@ -113,7 +113,7 @@ impl Parse for Secret {
 }
 
 pub(super) fn parse_token(text: &str) -> Result<Secret, String> {
-    parse_secret(text).map(|_| text.into()).map_err(|error| format!("is no token: {error}"))
+    parse_secret(text).map(|_| text.into()).map_err(|error| format!("is not a token: {error}"))
 }
 
 impl Parse for Name {
@@ -127,8 +127,8 @@ impl Parse for Name {
 }
 
 impl Parse for u64 {
-    fn takes() -> Takes {
-        Takes::of("number")
+    fn takes() -> AllowedValues {
+        AllowedValues::of("number")
     }
 
     fn parse(raw: Raw<'_>) -> Result<Self, String> {
@@ -149,8 +149,8 @@ impl Parse for u64 {
 }
 
 impl Parse for bool {
-    fn takes() -> Takes {
-        Takes::of("truth")
+    fn takes() -> AllowedValues {
+        AllowedValues::of("truth")
     }
 
     fn parse(raw: Raw<'_>) -> Result<Self, String> {
@@ -202,7 +202,7 @@ impl Parse for SocketAddr {
 impl Parse for Address {
     fn parse(raw: Raw<'_>) -> Result<Self, String> {
         let address: Self =
-            raw.text()?.parse().map_err(|error: super::address::NotAnAddress| error.to_string())?;
+            raw.text()?.parse().map_err(|error: super::address::AddressError| error.to_string())?;
         if address.is_unspecified() {
             return Err("cannot be dialled by others: write the address they reach this node at".to_owned());
         }
@@ -226,12 +226,12 @@ impl ListItem for Address {
 
 impl Word for Role {
     const WORDS: &'static [(&'static str, Self)] = &[("voter", Self::Voter), ("learner", Self::Learner)];
-    const PROBLEM: &'static str = "is no role: write voter or learner";
+    const PROBLEM: &'static str = "is not a role: write voter or learner";
 }
 
 impl Word for LogFormat {
     const WORDS: &'static [(&'static str, Self)] = &[("text", Self::Text), ("json", Self::Json)];
-    const PROBLEM: &'static str = "is no log format: write text or json";
+    const PROBLEM: &'static str = "is not a log format: write text or json";
 }
 
 impl Word for Profile {
@@ -240,7 +240,8 @@ impl Word for Profile {
         (Self::Default.name(), Self::Default),
         (Self::Wan.name(), Self::Wan),
     ];
-    const PROBLEM: &'static str = "is no profile: write lan, default or wan, by how far apart the voters are";
+    const PROBLEM: &'static str =
+        "is not a profile: write lan, default or wan, by how far apart the voters are";
 }
 
 /// A tracing filter that is known to parse.
@@ -251,9 +252,9 @@ impl Parse for Filter {
         let text = raw.text()?;
         match EnvFilter::try_new(text) {
             Ok(_) => Ok(Self(text.to_owned())),
-            Err(error) => {
-                Err(format!("is no log filter ({error}): write a level such as info, or info,meridian=debug"))
-            }
+            Err(error) => Err(format!(
+                "is not a log filter ({error}): write a level such as info, or info,meridian=debug"
+            )),
         }
     }
 
@@ -272,7 +273,7 @@ impl ListItem for TokenHash {
     fn parse(text: &str) -> Result<Self, String> {
         let mut hash = [0; 32];
         hex::decode_to_slice(text.trim(), &mut hash).map_err(|_| {
-            "holds something that is no SHA-256: write the 64 hex digits that `meridian token` prints, never the token \
+            "holds something that is not a SHA-256: write the 64 hex digits that `meridian token` prints, never the token \
              itself (the value is not shown, it may be a secret)"
                 .to_owned()
         })?;
@@ -291,12 +292,12 @@ impl fmt::Display for TokenHash {
 
 /// Shortens a value to one line for an error message.
 pub(super) fn show(value: &Value) -> String {
-    const SHOWN_CHARACTERS: usize = 80;
+    const MAX_CHARACTERS: usize = 80;
     let text = match value {
         Value::String(_, text) => format!("{text:?}"),
         other => serde_json::to_string(other).unwrap_or_else(|_| kind(other).to_owned()),
     };
-    match text.char_indices().nth(SHOWN_CHARACTERS) {
+    match text.char_indices().nth(MAX_CHARACTERS) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text,
     }
@@ -305,7 +306,7 @@ pub(super) fn show(value: &Value) -> String {
 fn kind(value: &Value) -> &'static str {
     match value {
         Value::String(..) | Value::Char(..) => "a text",
-        Value::Bool(..) => "a truth value",
+        Value::Bool(..) => "a boolean",
         Value::Num(..) => "a number",
         Value::Empty(..) => "empty",
         Value::Dict(..) => "a table",

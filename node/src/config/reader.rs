@@ -6,9 +6,9 @@ use std::time::Duration;
 use figment::value::{Dict, Value};
 use figment::{Figment, Profile, Provider as _};
 
-use super::error::{Invalid, Problem};
+use super::error::{ConfigError, Problem};
 use super::parse::{Parse, Raw, show};
-use super::schema::{Known, Unset};
+use super::schema::{SettingSchema, Unset};
 use super::source::PREFIX;
 
 /// The file, variable or flag that set a value. `None` for a default.
@@ -27,7 +27,7 @@ pub(super) struct Reader {
     root: Dict,
     settings: Vec<Setting>,
     problems: Vec<Problem>,
-    known: Vec<Known>,
+    known: Vec<SettingSchema>,
 }
 
 /// A table that is being read. Dropping it reports the remaining keys as unknown.
@@ -47,9 +47,9 @@ pub(super) fn unset<T>(read: impl FnOnce(&mut Table<'_>) -> T) -> T {
 }
 
 impl Reader {
-    pub(super) fn new(figment: Figment) -> Result<Self, Invalid> {
+    pub(super) fn new(figment: Figment) -> Result<Self, ConfigError> {
         let mut profiles =
-            figment.data().map_err(|error| Invalid::source("configuration", error.to_string()))?;
+            figment.data().map_err(|error| ConfigError::source("configuration", error.to_string()))?;
         let root = profiles.remove(&Profile::Default).unwrap_or_default();
         Ok(Self { figment, root, settings: Vec::new(), problems: Vec::new(), known: Vec::new() })
     }
@@ -73,7 +73,7 @@ impl Reader {
 
     /// Whether these settings and tables have no problems. Rules that combine settings check this first, to
     /// avoid follow-up errors.
-    pub(super) fn are_good(&self, keys: &[&str]) -> bool {
+    pub(super) fn are_valid(&self, keys: &[&str]) -> bool {
         let is_within = |wrong: &str, key: &str| {
             wrong.strip_prefix(key).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
         };
@@ -82,11 +82,11 @@ impl Reader {
     }
 
     /// Every setting that was asked for, set or not.
-    pub(super) fn known(self) -> Vec<Known> {
+    pub(super) fn known(self) -> Vec<SettingSchema> {
         self.known
     }
 
-    pub(super) fn is_content(&self) -> bool {
+    pub(super) fn is_valid(&self) -> bool {
         self.problems.is_empty()
     }
 
@@ -133,7 +133,7 @@ impl Table<'_> {
             None => Dict::new(),
             Some(Value::Dict(_, fields)) => fields,
             Some(other) => {
-                self.reader.report(&path, Some(&other), "is no table: set the keys within it");
+                self.reader.report(&path, Some(&other), "is not a table: set the keys within it");
                 Dict::new()
             }
         };
@@ -156,18 +156,18 @@ impl Table<'_> {
         let path = self.path_of(key);
         let Some(found) = self.take(key) else { return Some(Vec::new()) };
         let Value::Array(_, items) = &found else {
-            self.reader.report(&path, Some(&found), "is no list of tables");
+            self.reader.report(&path, Some(&found), "is not a list of tables");
             return None;
         };
         if items.is_empty() {
-            let way_out = "is empty: list the first voters, or leave it out and set join.seeds";
-            self.reader.report(&path, Some(&found), way_out);
+            let remedy = "is empty: list the first voters, or leave it out and set join.seeds";
+            self.reader.report(&path, Some(&found), remedy);
             return None;
         }
         let tables = items.iter().enumerate().map(|(index, item)| {
             let path = format!("{path}[{index}]");
             let Value::Dict(_, fields) = item else {
-                self.reader.report(&path, Some(item), "is no table");
+                self.reader.report(&path, Some(item), "is not a table");
                 return None;
             };
             read(&mut Table { reader: self.reader, path, fields: fields.clone(), asked: Vec::new() })
@@ -180,14 +180,14 @@ impl Table<'_> {
     /// Returns `None` after reporting a problem.
     pub(super) fn required<T: Parse>(&mut self, key: &'static str) -> Option<T> {
         let path = self.path_of(key);
-        self.reader.known.push(Known::new::<T>(&path, Unset::Refused));
+        self.reader.known.push(SettingSchema::new::<T>(&path, Unset::Required));
         let Some(value) = self.take(key) else {
-            let way_out = if path.contains('[') {
+            let remedy = if path.contains('[') {
                 "is missing".to_owned()
             } else {
                 format!("is missing: add it to the file, or set {}", variable(&path))
             };
-            self.reader.report(&path, None, way_out);
+            self.reader.report(&path, None, remedy);
             return None;
         };
         self.reader.parse(path, &value)
@@ -195,7 +195,7 @@ impl Table<'_> {
 
     pub(super) fn or<T: Parse>(&mut self, key: &'static str, default: T) -> T {
         let (path, shown) = (self.path_of(key), default.show());
-        self.reader.known.push(Known::new::<T>(&path, Unset::Default(shown.clone())));
+        self.reader.known.push(SettingSchema::new::<T>(&path, Unset::Default(shown.clone())));
         match self.take(key) {
             Some(value) => self.reader.parse(path, &value).unwrap_or(default),
             None => {
@@ -208,7 +208,7 @@ impl Table<'_> {
     /// An optional setting without a default.
     pub(super) fn find<T: Parse>(&mut self, key: &'static str) -> Option<T> {
         let path = self.path_of(key);
-        self.reader.known.push(Known::new::<T>(&path, Unset::Absent));
+        self.reader.known.push(SettingSchema::new::<T>(&path, Unset::Absent));
         let value = self.take(key)?;
         self.reader.parse(path, &value)
     }
@@ -261,9 +261,9 @@ impl Table<'_> {
         self.reader.refuse(&self.path_of(key), problem);
     }
 
-    pub(super) fn are_good(&self, keys: &[&str]) -> bool {
+    pub(super) fn are_valid(&self, keys: &[&str]) -> bool {
         let paths: Vec<String> = keys.iter().map(|key| self.path_of(key)).collect();
-        self.reader.are_good(&paths.iter().map(String::as_str).collect::<Vec<_>>())
+        self.reader.are_valid(&paths.iter().map(String::as_str).collect::<Vec<_>>())
     }
 
     fn take(&mut self, key: &'static str) -> Option<Value> {

@@ -141,7 +141,7 @@ pub(super) fn warnings(config: &Config) -> Vec<String> {
 }
 
 /// Warnings that matter only until the node is a member.
-pub(super) fn warnings_of_entry(config: &Config) -> Vec<String> {
+pub(super) fn join_warnings(config: &Config) -> Vec<String> {
     let mut warnings = placement(&config.founders);
     if !config.founders.contains_key(&config.node_id) && config.join.token.is_none() {
         warnings.push(
@@ -155,7 +155,7 @@ pub(super) fn warnings_of_entry(config: &Config) -> Vec<String> {
 fn insecure(config: &Config) -> String {
     let plain = match (&config.tls, &config.peer_tls) {
         (Some(_), Some(_)) => {
-            return "insecure = true, and everything is encrypted all the same: leave it out, so that a node that lost \
+            return "insecure = true, and everything is encrypted anyway: leave it out, so that a node that lost \
                     its certificates does not start without"
                 .to_owned();
         }

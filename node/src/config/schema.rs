@@ -14,19 +14,19 @@ use super::source::old_name;
 use super::{edge, read};
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct Known {
+pub struct SettingSchema {
     /// For example `listen.grpc`, or `founders[].peer` for a key in each table of a list.
     pub key: String,
     /// Keys inside a list have no environment variable.
     pub variable: Option<String>,
-    pub takes: Takes,
+    pub takes: AllowedValues,
     pub unset: Unset,
 }
 
 /// The effect of leaving a setting out.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Unset {
-    Refused,
+    Required,
     /// A feature is off, or the value follows from other settings.
     Absent,
     Default(Value),
@@ -34,7 +34,7 @@ pub enum Unset {
 
 /// The values that a setting accepts. Terraform reads this as `known.json`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct Takes {
+pub struct AllowedValues {
     /// `text`, `number`, `truth` or `list`.
     #[serde(rename = "takes")]
     pub kind: &'static str,
@@ -47,13 +47,13 @@ pub struct Takes {
     pub among: Vec<&'static str>,
 }
 
-impl Takes {
+impl AllowedValues {
     pub(super) fn of(kind: &'static str) -> Self {
         Self { kind, from: None, to: None, among: Vec::new() }
     }
 }
 
-impl Known {
+impl SettingSchema {
     /// The same setting under its old name, if it was renamed.
     pub fn alias(&self) -> Option<Self> {
         let key = old_name(&self.key)?;
@@ -71,16 +71,16 @@ impl Known {
     }
 }
 
-pub fn of_nodes() -> Vec<Known> {
-    asked_for(|reader| drop(read(reader, Path::new(""))))
+pub fn of_nodes() -> Vec<SettingSchema> {
+    record_reads(|reader| drop(read(reader, Path::new(""))))
 }
 
-pub fn of_edges() -> Vec<Known> {
-    asked_for(|reader| drop(edge::read(reader, Path::new(""))))
+pub fn of_edges() -> Vec<SettingSchema> {
+    record_reads(|reader| drop(edge::read(reader, Path::new(""))))
 }
 
 /// Reads an empty configuration. The optional tables are present, because the reader skips absent ones.
-fn asked_for(read: impl FnOnce(&mut Reader)) -> Vec<Known> {
+fn record_reads(read: impl FnOnce(&mut Reader)) -> Vec<SettingSchema> {
     let tables = json!({ "tls": {}, "peer_tls": {}, "founders": [{}] });
     let figment = Figment::from(Serialized::defaults(tables));
     let mut reader = Reader::new(figment).expect("these tables are a configuration, though not a valid one");

@@ -90,7 +90,7 @@ const MAX_AGE_S: RangeInclusive<u64> = 1..=3_600;
 
 const STALE_IF_ERROR_S: RangeInclusive<u64> = 0..=2_678_400;
 
-const KEEP: RangeInclusive<u64> = 1..=10_000;
+const BACKUPS_KEPT: RangeInclusive<u64> = 1..=10_000;
 
 /// The minimum holds a few seconds of a busy node's events.
 const SPOOL_BYTES: RangeInclusive<u64> = 1 << 20..=1 << 40;
@@ -100,11 +100,11 @@ impl Freshness {
         let mut table = root.table("freshness");
         let degraded_after = table.ms("degraded_after_ms", 5_000, FRESHNESS_MS);
         let bound = table.ms("bound_ms", 60_000, FRESHNESS_MS);
-        if bound < degraded_after && table.are_good(&["degraded_after_ms", "bound_ms"]) {
+        if bound < degraded_after && table.are_valid(&["degraded_after_ms", "bound_ms"]) {
             table.refuse(
                 "bound_ms",
                 format!(
-                    "must be at least freshness.degraded_after_ms ({}): a node is degraded before it is given up",
+                    "must be at least freshness.degraded_after_ms ({}): a node is degraded before it fails health checks",
                     degraded_after.as_millis()
                 ),
             );
@@ -138,12 +138,12 @@ impl Backup {
         let mut table = root.table("backup");
         let url = table.find::<String>("url");
         let interval = table.ms("interval_ms", 3_600_000, INTERVAL_MS);
-        let keep = table.count("keep", 24, KEEP, "backups");
+        let keep = table.count("keep", 24, BACKUPS_KEPT, "backups");
         let url = url?;
         if !is_url(&url) {
             table.refuse(
                 "url",
-                "is no URL: write file:///directory, or s3://bucket/prefix and the like; credentials belong into the \
+                "is not a URL: write file:///directory, or s3://bucket/prefix and the like; credentials belong in the \
                  environment of the process",
             );
         }
@@ -163,7 +163,7 @@ impl EventSink {
         if !is_url(&url) || !["http://", "https://"].iter().any(|scheme| url.starts_with(scheme)) {
             table.refuse(
                 "sink_url",
-                "is no URL for events: write http://host:port/path or https://…; a credential belongs into events.sink_token",
+                "is not a URL for events: write http://host:port/path or https://…; a credential belongs in events.sink_token",
             );
         }
         Some(Self { url, format, token, spool_bytes })

@@ -8,7 +8,7 @@ use figment::value::Value;
 
 use super::parse::{Parse, Raw};
 use super::reader::{self, Table};
-use super::schema::Takes;
+use super::schema::AllowedValues;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Slo {
@@ -109,9 +109,9 @@ impl Percent {
 }
 
 impl Parse for Percent {
-    fn takes() -> Takes {
+    fn takes() -> AllowedValues {
         let (least, most) = (*Self::PERCENT.start(), *Self::PERCENT.end());
-        Takes { from: Some(least.into()), to: Some(most.into()), ..Takes::of("number") }
+        AllowedValues { from: Some(least.into()), to: Some(most.into()), ..AllowedValues::of("number") }
     }
 
     fn parse(raw: Raw<'_>) -> Result<Self, String> {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use figment::value::{Dict, Map, Value};
 use figment::{Figment, Metadata, Profile, Provider, util};
 
-use super::error::Invalid;
+use super::error::ConfigError;
 
 #[derive(Clone, Debug)]
 pub struct Sources {
@@ -47,7 +47,7 @@ pub(super) fn old_name(key: &str) -> Option<&'static str> {
 }
 
 /// Variables of the operator commands and of the command line itself.
-const NOT_CONFIGURATION: [&str; 10] = [
+const COMMAND_VARIABLES: [&str; 10] = [
     "CA",
     "CLIENT_CERTIFICATE",
     "CLIENT_KEY",
@@ -61,14 +61,14 @@ const NOT_CONFIGURATION: [&str; 10] = [
 ];
 
 /// Bounds the read in case the path names a device or a log.
-const FILE_BYTES: u64 = 1 << 20;
+const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// The variable and file name of a systemd credential with more settings. It keeps secrets out of files that
 /// the node's user can read.
 const CREDENTIALS: (&str, &str) = ("CREDENTIALS_DIRECTORY", "meridian.toml");
 
 /// Later sources override earlier ones: file, credential, environment, flags.
-pub(super) fn merge(sources: Sources) -> Result<Figment, Invalid> {
+pub(super) fn merge(sources: Sources) -> Result<Figment, ConfigError> {
     let mut figment = Figment::from(read_file(&sources.file)?);
     let credentials = sources.environment.iter().find(|(variable, _)| variable == CREDENTIALS.0);
     let credentials = credentials.map(|(_, directory)| Path::new(directory).join(CREDENTIALS.1));
@@ -92,22 +92,25 @@ pub(super) fn merge(sources: Sources) -> Result<Figment, Invalid> {
 /// and `MERIDIAN_PEER_PORT_7401_TCP`. No key may contain these words.
 fn is_configuration(name: &str) -> bool {
     !name.is_empty()
-        && !NOT_CONFIGURATION.contains(&name)
+        && !COMMAND_VARIABLES.contains(&name)
         && !name.split('_').any(|word| matches!(word, "SERVICE" | "PORT"))
 }
 
-fn read_file(path: &Path) -> Result<Layer, Invalid> {
+fn read_file(path: &Path) -> Result<Layer, ConfigError> {
     let shown = path.display();
-    let unreadable = |error| Invalid::source(&shown, format!("cannot be read: {error}"));
+    let unreadable = |error| ConfigError::source(&shown, format!("cannot be read: {error}"));
     let mut text = String::new();
     File::open(path)
-        .and_then(|file| file.take(FILE_BYTES + 1).read_to_string(&mut text))
+        .and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_string(&mut text))
         .map_err(unreadable)?;
-    if text.len() as u64 > FILE_BYTES {
-        return Err(Invalid::source(&shown, format!("is over {FILE_BYTES} bytes: is it the configuration?")));
+    if text.len() as u64 > MAX_FILE_BYTES {
+        return Err(ConfigError::source(
+            &shown,
+            format!("is over {MAX_FILE_BYTES} bytes: is it the configuration?"),
+        ));
     }
     let parsed = if is_json(path, &text) { parse_json(&text) } else { parse_toml(&text) };
-    let settings = parsed.map_err(|problem| Invalid::source(&shown, problem))?;
+    let settings = parsed.map_err(|problem| ConfigError::source(&shown, problem))?;
     Layer::new(Metadata::from(shown.to_string(), path), settings)
 }
 
@@ -138,7 +141,7 @@ struct Layer {
 
 impl Layer {
     /// Translates old names before the layers are merged, so that precedence holds across both names.
-    fn new(metadata: Metadata, mut settings: Dict) -> Result<Self, Invalid> {
+    fn new(metadata: Metadata, mut settings: Dict) -> Result<Self, ConfigError> {
         for (old, current) in RENAMED {
             let [(table, from), (_, to)] = [old, current].map(|key| key.split_once('.').unwrap_or_default());
             if let Some(Value::Dict(_, fields)) = settings.get_mut(table)
@@ -146,16 +149,16 @@ impl Layer {
                 && fields.insert(to.to_owned(), value).is_some()
             {
                 let problem = format!("sets both {current} and its old name {old}: keep one of them");
-                return Err(Invalid::source(metadata.name, problem));
+                return Err(ConfigError::source(metadata.name, problem));
             }
         }
         Ok(Self { metadata, settings })
     }
 
     /// One untyped setting. The reader recognizes it by the missing [`figment::Source`].
-    fn text(origin: String, key: &str, text: &str) -> Result<Self, Invalid> {
+    fn text(origin: String, key: &str, text: &str) -> Result<Self, ConfigError> {
         if key.split('.').any(str::is_empty) {
-            return Err(Invalid::source(&origin, "names no setting: write a key such as listen.grpc"));
+            return Err(ConfigError::source(&origin, "names no setting: write a key such as listen.grpc"));
         }
         // Founders are a list of tables: `[{node_id=1,region="us-east",…}]`.
         let value = if key == "founders" {

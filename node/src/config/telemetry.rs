@@ -57,7 +57,7 @@ impl Default for Sampling {
 }
 
 /// Nodes exchange each count as one byte.
-const FIRST: RangeInclusive<u64> = 0..=100;
+const FIRST_REQUESTS: RangeInclusive<u64> = 0..=100;
 
 const ONE_IN: RangeInclusive<u64> = 0..=1_000_000_000;
 
@@ -72,7 +72,7 @@ impl Telemetry {
         let protocol = table.or("otlp_protocol", Protocol::default());
         let log_requests = table.or("log_requests", false);
         // Ten requests make a small project visible. The rate leaves five of 50,000 requests a second.
-        let first = table.number("first_requests", 10, FIRST, "requests");
+        let first = table.number("first_requests", 10, FIRST_REQUESTS, "requests");
         let one_in = table.number("one_in", 10_000, ONE_IN, "requests, 0 for none");
         let slow_after = table.ms("slow_after_ms", 500, SLOW_MS);
         let sampling = Sampling {
@@ -107,21 +107,21 @@ fn collector(
     let (url, key) = (url?, table.path_of("otlp_protocol"));
     let after_scheme = ["http://", "https://"].iter().find_map(|scheme| url.strip_prefix(scheme));
     let Some(after_scheme) = after_scheme.filter(|_| is_url(&url)) else {
-        let way_out = format!(
+        let remedy = format!(
             "is not a collector URL: write http://host:4317, or http://host:4318 with {key} = \"http\"; credentials \
              belong in the variable OTEL_EXPORTER_OTLP_HEADERS"
         );
-        table.refuse("otlp_url", way_out);
+        table.refuse("otlp_url", remedy);
         return None;
     };
     let has_path = after_scheme.trim_end_matches('/').contains('/');
     let url = match protocol {
         Protocol::Grpc if url.starts_with("https://") => {
-            let way_out = format!(
-                "asks for TLS, which is spoken to collectors over HTTP only: set {key} = \"http\" and its port, or send to \
+            let remedy = format!(
+                "asks for TLS, which is supported only for OTLP over HTTP: set {key} = \"http\" and its port, or send to \
                  a collector on this machine"
             );
-            table.refuse("otlp_url", way_out);
+            table.refuse("otlp_url", remedy);
             return None;
         }
         Protocol::Http if !has_path => format!("{}{path}", url.trim_end_matches('/')),

@@ -45,7 +45,7 @@ fn load_with(
     suffix: &str,
     environment: &[(&str, &str)],
     flags: &[(&str, &str)],
-) -> Result<Loaded, Invalid> {
+) -> Result<Loaded, ConfigError> {
     let folder = tempfile::tempdir().unwrap();
     certificates(folder.path());
     let written = folder.path().join(format!("meridian{suffix}"));
@@ -66,11 +66,11 @@ fn certificates(folder: &Path) {
     signed.write(folder, &authority.pem);
 }
 
-fn with_flags(flags: &[(&str, &str)]) -> Result<Loaded, Invalid> {
+fn with_flags(flags: &[(&str, &str)]) -> Result<Loaded, ConfigError> {
     load_with(GOOD, ".toml", &[], flags)
 }
 
-fn problems(loaded: Result<Loaded, Invalid>) -> Vec<String> {
+fn problems(loaded: Result<Loaded, ConfigError>) -> Vec<String> {
     loaded.map(|_| ()).unwrap_err().problems.iter().map(Problem::to_string).collect()
 }
 
@@ -196,7 +196,7 @@ fn config_invalid_value_is_refused_with_remedy() {
     refused("role", "learner", "founders are the first voters");
     refused("advertise.grpc", "a", "is not host:port");
     refused("advertise.grpc", "0.0.0.0:7400", "cannot be dialled");
-    refused("advertise.peer", "a:7401", "is not what founders says of this node (127.0.0.1:7401)");
+    refused("advertise.peer", "a:7401", "differs from the founders entry of this node (127.0.0.1:7401)");
     refused("join.seeds", "a", "write host:port of the peer listener");
     refused("join.seeds", "a:1,0.0.0.0:1", "others can dial");
     refused("join.token_sha256", "abc", "never the token itself");
@@ -214,16 +214,16 @@ fn config_invalid_value_is_refused_with_remedy() {
     refused("drain.window_ms", "600001", "must be 0 to 600000 milliseconds");
     refused("backup.interval_ms", "999", "must be ");
     refused("backup.keep", "0", "must be 1 to 10000 backups");
-    refused("backup.url", "nowhere", "is no URL");
-    refused("backup.url", "s3://key:secret@bucket", "credentials belong into the environment");
-    refused("events.sink_url", "collector:8080", "is no URL for events");
+    refused("backup.url", "nowhere", "is not a URL");
+    refused("backup.url", "s3://key:secret@bucket", "credentials belong in the environment");
+    refused("events.sink_url", "collector:8080", "is not a URL for events");
     refused("events.sink_url", "s3://bucket", "write http://host:port/path");
-    refused("events.sink_url", "https://me:secret@collector", "belongs into events.sink_token");
+    refused("events.sink_url", "https://me:secret@collector", "belongs in events.sink_token");
     refused("events.sink_format", "xml", "write lines or otlp");
-    refused("events.sink_token", "short", "is no token");
+    refused("events.sink_token", "short", "is not a token");
     refused("events.spool_bytes", "1000", "must be 1048576 to");
-    refused("region", "eu-west", "is not what founders says of node 1 (\"us-east\")");
-    refused("zone", "us-east-b", "is not what founders says");
+    refused("region", "eu-west", "differs from the founders entry of node 1 (\"us-east\")");
+    refused("zone", "us-east-b", "differs from the founders entry");
     refused("data_dir", "", "is empty");
     refused("insecure", "maybe", "neither true nor false");
     refused("peer_tls.key_file", "node.pem", "holds no private key");
@@ -240,11 +240,11 @@ fn config_invalid_value_is_refused_with_remedy() {
     refused("raft.election_timeout_max_ms", "250", "above raft.election_timeout_min_ms (250)");
     refused("raft.profile", "moon", "write lan, default or wan");
     refused("log.format", "xml", "write text or json");
-    refused("log.level", "a=b=c", "is no log filter");
+    refused("log.level", "a=b=c", "is not a log filter");
     refused("listen.grcp", "127.0.0.1:1", "is an unknown key; known in listen: grpc, peer, http, admin");
     refused("nodeid", "1", "is an unknown key");
-    refused("listen", "127.0.0.1:1", "is no table");
-    refused("founders", "127.0.0.1:1", "is no list of tables");
+    refused("listen", "127.0.0.1:1", "is not a table");
+    refused("founders", "127.0.0.1:1", "is not a list of tables");
     refused("founders", "[]", "is empty");
 }
 
@@ -314,7 +314,7 @@ fn config_errors_hide_possible_tokens() {
 
 #[test]
 fn config_output_hides_join_token() {
-    for (value, expected) in [("short", "is no token"), ("a token with spaces", "is no token")] {
+    for (value, expected) in [("short", "is not a token"), ("a token with spaces", "is not a token")] {
         refused("join.token", value, expected);
         assert!(!problems(with_flags(&[("join.token", value)]))[0].contains(value));
     }
@@ -482,7 +482,7 @@ fn config_likely_mistakes_cause_warnings() {
     warned(&[], &[("auth.operator_token_sha256", "")], "auth.operator_token_sha256 is empty");
     warned(&[], &[("insecure", "true")], "insecure = true: tokens, keys and documents");
     let tls = [("tls.certificate_file", "node.pem"), ("tls.key_file", "node.key"), ("insecure", "true")];
-    warned(&[], &tls, "insecure = true, and everything is encrypted all the same");
+    warned(&[], &tls, "insecure = true, and everything is encrypted anyway");
     warned(&[], &[("data_dir", "data")], "data_dir \"data\" is relative");
     warned(&[], &[("listen.grpc", "127.0.0.1:7500")], "listen.grpc has port 7500");
     let same_zone = GOOD.replace("eu-west", "ap-south");
@@ -541,8 +541,8 @@ fn config_limits_have_ranges_and_zero_disables() {
 
     for (key, value, problem) in [
         ("total_per_s", "-5", "is not a whole number"),
-        ("total_per_s", "1000001", "is no limit: a rate of 1000001 per second makes no sense"),
-        ("key_burst", "0", "is no limit: a burst of 0 makes no sense: give 1 to 1000000"),
+        ("total_per_s", "1000001", "is not a valid limit: a rate of 1000001 per second makes no sense"),
+        ("key_burst", "0", "is not a valid limit: a burst of 0 makes no sense: give 1 to 1000000"),
         ("key_burst", "18446744073709551615", "makes no sense: give 1 to 1000000"),
         ("tracked_keys", "1", "must be 1024 to 4194304"),
         ("delivery_bytes", "1000", "must be 4194304 to 1099511627776 bytes"),

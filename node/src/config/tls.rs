@@ -39,7 +39,7 @@ impl Tls {
         let authorities = table.find::<PathBuf>("client_ca_file").map(|path| directory.join(path));
         let asked = table.or("client_certificates", ClientCertificates::None);
         let clients = match (asked, authorities) {
-            _ if !table.are_good(&["client_ca_file", "client_certificates"]) => return None,
+            _ if !table.are_valid(&["client_ca_file", "client_certificates"]) => return None,
             (ClientCertificates::None, None) => Clients::Unasked,
             (ClientCertificates::Optional, Some(path)) => Clients::Optional(path),
             (ClientCertificates::Required, Some(path)) => Clients::Required(path),

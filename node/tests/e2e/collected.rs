@@ -3,7 +3,7 @@
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::metrics::v1::metric::Data;
 
-use super::support::{Collector, Handmade, Manner, SOON, eventually, http_post_with, texts};
+use super::support::{Behavior, Collector, Handmade, SOON, eventually, http_post_with, texts};
 
 const METRICS_URL: &str = "MERIDIAN_METRICS__OTLP_URL";
 const EVERY_SECOND: (&str, &str) = ("MERIDIAN_METRICS__INTERVAL_MS", "1000");
@@ -16,7 +16,7 @@ fn node(variables: &[(&str, &str)]) -> Handmade {
 }
 
 fn metrics_go_out(protocol: &str) {
-    let collector = Collector::start(Manner::Takes);
+    let collector = Collector::start(Behavior::Accepts);
     let url = format!("http://{}", collector.address);
     let mut cluster =
         node(&[(METRICS_URL, &url), EVERY_SECOND, ("MERIDIAN_METRICS__OTLP_PROTOCOL", protocol)]);
@@ -49,19 +49,19 @@ fn metrics_export_over_http() {
 
 #[test]
 fn metrics_export_failure_is_counted_and_harmless() {
-    let failing = Collector::start(Manner::Fails);
+    let failing = Collector::start(Behavior::Fails);
     let cluster = node(&[(METRICS_URL, &format!("http://{}", failing.address)), EVERY_SECOND]);
     cluster.nodes[0].wait_counted("meridian_telemetry_metrics_lost_total");
     assert!(cluster.nodes[0].is_ready());
     // A hanging collector does not block shutdown.
-    let hanging = Collector::start(Manner::Hangs);
+    let hanging = Collector::start(Behavior::Hangs);
     let mut cluster = node(&[(METRICS_URL, &format!("http://{}", hanging.address)), EVERY_SECOND]);
     assert!(cluster.nodes[0].stop().success());
 }
 
 #[test]
 fn events_export_as_otlp_logs() {
-    let collector = Collector::start(Manner::Takes);
+    let collector = Collector::start(Behavior::Accepts);
     let url = format!("http://{}/v1/logs", collector.address);
     let cluster = node(&[("MERIDIAN_EVENTS__SINK_URL", &url), ("MERIDIAN_EVENTS__SINK_FORMAT", "otlp")]);
     let key = cluster.meridian(&["key", "create", "shop/live"]).ok();

@@ -94,7 +94,7 @@ fn dev_fourth_region_and_spare_node_join_as_learners() {
     assert!(cluster.meridian_at(&cluster.grpc["d"], &["get", "demo/production"]).ok().contains("checkout"));
 
     let _more = Process::start(["serve", "--config", &cluster.one_more_config, "--until-stdin-closes"]);
-    eventually("the node more is let in", SOON, || (roles().len() == 5).then_some(()));
+    eventually("the spare node joins", SOON, || (roles().len() == 5).then_some(()));
     cluster.meridian(&["status", "--wait", "healthy", "--timeout", "30s"]).ok();
 }
 

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::init::{CA, Made};
+use super::init::{CA, InitCluster};
 use super::support::{Handmade, Ran, SOON, eventually, meridian};
 
 /// Subject, severity, and part of the observation.
@@ -10,10 +10,10 @@ type Expected<'a> = (&'a str, &'a str, &'a str);
 
 /// Returns the diagnoses if the command exited with `code`, and none otherwise.
 fn found(ran: &Ran, code: i32) -> Vec<Value> {
-    let said: Value = serde_json::from_str(&ran.stdout).unwrap_or_else(|_| panic!("{ran:#?}"));
-    let found = said["diagnoses"].as_array().unwrap().clone();
+    let output: Value = serde_json::from_str(&ran.stdout).unwrap_or_else(|_| panic!("{ran:#?}"));
+    let found = output["diagnoses"].as_array().unwrap().clone();
     let needs_human = found.iter().filter(|it| it["severity"] == "needs_human").count();
-    assert_eq!(said["need_a_human"], needs_human);
+    assert_eq!(output["need_a_human"], needs_human);
     assert_eq!(ran.code, if needs_human > 0 { 10 } else { 0 }, "{ran:#?}");
     if ran.code == code { found } else { Vec::new() }
 }
@@ -84,9 +84,9 @@ fn doctor_healthy_cluster_exits_with_0() {
 #[test]
 fn doctor_unhealthy_cluster_reports_each_problem() {
     // Three problems: certificates that expire in two days, a majority in one region, and a dead node.
-    let mut made = Made::start_in(["r0", "r0", "r1"], &["--days", "2"]);
-    made.wait_ready();
-    made.processes[2].kill();
+    let mut cluster = InitCluster::start_in(["r0", "r0", "r1"], &["--days", "2"]);
+    cluster.wait_ready();
+    cluster.processes[2].kill();
     let expected = [
         ("quorum", "needs_human", "no further voter may be lost: node 3 does not answer"),
         ("votes", "needs_human", "region r0 holds 2 of 3 votes"),
@@ -95,15 +95,15 @@ fn doctor_unhealthy_cluster_reports_each_problem() {
         ("certificates", "needs_human", "node 2: the certificate in tls.certificate_file expires in 4"),
         ("leader", "ok", "leads in term"),
     ];
-    let found_all = wait_for(10, &expected, || made.meridian(&[CA], &["doctor", "--output", "json"]));
+    let found_all = wait_for(10, &expected, || cluster.meridian(&[CA], &["doctor", "--output", "json"]));
     let order = ["needs_human", "warning", "ok"];
     assert!(found_all.is_sorted_by_key(|it| order.iter().position(|severity| it["severity"] == *severity)));
-    let text = made.meridian(&[CA], &["doctor"]);
+    let text = cluster.meridian(&[CA], &["doctor"]);
     assert!(text.code == 10 && text.stdout.starts_with("NEEDS A HUMAN  "), "{text:#?}");
 
     // The dead node is diagnosed from its configuration.
     let examine = |options: &[&str], expected: &[Expected<'_>]| {
-        let line = [&["doctor", "--output", "json", "--config", made.config(2)], options].concat();
+        let line = [&["doctor", "--output", "json", "--config", cluster.config(2)], options].concat();
         let found = found(&meridian(&line), 10);
         assert_eq!(missing(&found, expected), [], "{found:#?}");
         found

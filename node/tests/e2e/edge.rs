@@ -71,11 +71,11 @@ fn edge_serves_without_upstream_and_catches_up() {
     cluster.nodes.iter_mut().for_each(Node::kill);
     near.kill();
     let old = serves(&far, &key, 2, true);
-    let staleness_ms = old["staleness_ms"].as_u64().expect("it followed somebody since it started");
+    let staleness_ms = old["staleness_ms"].as_u64().expect("the edge has had an upstream");
     assert!(staleness_ms >= 2_000, "{old}");
     read(&far, &key, &["--max-staleness", "1s"]).fails(9, &["version 2"]);
     eventually("health says so too", SOON, || far.http("/freshz").filter(|(status, _)| *status == 503));
-    assert!(far.is_ready(), "whoever has no other choice is served");
+    assert!(far.is_ready(), "a stale edge stays ready");
 
     // After a restart the edge serves from its disk, with unknown staleness.
     far.kill();
@@ -113,13 +113,13 @@ fn edge_with_unusable_upstream_reports_reason() {
     let Node { listen, .. } = &cluster.nodes[0];
     let upstream = listen.grpc.to_string();
     // The address of a node that is never started.
-    let nobody = cluster.joiner(1, "r1", "learner", "none").listen.grpc.to_string();
+    let silent = cluster.joiner(1, "r1", "learner", "none").listen.grpc.to_string();
     for (upstream, token, cluster_id, says) in [
         (&upstream, "op-that-was-never-made", "acme", "this operator token is not known"),
         (&upstream, &reader, "acme", "`meridian operator create NAME --role edge`"),
         (&upstream, &edge, "other", "it serves cluster \"acme\", and this edge belongs to \"other\""),
         (&listen.http.to_string(), &edge, "acme", &listen.http.to_string()),
-        (&nobody, &edge, "acme", &nobody),
+        (&silent, &edge, "acme", &silent),
     ] {
         let mut follower = cluster.edge(0, upstream, token);
         let text = fs::read_to_string(&follower.config).unwrap();

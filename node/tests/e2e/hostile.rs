@@ -42,7 +42,7 @@ async fn check(target: &Target, listener: &str, reason: &str, at_least: u64, att
 /// Sends until the node closes the connection, and returns the bytes received.
 async fn send(address: SocketAddr, parts: impl Iterator<Item = Vec<u8>>) -> Vec<u8> {
     let (mut read, mut write) = TcpStream::connect(address).await.unwrap().into_split();
-    let mut said = Vec::new();
+    let mut received = Vec::new();
     let speak = async {
         for part in parts {
             if write.write_all(&part).await.is_err() {
@@ -52,24 +52,24 @@ async fn send(address: SocketAddr, parts: impl Iterator<Item = Vec<u8>>) -> Vec<
         // Leaves closing to the node.
         std::future::pending::<()>().await;
     };
-    let listen = read.read_to_end(&mut said);
+    let listen = read.read_to_end(&mut received);
     tokio::select! {
         () = speak => {}
         _ = listen => {}
     }
-    said
+    received
 }
 
 /// Sends `first` and then repeats `then`, one byte at a time, until the node closes the connection.
 async fn trickle(address: SocketAddr, first: &[u8], then: &[u8]) {
-    const PAUSE: Duration = Duration::from_millis(50);
+    const SEND_INTERVAL: Duration = Duration::from_millis(50);
     let mut socket = TcpStream::connect(address).await.unwrap();
     let _ = socket.set_nodelay(true);
     for byte in first.iter().chain(then.iter().cycle()) {
         if socket.write_all(&[*byte]).await.is_err() {
             return;
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(SEND_INTERVAL).await;
     }
 }
 
@@ -100,9 +100,9 @@ async fn missing_body_times_out() {
 async fn send_for(time: Duration, address: SocketAddr, bytes: Vec<u8>) -> Vec<u8> {
     let mut socket = TcpStream::connect(address).await.unwrap();
     socket.write_all(&bytes).await.unwrap();
-    let mut said = Vec::new();
-    let _ = tokio::time::timeout(time, socket.read_to_end(&mut said)).await;
-    said
+    let mut received = Vec::new();
+    let _ = tokio::time::timeout(time, socket.read_to_end(&mut received)).await;
+    received
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -315,10 +315,10 @@ async fn send_bodies_late(
         std::future::pending::<()>().await;
     };
     let listen = async {
-        let mut said = Vec::new();
-        while !said.windows(8).any(|part| part == b"the last") {
-            let more = read.read_buf(&mut said).await.unwrap();
-            assert!(more > 0, "the connection was ended: {}", String::from_utf8_lossy(&said));
+        let mut received = Vec::new();
+        while !received.windows(8).any(|part| part == b"the last") {
+            let more = read.read_buf(&mut received).await.unwrap();
+            assert!(more > 0, "the connection was ended: {}", String::from_utf8_lossy(&received));
         }
     };
     tokio::select! {
@@ -407,8 +407,8 @@ async fn connections_over_per_address_limit_are_refused() {
     };
     check(&target, "grpc", "Peer", refused, flood).await;
     assert!(target.refused("grpc", "Peer") < refused + 20);
-    let said = target.end();
-    assert!(said.lines().count() < 60, "a flood does not fill the log: {said}");
+    let received = target.end();
+    assert!(received.lines().count() < 60, "a flood does not fill the log: {received}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -435,17 +435,17 @@ async fn denied_addresses_get_no_response() {
     let denied = async |last: u8, address| {
         let mut socket = connect_from(last, address).await;
         let _ = socket.write_all(PREFACE).await;
-        let mut said = Vec::new();
-        let _ = socket.read_to_end(&mut said).await;
-        assert_eq!(said, b"");
+        let mut received = Vec::new();
+        let _ = socket.read_to_end(&mut received).await;
+        assert_eq!(received, b"");
     };
     check(&target, "grpc", "Denied", 1, denied(9, target.grpc())).await;
     check(&target, "http", "Denied", 1, denied(4, target.http())).await;
     let mut allowed = connect_from(3, target.http()).await;
     allowed.write_all(b"GET / HTTP/1.1\r\nhost: node\r\nconnection: close\r\n\r\n").await.unwrap();
-    let mut said = Vec::new();
-    allowed.read_to_end(&mut said).await.unwrap();
-    assert!(said.starts_with(b"HTTP/1.1 404"), "{}", String::from_utf8_lossy(&said));
+    let mut received = Vec::new();
+    allowed.read_to_end(&mut received).await.unwrap();
+    assert!(received.starts_with(b"HTTP/1.1 404"), "{}", String::from_utf8_lossy(&received));
 }
 
 /// Client load must not starve Raft.

@@ -6,14 +6,14 @@ use serde_json::Value;
 use crate::support::{Process, Ran, SOON, TLS_FILES, eventually, http_get, meridian, meridian_with};
 
 /// A running cluster that `init` configured.
-pub(crate) struct Made {
-    said: Value,
+pub(crate) struct InitCluster {
+    output: Value,
     ports: Ports,
     pub(crate) processes: Vec<Process>,
     _directory: tempfile::TempDir,
 }
 
-impl Made {
+impl InitCluster {
     fn start(options: &[&str]) -> Self {
         Self::start_in(["r0", "r1", "r2"], options)
     }
@@ -28,14 +28,14 @@ impl Made {
         let sites: Vec<_> = regions.into_iter().enumerate().map(site).collect();
         let mut line = vec!["init", place.to_str().unwrap(), "--cluster-id", "acme", "--output", "json"];
         line.extend(sites.iter().map(String::as_str).chain(options.iter().copied()));
-        let said = meridian(&line).json();
-        let configs = said["nodes"].as_array().unwrap().iter().map(|node| node["config"].as_str().unwrap());
+        let output = meridian(&line).json();
+        let configs = output["nodes"].as_array().unwrap().iter().map(|node| node["config"].as_str().unwrap());
         let start = |config| {
             meridian(&["check-config", config]).ok();
             Process::start(["serve", "--config", config, "--until-stdin-closes"])
         };
         let processes = configs.map(start).collect();
-        Self { said, ports, processes, _directory: directory }
+        Self { output, ports, processes, _directory: directory }
     }
 
     pub(crate) fn wait_ready(&self) {
@@ -47,17 +47,17 @@ impl Made {
     }
 
     pub(crate) fn config(&self, index: usize) -> &str {
-        self.said["nodes"][index]["config"].as_str().unwrap()
+        self.output["nodes"][index]["config"].as_str().unwrap()
     }
 
     fn text(&self, key: &str) -> &str {
-        self.said[key].as_str().unwrap()
+        self.output[key].as_str().unwrap()
     }
 
     /// Runs a command with the operator token and these of [`TLS_FILES`].
     pub(crate) fn meridian(&self, files: &[(&str, &str)], line: &[&str]) -> Ran {
         let endpoints: Vec<_> =
-            self.said["endpoints"].as_array().unwrap().iter().map(|it| it.as_str().unwrap()).collect();
+            self.output["endpoints"].as_array().unwrap().iter().map(|it| it.as_str().unwrap()).collect();
         let endpoints = endpoints.join(",");
         let mut variables =
             vec![("MERIDIAN_ENDPOINTS", endpoints.as_str()), ("MERIDIAN_TOKEN", self.text("operator_token"))];
@@ -70,25 +70,25 @@ pub(crate) const CA: (&str, &str) = TLS_FILES[0];
 
 #[test]
 fn init_cluster_requires_client_certificates() {
-    let made = Made::start(&["--client-certificates", "required"]);
-    made.wait_ready();
-    made.meridian(&TLS_FILES, &["project", "create", "shop"]).ok();
-    let status = made.meridian(&TLS_FILES, &["status", "--output", "json"]).json();
+    let cluster = InitCluster::start(&["--client-certificates", "required"]);
+    cluster.wait_ready();
+    cluster.meridian(&TLS_FILES, &["project", "create", "shop"]).ok();
+    let status = cluster.meridian(&TLS_FILES, &["status", "--output", "json"]).json();
     let nodes = status["nodes"].as_array().unwrap();
     assert_eq!(nodes.len(), 3);
     assert!(nodes.iter().all(|node| node["healthy"] == true), "{status}");
 
     for files in [&[][..], &[CA]] {
-        let refused = made.meridian(files, &["status", "--deadline", "3s"]);
+        let refused = cluster.meridian(files, &["status", "--deadline", "3s"]);
         assert!(refused.code != 0 && refused.stdout.is_empty(), "{files:?}: {refused:?}");
     }
 }
 
 #[test]
 fn init_cluster_without_tls_starts() {
-    let made = Made::start(&["--no-tls"]);
-    made.wait_ready();
-    made.meridian(&[], &["project", "create", "shop"]).ok();
+    let cluster = InitCluster::start(&["--no-tls"]);
+    cluster.wait_ready();
+    cluster.meridian(&[], &["project", "create", "shop"]).ok();
 }
 
 #[test]

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 use std::{env, fs};
 
-use meridian::config::schema::{self, Known, Unset};
+use meridian::config::schema::{self, SettingSchema, Unset};
 
-use crate::support::{Cluster, Collector, Handmade, Manner, http_get, meridian, meridian_with};
+use crate::support::{Behavior, Cluster, Collector, Handmade, http_get, meridian, meridian_with};
 
 const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs");
 
@@ -59,9 +59,9 @@ fn interface(prefix: &str) -> impl Iterator<Item = &'static str> {
 
 #[test]
 fn configuration_page_is_current() {
-    let row = |Known { key, takes, unset, .. }: &Known| {
+    let row = |SettingSchema { key, takes, unset, .. }: &SettingSchema| {
         let default = match unset {
-            Unset::Refused => "required".to_owned(),
+            Unset::Required => "required".to_owned(),
             Unset::Absent => "none".to_owned(),
             Unset::Default(value) => format!("`{value}`"),
         };
@@ -74,9 +74,10 @@ fn configuration_page_is_current() {
     };
     let (nodes, edges) = (schema::of_nodes(), schema::of_edges());
     let common = nodes.iter().filter(|it| edges.contains(it)).map(row).collect();
-    let only =
-        |own: &[Known], other: &[Known]| own.iter().filter(|it| !other.contains(it)).map(row).collect();
-    let renamed = |it: &Known| Some(vec![format!("`{}`", it.alias()?.key), format!("`{}`", it.key)]);
+    let only = |own: &[SettingSchema], other: &[SettingSchema]| {
+        own.iter().filter(|it| !other.contains(it)).map(row).collect()
+    };
+    let renamed = |it: &SettingSchema| Some(vec![format!("`{}`", it.alias()?.key), format!("`{}`", it.key)]);
     let renamed = nodes.iter().filter_map(renamed).collect();
     check_tables("reference/configuration.md", [common, only(&nodes, &edges), only(&edges, &nodes), renamed]);
 }
@@ -115,7 +116,7 @@ fn commands_page_is_current() {
 
 /// The metrics pages of an edge, a node with TLS, and a cluster with all exporters.
 static METRICS: LazyLock<String> = LazyLock::new(|| {
-    let (collector, backups) = (Collector::start(Manner::Takes), tempfile::tempdir().unwrap());
+    let (collector, backups) = (Collector::start(Behavior::Accepts), tempfile::tempdir().unwrap());
     let url = format!("http://{}", collector.address);
     let cluster = Handmade::new(3).start_with(&[
         ("MERIDIAN_TELEMETRY__OTLP_URL", &url),

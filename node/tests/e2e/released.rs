@@ -74,7 +74,7 @@ const COMMANDS: [&str; 53] = [
 ];
 
 /// The deadline allows for a slow election on a busy machine.
-const PATIENTLY: [&str; 4] = ["--output", "json", "--deadline", "1m"];
+const COMMON_FLAGS: [&str; 4] = ["--output", "json", "--deadline", "1m"];
 
 /// Labels whose values are user data or numbers.
 const OPEN_LABELS: [&str; 9] =
@@ -86,25 +86,26 @@ const COMMON_HEADERS: [&str; 4] = ["connection", "content-length", "date", "tran
 #[test]
 fn released_interface_is_still_offered() {
     let released = fs::read_to_string(RELEASED).unwrap();
-    let today = Seen::now();
+    let today = Interface::now();
     let gone: Vec<&str> = released.lines().filter(|line| !today.has(line)).collect();
     assert!(
         released.lines().count() > 1_000 && gone.is_empty(),
         "programs of others rest on {gone:#?}: add the new name, and keep the old one beside it"
     );
-    let demanded: Vec<&String> = today.lines.iter().filter(|line| is_demanded(line, &released)).collect();
+    let demanded: Vec<&String> =
+        today.lines.iter().filter(|line| is_newly_required(line, &released)).collect();
     assert!(demanded.is_empty(), "what was released works without {demanded:#?}: let it be left out");
 }
 
 #[test]
 #[ignore = "writes the interface of this version, for `just release-formats`"]
 fn write_the_interface_of_this_version() {
-    let lines: Vec<String> = Seen::now().lines.into_iter().collect();
+    let lines: Vec<String> = Interface::now().lines.into_iter().collect();
     fs::write(RELEASED, lines.join("\n") + "\n").unwrap();
 }
 
 /// Whether the line adds a required argument or key to a released command or table.
-fn is_demanded(line: &str, released: &str) -> bool {
+fn is_newly_required(line: &str, released: &str) -> bool {
     let (thing, marks) = parts(line);
     let owner = [" <", " -", "."].iter().find_map(|part| thing.rsplit_once(part));
     let owner = owner.map_or("setting", |(owner, _)| owner);
@@ -124,13 +125,13 @@ fn is_in(line: &str, place: &str) -> bool {
 }
 
 #[derive(Default)]
-struct Seen {
+struct Interface {
     lines: BTreeSet<String>,
     /// JSON paths of nulls, arrays and objects. The fields below an empty one cannot be checked.
     places: BTreeSet<String>,
 }
 
-impl Seen {
+impl Interface {
     fn now() -> Self {
         let mut seen = Self::default();
         seen.lines.extend(meridian(&["interface"]).ok().lines().map(str::to_owned));
@@ -138,8 +139,8 @@ impl Seen {
         let recipes = justfile.lines().filter(|line| line.starts_with(char::is_alphabetic));
         let recipes = recipes.filter(|line| !line.contains(":="));
         seen.lines.extend(recipes.map(|line| format!("recipe {}", line.split([' ', ':']).next().unwrap())));
-        seen.look_at_a_cluster();
-        seen.look_at_certificates();
+        seen.record_cluster();
+        seen.record_tls();
         seen
     }
 
@@ -232,7 +233,7 @@ impl Seen {
         self.lines.extend(names.map(|name| format!("header {path} {status} {name}")));
     }
 
-    fn look_at_a_cluster(&mut self) {
+    fn record_cluster(&mut self) {
         let files = tempfile::tempdir().unwrap();
         let directory = files.path().to_str().unwrap();
         fs::write(files.path().join("document"), "1").unwrap();
@@ -250,7 +251,7 @@ impl Seen {
         let mut ask = |seen: &mut Self, line: &str| {
             let names = [("{dir}", directory), ("{configs}", CONFIGS), ("{config}", config), ("{id}", &id)];
             let line = names.iter().fold(line.to_owned(), |line, (name, value)| line.replace(name, value));
-            let line: Vec<&str> = line.split(' ').chain(PATIENTLY).collect();
+            let line: Vec<&str> = line.split(' ').chain(COMMON_FLAGS).collect();
             let told = seen.command(&line, &cluster.meridian(&line));
             if let Some(new) = told["id"].as_str() {
                 id = new.to_owned();
@@ -311,7 +312,7 @@ impl Seen {
         // Errors.
         fs::write(files.path().join("document"), "{}").unwrap();
         let wrong = format!("publish shop/live {directory}/document --format statsig");
-        let refused = cluster.meridian(&wrong.split(' ').chain(PATIENTLY).collect::<Vec<_>>());
+        let refused = cluster.meridian(&wrong.split(' ').chain(COMMON_FLAGS).collect::<Vec<_>>());
         self.results("json", &refused.stderr);
 
         learner.stop();
@@ -320,7 +321,7 @@ impl Seen {
     }
 
     /// Records the fields and metrics that exist only with TLS.
-    fn look_at_certificates(&mut self) {
+    fn record_tls(&mut self) {
         let cluster = Cluster::start(&["--regions", "solo", "--tls", "server"]);
         self.results("json dev", &cluster.banner.to_string());
         let status = eventually("the node reports its certificates", SOON, || {

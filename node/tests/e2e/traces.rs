@@ -8,7 +8,7 @@ use serde_json::Value;
 use tonic::transport::Endpoint;
 
 use super::support::{
-    Collector, Handmade, Manner, OPERATOR_TOKEN, Process, SOON, Taken, bearer, eventually, file,
+    Behavior, Collector, Handmade, OPERATOR_TOKEN, Process, SOON, Span, bearer, eventually, file,
     http_get_with, meridian_with,
 };
 
@@ -32,14 +32,14 @@ fn publish(cluster: &Handmade, variables: &[(&str, &str)]) -> String {
 }
 
 /// The spans of this trace with this name, by node.
-fn named<'a>(trace: &'a [Taken], name: &str) -> BTreeMap<&'a str, &'a Taken> {
+fn named<'a>(trace: &'a [Span], name: &str) -> BTreeMap<&'a str, &'a Span> {
     trace.iter().filter(|span| span.name == name).map(|span| (span.node.as_str(), span)).collect()
 }
 
 #[test]
 fn publish_is_one_trace_from_operator_to_watchers() {
     const PUBLISH: &str = "meridian.admin.v1.AdminService/Publish";
-    let collector = Collector::start(Manner::Takes);
+    let collector = Collector::start(Behavior::Accepts);
     let variables = [("MERIDIAN_LOG__FORMAT", "json"), ("MERIDIAN_TELEMETRY__LOG_REQUESTS", "true")];
     let mut cluster = cluster(3, &format!("http://{}", collector.address), &variables);
     let watches: Vec<Process> = cluster
@@ -65,16 +65,16 @@ fn publish_is_one_trace_from_operator_to_watchers() {
         let is_whole = has("write log") && has("apply") && has("push") && !named(&trace, "work").is_empty();
         is_whole.then_some(trace)
     });
-    let by_id: BTreeMap<&str, &Taken> = trace.iter().map(|span| (span.id.as_str(), span)).collect();
+    let by_id: BTreeMap<&str, &Span> = trace.iter().map(|span| (span.id.as_str(), span)).collect();
     assert_eq!(by_id.len(), trace.len(), "an id is there twice");
-    let parent = |span: &Taken| by_id.get(span.parent.as_str()).map(|parent| parent.name.as_str());
+    let parent = |span: &Span| by_id.get(span.parent.as_str()).map(|parent| parent.name.as_str());
     // The only missing parent is the operator's command, which exports no spans.
     let strangers: BTreeSet<&str> =
         trace.iter().filter(|span| parent(span).is_none()).map(|span| span.parent.as_str()).collect();
     assert_eq!(strangers.len(), 1, "{trace:#?}");
     assert!(trace.iter().all(|span| parent(span).is_some() || span.name == PUBLISH), "{trace:#?}");
 
-    let leader = named(&trace, "propose").into_values().next().expect("somebody proposes");
+    let leader = named(&trace, "propose").into_values().next().expect("a node proposes");
     let at_leader = |name: &str| *named(&trace, name).get(leader.node.as_str()).expect(name);
     for (name, expected) in [("admission", PUBLISH), ("propose", "work"), ("quorum", "propose")] {
         assert_eq!(parent(at_leader(name)), Some(expected), "{name}");
@@ -106,7 +106,7 @@ fn publish_is_one_trace_from_operator_to_watchers() {
 fn trace_of_caller_continues_and_exports_over_http() {
     const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
     const CALLER: &str = "00f067aa0ba902b7";
-    let collector = Collector::start(Manner::Takes);
+    let collector = Collector::start(Behavior::Accepts);
     let settings =
         [("MERIDIAN_TELEMETRY__OTLP_PROTOCOL", "http"), ("MERIDIAN_TELEMETRY__FIRST_REQUESTS", "0")];
     let cluster = cluster(1, &format!("http://{}", collector.address), &settings);
@@ -161,13 +161,13 @@ fn misbehaves(collector: &str, reason: &str) {
 
 #[test]
 fn hanging_collector_only_drops_spans() {
-    let collector = Collector::start(Manner::Hangs);
+    let collector = Collector::start(Behavior::Hangs);
     misbehaves(&format!("http://{}", collector.address), "Queue");
 }
 
 #[test]
 fn failing_collector_only_drops_spans() {
-    let collector = Collector::start(Manner::Fails);
+    let collector = Collector::start(Behavior::Fails);
     misbehaves(&format!("http://{}", collector.address), "Collector");
 }
 
@@ -181,7 +181,7 @@ fn absent_collector_only_drops_spans() {
 
 #[test]
 fn hanging_collector_does_not_block_shutdown() {
-    let collector = Collector::start(Manner::Hangs);
+    let collector = Collector::start(Behavior::Hangs);
     let mut cluster = cluster(1, &format!("http://{}", collector.address), &[]);
     assert!(cluster.nodes[0].stop().success());
 }

@@ -14,7 +14,7 @@ use super::{End, Tail, show};
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The largest page that a node returns.
-const PAGE: u32 = 1_000;
+const PAGE_SIZE: u32 = 1_000;
 
 pub(super) async fn run(global: &Global, command: Tail) -> Result<(), End> {
     let client = global.client()?;
@@ -29,11 +29,12 @@ pub(super) async fn run(global: &Global, command: Tail) -> Result<(), End> {
     }
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let next = ListAuditRequest { limit: PAGE, after_sequence: Some(after), project: project.clone() };
+        let next =
+            ListAuditRequest { limit: PAGE_SIZE, after_sequence: Some(after), project: project.clone() };
         match page(&client, next, after, global.output).await {
             Ok(seen) => after = seen,
             // Keeps following while nodes restart.
-            Err(End::Cluster(error)) if passes(&error) => {
+            Err(End::Cluster(error)) if is_transient(&error) => {
                 let _ = writeln!(io::stderr(), "no records for now: {error}");
             }
             Err(end) => return Err(end),
@@ -41,7 +42,7 @@ pub(super) async fn run(global: &Global, command: Tail) -> Result<(), End> {
     }
 }
 
-fn passes(error: &Error) -> bool {
+fn is_transient(error: &Error) -> bool {
     matches!(error, Error::Unavailable { .. } | Error::Busy { .. } | Error::Stale { .. })
 }
 
@@ -91,16 +92,16 @@ fn line(record: &AuditRecord) -> String {
         detail => format!("{}  ({detail})", record.outcome),
     };
     let (number, time) = (record.sequence.to_string(), utc(record.time_ms));
-    clean(&columns([&number, &time, &who, &record.action, &record.subject, &version], &outcome))
+    escape(&columns([&number, &time, &who, &record.action, &record.subject, &version], &outcome))
 }
 
 /// Escapes control, zero-width and bidirectional characters, so that a record cannot manipulate the terminal.
-fn clean(text: &str) -> String {
-    let speaks = |c: char| {
+fn escape(text: &str) -> String {
+    let is_unsafe = |c: char| {
         c.is_control()
             || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
     };
-    let shown = |c: char| if speaks(c) { c.escape_default().to_string() } else { c.to_string() };
+    let shown = |c: char| if is_unsafe(c) { c.escape_default().to_string() } else { c.to_string() };
     text.chars().map(shown).collect()
 }
 
@@ -171,7 +172,7 @@ mod tests {
     #[test]
     fn audit_tail_retries_only_transient_errors() {
         let message = String::new;
-        assert!(passes(&Error::Unavailable { message: message() }));
-        assert!(!passes(&Error::PermissionDenied { message: message() }));
+        assert!(is_transient(&Error::Unavailable { message: message() }));
+        assert!(!is_transient(&Error::PermissionDenied { message: message() }));
     }
 }

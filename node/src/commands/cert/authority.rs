@@ -25,7 +25,7 @@ const CLOCK_SKEW: Duration = Duration::from_secs(3_600);
 const DAY: Duration = Duration::from_secs(86_400);
 
 /// Follows the file name in an error.
-const MALFORMED: &str = "is no certificate or key in PEM";
+const MALFORMED: &str = "is not a certificate or key in PEM";
 
 pub(crate) struct Authority {
     cluster_id: Name,
@@ -106,7 +106,7 @@ fn peer_name(cluster_id: &Name, node_id: u64) -> anyhow::Result<ServerName<'stat
     let name = meridian_replication::peer_name(cluster_id.as_str(), node_id);
     ServerName::try_from(name).map_err(|_| {
         anyhow!(
-            "cluster id {cluster_id} cannot stand in a certificate: peers are named node-1.{cluster_id}.meridian, so let it \
+            "cluster id {cluster_id} cannot be used in a certificate: peers are named node-1.{cluster_id}.meridian, so let it \
              be letters, digits and inner '-', at most 63"
         )
     })

@@ -25,7 +25,7 @@ use super::node::Node;
 use crate::config::ClientCertificates;
 
 #[derive(Clone, Debug)]
-pub(crate) struct Folder(PathBuf);
+pub(crate) struct CertificateDir(PathBuf);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Pair {
@@ -61,21 +61,21 @@ impl NodeFiles {
 
 /// The certificates to issue.
 #[derive(Clone, Debug)]
-pub(crate) struct Order {
+pub(crate) struct CertificateRequest {
     pub(crate) cluster_id: Name,
     pub(crate) nodes: Vec<Node>,
     pub(crate) days: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Signer {
+pub(crate) enum Ca {
     /// A new CA. Fails if any of the files exists.
     New,
     /// The stored CA. Existing certificates are replaced.
-    Kept,
+    Existing,
 }
 
-impl Folder {
+impl CertificateDir {
     pub(crate) fn at(directory: impl Into<PathBuf>) -> Self {
         Self(directory.into())
     }
@@ -96,10 +96,10 @@ impl Folder {
         NodeFiles::within(&self.node_directory(node_id))
     }
 
-    pub(crate) fn make(&self, order: &Order, signer: Signer) -> Result<()> {
+    pub(crate) fn make(&self, order: &CertificateRequest, signer: Ca) -> Result<()> {
         let authority = match signer {
-            Signer::New => self.found(order)?,
-            Signer::Kept => self.open(&order.cluster_id)?,
+            Ca::New => self.create_authority(order)?,
+            Ca::Existing => self.open(&order.cluster_id)?,
         };
         let sign = |pair: &Pair, purpose| {
             let signed = authority.sign(purpose, order.days)?;
@@ -117,11 +117,11 @@ impl Folder {
     }
 
     /// Removes all files of this order, including the CA.
-    pub(crate) fn clear(&self, order: &Order) -> Result<()> {
+    pub(crate) fn clear(&self, order: &CertificateRequest) -> Result<()> {
         self.files(order).try_for_each(|path| fs::remove_file(&path).with_context(|| cannot_use(&path)))
     }
 
-    fn files<'a>(&self, order: &'a Order) -> impl Iterator<Item = PathBuf> + use<'_, 'a> {
+    fn files<'a>(&self, order: &'a CertificateRequest) -> impl Iterator<Item = PathBuf> + use<'_, 'a> {
         let of_node = |node: &Node| {
             let NodeFiles { public, peer, authority } = self.node(node.id);
             [public.key, public.certificate, peer.key, peer.certificate, authority]
@@ -132,7 +132,7 @@ impl Folder {
     }
 
     /// Creates a CA, unless one of the order's files exists.
-    fn found(&self, order: &Order) -> Result<Authority> {
+    fn create_authority(&self, order: &CertificateRequest) -> Result<Authority> {
         if let Some(exists) = self.files(order).find(|path| path.exists()) {
             bail!(
                 "{} exists: --renew makes new certificates under the authority that is there; for another authority choose \

@@ -23,7 +23,7 @@ impl FromStr for Node {
             "write the node's id, '=' and the names and addresses at which clients reach it: 1=node1.example,10.0.0.1",
         )?;
         let id = written.trim().parse().ok().filter(|id| *id > 0);
-        let id = id.with_context(|| format!("{written:?} is no node id: write a number from 1"))?;
+        let id = id.with_context(|| format!("{written:?} is not a node id: write a number from 1"))?;
         let name = |name: &str| {
             let name = name.trim();
             ServerName::try_from(name.to_owned())

@@ -25,10 +25,10 @@ fn make(directory: &Path, words: &str) -> anyhow::Result<String> {
     run(Command::from_arg_matches(&matches).unwrap(), true)
 }
 
-fn made() -> (TempDir, Folder) {
+fn made() -> (TempDir, CertificateDir) {
     let directory = tempfile::tempdir().unwrap();
     make(directory.path(), "shop --node 1=localhost,127.0.0.1 --node 2=two.example,::1").unwrap();
-    let folder = Folder::at(directory.path());
+    let folder = CertificateDir::at(directory.path());
     (directory, folder)
 }
 
@@ -36,14 +36,14 @@ fn certificate(path: &Path) -> CertificateDer<'static> {
     CertificateDer::from_pem_file(path).unwrap()
 }
 
-fn roots(folder: &Folder) -> Arc<RootCertStore> {
+fn roots(folder: &CertificateDir) -> Arc<RootCertStore> {
     let mut roots = RootCertStore::empty();
     roots.add(certificate(&folder.authority().certificate)).unwrap();
     Arc::new(roots)
 }
 
 /// Whether a client that trusts the CA accepts the certificate for this server name.
-fn serves(folder: &Folder, path: &Path, name: &str) -> bool {
+fn is_valid_server(folder: &CertificateDir, path: &Path, name: &str) -> bool {
     let provider = default_provider().into();
     let verifier = WebPkiServerVerifier::builder_with_provider(roots(folder), provider).build().unwrap();
     let name = ServerName::try_from(name.to_owned()).unwrap();
@@ -51,7 +51,7 @@ fn serves(folder: &Folder, path: &Path, name: &str) -> bool {
 }
 
 /// Whether a server that trusts the CA accepts the certificate from a client.
-fn asks(folder: &Folder, path: &Path) -> bool {
+fn is_valid_client(folder: &CertificateDir, path: &Path) -> bool {
     let provider = default_provider().into();
     let verifier = WebPkiClientVerifier::builder_with_provider(roots(folder), provider).build().unwrap();
     verifier.verify_client_cert(&certificate(path), &[], UnixTime::now()).is_ok()
@@ -64,21 +64,21 @@ fn certificate_is_valid_only_for_its_purpose() {
         [folder.node(1).public, folder.node(1).peer, folder.client()].map(|pair| pair.certificate);
     let check = |path: &Path, names: &[&str], others: &[&str], is_client: bool| {
         for (name, good) in names.iter().map(|it| (it, true)).chain(others.iter().map(|it| (it, false))) {
-            assert_eq!(serves(&folder, path, name), good, "{} as {name}", path.display());
+            assert_eq!(is_valid_server(&folder, path, name), good, "{} as {name}", path.display());
         }
-        assert_eq!(asks(&folder, path), is_client, "{}", path.display());
+        assert_eq!(is_valid_client(&folder, path), is_client, "{}", path.display());
     };
     let (own, other) = ("node-1.shop.meridian", "node-2.shop.meridian");
     check(&public, &["localhost", "127.0.0.1"], &["two.example", "::1", own], false);
     check(&peer, &[own], &["localhost", other, "node-1.shop2.meridian"], true);
     check(&client, &[], &["localhost", own], true);
-    assert!(serves(&folder, &folder.node(2).public.certificate, "::1"));
+    assert!(is_valid_server(&folder, &folder.node(2).public.certificate, "::1"));
 }
 
 #[test]
 fn cert_renewal_keeps_ca_and_replaces_named_nodes() {
     let (directory, folder) = made();
-    let files = |folder: &Folder| {
+    let files = |folder: &CertificateDir| {
         [folder.authority(), folder.client(), folder.node(1).peer, folder.node(2).peer]
             .map(|pair| (fs::read(pair.certificate).unwrap(), fs::read(pair.key).unwrap()))
     };
@@ -89,7 +89,7 @@ fn cert_renewal_keeps_ca_and_replaces_named_nodes() {
     assert!(before[1] != after[1] && before[3] != after[3]);
     for node_id in 1..=3 {
         let name = format!("node-{node_id}.shop.meridian");
-        assert!(serves(&folder, &folder.node(node_id).peer.certificate, &name));
+        assert!(is_valid_server(&folder, &folder.node(node_id).peer.certificate, &name));
     }
 }
 
@@ -116,7 +116,7 @@ fn cert_refuses_cluster_id_that_is_not_dns_name() {
     let directory = tempfile::tempdir().unwrap();
     for id in ["a-", "a..b", &"a".repeat(64)] {
         let error = make(directory.path(), &format!("{id} --node 1=localhost")).unwrap_err().to_string();
-        assert!(error.contains("cannot stand in a certificate"), "{error}");
+        assert!(error.contains("cannot be used in a certificate"), "{error}");
     }
     assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
 }
@@ -144,8 +144,8 @@ fn cert_node_parses_id_and_names() {
     check("1=localhost, 127.0.0.1", Ok((1, &["localhost", "127.0.0.1"])));
     check("9=::1", Ok((9, &["::1"])));
     check("localhost", Err("write the node's id"));
-    check("0=localhost", Err("no node id"));
-    check("x=localhost", Err("no node id"));
+    check("0=localhost", Err("not a node id"));
+    check("x=localhost", Err("not a node id"));
     check("1=", Err("neither a host name"));
     check("1=a b", Err("neither a host name"));
     check("1=localhost:7400", Err("neither a host name"));

@@ -5,10 +5,10 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::folder::{Folder, NodeFiles, Order, Pair};
+use super::folder::{CertificateDir, CertificateRequest, NodeFiles, Pair};
 use crate::config::ClientCertificates;
 
-pub(super) fn json(folder: &Folder, order: &Order) -> String {
+pub(super) fn json(folder: &CertificateDir, order: &CertificateRequest) -> String {
     let of_node = |node: &super::Node| {
         let NodeFiles { public, peer, authority } = folder.node(node.id);
         json!({
@@ -38,7 +38,7 @@ fn with(mut object: Value, key: &str, path: &Path) -> Value {
     object
 }
 
-pub(super) fn text(folder: &Folder, order: &Order) -> String {
+pub(super) fn text(folder: &CertificateDir, order: &CertificateRequest) -> String {
     let mut text = String::new();
     let authority = folder.authority();
     let client = folder.client();

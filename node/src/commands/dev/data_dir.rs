@@ -13,7 +13,9 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{Args, Encryption, Ports, Regions};
-use crate::commands::cert::folder::{Folder, Order, PRIVATE_MODE, Signer, make_directory, write_atomically};
+use crate::commands::cert::folder::{
+    Ca, CertificateDir, CertificateRequest, PRIVATE_MODE, make_directory, write_atomically,
+};
 use crate::commands::init::{DEFAULT_BASE_PORT, NodeConfig, Site};
 use crate::commands::token;
 use crate::config::ClientCertificates;
@@ -97,12 +99,15 @@ impl DataDir {
     fn renew_certificates(&self) -> anyhow::Result<()> {
         let Some(folder) = self.certificates() else { return Ok(()) };
         let nodes = self.sites.iter().chain([&self.spare]).map(|site| site.certificate_names(&[])).collect();
-        let signer = if folder.authority().key.exists() { Signer::Kept } else { Signer::New };
-        folder.make(&Order { cluster_id: CLUSTER_ID.parse()?, nodes, days: CERTIFICATE_DAYS }, signer)
+        let signer = if folder.authority().key.exists() { Ca::Existing } else { Ca::New };
+        folder.make(
+            &CertificateRequest { cluster_id: CLUSTER_ID.parse()?, nodes, days: CERTIFICATE_DAYS },
+            signer,
+        )
     }
 
-    pub(super) fn certificates(&self) -> Option<Folder> {
-        (self.record.tls != Encryption::None).then(|| Folder::at(self.path.join("certificates")))
+    pub(super) fn certificates(&self) -> Option<CertificateDir> {
+        (self.record.tls != Encryption::None).then(|| CertificateDir::at(self.path.join("certificates")))
     }
 
     pub(super) fn config_file(&self, name: &str) -> PathBuf {

@@ -40,13 +40,13 @@ pub(super) async fn until_ready(dir: &DataDir) -> anyhow::Result<()> {
 async fn publish_sample(client: &Client, sdk_key: &str) -> Result<(), Error> {
     let (project, environment) = (PROJECT.to_owned(), ENVIRONMENT.to_owned());
     let request = CreateProjectRequest { project: project.clone(), ..Default::default() };
-    or_there_already(client.create_project(request).await)?;
+    ignore_existing(client.create_project(request).await)?;
     let request = CreateEnvironmentRequest {
         project: project.clone(),
         environment: environment.clone(),
         ..Default::default()
     };
-    or_there_already(client.create_environment(request).await)?;
+    ignore_existing(client.create_environment(request).await)?;
     let request = CreateKeyRequest {
         project: project.clone(),
         environment: environment.clone(),
@@ -54,7 +54,7 @@ async fn publish_sample(client: &Client, sdk_key: &str) -> Result<(), Error> {
         label: "meridian dev".to_owned(),
         ..Default::default()
     };
-    or_there_already(client.create_key(request).await)?;
+    ignore_existing(client.create_key(request).await)?;
     let request = PublishRequest {
         project,
         environment,
@@ -64,11 +64,11 @@ async fn publish_sample(client: &Client, sdk_key: &str) -> Result<(), Error> {
         message: "the sample of meridian dev".to_owned(),
         ..Default::default()
     };
-    or_there_already(client.publish(request).await)
+    ignore_existing(client.publish(request).await)
 }
 
 /// A resumed cluster already has the sample, and refuses each step.
-fn or_there_already<T>(answer: Result<T, Error>) -> Result<(), Error> {
+fn ignore_existing<T>(answer: Result<T, Error>) -> Result<(), Error> {
     match answer {
         Err(Error::Refused { reason, .. }) if matches!(reason.as_str(), "exists" | "version-conflict") => {
             Ok(())

@@ -18,7 +18,7 @@ pub(crate) const DEFAULT_BASE_PORT: u16 = 7400;
 /// In every public certificate, so that an operator on the node's machine can connect.
 const LOOPBACK_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
-const SHAPE: &str =
+const SYNTAX_HINT: &str =
     "write ID=REGION/ZONE@HOST, for example 1=us-east/a@10.0.0.1 or 1=us-east/a@10.0.0.1:7500";
 
 /// Written as `1=us-east/a@10.0.0.1`, optionally followed by `:PORT`.
@@ -41,22 +41,22 @@ impl FromStr for Site {
     type Err = anyhow::Error;
 
     fn from_str(text: &str) -> anyhow::Result<Self> {
-        let (id, rest) = text.split_once('=').context(SHAPE)?;
-        let (place, reached) = rest.split_once('@').context(SHAPE)?;
-        let (region, zone) = place.split_once('/').context(SHAPE)?;
+        let (id, rest) = text.split_once('=').context(SYNTAX_HINT)?;
+        let (place, reached) = rest.split_once('@').context(SYNTAX_HINT)?;
+        let (region, zone) = place.split_once('/').context(SYNTAX_HINT)?;
         let (host, port) = host_and_port(reached);
         let base_port = match port {
             None => DEFAULT_BASE_PORT,
             Some(port) => match port.parse() {
                 Ok(first) if first > 0 && first <= u16::MAX - (PORTS_PER_NODE - 1) => first,
                 _ => bail!(
-                    "{port:?} is no base port: write a number from 1 to 65532, as the three ports after it are used too"
+                    "{port:?} is not a base port: write a number from 1 to 65532, as the three ports after it are used too"
                 ),
             },
         };
         let parsed = id.parse().ok().filter(|id| *id > 0);
         Ok(Self {
-            id: parsed.with_context(|| format!("{id:?} is no node id: write a number from 1"))?,
+            id: parsed.with_context(|| format!("{id:?} is not a node id: write a number from 1"))?,
             region: region.parse()?,
             zone: zone.parse()?,
             host: host.parse()?,
@@ -79,7 +79,7 @@ impl FromStr for Host {
     fn from_str(text: &str) -> anyhow::Result<Self> {
         let refused = || {
             anyhow!(
-                "{text:?} is neither a host name nor an IP address that others can dial; IPv6 addresses stand in brackets"
+                "{text:?} is neither a host name nor an IP address that others can dial; IPv6 addresses need brackets"
             )
         };
         if let Some(v6) = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {

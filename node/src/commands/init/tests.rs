@@ -14,32 +14,32 @@ fn init(directory: &Path, words: &str) -> anyhow::Result<Value> {
     let line = format!("init {} --cluster-id shop {words}", directory.display());
     let command = Init::augment_args(clap::Command::new("init"));
     let matches = command.try_get_matches_from(line.split(' ')).unwrap();
-    let said = run(Init::from_arg_matches(&matches).unwrap(), true)?;
-    Ok(serde_json::from_str(&said).unwrap())
+    let output = run(Init::from_arg_matches(&matches).unwrap(), true)?;
+    Ok(serde_json::from_str(&output).unwrap())
 }
 
-fn config(said: &Value, index: usize) -> Config {
-    config::load(Sources::of_file(said["nodes"][index]["config"].as_str().unwrap())).unwrap().config
+fn config(output: &Value, index: usize) -> Config {
+    config::load(Sources::of_file(output["nodes"][index]["config"].as_str().unwrap())).unwrap().config
 }
 
-fn text_of(said: &Value, index: usize) -> String {
-    fs::read_to_string(said["nodes"][index]["config"].as_str().unwrap()).unwrap()
+fn text_of(output: &Value, index: usize) -> String {
+    fs::read_to_string(output["nodes"][index]["config"].as_str().unwrap()).unwrap()
 }
 
 #[test]
 fn init_with_three_regions_has_no_warnings() {
     let parent = tempfile::tempdir().unwrap();
-    let said = init(&parent.path().join("new/cluster"), THREE).unwrap();
-    assert_eq!(said["warnings"], Value::Array(Vec::new()));
+    let output = init(&parent.path().join("new/cluster"), THREE).unwrap();
+    assert_eq!(output["warnings"], Value::Array(Vec::new()));
     assert_eq!(
-        said["endpoints"],
+        output["endpoints"],
         serde_json::json!([
             "https://10.0.0.1:7400",
             "https://two.example:7400",
             "https://[2001:db8::3]:7500"
         ])
     );
-    let third = config(&said, 2);
+    let third = config(&output, 2);
     assert_eq!((third.node_id, third.region.as_str(), third.insecure), (3, "ap-south", false));
     assert_eq!(
         third.listen.by_key().map(|(_, address)| address.to_string()),
@@ -50,46 +50,48 @@ fn init_with_three_regions_has_no_warnings() {
         third.founders.values().map(|it| it.peer.to_string()).collect::<Vec<_>>(),
         ["10.0.0.1:7401", "two.example:7401", "[2001:db8::3]:7501"]
     );
-    assert_eq!(config(&said, 0).listen.grpc.to_string(), "0.0.0.0:7400");
-    let token = said["operator_token"].as_str().unwrap();
+    assert_eq!(config(&output, 0).listen.grpc.to_string(), "0.0.0.0:7400");
+    let token = output["operator_token"].as_str().unwrap();
     assert_eq!(hex::encode(third.operator_token_hashes[0]), token::hash(token));
-    assert!((0..3).all(|index| !text_of(&said, index).contains(token)));
-    assert_eq!(said["join_token"], Value::Null);
+    assert!((0..3).all(|index| !text_of(&output, index).contains(token)));
+    assert_eq!(output["join_token"], Value::Null);
 }
 
 #[test]
 fn init_node_directory_loads_after_move() {
     let parent = tempfile::tempdir().unwrap();
-    let said =
+    let output =
         init(&parent.path().join("cluster"), &format!("{THREE} --client-certificates required")).unwrap();
     let elsewhere = parent.path().join("etc");
     fs::rename(parent.path().join("cluster/node-2"), &elsewhere).unwrap();
     config::load(Sources::of_file(elsewhere.join(NODE_FILE))).unwrap();
-    assert!(!text_of(&said, 0).contains(parent.path().to_str().unwrap()));
+    assert!(!text_of(&output, 0).contains(parent.path().to_str().unwrap()));
 }
 
 #[test]
 fn init_options_reach_every_config() {
     let parent = tempfile::tempdir().unwrap();
     let words = format!("{THREE} --data-dir /srv/m --profile wan --join-token --no-tls");
-    let said = init(&parent.path().join("cluster"), &words).unwrap();
-    let join_token = said["join_token"].as_str().unwrap();
+    let output = init(&parent.path().join("cluster"), &words).unwrap();
+    let join_token = output["join_token"].as_str().unwrap();
     for index in 0..3 {
-        let config = config(&said, index);
+        let config = config(&output, index);
         assert!(config.insecure && config.tls.is_none() && config.peer_tls.is_none());
         assert_eq!(config.data_dir, Path::new("/srv/m"));
         assert_eq!(config.timing, meridian_replication::Profile::Wan.timing());
         assert_eq!(hex::encode(config.join.token_sha256[0]), token::hash(join_token));
     }
-    assert!(said["warnings"].as_array().unwrap().iter().any(|it| it.as_str().unwrap().contains("insecure")));
-    assert_eq!((&said["ca_file"], &said["endpoints"][0]), (&Value::Null, &"http://10.0.0.1:7400".into()));
+    assert!(
+        output["warnings"].as_array().unwrap().iter().any(|it| it.as_str().unwrap().contains("insecure"))
+    );
+    assert_eq!((&output["ca_file"], &output["endpoints"][0]), (&Value::Null, &"http://10.0.0.1:7400".into()));
 }
 
 #[test]
 fn init_with_own_certificates_writes_only_configs() {
     let parent = tempfile::tempdir().unwrap();
     let directory = parent.path().join("cluster");
-    let said = init(&directory, &format!("{THREE} --own-certificates")).unwrap();
+    let output = init(&directory, &format!("{THREE} --own-certificates")).unwrap();
     let names = |path: &Path| -> Vec<_> {
         let mut names: Vec<_> = fs::read_dir(path).unwrap().map(|entry| entry.unwrap().file_name()).collect();
         names.sort();
@@ -97,16 +99,16 @@ fn init_with_own_certificates_writes_only_configs() {
     };
     assert_eq!(names(&directory), ["node-1", "node-2", "node-3"]);
     assert_eq!(names(&directory.join("node-1")), ["node.toml"]);
-    assert!(text_of(&said, 0).contains("certificate_file = \"peer.pem\""));
+    assert!(text_of(&output, 0).contains("certificate_file = \"peer.pem\""));
 }
 
 #[test]
 fn init_reports_each_config_warning_once() {
     let warned = |words: &str, part: &str| {
         let parent = tempfile::tempdir().unwrap();
-        let said = init(&parent.path().join("cluster"), words).unwrap();
+        let output = init(&parent.path().join("cluster"), words).unwrap();
         let warnings: Vec<_> =
-            said["warnings"].as_array().unwrap().iter().map(|it| it.as_str().unwrap()).collect();
+            output["warnings"].as_array().unwrap().iter().map(|it| it.as_str().unwrap()).collect();
         assert_eq!(
             warnings.iter().filter(|warning| warning.contains(part)).count(),
             1,
@@ -177,12 +179,12 @@ fn site_parses_valid_and_refuses_invalid_text() {
     for text in ["", "1", "1=r@h", "1=r/z", "r/z@h"] {
         check(text, Err("write ID=REGION/ZONE@HOST"));
     }
-    check("0=r/z@h", Err("no node id"));
+    check("0=r/z@h", Err("not a node id"));
     check("1=R/z@h", Err("is not a name"));
     for host in ["0.0.0.0", "[::]", "::1", "a b", "", "[10.0.0.1]", "10.0.0.256:1:2"] {
         check(&format!("1=r/z@{host}"), Err(" is "));
     }
     for port in ["0", "65533", "x", "-1"] {
-        check(&format!("1=r/z@h:{port}"), Err("no base port"));
+        check(&format!("1=r/z@h:{port}"), Err("not a base port"));
     }
 }

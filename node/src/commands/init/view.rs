@@ -5,10 +5,10 @@ use std::fmt::Write as _;
 use serde_json::json;
 
 use super::{Cluster, NODE_FILE, Site};
-use crate::commands::cert::folder::Folder;
+use crate::commands::cert::folder::CertificateDir;
 
 pub(super) fn json(cluster: &Cluster) -> String {
-    let folder = Folder::at(&cluster.directory);
+    let folder = CertificateDir::at(&cluster.directory);
     let node = |site: &Site| {
         json!({
             "node_id": site.id,
@@ -35,7 +35,7 @@ pub(super) fn json(cluster: &Cluster) -> String {
 }
 
 pub(super) fn text(cluster: &Cluster) -> String {
-    let folder = Folder::at(&cluster.directory);
+    let folder = CertificateDir::at(&cluster.directory);
     let mut text = String::new();
     for warning in &cluster.warnings {
         let _ = writeln!(text, "warning: {warning}");

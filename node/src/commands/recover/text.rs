@@ -12,10 +12,10 @@ pub(super) fn inspection(found: &Inspection) -> String {
         let _ =
             writeln!(text, "member     {id} in {}/{} at {}", member.region, member.zone, member.peer_address);
     }
-    let _ = writeln!(text, "log ends   {}", place(found.last));
-    let _ = writeln!(text, "committed  {}, and perhaps more", place(found.committed));
-    let _ = writeln!(text, "applied    {}", place(found.applied));
-    let _ = writeln!(text, "snapshot   {}", place(found.snapshot));
+    let _ = writeln!(text, "log ends   {}", position(found.last));
+    let _ = writeln!(text, "committed  {}, and perhaps more", position(found.committed));
+    let _ = writeln!(text, "applied    {}", position(found.applied));
+    let _ = writeln!(text, "snapshot   {}", position(found.snapshot));
     let _ = writeln!(text, "clock      {}", clock(found));
     for head in &found.heads {
         let _ = writeln!(text, "newest     {} version {}", head.environment, head.version);
@@ -30,7 +30,7 @@ pub(super) fn warning(own: &Inspection, verdict: &Verdict) -> String {
         "Cluster {cluster_id} goes on from node {node_id} alone, whose log ends {}.\n\
          Whatever was acknowledged after that is LOST. The clock at the end of this log: {}.\n\
          Given up for good, never to come back with their data: {}.\n",
-        place(Some(*last)),
+        position(Some(*last)),
         clock(own),
         nodes(given_up),
     );
@@ -38,7 +38,7 @@ pub(super) fn warning(own: &Inspection, verdict: &Verdict) -> String {
         let _ = writeln!(
             text,
             "Node {id}, whose log ends {}, must be wiped and join under a new id.",
-            place(*last)
+            position(*last)
         );
     }
     if let Some(id) = given_up.first() {
@@ -77,7 +77,7 @@ fn unconfirmed(found: &Inspection) -> String {
     text
 }
 
-fn place(at: Option<LogPoint>) -> String {
+fn position(at: Option<LogPoint>) -> String {
     at.map_or("nowhere".to_owned(), |at| format!("at index {} of term {}", at.index, at.term))
 }
 

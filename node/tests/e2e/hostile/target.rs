@@ -17,11 +17,11 @@ use crate::support::{Handmade, SOON, bearer, eventually};
 const BYSTANDER: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2));
 
 /// Allows for a machine that is busy with the attack and with other tests.
-const PATIENCE: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-const PAUSE: Duration = Duration::from_millis(20);
+const SEND_INTERVAL: Duration = Duration::from_millis(20);
 
-const SHORT: [(&str, &str); 4] = [
+const SHORT_TIMEOUTS: [(&str, &str); 4] = [
     ("MERIDIAN_NETWORK__HEADER_TIMEOUT_MS", "1000"),
     ("MERIDIAN_NETWORK__HANDSHAKE_TIMEOUT_MS", "1000"),
     ("MERIDIAN_LIMITS__FLOOR_GRACE_MS", "1000"),
@@ -43,7 +43,10 @@ impl Target {
     }
 
     pub(super) fn start_bare(settings: &[(&str, &str)]) -> Self {
-        Self { cluster: Handmade::new(1).start_with(&[&SHORT, settings].concat()), key: String::new() }
+        Self {
+            cluster: Handmade::new(1).start_with(&[&SHORT_TIMEOUTS, settings].concat()),
+            key: String::new(),
+        }
     }
 
     pub(super) fn grpc(&self) -> SocketAddr {
@@ -102,11 +105,11 @@ impl Target {
             loop {
                 let began = Instant::now();
                 let request = bearer(&key, GetConfigRequest::default());
-                let answer = tokio::time::timeout(PATIENCE, client.get_config(request)).await;
+                let answer = tokio::time::timeout(RESPONSE_TIMEOUT, client.get_config(request)).await;
                 answer.expect("an answer in time").expect("a config");
                 slowest = slowest.max(began.elapsed());
                 served += 1;
-                if asked.run_until_cancelled(tokio::time::sleep(PAUSE)).await.is_none() {
+                if asked.run_until_cancelled(tokio::time::sleep(SEND_INTERVAL)).await.is_none() {
                     return (served, slowest);
                 }
             }

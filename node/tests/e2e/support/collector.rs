@@ -34,15 +34,15 @@ use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Manner {
-    Takes,
+pub(crate) enum Behavior {
+    Accepts,
     Fails,
     Hangs,
 }
 
 /// A received span with the identity of its node.
 #[derive(Clone, Debug)]
-pub(crate) struct Taken {
+pub(crate) struct Span {
     pub(crate) node: String,
     pub(crate) region: String,
     pub(crate) name: String,
@@ -64,15 +64,15 @@ pub(crate) struct Collector {
 
 #[derive(Clone)]
 struct Service {
-    manner: Manner,
-    taken: Arc<Mutex<Vec<Taken>>>,
+    manner: Behavior,
+    taken: Arc<Mutex<Vec<Span>>>,
     /// Only the latest export.
     metrics: Arc<Mutex<Vec<Metric>>>,
     logs: Arc<Mutex<Vec<LogRecord>>>,
 }
 
 impl Collector {
-    pub(crate) fn start(manner: Manner) -> Self {
+    pub(crate) fn start(manner: Behavior) -> Self {
         let runtime = Runtime::new().unwrap();
         let service =
             Service { manner, taken: Arc::default(), metrics: Arc::default(), logs: Arc::default() };
@@ -89,7 +89,7 @@ impl Collector {
         Self { address, service, _runtime: runtime }
     }
 
-    pub(crate) fn trace(&self, id: &str) -> Vec<Taken> {
+    pub(crate) fn trace(&self, id: &str) -> Vec<Span> {
         let taken = self.service.taken.lock().unwrap();
         taken.iter().filter(|span| span.trace == id).cloned().collect()
     }
@@ -106,9 +106,9 @@ impl Collector {
 impl Service {
     async fn behave(&self) -> Result<(), Status> {
         match self.manner {
-            Manner::Takes => Ok(()),
-            Manner::Fails => Err(Status::internal("the disk of the collector is full")),
-            Manner::Hangs => std::future::pending().await,
+            Behavior::Accepts => Ok(()),
+            Behavior::Fails => Err(Status::internal("the disk of the collector is full")),
+            Behavior::Hangs => std::future::pending().await,
         }
     }
 
@@ -136,11 +136,12 @@ impl Service {
         let mut taken = self.taken.lock().unwrap();
         for of_node in request.resource_spans {
             let node = identity(of_node.resource);
-            let said = |key: &str| node.iter().find(|(name, _)| name == key).map(|(_, text)| text.clone());
+            let attribute =
+                |key: &str| node.iter().find(|(name, _)| name == key).map(|(_, text)| text.clone());
             for span in of_node.scope_spans.into_iter().flat_map(|of_scope| of_scope.spans) {
-                taken.push(Taken {
-                    node: said("meridian.node").unwrap(),
-                    region: said("meridian.region").unwrap(),
+                taken.push(Span {
+                    node: attribute("meridian.node").unwrap(),
+                    region: attribute("meridian.region").unwrap(),
                     name: span.name,
                     trace: hex::encode(span.trace_id),
                     id: hex::encode(span.span_id),
@@ -158,9 +159,9 @@ impl Service {
 /// Checks and returns the resource attributes that a node sends with every export.
 fn identity(resource: Option<Resource>) -> Vec<(String, String)> {
     let node = texts(&resource.unwrap_or_default().attributes);
-    let said = |key: &str| node.iter().find(|(name, _)| name == key).map(|(_, text)| text.as_str());
-    assert_eq!((said("service.name"), said("meridian.role")), (Some("meridian"), Some("voter")));
-    assert!(said("service.version").is_some() && said("meridian.zone").is_some(), "{node:?}");
+    let attribute = |key: &str| node.iter().find(|(name, _)| name == key).map(|(_, text)| text.as_str());
+    assert_eq!((attribute("service.name"), attribute("meridian.role")), (Some("meridian"), Some("voter")));
+    assert!(attribute("service.version").is_some() && attribute("meridian.zone").is_some(), "{node:?}");
     node
 }
 

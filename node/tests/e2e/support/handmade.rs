@@ -185,7 +185,7 @@ impl Handmade {
 
     /// Waits for a leader and returns its index in `nodes`.
     pub(crate) fn leader(&self) -> usize {
-        eventually("somebody leads", SOON, || self.status().iter().position(|node| node["is_leader"] == true))
+        eventually("a node leads", SOON, || self.status().iter().position(|node| node["is_leader"] == true))
     }
 
     /// Waits until all nodes report a state digest at the same index, asserts equality, and returns the

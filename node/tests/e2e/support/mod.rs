@@ -14,7 +14,7 @@ mod wire;
 use std::time::{Duration, Instant};
 
 pub(crate) use cluster::{Cluster, TLS_FILES, shared};
-pub(crate) use collector::{Collector, Manner, Taken, texts};
+pub(crate) use collector::{Behavior, Collector, Span, texts};
 pub(crate) use command::{Ran, meridian, meridian_with};
 pub(crate) use documents::{file, gates, without_time};
 pub(crate) use grpc::{admin, bearer, statsig};

@@ -5,7 +5,7 @@ use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
 /// Keeps a silent listener from hanging a test.
-const PATIENCE: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns status and body, or `None` if the connection fails.
 pub(crate) fn http_get(address: &str, path: &str) -> Option<(u16, String)> {
@@ -46,7 +46,7 @@ pub(crate) fn http_exchange(address: &str, what: &str, headers: &[&str], body: &
 
 /// Sends the bytes, and reads until the listener closes or the timeout passes.
 pub(crate) fn send_garbage(address: &str, garbage: &[u8]) {
-    let mut stream = connect(address).expect("somebody listens");
+    let mut stream = connect(address).expect("a node listens");
     // The listener may close at any byte.
     let _ = stream.write_all(garbage);
     let _ = stream.shutdown(Shutdown::Write);
@@ -55,7 +55,7 @@ pub(crate) fn send_garbage(address: &str, garbage: &[u8]) {
 
 fn connect(address: &str) -> Option<TcpStream> {
     let stream = TcpStream::connect(address).ok()?;
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    stream.set_write_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(RESPONSE_TIMEOUT)).unwrap();
+    stream.set_write_timeout(Some(RESPONSE_TIMEOUT)).unwrap();
     Some(stream)
 }

@@ -141,16 +141,22 @@ pub struct Loaded<C = Config> {
 
 /// Reads, merges and checks a node's configuration. An unreadable or malformed file is reported alone.
 pub fn load(sources: Sources) -> Result<Loaded, ConfigError> {
-    let directory = sources.file.parent().map(Path::to_owned).unwrap_or_default();
+    load_as(sources, read, |reader, config| {
+        [rules::join_warnings(config), config.warnings(), rules::certificates(reader, config)].concat()
+    })
+}
+
+/// `check` returns warnings. It runs only on valid settings, because certificate names depend on them.
+fn load_as<C>(
+    sources: Sources,
+    read: fn(&mut Reader, &Path) -> Option<C>,
+    check: fn(&mut Reader, &C) -> Vec<String>,
+) -> Result<Loaded<C>, ConfigError> {
+    let has_file = sources.file != Path::new(edge::NO_FILE);
+    let directory = sources.file.parent().filter(|_| has_file).map(Path::to_owned).unwrap_or_default();
     let mut reader = Reader::new(source::merge(sources)?)?;
-    let config = read(&mut reader, &directory);
-    let mut warnings = Vec::new();
-    // The expected certificate names depend on the other settings.
-    if let Some(config) = config.as_ref().filter(|_| reader.is_valid()) {
-        warnings.extend(rules::join_warnings(config));
-        warnings.extend(config.warnings());
-        warnings.extend(rules::certificates(&mut reader, config));
-    }
+    let config = read(&mut reader, &directory).filter(|_| reader.is_valid());
+    let warnings = config.as_ref().map(|config| check(&mut reader, config)).unwrap_or_default();
     let (settings, problems) = reader.finish();
     match config {
         Some(config) if problems.is_empty() => Ok(Loaded { config, settings, warnings }),

@@ -27,9 +27,9 @@ mod tests;
 pub(crate) mod validity;
 
 pub use files::Wrong;
-use material::{Facts, Peers, Server};
+use material::{CertificateInfo, Peers, Server};
 pub use metrics::Metrics;
-use reload::{Fingerprint, Part, Watched};
+use reload::{FileSet, Fingerprint, Watched};
 use settings::Settings;
 
 /// The TLS configuration of one listener. All clones see a reload.
@@ -58,7 +58,7 @@ impl fmt::Debug for ServerTls {
 pub struct Tls {
     listeners: Option<Listeners>,
     peers: Option<PeerTls>,
-    admin_is_far: bool,
+    admin_uses_tls: bool,
     watched: Vec<Watched>,
 }
 
@@ -97,8 +97,8 @@ fn configs(server: &Server) -> Result<[ServerConfig; 3], rustls::Error> {
 /// Reads the files that the configuration names.
 pub fn open(config: &Settings) -> Result<Tls, Wrong> {
     let now = UnixTime::now();
-    let admin_is_far = !config.admin_is_loopback;
-    let mut tls = Tls { listeners: None, peers: None, admin_is_far, watched: Vec::new() };
+    let admin_uses_tls = !config.admin_is_loopback;
+    let mut tls = Tls { listeners: None, peers: None, admin_uses_tls, watched: Vec::new() };
     if let Some(files) = &config.tls {
         tls.open_listeners(files, now)?;
     }
@@ -114,17 +114,17 @@ impl Tls {
         let seen = Fingerprint::of(&Server::files(files));
         let server = Server::read(files, now)?;
         let listeners = Listeners::new(&server).map_err(|error| unusable(&Server::files(files), &error))?;
-        self.watched.push(Watched::new(Part::Listeners(files.clone(), listeners.clone()), seen));
+        self.watched.push(Watched::new(FileSet::Listeners(files.clone(), listeners.clone()), seen));
         self.listeners = Some(listeners);
         Ok(())
     }
 
     fn open_peers(&mut self, files: &settings::PeerTls, name: String, now: UnixTime) -> Result<(), Wrong> {
         let seen = Fingerprint::of(&Peers::files(files));
-        let Peers { chain, key, authorities, facts: _ } = Peers::read(files, &name, now)?;
+        let Peers { chain, key, authorities, info: _ } = Peers::read(files, &name, now)?;
         let peers = PeerTls::new(chain, key, authorities);
         let peers = peers.map_err(|error| unusable(&Peers::files(files), &error))?;
-        self.watched.push(Watched::new(Part::Peers(files.clone(), peers.clone(), name), seen));
+        self.watched.push(Watched::new(FileSet::Peers(files.clone(), peers.clone(), name), seen));
         self.peers = Some(peers);
         Ok(())
     }
@@ -139,7 +139,7 @@ impl Tls {
 
     /// The admin listener uses TLS only if it is not on loopback.
     pub fn admin(&self) -> Option<ServerTls> {
-        let far = self.listeners.as_ref().filter(|_| self.admin_is_far);
+        let far = self.listeners.as_ref().filter(|_| self.admin_uses_tls);
         far.map(|listeners| listeners.admin.clone())
     }
 
@@ -151,13 +151,10 @@ impl Tls {
 /// Checks the certificate files of a configuration, and returns errors and warnings.
 pub(crate) fn examine(config: &Settings) -> (Vec<Wrong>, Vec<String>) {
     let now = UnixTime::now();
-    let name = config.own_name.clone();
-    let server = config.tls.as_ref().map(|files| Server::read(files, now).map(|server| server.facts));
-    let peers = config.peer_tls.as_ref().map(|files| Peers::read(files, &name, now).map(|peers| peers.facts));
     let (mut wrong, mut warnings) = (Vec::new(), Vec::new());
-    for read in [server, peers].into_iter().flatten() {
+    for read in read_info(config, now) {
         match read {
-            Ok(facts) => warnings.extend(told(facts, now)),
+            Ok(info) => warnings.extend(warnings_of(info, now)),
             Err(error) => wrong.push(error),
         }
     }
@@ -166,23 +163,24 @@ pub(crate) fn examine(config: &Settings) -> (Vec<Wrong>, Vec<String>) {
 
 /// Returns the expiry of each readable certificate file.
 pub(crate) fn certificates(config: &Settings) -> Vec<Certificate> {
-    let now = UnixTime::now();
-    let server = config.tls.as_ref().and_then(|files| Server::read(files, now).ok());
-    let peers = config.peer_tls.as_ref().and_then(|files| Peers::read(files, &config.own_name, now).ok());
-    let facts = server.map(|server| server.facts).into_iter().chain(peers.map(|peers| peers.facts));
-    let validities = facts.flat_map(|facts| facts.validities);
+    let validities = read_info(config, UnixTime::now()).flatten().flat_map(|info| info.validities);
     validities.map(|(setting, validity)| metrics::certificate(setting, validity.until.as_secs())).collect()
 }
 
-fn told(facts: Facts, now: UnixTime) -> Vec<String> {
-    let ending = facts.validities.iter().filter(|(_, validity)| validity.ends_soon(now));
+fn read_info(config: &Settings, now: UnixTime) -> impl Iterator<Item = Result<CertificateInfo, Wrong>> {
+    let server = config.tls.iter().map(move |files| Ok(Server::read(files, now)?.info));
+    server.chain(config.peer_tls.iter().map(move |files| Ok(Peers::read(files, &config.own_name, now)?.info)))
+}
+
+fn warnings_of(info: CertificateInfo, now: UnixTime) -> Vec<String> {
+    let ending = info.validities.iter().filter(|(_, validity)| validity.ends_soon(now));
     let ending = ending.map(|(key, validity)| {
         let left = validity::about(validity.left(now).as_secs());
         format!("{key} holds a certificate that expires in {left}: renew it")
     });
     let ending: Vec<String> = ending.collect();
-    let untimely = facts.untimely.into_iter().map(|wrong| wrong.to_string());
-    untimely.chain(ending).chain(facts.warnings).collect()
+    let validity_errors = info.validity_errors.into_iter().map(|wrong| wrong.to_string());
+    validity_errors.chain(ending).chain(info.warnings).collect()
 }
 
 /// The error for files that pass our checks and that rustls still refuses.

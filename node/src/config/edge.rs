@@ -15,7 +15,6 @@ use super::reader::{Reader, Table};
 use super::{
     Advertise, Caching, Config, ConfigError, Drain, EventSink, Freshness, Join, Limits, Listen, Loaded, Log,
     MetricsPush, Network, Objectives, Role, Sources, Telemetry, Tls, joining, read_auth, read_bundle, rules,
-    source,
 };
 
 #[derive(Clone, Debug)]
@@ -29,20 +28,9 @@ pub struct Edge {
 pub const NO_FILE: &str = "/dev/null";
 
 pub fn load(sources: Sources) -> Result<Loaded<Edge>, ConfigError> {
-    let has_file = sources.file != Path::new(NO_FILE);
-    let directory = sources.file.parent().filter(|_| has_file).map(Path::to_owned).unwrap_or_default();
-    let mut reader = Reader::new(source::merge(sources)?)?;
-    let edge = read(&mut reader, &directory);
-    let mut warnings = Vec::new();
-    if let Some(edge) = edge.as_ref().filter(|_| reader.is_valid()) {
-        warnings.extend(self::warnings(&edge.common));
-        warnings.extend(rules::certificates(&mut reader, &edge.common));
-    }
-    let (settings, problems) = reader.finish();
-    match edge {
-        Some(config) if problems.is_empty() => Ok(Loaded { config, settings, warnings }),
-        _ => Err(ConfigError { problems }),
-    }
+    super::load_as(sources, read, |reader, Edge { common, .. }| {
+        [warnings(common), rules::certificates(reader, common)].concat()
+    })
 }
 
 pub(super) fn read(reader: &mut Reader, directory: &Path) -> Option<Edge> {

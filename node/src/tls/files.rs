@@ -10,7 +10,7 @@ use rustls::pki_types::pem::{Error as PemError, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 /// Four times the size of a system CA bundle. Bounds the read in case the path names a device.
-const FILE_BYTES: u64 = 1 << 20;
+const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// A file that is named in the configuration and cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -41,10 +41,10 @@ impl File {
     pub(super) fn read(&self) -> Result<Vec<u8>, Wrong> {
         let mut bytes = Vec::new();
         let read =
-            fs::File::open(&self.path).and_then(|file| file.take(FILE_BYTES + 1).read_to_end(&mut bytes));
+            fs::File::open(&self.path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes));
         read.map_err(|error| self.wrong(format!("cannot be read: {error}")))?;
-        if bytes.len() as u64 > FILE_BYTES {
-            return Err(self.wrong(format!("is over {FILE_BYTES} bytes: is it a PEM file?")));
+        if bytes.len() as u64 > MAX_FILE_BYTES {
+            return Err(self.wrong(format!("is over {MAX_FILE_BYTES} bytes: is it a PEM file?")));
         }
         Ok(bytes)
     }

@@ -17,15 +17,15 @@ use super::validity::Validity;
 
 /// Validity periods and warnings that were found while loading.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Facts {
+pub(super) struct CertificateInfo {
     /// By the setting that names the file.
     pub(super) validities: Vec<(&'static str, Validity)>,
     /// Certificates that are expired or not yet valid, and otherwise correct.
-    pub(super) untimely: Vec<Wrong>,
+    pub(super) validity_errors: Vec<Wrong>,
     pub(super) warnings: Vec<String>,
 }
 
-impl Facts {
+impl CertificateInfo {
     /// A chain expires with its earliest certificate.
     fn note_chain(&mut self, file: &File, chain: &[CertificateDer<'_>], now: UnixTime) {
         self.note(file, chain.iter().filter_map(Validity::of).min_by_key(|validity| validity.until), now);
@@ -43,7 +43,7 @@ impl Facts {
     fn note(&mut self, file: &File, validity: Option<Validity>, now: UnixTime) {
         if let Some(validity) = validity {
             self.validities.push((file.key, validity));
-            self.untimely.extend(validity.problem(now).map(|problem| file.wrong(problem)));
+            self.validity_errors.extend(validity.problem(now).map(|problem| file.wrong(problem)));
         }
     }
 }
@@ -55,7 +55,12 @@ struct Identity {
 }
 
 impl Identity {
-    fn read(certificate: &File, key: &File, facts: &mut Facts, now: UnixTime) -> Result<Self, Wrong> {
+    fn read(
+        certificate: &File,
+        key: &File,
+        info: &mut CertificateInfo,
+        now: UnixTime,
+    ) -> Result<Self, Wrong> {
         let chain = certificate.certificates()?;
         let private = key.private_key()?;
         CertifiedKey::from_der(chain.clone(), private.clone_key(), &provider()).map_err(
@@ -68,11 +73,11 @@ impl Identity {
                 Error::InvalidCertificate(error) => {
                     certificate.wrong(format!("holds no usable certificate: {error}"))
                 }
-                error => key.wrong(format!("is of no supported kind: {error}")),
+                error => key.wrong(format!("has an unsupported type: {error}")),
             },
         )?;
-        facts.note_chain(certificate, &chain, now);
-        facts.warnings.extend(key.exposure());
+        info.note_chain(certificate, &chain, now);
+        info.warnings.extend(key.exposure());
         Ok(Self { chain, key: private })
     }
 }
@@ -81,7 +86,7 @@ impl Identity {
 pub(super) struct Server {
     identity: Identity,
     clients: Option<Arc<dyn ClientCertVerifier>>,
-    pub(super) facts: Facts,
+    pub(super) info: CertificateInfo,
 }
 
 impl Server {
@@ -96,13 +101,13 @@ impl Server {
 
     pub(super) fn read(config: &Tls, now: UnixTime) -> Result<Self, Wrong> {
         let files = Self::files(config);
-        let mut facts = Facts::default();
-        let identity = Identity::read(&files[0], &files[1], &mut facts, now)?;
+        let mut info = CertificateInfo::default();
+        let identity = Identity::read(&files[0], &files[1], &mut info, now)?;
         let clients = match (&config.clients, files.get(2)) {
             (Clients::Unasked, _) | (_, None) => None,
             (clients, Some(file)) => {
                 let (authorities, certificates) = file.authorities()?;
-                facts.note_authorities(file, &certificates, now);
+                info.note_authorities(file, &certificates, now);
                 let builder = WebPkiClientVerifier::builder_with_provider(authorities.into(), provider());
                 let builder = match clients {
                     Clients::Required(_) => builder,
@@ -111,7 +116,7 @@ impl Server {
                 Some(builder.build().map_err(|error| file.wrong(error.to_string()))?)
             }
         };
-        Ok(Self { identity, clients, facts })
+        Ok(Self { identity, clients, info })
     }
 
     /// `protocols` is the ALPN list in order of preference. `asks` turns on the configured client
@@ -145,7 +150,7 @@ pub(super) struct Peers {
     pub(super) chain: Vec<CertificateDer<'static>>,
     pub(super) key: PrivateKeyDer<'static>,
     pub(super) authorities: RootCertStore,
-    pub(super) facts: Facts,
+    pub(super) info: CertificateInfo,
 }
 
 impl Peers {
@@ -160,21 +165,21 @@ impl Peers {
     /// `name` is this node's [`meridian_replication::peer_name`].
     pub(super) fn read(config: &PeerTls, name: &str, now: UnixTime) -> Result<Self, Wrong> {
         let files = Self::files(config);
-        let mut facts = Facts::default();
-        let Identity { chain, key } = Identity::read(&files[0], &files[1], &mut facts, now)?;
+        let mut info = CertificateInfo::default();
+        let Identity { chain, key } = Identity::read(&files[0], &files[1], &mut info, now)?;
         let (authorities, certificates) = files[2].authorities()?;
-        facts.note_authorities(&files[2], &certificates, now);
+        info.note_authorities(&files[2], &certificates, now);
         match verify(&chain, &authorities, name, now) {
             Ok(()) => {}
-            Err(error) if is_untimely(&error) => {
+            Err(error) if is_validity_error(&error) => {
                 // The error may concern an intermediate that has not been noted yet.
-                if facts.untimely.is_empty() {
-                    facts.untimely.push(files[0].wrong(error.to_string()));
+                if info.validity_errors.is_empty() {
+                    info.validity_errors.push(files[0].wrong(error.to_string()));
                 }
             }
             Err(error) => return Err(refused(&files, name, &error)),
         }
-        Ok(Self { chain, key, authorities, facts })
+        Ok(Self { chain, key, authorities, info })
     }
 }
 
@@ -198,7 +203,7 @@ fn verify(
     Ok(())
 }
 
-fn is_untimely(error: &Error) -> bool {
+fn is_validity_error(error: &Error) -> bool {
     use CertificateError as Is;
     matches!(
         error,
@@ -214,15 +219,15 @@ fn refused(files: &[File], name: &str, error: &Error) -> Wrong {
     let (certificate, authority) = (&files[0], &files[2]);
     certificate.wrong(match error {
         Error::InvalidCertificate(error @ (Is::NotValidForName | Is::NotValidForNameContext { .. })) => format!(
-            "is not of this node: it needs the DNS name {name}, by cluster_id and node_id ({error})"
+            "does not name this node: it needs the DNS name {name}, by cluster_id and node_id ({error})"
         ),
         Error::InvalidCertificate(Is::UnknownIssuer | Is::BadSignature) => format!(
-            "is of no authority in peer_tls.ca_file ({}): name the one that signed it, and put certificates between \
-             the two into this file",
+            "is not signed by an authority in peer_tls.ca_file ({}): name the one that signed it, and put intermediate \
+             certificates into this file",
             authority.path.display()
         ),
         Error::InvalidCertificate(Is::InvalidPurpose | Is::InvalidPurposeContext { .. }) => {
-            "is not good for both ends of a connection: it needs the extended key usages serverAuth and clientAuth"
+            "is not valid for both ends of a connection: it needs the extended key usages serverAuth and clientAuth"
                 .to_owned()
         }
         error => format!("would be refused by the other nodes: {error}"),

@@ -15,7 +15,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
 
-use super::material::Facts;
+use super::material::CertificateInfo;
 
 /// The setting that names a file of certificates.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -42,7 +42,7 @@ impl Metrics {
         );
         registry.register(
             "meridian_tls_reload_failures",
-            "Certificates on disk that could not be used in place of those in force",
+            "Certificate reloads that failed; the previous certificate stays active",
             metrics.reload_failures.clone(),
         );
         registry.register_with_unit(
@@ -52,13 +52,13 @@ impl Metrics {
             metrics.expiry.clone(),
         );
         if let Some(peers) = peers {
-            registry.register_collector(Box::new(Refused(peers)));
+            registry.register_collector(Box::new(RefusedPeers(peers)));
         }
         metrics
     }
 
-    pub(super) fn show(&self, facts: &Facts) {
-        for (setting, validity) in &facts.validities {
+    pub(super) fn show(&self, info: &CertificateInfo) {
+        for (setting, validity) in &info.validities {
             let until = validity.until.as_secs();
             self.expiry.get_or_create(&Setting { setting }).set(until.try_into().unwrap_or(i64::MAX));
             self.expiries.lock().insert(setting, until);
@@ -78,9 +78,9 @@ pub(super) fn certificate(setting: &str, until: u64) -> Certificate {
 
 /// Reads the replication crate's counter at scrape time.
 #[derive(Debug)]
-struct Refused(PeerTls);
+struct RefusedPeers(PeerTls);
 
-impl Collector for Refused {
+impl Collector for RefusedPeers {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let encoder = encoder.encode_descriptor(
             "meridian_tls_peers_refused",

@@ -10,24 +10,24 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::files::{File, Wrong};
-use super::material::{Facts, Peers, Server};
+use super::material::{CertificateInfo, Peers, Server};
 use super::metrics::Metrics;
 use super::settings;
-use super::{Listeners, Tls, told, unusable};
+use super::{Listeners, Tls, unusable, warnings_of};
 
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How often the node repeats its warnings about an active certificate.
-const REPEAT_INTERVAL: Duration = Duration::from_secs(3_600);
+const WARNING_INTERVAL: Duration = Duration::from_secs(3_600);
 
 /// A set of files that is reloaded as a whole, with the configuration that it updates.
 #[derive(Clone, Debug)]
-pub(super) enum Part {
+pub(super) enum FileSet {
     Listeners(settings::Tls, Listeners),
     Peers(settings::PeerTls, PeerTls, String),
 }
 
-impl Part {
+impl FileSet {
     fn files(&self) -> Vec<File> {
         match self {
             Self::Listeners(config, _) => Server::files(config),
@@ -36,29 +36,29 @@ impl Part {
     }
 
     /// Describes the files on disk, which need not be the active ones.
-    fn facts(&self, now: UnixTime) -> Result<Facts, Wrong> {
+    fn info(&self, now: UnixTime) -> Result<CertificateInfo, Wrong> {
         match self {
-            Self::Listeners(config, _) => Server::read(config, now).map(|server| server.facts),
-            Self::Peers(config, _, name) => Peers::read(config, name, now).map(|peers| peers.facts),
+            Self::Listeners(config, _) => Server::read(config, now).map(|server| server.info),
+            Self::Peers(config, _, name) => Peers::read(config, name, now).map(|peers| peers.info),
         }
     }
 
     /// Activates the files on disk. A failure changes nothing.
-    fn reload(&self, now: UnixTime) -> Result<Facts, Wrong> {
-        let timely = |facts: &mut Facts| facts.untimely.pop().map_or(Ok(()), Err);
+    fn reload(&self, now: UnixTime) -> Result<CertificateInfo, Wrong> {
+        let timely = |info: &mut CertificateInfo| info.validity_errors.pop().map_or(Ok(()), Err);
         let refused = |error: &dyn std::fmt::Display| unusable(&self.files(), error);
         match self {
             Self::Listeners(config, listeners) => {
                 let mut server = Server::read(config, now)?;
-                timely(&mut server.facts)?;
+                timely(&mut server.info)?;
                 listeners.replace(&server).map_err(|error| refused(&error))?;
-                Ok(server.facts)
+                Ok(server.info)
             }
             Self::Peers(config, peers, name) => {
-                let Peers { chain, key, authorities, mut facts } = Peers::read(config, name, now)?;
-                timely(&mut facts)?;
+                let Peers { chain, key, authorities, mut info } = Peers::read(config, name, now)?;
+                timely(&mut info)?;
                 peers.replace(chain, key, authorities).map_err(|error| refused(&error))?;
-                Ok(facts)
+                Ok(info)
             }
         }
     }
@@ -83,32 +83,32 @@ impl Fingerprint {
 
 #[derive(Clone, Debug)]
 pub(super) struct Watched {
-    part: Part,
-    in_force: Option<Fingerprint>,
+    part: FileSet,
+    active: Option<Fingerprint>,
     /// The unusable files of the last poll, and whether the failure was reported.
     failed: Option<(Option<Fingerprint>, bool)>,
     repeated: Instant,
 }
 
 impl Watched {
-    pub(super) fn new(part: Part, in_force: Option<Fingerprint>) -> Self {
-        Self { part, in_force, failed: None, repeated: Instant::now() }
+    pub(super) fn new(part: FileSet, active: Option<Fingerprint>) -> Self {
+        Self { part, active, failed: None, repeated: Instant::now() }
     }
 
     /// Reports a failure only on the second poll with the same content, because a renewal replaces the files
     /// one at a time.
-    fn look(&mut self, metrics: &Metrics, now: UnixTime) {
+    fn poll(&mut self, metrics: &Metrics, now: UnixTime) {
         let found = Fingerprint::of(&self.part.files());
-        if found == self.in_force {
+        if found == self.active {
             self.failed = None;
             return self.repeat(now);
         }
         match (self.part.reload(now), self.failed) {
-            (Ok(facts), _) => {
-                self.in_force = found;
+            (Ok(info), _) => {
+                self.active = found;
                 self.failed = None;
                 metrics.reloads.inc();
-                metrics.show(&facts);
+                metrics.show(&info);
                 let file = &self.part.files()[0];
                 tracing::info!(setting = file.key, file = %file.path.display(), "the new certificate is in force");
             }
@@ -125,9 +125,9 @@ impl Watched {
     }
 
     fn repeat(&mut self, now: UnixTime) {
-        if self.repeated.elapsed() >= REPEAT_INTERVAL {
+        if self.repeated.elapsed() >= WARNING_INTERVAL {
             self.repeated = Instant::now();
-            for warning in self.part.facts(now).map(|facts| told(facts, now)).unwrap_or_default() {
+            for warning in self.part.info(now).map(|info| warnings_of(info, now)).unwrap_or_default() {
                 tracing::warn!("{warning}");
             }
         }
@@ -137,7 +137,7 @@ impl Watched {
 impl Tls {
     /// Reloads changed certificates until cancelled.
     pub async fn watch(self, metrics: Metrics, stopping: CancellationToken) -> Result<(), Infallible> {
-        self.watch_every(LOOK_INTERVAL, metrics, stopping).await
+        self.watch_every(POLL_INTERVAL, metrics, stopping).await
     }
 
     pub(super) async fn watch_every(
@@ -148,14 +148,14 @@ impl Tls {
     ) -> Result<(), Infallible> {
         let mut watched = self.watched;
         for Watched { part, .. } in &watched {
-            if let Ok(facts) = part.facts(UnixTime::now()) {
-                metrics.show(&facts);
+            if let Ok(info) = part.info(UnixTime::now()) {
+                metrics.show(&info);
             }
         }
         let mut ticks = tokio::time::interval(interval);
         while stopping.run_until_cancelled(ticks.tick()).await.is_some() {
             for part in &mut watched {
-                part.look(&metrics, UnixTime::now());
+                part.poll(&metrics, UnixTime::now());
             }
         }
         Ok(())

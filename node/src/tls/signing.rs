@@ -9,29 +9,26 @@ use meridian_replication::platform::offload;
 
 use crate::tls::Wrong;
 
-/// The setting that names the file.
 const SETTING: &str = "bundle.key_file";
 
-/// A key has a hundred; a device given by mistake has no end.
-const FILE_BYTES: u64 = 64 << 10;
+/// Bounds the read in case the path names a device.
+const MAX_FILE_BYTES: u64 = 64 << 10;
 
-/// Knows where the key is, if there is one. Cheap to clone.
+/// The path of the signing key, if one is configured.
 #[derive(Clone, Debug)]
 pub struct Signing(Option<PathBuf>);
 
 impl Signing {
-    /// With the key that the configuration names.
     pub fn new(key_file: Option<PathBuf>) -> Self {
         Self(key_file)
     }
 
-    /// What is wrong with the key. Asked before a node starts, and not on the day on which bundles are made. Blocks.
+    /// Checks the key at startup, so that a bad key does not go unnoticed until the first bundle. Blocks.
     pub(crate) fn problem(&self) -> Option<Wrong> {
         read(SETTING, self.0.as_deref()?).err()
     }
 
-    /// The key as its file has it now, so that an exchange takes no restart; `None` if this node has none. Bundles are made
-    /// seldom.
+    /// Reads the key on each call, so that a rotation needs no restart. Bundle requests are rare.
     pub async fn signer(&self) -> Option<Result<Signer, Wrong>> {
         let path = self.0.clone()?;
         let wrong =
@@ -40,11 +37,10 @@ impl Signing {
     }
 }
 
-/// A key that `setting` names.
 pub(crate) fn read(setting: &'static str, path: &Path) -> Result<Signer, Wrong> {
     let wrong = |problem| Wrong { key: setting, path: path.to_owned(), problem };
     let mut pem = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(FILE_BYTES).read_to_end(&mut pem));
+    let read = File::open(path).and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut pem));
     read.map_err(|error| wrong(format!("cannot be read: {error}")))?;
     Signer::from_pem(&pem).map_err(|error| wrong(error.to_string()))
 }

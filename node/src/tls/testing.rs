@@ -23,14 +23,14 @@ pub(crate) struct Authority {
     pub(crate) pem: String,
 }
 
-pub(crate) struct Wanted<'a> {
+pub(crate) struct Template<'a> {
     pub(crate) names: &'a [&'a str],
     /// The validity period, from January 1 to January 1.
     pub(crate) years: Range<i32>,
     pub(crate) purposes: &'a [ExtendedKeyUsagePurpose],
 }
 
-impl Default for Wanted<'_> {
+impl Default for Template<'_> {
     fn default() -> Self {
         Self { names: &["localhost"], years: 2000..4000, purposes: &[ServerAuth, ClientAuth] }
     }
@@ -58,7 +58,7 @@ impl Authority {
         Self { issuer: Issuer::new(params, key), pem }
     }
 
-    pub(crate) fn sign(&self, Wanted { names, years, purposes }: Wanted<'_>) -> Signed {
+    pub(crate) fn sign(&self, Template { names, years, purposes }: Template<'_>) -> Signed {
         let key = KeyPair::generate().unwrap();
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         let mut params = CertificateParams::new(names).unwrap();

@@ -27,7 +27,7 @@ use tonic_health::{ServingStatus, pb::health_server::HealthServer};
 use tower::service_fn;
 
 use super::material::provider;
-use super::testing::{Authority, ClientAuth, ServerAuth, Signed, Wanted, write, year};
+use super::testing::{Authority, ClientAuth, ServerAuth, Signed, Template, write, year};
 use super::*;
 use crate::config::{Clients, Door};
 use crate::lifecycle::ServingState;
@@ -37,8 +37,8 @@ const DEADLINE: Duration = Duration::from_secs(20);
 
 const OWN: &str = "node-1.acme.meridian";
 
-fn own() -> Wanted<'static> {
-    Wanted { names: &[OWN], ..Wanted::default() }
+fn own() -> Template<'static> {
+    Template { names: &[OWN], ..Template::default() }
 }
 
 fn peer_files(folder: &Path) -> settings::PeerTls {
@@ -69,7 +69,7 @@ fn tls_unusable_file_is_refused_with_remedy() {
     let put = |name: &'static str, text: &'static str| {
         move |folder: &Path, _: &Authority| drop(write(&folder.join(name), text))
     };
-    let sign = |wanted: fn() -> Wanted<'static>| {
+    let sign = |wanted: fn() -> Template<'static>| {
         move |folder: &Path, authority: &Authority| authority.sign(wanted()).write(folder, &authority.pem)
     };
     check_files(
@@ -99,12 +99,12 @@ fn tls_unusable_file_is_refused_with_remedy() {
     let another_authority = |folder: &Path, _: &Authority| {
         write(&folder.join("ca.pem"), &Authority::new("other").pem);
     };
-    check_files(another_authority, CERTIFICATE, "is of no authority in peer_tls.ca_file");
-    let another_node = || Wanted { names: &["node-2.acme.meridian"], ..Wanted::default() };
+    check_files(another_authority, CERTIFICATE, "is not signed by an authority in peer_tls.ca_file");
+    let another_node = || Template { names: &["node-2.acme.meridian"], ..Template::default() };
     check_files(sign(another_node), CERTIFICATE, "needs the DNS name node-1.acme.meridian");
-    let for_clients = || Wanted { purposes: &[ClientAuth], ..own() };
+    let for_clients = || Template { purposes: &[ClientAuth], ..own() };
     check_files(sign(for_clients), CERTIFICATE, "serverAuth and clientAuth");
-    let for_servers = || Wanted { purposes: &[ServerAuth], ..own() };
+    let for_servers = || Template { purposes: &[ServerAuth], ..own() };
     check_files(sign(for_servers), CERTIFICATE, "serverAuth and clientAuth");
 }
 
@@ -112,10 +112,10 @@ fn tls_unusable_file_is_refused_with_remedy() {
 fn tls_certificate_outside_validity_warns() {
     let (folder, authority) = (TempDir::new().unwrap(), Authority::new("acme"));
     let said = |now: UnixTime| {
-        let signed = authority.sign(Wanted { years: 2030..2031, ..own() });
+        let signed = authority.sign(Template { years: 2030..2031, ..own() });
         signed.write(folder.path(), &authority.pem);
-        let facts = Peers::read(&peer_files(folder.path()), OWN, now).unwrap().facts;
-        told(facts, now)
+        let info = Peers::read(&peer_files(folder.path()), OWN, now).unwrap().info;
+        warnings_of(info, now)
     };
     let check = |now: UnixTime, expected: &str| {
         let said = said(now);
@@ -135,14 +135,14 @@ fn tls_certificate_outside_validity_warns() {
 fn tls_expired_ca_beside_valid_ca_is_accepted() {
     let (folder, authority) = (TempDir::new().unwrap(), Authority::new("acme"));
     let past = Authority::valid("acme of the past", 2000..2001).pem;
-    let facts = |authorities: &str| {
+    let info = |authorities: &str| {
         authority.sign(own()).write(folder.path(), authorities);
-        Peers::read(&peer_files(folder.path()), OWN, UnixTime::now()).map(|peers| peers.facts)
+        Peers::read(&peer_files(folder.path()), OWN, UnixTime::now()).map(|peers| peers.info)
     };
-    let both = facts(&format!("{past}{}", authority.pem)).unwrap();
-    assert_eq!(both.untimely, []);
+    let both = info(&format!("{past}{}", authority.pem)).unwrap();
+    assert_eq!(both.validity_errors, []);
     assert_eq!(both.validities.last().unwrap().1.until, year(4000));
-    assert!(facts(&past).is_err());
+    assert!(info(&past).is_err());
 }
 
 #[test]
@@ -151,7 +151,7 @@ fn tls_world_readable_key_warns() {
     let (folder, authority) = (TempDir::new().unwrap(), Authority::new("acme"));
     authority.sign(own()).write(folder.path(), &authority.pem);
     let files = peer_files(folder.path());
-    let warnings = || Peers::read(&files, OWN, UnixTime::now()).unwrap().facts.warnings;
+    let warnings = || Peers::read(&files, OWN, UnixTime::now()).unwrap().info.warnings;
     assert_eq!(warnings(), Vec::<String>::new());
     std::fs::set_permissions(&files.key_file, std::fs::Permissions::from_mode(0o644)).unwrap();
     assert!(warnings()[0].contains("chmod 600"), "{:?}", warnings());
@@ -173,13 +173,13 @@ struct Node {
 impl Node {
     async fn start(clients: impl FnOnce(&Path) -> Clients) -> Self {
         let (folder, authority) = (TempDir::new().unwrap(), Authority::new("servers"));
-        authority.sign(Wanted::default()).write(folder.path(), &authority.pem);
+        authority.sign(Template::default()).write(folder.path(), &authority.pem);
         let files = settings::Tls {
             certificate_file: folder.path().join("node.pem"),
             key_file: folder.path().join("node.key"),
             clients: clients(folder.path()),
         };
-        let mut tls = Tls { listeners: None, peers: None, admin_is_far: true, watched: Vec::new() };
+        let mut tls = Tls { listeners: None, peers: None, admin_uses_tls: true, watched: Vec::new() };
         tls.open_listeners(&files, UnixTime::now()).unwrap();
         let (stopping, health, mut registry) =
             (CancellationToken::new(), HealthReporter::new(), Registry::default());
@@ -292,11 +292,11 @@ fn channel(to: SocketAddr, trusted: &Authority, shown: Option<&Signed>) -> Chann
 async fn tls_client_certificate_is_verified_per_mode() {
     let known = Authority::new("clients");
     let bundle = |folder: &Path| write(&folder.join("clients.pem"), &known.pem);
-    let good = known.sign(Wanted { purposes: &[ClientAuth], ..Wanted::default() });
-    let late = known.sign(Wanted { years: 2000..2001, ..Wanted::default() });
-    let early = known.sign(Wanted { years: 3000..4000, ..Wanted::default() });
-    let server = known.sign(Wanted { purposes: &[ServerAuth], ..Wanted::default() });
-    let foreign = Authority::new("others").sign(Wanted::default());
+    let good = known.sign(Template { purposes: &[ClientAuth], ..Template::default() });
+    let late = known.sign(Template { years: 2000..2001, ..Template::default() });
+    let early = known.sign(Template { years: 3000..4000, ..Template::default() });
+    let server = known.sign(Template { purposes: &[ServerAuth], ..Template::default() });
+    let foreign = Authority::new("others").sign(Template::default());
     let all: [(&str, Option<&Signed>, [bool; 3]); 6] = [
         // The certificate, and whether the modes none, optional and required accept it.
         ("nothing", None, [true, true, false]),
@@ -328,7 +328,7 @@ async fn tls_reload_keeps_streams_and_applies_to_new_connections() {
     assert_eq!(stream.message().await.unwrap().unwrap().status(), ServingStatus::Serving.into());
 
     let renewed = Authority::new("renewed");
-    let signed = renewed.sign(Wanted::default());
+    let signed = renewed.sign(Template::default());
     signed.write(node.folder.path(), &renewed.pem);
     node.count("reloads", 1).await;
     assert!(dial(node.http, client(&node.authority, None, b"h2")).await.is_err(), "the old one is not shown");
@@ -344,7 +344,7 @@ async fn tls_reload_keeps_streams_and_applies_to_new_connections() {
 async fn tls_failed_reload_counts_once_and_keeps_certificate() {
     let node = Node::start(|_| Clients::Unasked).await;
     node.watch();
-    let expired = node.authority.sign(Wanted { years: 2000..2001, ..Wanted::default() });
+    let expired = node.authority.sign(Template { years: 2000..2001, ..Template::default() });
     expired.write(node.folder.path(), &node.authority.pem);
     node.count("reload_failures", 1).await;
     assert_eq!(node.answers(None).await, (true, true));
@@ -353,7 +353,7 @@ async fn tls_failed_reload_counts_once_and_keeps_certificate() {
     std::fs::remove_file(node.folder.path().join("node.key")).unwrap();
     node.count("reload_failures", 3).await;
     assert_eq!(node.answers(None).await, (true, true));
-    node.authority.sign(Wanted::default()).write(node.folder.path(), &node.authority.pem);
+    node.authority.sign(Template::default()).write(node.folder.path(), &node.authority.pem);
     node.count("reloads", 1).await;
     node.count("reload_failures", 3).await;
     assert_eq!(node.answers(None).await, (true, true));

@@ -1,11 +1,11 @@
-//! Who is asking: an operator, with a token of this node's configuration or of the cluster's table, or an SDK with a key.
+//! Authenticates operator tokens and SDK keys.
 //!
-//! Secrets are only ever compared by their SHA-256, so nobody here holds one, and the time a look-up takes tells nothing
-//! about a secret. A credential that is not known here may only be unknown *here*: ask
-//! [`meridian_replication::Handle::readiness`] before somebody is turned away for it.
+//! The node holds and compares only SHA-256 hashes, so the timing of a lookup does not reveal a secret. A new
+//! credential may not have reached this node yet: check [`meridian_replication::Handle::readiness`] before
+//! denying it.
 //!
-//! Operators of the configuration may do everything, on this node, whatever the table says: nobody can lock the owner of
-//! the machine out. All others have a role, in some projects or in the whole cluster ([`Operator`]).
+//! A token in the node's configuration has all rights on that node, so that the machine's owner cannot be
+//! locked out. Other tokens have a role in some projects or in the whole cluster ([`Operator`]).
 
 use std::sync::Arc;
 
@@ -36,42 +36,36 @@ pub struct Auth {
     denials: Denials,
 }
 
-/// Whose a credential is.
+/// A valid credential.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Known {
-    /// An operator's token.
     Operator(Operator),
     /// An SDK key, and the one environment that it reads.
     Key(KeyHash, EnvironmentRef),
 }
 
-/// Somebody who reads, for as long as the credential is good: see [`Holder::still_reads`].
+/// The credential of an authorized reader, for later checks by [`Holder::still_reads`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Holder {
-    /// With an SDK key.
     Key(KeyHash),
-    /// With a token of the cluster's table.
+    /// A token of the replicated state.
     Operator(KeyHash),
-    /// With a token of this node's configuration.
+    /// A token of this node's configuration.
     Configured(KeyHash),
 }
 
 /// Why a credential does not read an environment.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Denied {
-    /// It is nobody's, as far as this node knows.
     #[error("this credential is not known: it was never created, it expired, or it was revoked")]
     Unknown,
-    /// An SDK key of another environment.
     #[error("this sdk key reads another environment than the one asked for")]
     OtherEnvironment,
-    /// An operator's token that is not for it.
     #[error(transparent)]
     Lack(#[from] Lack),
 }
 
 impl Denied {
-    /// How it is counted.
     pub fn reason(&self) -> Reason {
         match self {
             Self::Unknown => Reason::Unknown,
@@ -82,8 +76,7 @@ impl Denied {
 }
 
 impl Auth {
-    /// Operators of the configuration are known by the SHA-256 of their tokens; everybody else is looked up in the
-    /// catalog, as it is then.
+    /// Takes the hashes of the configured tokens. Other credentials are looked up in the current catalog.
     pub fn new(
         operator_token_sha256: impl IntoIterator<Item = [u8; 32]>,
         catalog: Arc<Catalog>,
@@ -93,12 +86,12 @@ impl Auth {
         Self { configured, onlooker: None, catalog, canaries: Canaries::default(), denials }
     }
 
-    /// Whoever reaches the console may look on without a token, as a reader of the whole cluster.
+    /// Lets visitors of the console read the whole cluster without a token.
     pub fn with_onlookers(self) -> Self {
         Self { onlooker: Some(Operator::onlooker()), ..self }
     }
 
-    /// Whose credential this is.
+    /// Looks up a key or token that a client presents, and records its use.
     pub fn know(&self, credential: &str) -> Option<Known> {
         let hash = KeyHash::of(credential);
         match self.operator(&hash) {
@@ -107,7 +100,7 @@ impl Auth {
         }
     }
 
-    /// The operator whose token this is.
+    /// Looks up an operator token that a client presents, and records its use.
     pub fn identify(&self, token: &str) -> Option<Operator> {
         self.operator(&KeyHash::of(token))
     }
@@ -119,17 +112,16 @@ impl Auth {
             .or_else(|| self.onlooker.clone().filter(|onlooker| onlooker.hash() == hash))
     }
 
-    /// Who looks on without a token, if that is allowed.
+    /// The identity of a console visitor without a token, if the configuration allows one.
     pub fn onlooker(&self) -> Option<&Operator> {
         self.onlooker.as_ref()
     }
 
-    /// The environment that the SDK key with this hash reads.
     pub fn sdk_key(&self, hash: &KeyHash) -> Option<EnvironmentRef> {
         Some(self.catalog.view().directory.key(hash)?.environment.clone())
     }
 
-    /// Whether a credential reads this environment, and whose it is.
+    /// Authenticates a credential, and checks that it may read this environment.
     pub fn may_read(&self, credential: &str, at: &EnvironmentRef) -> Result<Holder, Denied> {
         match self.know(credential).ok_or(Denied::Unknown)? {
             Known::Operator(operator) => Ok(operator.reads(at)?),
@@ -148,19 +140,16 @@ impl Auth {
         &self.configured
     }
 
-    /// The keys with which other nodes see whether this one answers. They read nothing else.
     pub fn canaries(&self) -> &Canaries {
         &self.canaries
     }
 
-    /// Where those who are turned away are noted.
     pub fn denials(&self) -> &Denials {
         &self.denials
     }
 }
 
 impl Operator {
-    /// As whom limits know them.
     pub fn holder(&self) -> Holder {
         match self.configured() {
             true => Holder::Configured(*self.hash()),
@@ -168,7 +157,6 @@ impl Operator {
         }
     }
 
-    /// Whether they read this environment.
     pub fn reads(&self, at: &EnvironmentRef) -> Result<Holder, Lack> {
         self.must(Role::Reader, Some(&at.project))?;
         Ok(self.holder())
@@ -176,14 +164,13 @@ impl Operator {
 }
 
 impl Holder {
-    /// What is told apart by limits.
     pub fn hash(&self) -> &KeyHash {
         match self {
             Self::Key(hash) | Self::Operator(hash) | Self::Configured(hash) => hash,
         }
     }
 
-    /// Whether what let them read this environment is still there.
+    /// Whether the credential is still valid for this environment.
     pub fn still_reads(&self, at: &EnvironmentRef, directory: &Directory) -> bool {
         match self {
             Self::Key(hash) => directory.key(hash).is_some_and(|key| key.environment == *at),
@@ -195,7 +182,7 @@ impl Holder {
     }
 }
 
-/// Looks at all of them, whichever it is, and takes the same time wherever a hash differs.
+/// Compares with all configured tokens in constant time.
 fn configured(operators: &[Operator], shown: &KeyHash) -> Option<Operator> {
     let is_shown = |known: &Operator| {
         let difference =
@@ -224,7 +211,7 @@ mod tests {
     const TOKEN: &str = "operator-abcdefghijklmnop";
 
     #[test]
-    fn who_was_let_in_stays_until_the_credential_goes() {
+    fn holder_reads_until_credential_is_revoked() {
         let mut shop = Shop::default();
         shop.project("shop");
         shop.environment("shop", "live");
@@ -253,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bearer_credential_is_found() {
+    fn bearer_parses_authorization_header() {
         for (header, expected) in [
             ("Bearer abc", Some("abc")),
             ("bearer  abc ", Some("abc")),
@@ -270,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_configured_operator_is_known_by_the_hash_of_the_token() {
+    fn configured_operator_is_found_by_token_hash() {
         let operators = ["first", "second"].map(|token| Operator::of_configuration(KeyHash::of(token).0));
         for (token, expected) in
             [("first", Some(0)), ("second", Some(1)), ("third", None), ("", None), ("First", None)]

@@ -1,11 +1,8 @@
-//! What happens in each project, as this node sees it: clients that come or are turned away, and what SDKs send.
+//! Live events of each project on this node: connects, rejections, and the events that SDKs send.
 //!
-//! The last events of a project are remembered, and all of them are counted. Memory is bounded whatever comes: in bytes for
-//! all projects together, and for each of them by how much of it is kept. Projects that stirred least are forgotten first. No
-//! read waits for anybody here for longer than a few hundred events take to be counted.
-//!
-//! What operators change is not in here: the audit records have it, on every node. `grpc/admin/events.rs` puts both
-//! together, over all nodes.
+//! The node keeps a project's last events, and counts all events of SDKs. Memory is bounded for each project
+//! and in total, and the least active projects are evicted first. Operators' changes come from the audit log:
+//! `grpc/admin/events.rs` merges them with the events of all nodes.
 
 use std::convert::Infallible;
 use std::fmt::Display;
@@ -39,22 +36,22 @@ pub(crate) use activity::KEPT;
 pub(crate) use counts::merge;
 pub use metrics::Metrics;
 
-/// For all projects together: 16,000 quiet ones, or 900 of which everything is remembered that can be.
+/// Memory for all projects: 16,000 quiet ones, or 900 that reach every bound.
 const CAPACITY_BYTES: u64 = 64 << 20;
 
-/// A project's weight grows by steps of so much.
+/// A project's weight in the cache grows in steps of this size.
 const STEP_BYTES: u64 = 4 << 10;
 
-/// Projects are spread over so many locks; each has its share of the capacity.
+/// Each shard has its own lock and its share of the capacity.
 const SHARDS: usize = 4;
 
-/// Events that are counted at once: whoever opens a stream meanwhile waits for them.
+/// Bounds how long a batch holds the project's lock, which a client needs to open a stream.
 const AT_ONCE: usize = 256;
 
-/// Longest text of others that is kept.
+/// Texts from clients are truncated to this length.
 const TEXT_BYTES: usize = 96;
 
-/// What this node remembers. Cheap to clone; all clones are one.
+/// Clones share the events.
 #[derive(Clone, Debug)]
 pub struct Events(Arc<Inner>);
 
@@ -65,7 +62,7 @@ struct Inner {
     metrics: Metrics,
 }
 
-/// A project, with what it weighed when it was last put into its place.
+/// A project's activity, with its weight at the last insertion.
 #[derive(Clone, Debug)]
 struct Remembered {
     activity: Arc<Mutex<Activity>>,
@@ -82,7 +79,6 @@ impl Weighter<Name, Remembered> for ByBytes {
 }
 
 impl Events {
-    /// Nothing has happened yet.
     pub fn new(node_id: u64, metrics: Metrics) -> Self {
         Self::within(CAPACITY_BYTES, node_id, metrics)
     }
@@ -106,10 +102,10 @@ impl Events {
         self.change(&at.project, |activity| activity.push(event));
     }
 
-    /// Somebody with a key or a token for this environment was turned away.
+    /// Records the rejection of a client that has a credential for this environment.
     pub(crate) fn turned_away(&self, at: &EnvironmentRef, from: Option<SocketAddr>, why: &dyn Display) {
         self.change(&at.project, |activity| {
-            // Whoever is refused in masses is to cost little, and leaves the others their place.
+            // Rate limited, so that a flood of rejections costs little and does not displace other events.
             let Some(unsaid) = activity.may_say_reject(Instant::now()) else { return };
             let detail = match unsaid {
                 0 => why.to_string(),
@@ -119,7 +115,7 @@ impl Events {
         });
     }
 
-    /// Counts what an SDK sent, and remembers the last of it. `instance` tells one running SDK from another.
+    /// Counts a batch, and keeps its last events. `instance` identifies the running SDK.
     pub fn received(&self, at: &EnvironmentRef, batch: &Batch<'_>, instance: Option<&str>) {
         let now_ms = now_ms();
         let shown = batch.events.iter().filter(|event| event.is_shown());
@@ -150,7 +146,6 @@ impl Events {
         self.0.metrics.received(batch.events.len());
     }
 
-    /// What another node, or this one, wants to know.
     pub fn answer(&self, asked: &ActivityRequest) -> ActivityResponse {
         let remembered = asked.project.parse::<Name>().ok().and_then(|name| self.0.projects.get(&name));
         remembered
@@ -181,7 +176,7 @@ impl Events {
             change(&mut activity);
             activity.bytes()
         };
-        // What lies in the cache must not change its weight, so it is put there anew.
+        // The cache reads a weight only at insertion.
         if bytes > remembered.bytes {
             let bytes = bytes.next_multiple_of(STEP_BYTES);
             self.0.projects.insert(project.clone(), Remembered { bytes, ..remembered });
@@ -193,12 +188,10 @@ fn address(from: Option<SocketAddr>) -> String {
     from.map(|from| from.ip().to_canonical().to_string()).unwrap_or_default()
 }
 
-/// The beginning of a text, no longer than may be kept.
 fn cut(text: &str) -> &str {
     &text[..text.floor_char_boundary(TEXT_BYTES)]
 }
 
-/// For people: nothing is decided by it.
 pub(crate) fn now_ms() -> u64 {
     millis(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
 }

@@ -1,4 +1,4 @@
-//! Who was turned away, for the log and for `/metrics`. Never says with which secret.
+//! Counts and logs denied requests, without their secrets.
 
 use std::fmt::Display;
 use std::net::SocketAddr;
@@ -13,20 +13,19 @@ use prometheus_client::registry::Registry;
 
 use crate::observability::metrics::show;
 
-/// Why somebody was turned away.
+/// The reason for a denial. Variant names are metric labels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelValue)]
 pub enum Reason {
-    /// There was none.
     NoCredential,
-    /// Nobody here has such a credential: never, or not any more.
+    /// The credential never existed, expired, or was revoked.
     Unknown,
-    /// It is an operator's, who would need a higher role.
+    /// The operator needs a higher role.
     Role,
-    /// It is for other projects or another environment.
+    /// The credential is for other projects or another environment.
     Scope,
     /// This node is not ready, and cannot tell.
     NotReady,
-    /// It was revoked, or expired, while a stream was open with it.
+    /// The credential was revoked or expired during a stream.
     Revoked,
 }
 
@@ -40,7 +39,6 @@ struct Labels {
     reason: Reason,
 }
 
-/// Counts and logs. Cheap to clone; all clones are one.
 #[derive(Clone, Debug)]
 pub struct Denials {
     counted: Family<Labels, Counter>,
@@ -48,7 +46,6 @@ pub struct Denials {
 }
 
 impl Denials {
-    /// Makes the counters and shows them in `registry`.
     pub fn register(registry: &mut Registry) -> Self {
         let counted = Family::<Labels, Counter>::default();
         show(&counted, Reason::ALL.map(|reason| Labels { reason }));
@@ -60,10 +57,10 @@ impl Denials {
         Self { counted, lines: Arc::default() }
     }
 
-    /// Counts one, and logs it unless there were many lately. `who` is known of operators only.
+    /// Counts a denial, and logs it within the rate limit. `who` names an operator.
     pub fn note(&self, reason: Reason, origin: Option<SocketAddr>, who: Option<&dyn Display>) {
         self.counted.get_or_create(&Labels { reason }).inc();
-        // A node that starts says so elsewhere, and not once for each client.
+        // A starting node logs its state once, not for each client.
         if reason == Reason::NotReady {
             return;
         }
@@ -76,7 +73,7 @@ impl Denials {
     }
 }
 
-/// How many lines may still be written in this second.
+/// Limits the rate of log lines.
 #[derive(Debug, Default)]
 struct Lines {
     second: Option<Instant>,
@@ -84,7 +81,7 @@ struct Lines {
     unsaid: u64,
 }
 
-/// Denials that are logged in a second. A flood is counted and not written: a disk full of it would be worse.
+/// Further denials are only counted, so that a flood cannot fill the disk.
 const LINES_PER_S: u32 = 5;
 
 impl Lines {
@@ -107,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flood_is_counted_and_said_once() {
+    fn denial_flood_is_counted_and_logged_at_limited_rate() {
         let mut registry = Registry::default();
         let denials = Denials::register(&mut registry);
         for _ in 0..1_000 {

@@ -1,4 +1,4 @@
-//! An operator, and what they may do.
+//! Operators and their permissions.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,19 +8,19 @@ use meridian_model::{KeyHash, KeyId, Name};
 
 use super::Reason;
 
-/// Somebody whose token this node knows. Cheap to clone.
+/// An authenticated operator. Cheap to clone.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Operator {
     token: Arc<credential::Operator>,
     configured: bool,
 }
 
-/// Why an operator may not do something, in words for them.
+/// The operator lacks a role or a scope.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("this takes {}{}: {who}", article(*.needed), of(.project.as_slice()))]
 pub struct Lack {
     needed: Role,
-    /// None: of the whole cluster.
+    /// `None` for the whole cluster.
     project: Option<Name>,
     who: String,
     reason: Reason,
@@ -34,12 +34,12 @@ impl Lack {
 }
 
 impl Operator {
-    /// One of the cluster's table.
+    /// An operator of the replicated state.
     pub fn of_table(token: &credential::Operator) -> Self {
         Self { token: Arc::new(token.clone()), configured: false }
     }
 
-    /// One of this node's configuration, who may do everything. The record calls it by the beginning of its id.
+    /// An operator of this node's configuration, who has all rights.
     pub fn of_configuration(token_sha256: [u8; 32]) -> Self {
         let token = credential::Operator {
             hash: KeyHash(token_sha256),
@@ -53,7 +53,7 @@ impl Operator {
         Self { token: Arc::new(token), configured: true }
     }
 
-    /// Whoever has no token, where they may look on. Nobody knows a token with this hash.
+    /// A console visitor without a token. No known token has this hash.
     pub fn onlooker() -> Self {
         let token = credential::Operator {
             name: "onlooker".to_owned(),
@@ -63,32 +63,29 @@ impl Operator {
         Self { token: Arc::new(token), configured: true }
     }
 
-    /// Of the token.
     pub fn hash(&self) -> &KeyHash {
         &self.token.hash
     }
 
-    /// What operators call the token.
     pub fn id(&self) -> KeyId {
         self.token.hash.id()
     }
 
-    /// The token as the cluster keeps it, or would if it were not configured.
     pub fn token(&self) -> &credential::Operator {
         &self.token
     }
 
-    /// Whether it stands in this node's configuration, and not in the cluster's table.
+    /// Whether the token is in this node's configuration instead of the replicated state.
     pub fn configured(&self) -> bool {
         self.configured
     }
 
-    /// Whether every project, and the cluster itself, is theirs.
+    /// Whether the scope is the whole cluster, with all projects.
     pub fn of_whole_cluster(&self) -> bool {
         self.token.projects.is_empty()
     }
 
-    /// Whether they have at least this role in the project, or for the whole cluster where none is named.
+    /// Whether the operator has at least this role in the project, or in the whole cluster for `None`.
     pub fn may(&self, role: Role, project: Option<&Name>) -> bool {
         self.token.may(role, project)
     }
@@ -106,23 +103,21 @@ impl Operator {
         })
     }
 
-    /// As [`Operator::must`], wherever the token is for: the role is the same in all of its projects.
+    /// Checks the role in the token's own scope. A token has the same role in all of its projects.
     pub fn must_somewhere(&self, role: Role) -> Result<(), Lack> {
         self.must(role, self.token.projects.first())
     }
 
-    /// The longest that a token may be valid which they make: nobody gives more time than they were given. `None`: for
-    /// ever.
+    /// The validity of this token, which bounds that of the tokens it creates. `None` if it never expires.
     pub fn longest_ms(&self) -> Option<u64> {
         Some(self.token.expires_at_ms?.saturating_sub(self.token.created_at_ms))
     }
 }
 
-/// What the record says of who acted: the name and the id; the name alone of those of a configuration, which have no
-/// other.
+/// The actor in audit records. A configured operator's name contains its id already.
 impl fmt::Display for Operator {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        /// The record cuts what is longer than 256 bytes, and must not cut off the id, which cannot be chosen.
+        /// Audit records cut texts at 256 bytes, and a long name must not push out the id.
         const NAME_BYTES: usize = 200;
         let name = &self.token.name[..self.token.name.floor_char_boundary(NAME_BYTES)];
         match self.configured {
@@ -147,7 +142,7 @@ fn article(role: Role) -> &'static str {
     }
 }
 
-/// Whose role it is. An answer has no room for hundreds of projects.
+/// Describes a scope, shortened because a token may have many projects.
 fn of(projects: &[Name]) -> String {
     const SHOWN: usize = 3;
     let shown: Vec<&str> = projects.iter().take(SHOWN).map(Name::as_str).collect();
@@ -177,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_says_what_is_needed_and_what_there_is() {
+    fn permission_error_names_needed_and_held_role() {
         let check =
             |operator: Operator, role, project: Option<&str>, expected: Result<(), (Reason, &str)>| {
                 let project = project.map(|name| name.parse::<Name>().unwrap());
@@ -219,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_name_leaves_the_id_in_the_record() {
+    fn operator_with_long_name_keeps_id_in_audit_text() {
         let named =
             credential::Operator { name: "🦀".repeat(64), ..operator(Role::Admin, &[]).token().clone() };
         let shown = Operator::of_table(&named).to_string();
@@ -227,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_configured_may_everything_and_is_called_by_the_hash() {
+    fn configured_operator_is_admin_named_by_hash() {
         let configured = Operator::of_configuration([0xab; 32]);
         assert_eq!(configured.to_string(), "operator-abababab");
         assert!(configured.configured() && configured.may(Role::Admin, None));

@@ -1,4 +1,4 @@
-//! From where a request came.
+//! The address that a request came from.
 
 use std::net::SocketAddr;
 
@@ -6,8 +6,7 @@ use axum::http::Extensions;
 
 use crate::listener::Origin;
 
-/// The address of who is at the other end of the connection, as the listener noted it on the request. A proxy in between
-/// shows its own.
+/// The remote address of the request's connection. Behind a proxy, that is the proxy's address.
 pub fn origin(request: &Extensions) -> Option<SocketAddr> {
     request.get::<Origin>().map(|origin| origin.address)
 }

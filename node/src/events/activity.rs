@@ -1,4 +1,4 @@
-//! What one node remembers of one project.
+//! The events of one project on one node.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -9,28 +9,28 @@ use meridian_proto::raft::{ActivityRequest, ActivityResponse};
 use super::TEXT_BYTES;
 use super::counts::Counts;
 
-/// Events of a project that a node remembers, and that a stream begins with.
+/// The number of events that a node keeps of a project, and that a stream begins with.
 pub(crate) const KEPT: usize = 50;
 
-/// What an event takes at most: three texts, and its bookkeeping.
+/// The largest size of an event: three texts and overhead.
 const EVENT_BYTES: u64 = 3 * TEXT_BYTES as u64 + 192;
 
 /// The last events, numbered from 0 on, and the counts of all.
 #[derive(Debug)]
 pub(super) struct Activity {
-    /// Tells these numbers from those before the project was forgotten.
+    /// Identifies this numbering, which changes with a restart or an eviction.
     memory: u64,
     next: u64,
     last: VecDeque<LiveEvent>,
-    /// When a refusal was last shown, and how many were not since.
+    /// The time of the last recorded rejection, and the number of suppressed ones since.
     rejected: Option<(Instant, u64)>,
-    /// Only where SDKs send events.
+    /// `None` until an SDK sends events.
     counts: Option<Box<Counts>>,
 }
 
 impl Default for Activity {
     fn default() -> Self {
-        // 0 is what is asked for by whoever knows nothing yet.
+        // A reader without a position sends 0.
         let memory = fastrand::u64(1..);
         Self { memory, next: 0, last: VecDeque::new(), rejected: None, counts: None }
     }
@@ -45,7 +45,7 @@ impl Activity {
         self.next += 1;
     }
 
-    /// So many came at once that they need not be remembered: those that follow fill all places.
+    /// Counts events that the rest of their batch would displace at once.
     pub(super) fn skip(&mut self, events: u64) {
         if events > 0 {
             self.last.clear();
@@ -53,7 +53,7 @@ impl Activity {
         }
     }
 
-    /// Whether a refusal is shown now, and how many were not since the last one.
+    /// Allows one rejection a second, and returns how many were suppressed before it.
     pub(super) fn may_say_reject(&mut self, now: Instant) -> Option<u64> {
         const INTERVAL: Duration = Duration::from_secs(1);
         match &mut self.rejected {
@@ -65,14 +65,13 @@ impl Activity {
         }
     }
 
-    /// Begins to count if nothing was counted yet.
     pub(super) fn counts(&mut self, now_ms: u64) -> &mut Counts {
         self.counts.get_or_insert_with(|| Box::new(Counts::since(now_ms)))
     }
 
     pub(super) fn answer(&self, asked: &ActivityRequest) -> ActivityResponse {
         let oldest = self.next - self.last.len() as u64;
-        // Who knows another memory, or none, gets what there is and has missed nothing of it.
+        // A reader without a known position gets all kept events, and none counts as skipped.
         let from = if asked.memory == self.memory { asked.next.min(self.next) } else { oldest };
         let seen = from.saturating_sub(oldest) as usize;
         ActivityResponse {
@@ -85,9 +84,9 @@ impl Activity {
         }
     }
 
-    /// What it takes, or a little less than that.
+    /// Estimates the memory, slightly low.
     pub(super) fn bytes(&self) -> u64 {
-        /// This, the name, and the cache's bookkeeping.
+        /// This struct, the project's name and the cache's overhead.
         const EMPTY_BYTES: u64 = 512;
         let counts = self.counts.as_ref().map_or(0, |counts| counts.bytes());
         EMPTY_BYTES + self.last.len() as u64 * EVENT_BYTES + counts
@@ -107,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_gets_what_came_since_and_hears_what_it_missed() {
+    fn activity_returns_newer_events_and_skipped_count() {
         for (events, knows_memory, next, first, count, skipped) in [
             (0, false, 0, None, 0, 0),
             (3, false, 0, Some(0), 3, 0),
@@ -115,7 +114,7 @@ mod tests {
             (3, true, 2, Some(2), 1, 0),
             (3, true, 3, None, 0, 0),
             (3, true, 9, None, 0, 0),
-            // The node began anew: its numbers say nothing about those that the reader has.
+            // The reader's position belongs to another numbering.
             (3, false, 9, Some(0), 3, 0),
             (120, false, 0, Some(70), 50, 0),
             (120, true, 60, Some(70), 50, 10),
@@ -133,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_in_masses_is_counted_as_missed() {
+    fn activity_counts_displaced_events_as_skipped() {
         let mut activity = with(10);
         activity.skip(1_000);
         (0..KEPT).for_each(|_| activity.push(LiveEvent::default()));
@@ -143,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn one_refusal_a_second_is_shown() {
+    fn activity_records_one_rejection_per_second() {
         let (mut activity, began) = (Activity::default(), Instant::now());
         let shown: Vec<_> = [0, 1, 999, 1_000, 1_500, 5_000]
             .into_iter()

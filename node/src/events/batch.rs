@@ -1,6 +1,6 @@
-//! What an SDK sends at once: opened, read, and never larger in memory than it may be.
+//! Decompresses and parses a batch of SDK events in bounded memory.
 //!
-//! Of each event only what is counted or shown is read; the rest is skipped over, whatever it is.
+//! The parser reads only the fields that the node counts or shows.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -15,42 +15,29 @@ use serde::de::{Deserializer, Error as _, SeqAccess, Visitor};
 use serde::{Deserialize, de};
 use serde_json::value::RawValue;
 
-/// A batch as it is sent, and as it is once opened. SDKs gather 2,000 events at most, which are about 1 KB each.
+/// Bounds a batch before and after decompression. SDKs send up to 2,000 events of about 1 KB each.
 pub const BATCH_BYTES: usize = 8 << 20;
 
-/// Events in a batch.
 const EVENTS: usize = 10_000;
 
-/// How a body is packed.
+/// The `content-encoding` of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encoding {
-    /// Not at all.
     Identity,
-    /// As Statsig's SDKs do.
     Gzip,
-    /// As some of them can.
     Zstd,
 }
 
-/// Why a batch is not taken.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Nobody here can open it.
     #[error("content-encoding {0:?} is not understood")]
     Encoding(String),
-    /// What is said to be packed is not, or breaks off.
     #[error("the body cannot be opened as {encoding}")]
-    Packed {
-        /// What it is said to be.
-        encoding: Encoding,
-        /// What is wrong.
-        source: io::Error,
-    },
-    /// Sent, or once opened: whoever packs gigabytes into a kilobyte gets no further than this.
+    Packed { encoding: Encoding, source: io::Error },
+    /// Also stops a decompression bomb.
     #[error("the batch is larger than {BATCH_BYTES} bytes")]
     TooLarge,
-    /// No JSON, or other JSON than that of events.
-    #[error("the body is no batch of events: {0}")]
+    #[error("the body is not a batch of events: {0}")]
     Json(#[from] serde_json::Error),
 }
 
@@ -65,7 +52,6 @@ impl fmt::Display for Encoding {
 }
 
 impl Encoding {
-    /// What the headers say.
     pub fn of(headers: &HeaderMap) -> Result<Self, Error> {
         let Some(named) = headers.get(CONTENT_ENCODING) else { return Ok(Self::Identity) };
         let name = String::from_utf8_lossy(named.as_bytes()).trim().to_ascii_lowercase();
@@ -77,9 +63,8 @@ impl Encoding {
         }
     }
 
-    /// What was packed.
     pub fn open(self, body: Bytes) -> Result<Bytes, Error> {
-        /// A window larger than the whole would be memory for nothing.
+        /// A window larger than the largest batch would waste memory.
         const WINDOW_LOG: u32 = BATCH_BYTES.ilog2();
         let opened = match self {
             Self::Identity if body.len() > BATCH_BYTES => return Err(Error::TooLarge),
@@ -95,14 +80,13 @@ impl Encoding {
     }
 }
 
-/// All of it, or one byte more than is allowed.
+/// Stops one byte past the bound, so that the caller can detect an excess.
 fn read(packed: impl Read) -> io::Result<Vec<u8>> {
     let mut opened = Vec::new();
     packed.take(BATCH_BYTES as u64 + 1).read_to_end(&mut opened)?;
     Ok(opened)
 }
 
-/// What an SDK gathered.
 #[derive(Debug, Deserialize)]
 pub struct Batch<'a> {
     /// In the order in which they happened.
@@ -118,10 +102,9 @@ struct Sdk<'a> {
     session_id: Option<&'a RawValue>,
 }
 
-/// One event, as far as anybody looks at it.
 #[derive(Debug, Deserialize)]
 pub struct Event<'a> {
-    /// `statsig::…` for those of the SDK itself.
+    /// The SDK's own events begin with `statsig::`.
     #[serde(borrow, rename = "eventName")]
     pub name: Cow<'a, str>,
     #[serde(borrow, default)]
@@ -138,7 +121,7 @@ struct User<'a> {
     id: Option<&'a RawValue>,
 }
 
-/// What an exposure says of itself. Layers are named like configs.
+/// The metadata of an exposure. A layer has its name in `config`.
 #[derive(Default, Deserialize)]
 struct Exposure<'a> {
     #[serde(borrow, default)]
@@ -152,7 +135,6 @@ struct Exposure<'a> {
 }
 
 impl<'a> Batch<'a> {
-    /// Reads an opened body.
     pub fn read(opened: &'a [u8]) -> Result<Self, Error> {
         Ok(serde_json::from_slice(opened)?)
     }
@@ -164,17 +146,16 @@ impl<'a> Batch<'a> {
 }
 
 impl<'a> Event<'a> {
-    /// Whom it is about, if the application says so.
     pub(super) fn user_id(&self) -> Option<Cow<'a, str>> {
         self.user.as_ref()?.id.map(text).filter(|id| !id.is_empty())
     }
 
-    /// Whether it says something about the application: the others are an SDK's notes on itself.
+    /// False for the SDK's diagnostics, which are counted but not shown.
     pub(super) fn is_shown(&self) -> bool {
         !self.name.starts_with("statsig::") || self.exposed().is_some()
     }
 
-    /// For people: its kind, its name, and what is to say of it.
+    /// Returns the kind, name and detail that operators see.
     pub(super) fn told(&self) -> (Kind, Cow<'_, str>, String) {
         let Some(what) = self.exposed() else {
             return (
@@ -191,18 +172,18 @@ impl<'a> Event<'a> {
         (Kind::Exposure, name, detail.into_iter().flatten().collect::<Vec<_>>().join(", "))
     }
 
-    /// What was shown to a user, if this says that something was.
+    /// The type of an exposure event: gate, config or layer.
     fn exposed(&self) -> Option<&str> {
         let what = self.name.strip_prefix("statsig::")?.strip_suffix("_exposure")?;
         matches!(what, "gate" | "config" | "layer").then_some(what)
     }
 }
 
-/// What a JSON string says; anything else as it is written.
+/// Returns the content of a JSON string, or the source text of any other value.
 fn text(value: &RawValue) -> Cow<'_, str> {
     let written = value.get();
     match written.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
-        // SDKs escape differently, and the same user must be the same.
+        // Unescaped, because SDKs escape the same user id differently.
         Some(plain) if plain.contains('\\') => {
             serde_json::from_str(written).map_or(Cow::Borrowed(plain), Cow::Owned)
         }
@@ -211,7 +192,7 @@ fn text(value: &RawValue) -> Cow<'_, str> {
     }
 }
 
-/// As many as there may be: the smallest events would take ten times the memory that their text takes.
+/// Bounds the number of events, because tiny events take ten times the memory of their text.
 fn events<'de: 'a, 'a, D: Deserializer<'de>>(from: D) -> Result<Vec<Event<'a>>, D::Error> {
     struct Bounded<'a>(std::marker::PhantomData<Event<'a>>);
 
@@ -263,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_real_sdk_sends_is_understood() {
+    fn batch_of_real_sdk_is_parsed() {
         let batch = Batch::read(SENT.as_bytes()).unwrap();
         assert_eq!(batch.session_id().as_deref(), Some("c3e3479b-1f3f-4476-8764-a4e77f745df1"));
         let told: Vec<_> = batch
@@ -287,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn bodies_come_in_three_ways() {
+    fn batch_decodes_identity_gzip_and_zstd() {
         let zstd = zstd::stream::encode_all(SENT.as_bytes(), 3).unwrap();
         for (name, body) in [
             (None, Bytes::from_static(SENT.as_bytes())),
@@ -303,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn broken_packing_is_refused() {
+    fn batch_with_broken_compression_is_refused() {
         let (gzip, zstd) = (gzip(SENT.as_bytes()), zstd::stream::encode_all(SENT.as_bytes(), 3).unwrap());
         for (encoding, body) in [
             (Encoding::Gzip, Bytes::from_static(SENT.as_bytes())),
@@ -317,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bomb_is_opened_no_further_than_allowed() {
+    fn batch_decompression_stops_at_bound() {
         let zeros = vec![b' '; BATCH_BYTES + 1];
         let zstd = zstd::stream::encode_all(&*zeros, 3).unwrap();
         for (encoding, body) in [
@@ -330,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn other_json_is_refused_with_the_place() {
+    fn batch_of_other_json_is_refused_with_position() {
         let many = format!(r#"{{"events":[{}{{"eventName":""}}]}}"#, r#"{"eventName":""},"#.repeat(EVENTS));
         for (sent, told) in [
             ("", "EOF"),

@@ -1,4 +1,4 @@
-//! What SDKs sent, in numbers: on one node, and of all nodes together.
+//! Counts of SDK events on one node, and their sum over all nodes.
 
 use std::collections::HashMap;
 
@@ -8,11 +8,10 @@ use meridian_proto::raft::ActivityCounts;
 use super::cut;
 use super::uniques::{Merged, Uniques};
 
-/// Names of a project that are counted apart. Those that come later are counted together: an application that puts an id
-/// into its names must not fill the memory.
+/// Further event names of a project share one count, because an application may put ids into its names.
 const NAMES: usize = 200;
 
-/// Of one project on one node.
+/// The counts of one project on one node.
 #[derive(Debug)]
 pub(super) struct Counts {
     since_ms: u64,
@@ -61,7 +60,7 @@ impl Counts {
     }
 }
 
-/// Of all nodes together; a node without an answer is missing.
+/// Sums the counts of all nodes. `None` stands for a node that did not respond.
 pub(crate) fn merge(nodes: impl IntoIterator<Item = (u64, Option<ActivityCounts>)>) -> EventCounts {
     let (mut names, mut merged) = (HashMap::<String, u64>::new(), EventCounts::default());
     let (mut sdk_instances, mut users) = (Merged::default(), Merged::default());
@@ -108,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_are_added_up_and_users_counted_once() {
+    fn merge_sums_nodes_and_counts_users_once() {
         let merged = merge([
             (1, Some(node(20, &[("bought", "ada"), ("seen", "ada"), ("bought", "bob")]))),
             (2, Some(node(10, &[("bought", "ada"), ("left", "cy")]))),

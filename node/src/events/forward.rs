@@ -1,14 +1,8 @@
-//! Events on their way to a sink: an HTTP URL that takes them by POST, one JSON object a line or as logs over OTLP, packed with
-//! gzip.
+//! Forwards events to a sink by HTTP POST, as gzipped JSON lines or OTLP logs.
 //!
-//! ```text
-//! Outbox ──▶ gathered for a second, or a megabyte ──▶ sent, one parcel at a time ──▶ sink
-//!                              │                              │ not taken
-//!                              └──── while another is sent ───┴──▶ Spool, oldest first, until the sink takes it
-//! ```
-//!
-//! At least once: a parcel whose answer is lost goes out again. Whoever sends events waits for none of this, and neither does
-//! the runtime that serves them: it has a thread of its own, which may block. What finds no room is counted and dropped.
+//! The forwarder collects events into chunks and sends one chunk at a time. A chunk that fails, or is ready
+//! while another is in flight, waits in the spool on disk. Delivery is at least once. The forwarder has its
+//! own thread, so clients never wait for it. Events that find no room are counted and dropped.
 
 use std::io::{self, Write as _};
 use std::path::Path;
@@ -35,24 +29,21 @@ use super::spool::{Parcel, Spool};
 use super::{cut, now_ms};
 use crate::config::{EventSink, SinkFormat};
 
-/// Text that waits to be gathered; then events are dropped. A second of 16,000 events.
+/// One second of 16,000 events. Further events are dropped.
 const QUEUED_BYTES: usize = 16 << 20;
 
-/// Batches of SDKs in there.
 const QUEUED: usize = 4_096;
 
-/// A parcel is closed when it has so much text, or is so old.
+/// A chunk is closed at this size or age.
 const PARCEL_BYTES: usize = 1 << 20;
-/// See [`PARCEL_BYTES`].
 const GATHERED_FOR: Duration = Duration::from_secs(1);
 
-/// A sink that has not answered by then hangs.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Between two attempts while it takes nothing: doubles from the one to the other.
+/// The first and the longest delay between attempts. It doubles with each failure.
 const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 
-/// The way in. Cheap to clone; the forwarder ends when the last one is dropped.
+/// The forwarder's queue. The forwarder ends when the last clone is dropped.
 #[derive(Clone, Debug)]
 pub struct Outbox {
     queue: mpsc::Sender<Lines>,
@@ -68,24 +59,19 @@ struct Lines {
     _room: OwnedSemaphorePermit,
 }
 
-/// Why nothing is forwarded.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The spool cannot be used.
     #[error("cannot use the directory in which events wait for the sink")]
     Spool(#[source] io::Error),
-    /// No HTTP client can be made.
-    #[error("cannot speak to the sink of events")]
+    #[error("cannot create an HTTP client for the sink of events")]
     Client(#[from] reqwest::Error),
-    /// Its thread.
     #[error("cannot start the thread that forwards events")]
     Thread(#[source] io::Error),
-    /// See [`Error::Thread`].
     #[error("the thread that forwards events panicked")]
     Panicked,
 }
 
-/// Starts the thread. What it returns beside the way in ends with it. `resource` is what the node says of itself.
+/// Starts the forwarder's thread. The returned future ends with that thread.
 pub fn spawn(
     sink: EventSink,
     resource: Resource,
@@ -95,7 +81,7 @@ pub fn spawn(
     let spool = Spool::open(directory, sink.spool_bytes).map_err(Error::Spool)?;
     let client = Client::builder()
         .timeout(ANSWER_TIMEOUT)
-        // Events, and a token with them, go where the configuration says and nowhere else.
+        // Events and the token must reach only the configured URL.
         .redirect(reqwest::redirect::Policy::none())
         .build()?;
     let (queue, lines) = mpsc::channel(QUEUED);
@@ -116,7 +102,7 @@ pub fn spawn(
     let (ended, end) = oneshot::channel();
     platform::spawn_apart("events", async move {
         forwarder.run().await;
-        // Nobody listens any more when the whole process is ending.
+        // The receiver is gone when the process is ending.
         let _ = ended.send(());
     })
     .map_err(Error::Thread)?;
@@ -124,7 +110,7 @@ pub fn spawn(
 }
 
 impl Outbox {
-    /// Hands over a batch as it was opened. `instance` tells one running SDK from another.
+    /// Queues a decompressed batch. `instance` identifies the running SDK.
     pub(crate) fn put(&self, at: &EnvironmentRef, opened: &[u8], instance: Option<&str>) {
         let Ok(batch) = serde_json::from_slice::<Untouched<'_>>(opened) else { return };
         let events = batch.events.len() as u64;
@@ -139,20 +125,18 @@ impl Outbox {
     }
 }
 
-/// A batch whose events go on as they are.
 #[derive(Deserialize)]
 struct Untouched<'a> {
     #[serde(borrow)]
     events: Vec<&'a RawValue>,
 }
 
-/// One line.
 #[derive(Serialize)]
 struct Line<'a> {
     project: &'a str,
     environment: &'a str,
     received_ms: u64,
-    /// Not all that the SDK says of itself: that may be larger than its events, and would be in each line.
+    /// Only the id, because the SDK's whole metadata may be larger than the event on each line.
     sdk_instance: Option<&'a str>,
     event: &'a RawValue,
 }
@@ -165,14 +149,14 @@ fn lines(at: &EnvironmentRef, batch: &Untouched<'_>, instance: Option<&str>) -> 
         let begin = text.len();
         serde_json::to_writer(&mut text, &Line { project, environment, received_ms, sdk_instance, event })
             .expect("names, numbers and json are written to memory");
-        // In JSON these stand between things, never in them.
+        // JSON has raw line breaks only as whitespace.
         text[begin..].iter_mut().filter(|byte| matches!(byte, b'\n' | b'\r')).for_each(|byte| *byte = b' ');
         text.push(b'\n');
     }
     text
 }
 
-/// What is to be the next parcel.
+/// The content of the next chunk.
 #[derive(Default)]
 struct Gathered {
     lines: Vec<Lines>,
@@ -203,17 +187,15 @@ impl Gathered {
 
 const IN_MEMORY: &str = "writing to memory does not fail";
 
-/// What became of a parcel.
 #[derive(Debug, PartialEq, Eq)]
 enum Answer {
     Taken,
-    /// It would never be taken.
+    /// Permanent: the chunk is dropped.
     Refused(StatusCode),
-    /// Nobody took it now.
+    /// Temporary: the chunk is retried.
     Failed(String),
 }
 
-/// A parcel that is under way.
 struct Sending {
     parcel: Parcel,
     answer: Pin<Box<dyn Future<Output = Answer> + Send>>,
@@ -234,7 +216,7 @@ struct Forwarder {
 }
 
 impl Forwarder {
-    /// Until nobody can hand anything over any more. What has not gone out by then waits for the next run.
+    /// Runs until the outbox is dropped, and then spools the unsent events for the next start.
     async fn run(mut self) {
         self.metrics.spooled(self.spool.bytes());
         loop {
@@ -269,7 +251,7 @@ impl Forwarder {
         let parcel = self.parcel();
         match self.sending.is_none() && self.spool.is_empty() && self.retry_at <= Instant::now() {
             true => self.send(parcel),
-            // Behind those that wait already.
+            // Keeps the order.
             false => self.keep(&parcel),
         }
     }
@@ -291,7 +273,7 @@ impl Forwarder {
             SinkFormat::Lines => ("application/x-ndjson", parcel.packed.clone()),
             SinkFormat::Otlp => match otlp::request(&parcel.packed, &self.resource) {
                 Ok(body) => ("application/x-protobuf", body.into()),
-                // Only what lay on the disk can have become something else.
+                // Only a chunk from the disk can be malformed.
                 Err(error) => {
                     tracing::warn!(%error, "events that waited for the sink are lost: their file is damaged");
                     self.metrics.dropped(Dropped::Disk, parcel.events);
@@ -350,7 +332,7 @@ impl Forwarder {
     }
 }
 
-/// Waits for the answer to what is under way, for ever if nothing is.
+/// Stays pending while no chunk is in flight.
 async fn answer(sending: &mut Option<Sending>) -> Answer {
     match sending {
         Some(sending) => sending.answer.as_mut().await,
@@ -365,7 +347,7 @@ async fn deliver(request: RequestBuilder, packed: Bytes) -> Answer {
     }
 }
 
-/// Only what is wrong with the events themselves stays wrong: a token or an address is mended.
+/// Only errors about the events are permanent, because an operator can correct a token or an address.
 fn judge(status: StatusCode) -> Answer {
     match status {
         status if status.is_success() => Answer::Taken,
@@ -383,7 +365,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_event_is_one_line_whatever_is_in_it() {
+    fn event_with_line_breaks_becomes_one_line() {
         let sent = "{\"events\":[{\"eventName\":\"a\\n\",\r\n \"value\":1},{\"eventName\":\"b\"}]}";
         let batch = serde_json::from_str(sent).unwrap();
         let text = lines(&EnvironmentRef::parse("shop", "live").unwrap(), &batch, Some("sdk"));
@@ -396,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn only_bad_events_are_refused_for_good() {
+    fn delivery_fails_permanently_only_for_bad_events() {
         for (status, expected) in [
             (200, Answer::Taken),
             (204, Answer::Taken),

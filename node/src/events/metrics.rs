@@ -1,4 +1,4 @@
-//! What is counted of the events that SDKs send.
+//! Metrics of the events that SDKs send.
 
 use axum::http::StatusCode;
 use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue};
@@ -9,7 +9,6 @@ use prometheus_client::registry::{Registry, Unit};
 
 use crate::observability::metrics::show;
 
-/// Counters of one node. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct Metrics {
     batches: Family<Answer, Counter>,
@@ -32,13 +31,13 @@ struct Why {
 /// Why the sink does not get an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelValue)]
 pub(super) enum Dropped {
-    /// They came faster than they are packed.
+    /// Events arrived faster than the forwarder compressed them.
     Queue,
-    /// The sink took nothing for so long that newer ones needed the room.
+    /// The spool was full.
     Spool,
     /// The disk failed, or is full.
     Disk,
-    /// The sink will never take it.
+    /// The sink refused it permanently.
     Refused,
 }
 
@@ -47,7 +46,6 @@ impl Dropped {
 }
 
 impl Metrics {
-    /// Makes the counters and shows them in `registry`.
     pub fn register(registry: &mut Registry) -> Self {
         let metrics = Self::default();
         show(&metrics.dropped, Dropped::ALL.map(|reason| Why { reason }));
@@ -85,7 +83,6 @@ impl Metrics {
         self.spooled_bytes.set(i64::try_from(bytes).unwrap_or(i64::MAX));
     }
 
-    /// Counts one batch by its answer.
     pub(crate) fn answered(&self, status: StatusCode) {
         self.batches.get_or_create(&Answer { status: status.as_u16() }).inc();
     }

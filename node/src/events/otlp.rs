@@ -1,6 +1,6 @@
-//! Events as OTLP carries them: each a log record, with what the SDK wrote as its body.
+//! Converts events to OTLP log records, with the SDK's JSON as the body.
 //!
-//! They are made of what waits for the sink, when it goes out: what a sink understands may change while they wait.
+//! The conversion happens at sending, because the sink's format may change while events are spooled.
 
 use std::borrow::Cow;
 use std::io::{self, BufRead as _, BufReader, Write as _};
@@ -33,7 +33,7 @@ struct Line<'a> {
     event: &'a RawValue,
 }
 
-/// The body of a request with the events of a parcel, both packed with gzip. `resource` is the node that received them.
+/// Builds a gzipped request body from a chunk. `resource` describes this node.
 pub(super) fn request(packed: &[u8], resource: &Resource) -> io::Result<Vec<u8>> {
     let mut log_records = Vec::new();
     for line in BufReader::new(GzDecoder::new(packed)).lines() {
@@ -51,7 +51,7 @@ pub(super) fn request(packed: &[u8], resource: &Resource) -> io::Result<Vec<u8>>
 
 fn record(line: Line<'_>) -> LogRecord {
     let Line { project, environment, received_ms, sdk_instance, event } = line;
-    // What is nested too deeply, or has numbers past all bounds, stays text.
+    // An event that is nested too deeply, or has numbers out of range, stays text.
     let event: serde_json::Value = serde_json::from_str(event.get()).unwrap_or_else(|_| event.get().into());
     let happened_ms = event["time"].as_u64().unwrap_or(received_ms);
     let attributes = [
@@ -77,7 +77,7 @@ fn string(text: impl Into<String>) -> AnyValue {
     AnyValue { value: Some(Value::StringValue(text.into())) }
 }
 
-/// No deeper than JSON is read.
+/// The JSON parser's depth limit bounds the recursion.
 fn any(json: serde_json::Value) -> AnyValue {
     use serde_json::Value as Json;
     let value = match json {
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn each_event_is_a_record() {
+    fn otlp_request_has_one_record_per_event() {
         let lines = concat!(
             r#"{"project":"shop","environment":"live","received_ms":7,"sdk_instance":"one","#,
             r#""event":{"eventName":"bought","time":5,"value":12.5,"user":{"userID":"ada","ids":[1,true,null]}}}"#,
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_that_nobody_can_read_spoils_no_other() {
+    fn otlp_request_keeps_unparsable_event_as_text() {
         let deep = "[".repeat(1_000) + &"]".repeat(1_000);
         let strange = [r#"{"eventName":"a","value":1e999}"#.to_owned(), format!(r#"{{"value":{deep}}}"#)];
         let lines = strange.clone().map(|event| {
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_file_is_no_request() {
+    fn otlp_request_fails_for_damaged_chunk() {
         let whole = packed("{}\n");
         for broken in [&b"nothing"[..], &whole[..whole.len() / 2], &whole] {
             assert!(request(broken, &Resource::default()).is_err());

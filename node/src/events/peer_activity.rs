@@ -1,4 +1,4 @@
-//! What this node tells the others when they ask what happens on it.
+//! Responds to other nodes' queries about events, served versions, rejections and the use of credentials.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use tokio::runtime;
 use crate::admission::Admission;
 use crate::events::Events;
 
-/// Environments of a project that are told of: more than anybody looks at.
+/// Bounds the environments of a project that the console shows.
 pub(crate) const ENVIRONMENTS: usize = 100;
 
 #[derive(Clone)]
@@ -22,10 +22,10 @@ struct Witness {
     catalog: Arc<Catalog>,
 }
 
-/// Answers them from now on, on this runtime: Raft's thread has other things to do.
+/// Installs the responder. It runs on the current runtime, to keep the work off Raft's thread.
 pub(crate) fn answer_others(handle: &Handle, events: Events, admission: Admission) {
     let runtime = runtime::Handle::current();
-    // Not the handle itself, which would hold on to itself.
+    // Holding the handle would make a reference cycle.
     let witness = Witness { events, admission, catalog: handle.catalog().clone() };
     handle.on_activity(Box::new(move |asked| {
         let witness = witness.clone();

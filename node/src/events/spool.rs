@@ -1,25 +1,22 @@
-//! Parcels of events that wait on the disk until somebody takes them.
+//! A bounded queue on disk for the events that the sink has not accepted yet.
 //!
-//! Each is a file, named by a number that rises: they go out in order, also after a restart. Together they stay within a
-//! bound, and the oldest goes when there is no room. Nothing is synced, as that would hold up Raft's log: a power cut may cost
-//! what was written in the last seconds.
+//! Each chunk is a file with a rising number, which keeps the order across restarts. A full spool drops its
+//! oldest chunk. Files are not synced, because that would delay the Raft log, so a power cut may lose the
+//! last seconds.
 
 use std::collections::VecDeque;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// One parcel: gzip, one JSON object a line.
+/// Events as gzipped JSON lines.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Parcel {
-    /// Its place in the order.
     pub(super) number: u64,
-    /// How many are in it.
     pub(super) events: u64,
     pub(super) packed: bytes::Bytes,
 }
 
-/// What is known of a file.
 #[derive(Clone, Copy, Debug)]
 struct Entry {
     number: u64,
@@ -27,18 +24,17 @@ struct Entry {
     bytes: u64,
 }
 
-/// The files of one node.
 #[derive(Debug)]
 pub(super) struct Spool {
     directory: PathBuf,
     capacity_bytes: u64,
     bytes: u64,
-    /// By number.
+    /// Sorted by number.
     waiting: VecDeque<Entry>,
 }
 
 impl Spool {
-    /// Finds what an earlier run left behind.
+    /// Picks up the chunks of an earlier run.
     pub(super) fn open(directory: &Path, capacity_bytes: u64) -> io::Result<Self> {
         fs::create_dir_all(directory)?;
         let mut waiting = Vec::new();
@@ -46,7 +42,7 @@ impl Spool {
             let file = file?;
             match Entry::parse(&file.file_name().to_string_lossy()) {
                 Some(entry) => waiting.push(Entry { bytes: file.metadata()?.len(), ..entry }),
-                // A run ended while it wrote this.
+                // A crash left this partial file.
                 None if file.path().extension().is_some_and(|end| end == PART) => {
                     fs::remove_file(file.path())?
                 }
@@ -58,12 +54,10 @@ impl Spool {
         Ok(Self { directory: directory.to_owned(), capacity_bytes, bytes, waiting: waiting.into() })
     }
 
-    /// The number after all that are taken.
     pub(super) fn next_number(&self) -> u64 {
         self.waiting.back().map_or(0, |last| last.number + 1)
     }
 
-    /// What it holds.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -72,7 +66,7 @@ impl Spool {
         self.waiting.is_empty()
     }
 
-    /// Keeps a parcel in its place, unless it is there. Tells how many events had to go for it, or with it.
+    /// Stores a chunk unless it is stored already. Returns the number of events dropped for lack of room.
     pub(super) fn put(&mut self, parcel: &Parcel) -> io::Result<u64> {
         let bytes = parcel.packed.len() as u64;
         if self.waiting.iter().any(|entry| entry.number == parcel.number) {
@@ -88,7 +82,7 @@ impl Spool {
         let entry = Entry { number: parcel.number, events: parcel.events, bytes };
         let (path, part) = (self.path(&entry), self.directory.join(format!("{}.{PART}", parcel.number)));
         fs::write(&part, &parcel.packed).and_then(|()| fs::rename(&part, path)).inspect_err(|_| {
-            // The disk may be full, and this is a part of it.
+            // The disk may be full.
             let _ = fs::remove_file(&part);
         })?;
         let place = self.waiting.partition_point(|other| other.number < entry.number);
@@ -97,14 +91,13 @@ impl Spool {
         Ok(dropped)
     }
 
-    /// The one that has waited longest; it stays until it is removed.
+    /// Reads the oldest chunk without removing it.
     pub(super) fn oldest(&self) -> io::Result<Option<Parcel>> {
         let Some(entry) = self.waiting.front() else { return Ok(None) };
         let packed = fs::read(self.path(entry))?.into();
         Ok(Some(Parcel { number: entry.number, events: entry.events, packed }))
     }
 
-    /// Removes a parcel, if it is still there.
     pub(super) fn remove(&mut self, number: u64) -> io::Result<()> {
         match self.waiting.iter().position(|entry| entry.number == number) {
             Some(place) => self.remove_at(place).map(drop),
@@ -112,7 +105,7 @@ impl Spool {
         }
     }
 
-    /// Tells how many events were in it.
+    /// Returns the number of its events.
     pub(super) fn remove_oldest(&mut self) -> io::Result<u64> {
         self.remove_at(0)
     }
@@ -121,7 +114,7 @@ impl Spool {
         let Some(entry) = self.waiting.remove(place) else { return Ok(0) };
         self.bytes -= entry.bytes;
         match fs::remove_file(self.path(&entry)) {
-            // Somebody tidied up.
+            // An operator may have removed the file.
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(entry.events),
         }
@@ -132,13 +125,12 @@ impl Spool {
     }
 }
 
-/// How files end that are whole, and those that are being written.
+/// Extensions of complete and of partial files.
 const WHOLE: &str = "ndjson.gz";
-/// See [`WHOLE`].
 const PART: &str = "part";
 
 impl Entry {
-    /// From the name of its file.
+    /// Parses a file name.
     fn parse(name: &str) -> Option<Self> {
         let (number, events) = name.strip_suffix(WHOLE)?.strip_suffix('.')?.split_once('-')?;
         Some(Self { number: number.parse().ok()?, events: events.parse().ok()?, bytes: 0 })
@@ -165,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn parcels_go_out_in_order_also_after_a_restart() {
+    fn spool_keeps_order_across_restart() {
         let temp = tempfile::tempdir().unwrap();
         let directory = temp.path().join("events");
         let mut spool = Spool::open(&directory, 1_000).unwrap();
@@ -186,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_goes_when_there_is_no_room() {
+    fn full_spool_drops_oldest_chunk() {
         let temp = tempfile::tempdir().unwrap();
         let mut spool = Spool::open(temp.path(), 100).unwrap();
         let dropped: Vec<u64> = [40, 40, 40, 100, 101]

@@ -25,7 +25,7 @@ fn ask(events: &Events, project: &str) -> ActivityResponse {
 }
 
 #[test]
-fn what_happens_is_shown_in_order() {
+fn events_are_listed_in_order() {
     let events = events();
     let from = Some("[::ffff:192.0.2.1]:4711".parse().unwrap());
     events.connected(&at("shop"), from);
@@ -54,7 +54,7 @@ fn what_happens_is_shown_in_order() {
 }
 
 #[test]
-fn a_million_names_take_no_more_than_a_few() {
+fn million_event_names_take_bounded_memory() {
     let events = events();
     for batch in 0..200 {
         send(&events, "shop", (0..5_000).map(|n| format!("order {}", batch * 5_000 + n)));
@@ -71,12 +71,12 @@ fn a_million_names_take_no_more_than_a_few() {
 }
 
 #[test]
-fn projects_without_end_stay_within_the_capacity() {
+fn many_projects_stay_within_capacity() {
     const CAPACITY: u64 = 1 << 20;
     let events = Events::within(CAPACITY, 1, Metrics::default());
     for project in 0..20_000 {
         send(&events, &format!("p{project}"), ["bought".to_owned()].into_iter());
-        // Whoever goes on is not forgotten for those who come once.
+        // An active project outlasts the projects that are seen once.
         events.connected(&at("shop"), None);
         assert!(events.0.projects.weight() <= CAPACITY);
     }
@@ -85,7 +85,7 @@ fn projects_without_end_stay_within_the_capacity() {
 }
 
 #[test]
-fn texts_are_cut_between_characters() {
+fn truncate_keeps_character_boundaries() {
     let long = "ä".repeat(TEXT_BYTES);
     assert_eq!(cut(&long), "ä".repeat(TEXT_BYTES / 2));
     assert_eq!(cut(&format!("x{long}")).len(), TEXT_BYTES - 1);

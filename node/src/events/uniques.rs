@@ -1,4 +1,4 @@
-//! How many different ones there were, in a size that does not grow: a HyperLogLog sketch.
+//! Distinct counts in bounded memory, by HyperLogLog sketches.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ const LG_REGISTERS: u8 = 14;
 
 const IN_RANGE: &str = "4 to 21 are allowed";
 
-/// Counts different texts. Small while they are few.
+/// Counts distinct texts.
 pub(super) struct Uniques(HllSketch);
 
 impl Default for Uniques {
@@ -34,13 +34,12 @@ impl Uniques {
         self.0.serialize()
     }
 
-    /// What it takes.
     pub(super) fn bytes(&self) -> u64 {
         self.0.estimated_size() as u64
     }
 }
 
-/// What several nodes counted: who was seen by two of them counts once.
+/// The union of sketches: a text that is in several counts once.
 pub(super) struct Merged(HllUnion);
 
 impl Default for Merged {
@@ -86,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn a_million_are_counted_within_two_percent_in_sixteen_kibibytes() {
+    fn million_uniques_are_within_two_percent_in_16_kib() {
         for (uniques, salt) in [(0, 0), (1, 0), (100, 0), (10_000, 1), (100_000, 2), (1_000_000, 3)] {
             let (estimate, bytes) = merged(uniques, salt);
             let error = estimate.abs_diff(uniques) as f64 / uniques.max(1) as f64;
@@ -96,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_sketch_are_refused() {
+    fn malformed_sketch_is_refused() {
         let mut sketch = Uniques::default();
         (0..10_000).for_each(|n| sketch.add(&n.to_string()));
         let whole = sketch.encode();

@@ -1,12 +1,9 @@
-//! `meridian.admin.v1.AdminService`: what operators speak.
+//! `meridian.admin.v1.AdminService`: the operators' API.
 //!
-//! What a request says by itself is checked here: names, sizes, the document. What depends on the state is left to
-//! the log, which alone knows whether the request is the repeat of one that was decided before; an early look at
-//! this node's view would refuse the repeat of a publish as a conflict with itself, and on a node that is behind it
-//! would deny what exists. [`publish`] has two exceptions, which ask the log about the request first. Reads look at the view,
-//! on any node that is ready.
-//!
-//! Who may do what is one table, [`permission`]; nobody gets past it ([`caller`]).
+//! Handlers validate only the request itself: names, sizes and the document. Checks against the state are
+//! left to the log, because only the log recognizes a retry. An early check would refuse a retried publish as
+//! a conflict with itself, and a lagging node would miss objects that exist. [`publish`] has two exceptions,
+//! which first look up the request id. Any ready node serves reads from its view.
 
 use std::sync::Arc;
 
@@ -40,30 +37,25 @@ mod projects;
 mod publish;
 mod releases;
 
-/// Serves operators.
 pub(super) struct Admin {
     shared: Arc<Shared>,
 }
 
-/// What all calls share.
 struct Shared {
     handle: Handle,
     access: Arc<Access>,
-    /// Large documents being checked and sealed: it takes a core for tens of milliseconds, and readers need the rest.
+    /// Bounds the validation of large documents, each of which takes a core for tens of milliseconds.
     checks: Arc<Semaphore>,
-    /// Copies of everything on their way out: each takes the disk and the network.
+    /// Bounds concurrent backups, which load the disk and the network.
     backups: Arc<Semaphore>,
-    /// Streams of events: each asks every node once a second.
+    /// Bounds event streams, each of which queries every node once a second.
     tails: Arc<Semaphore>,
 }
 
-/// See [`Shared::checks`].
 const CHECKS: usize = 2;
 
-/// See [`Shared::backups`].
 const BACKUPS: usize = 2;
 
-/// See [`Shared::tails`].
 const TAILS: usize = 32;
 
 impl Admin {
@@ -73,7 +65,7 @@ impl Admin {
     }
 }
 
-/// Lets operators in, and notes on the request who it was.
+/// Authenticates operators before the body is read, and stores the operator in the request.
 #[derive(Clone)]
 pub(super) struct OperatorsOnly {
     access: Arc<Access>,
@@ -84,7 +76,7 @@ impl OperatorsOnly {
         Self { access }
     }
 
-    /// Why a token is not let in. A node that is behind may only not have heard of it yet.
+    /// Explains the denial of a token. A lagging node may not have received it yet.
     fn unknown(&self, token: &str) -> (Reason, Status) {
         let auth = &self.access.auth;
         if let Err(not_ready) = self.access.ready() {
@@ -124,7 +116,7 @@ impl Interceptor for OperatorsOnly {
     }
 }
 
-/// The calls: each admits its caller, then does what stands on its line. The work is in the file of its subject.
+/// Implements the service. Each call authorizes its caller, and then runs the handler on its line.
 macro_rules! calls {
     ($($call:ident($request:ty) -> $response:ty: |$caller:ident, $asked:pat_param| $answer:expr;)*) => {
         #[tonic::async_trait]

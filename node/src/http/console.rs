@@ -1,8 +1,8 @@
-//! The console: one page about the cluster, served by every node.
+//! Serves the console, a web page about the cluster.
 //!
-//! Its files are part of this program, and are for everybody. What it shows comes as server-sent events, for whom
-//! [`crate::grpc::console`] lets in. The page's connections end with each answer, and its streams are few: probes and scrapers
-//! find a place whoever has it open.
+//! Its files are embedded and public. Its data comes as server-sent events, which [`crate::grpc::console`]
+//! authorizes. Connections close after each response and streams are few, so that health probes and scrapers
+//! always get a connection.
 
 use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
@@ -42,22 +42,22 @@ const FILES: [(&str, &str, &str); 11] = [
 
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
-/// Nothing from elsewhere, nothing inline, and no text that becomes markup.
+/// Forbids other origins, inline code, and turning text into markup.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
 
-/// Where the page asks, once this node can answer. Cheap to clone; all clones are one.
+/// The console's data source, which is empty until the node runs. Clones share it.
 #[derive(Clone, Default)]
 pub struct Source(Arc<OnceLock<Answering>>);
 
 struct Answering {
     console: Console,
-    /// Asking the cluster is not for the thread that probes wait for.
+    /// Polls run here, to keep them off the thread that serves health probes.
     runtime: runtime::Handle,
 }
 
 impl Source {
-    /// From now on pages are told something, by the runtime that this is called on.
+    /// Starts to serve data, on the current runtime.
     pub fn open(&self, console: Console) {
         self.0.get_or_init(|| Answering { console, runtime: runtime::Handle::current() });
     }
@@ -85,14 +85,14 @@ fn file(media_type: &'static str, text: &'static str) -> impl IntoResponse {
         (CONTENT_SECURITY_POLICY, POLICY),
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (REFERRER_POLICY, "no-referrer"),
-        // The page of another version of this program would not understand what it is told.
+        // A cached page of another version might not understand the messages.
         (CACHE_CONTROL, "no-cache"),
         GOODBYE,
     ];
     (headers, text)
 }
 
-/// A browser would keep the connection for its next question, and with it one of few places.
+/// A browser would otherwise hold one of the listener's few connections.
 const GOODBYE: (HeaderName, &str) = (CONNECTION, "close");
 
 async fn events(
@@ -124,7 +124,7 @@ async fn events(
 
 type Events = Vec<Result<Event, Infallible>>;
 
-/// One look after the other, and at the end why there are no more.
+/// Returns the events of the next poll. An error becomes a final `end` event.
 async fn look(runtime: runtime::Handle, page: Option<Page>) -> Option<(Events, Option<Page>)> {
     let mut page = page?;
     let looked = runtime.spawn(async move { (page.next().await, page) });
@@ -140,12 +140,11 @@ async fn look(runtime: runtime::Handle, page: Option<Page>) -> Option<(Events, O
 }
 
 fn event(message: &Message) -> Result<Event, Infallible> {
-    // As text, JSON has no line ends.
+    // Compact JSON has no line breaks.
     Ok(Event::default().event(message.about).data(message.told.to_string()))
 }
 
-/// Whether the page was opened by an address of this machine. A name that somebody else gave to it would make their page one
-/// of ours.
+/// Whether `host` names this machine. This guards an open console against DNS rebinding.
 fn is_local(headers: &HeaderMap) -> bool {
     let host = headers.get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
     let name = host.rsplit_once(':').map_or(host, |(name, _)| name);
@@ -179,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_addresses_of_this_machine_are_local() {
+    fn is_local_accepts_only_loopback_hosts() {
         for (host, expected) in [
             ("127.0.0.1:7403", true),
             ("localhost:7403", true),

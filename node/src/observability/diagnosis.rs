@@ -1,45 +1,32 @@
-//! How one thing about a cluster or a machine is: what `meridian doctor` shows.
-//!
-//! Whoever knows facts judges them, purely; this is the form in which the verdicts are told.
+//! Subjects, severities and runbooks of the findings that `meridian doctor` shows.
 
 use meridian_proto::admin::Diagnosis;
 use meridian_proto::admin::diagnosis::Severity;
 
-/// What is looked at.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Subject {
-    /// Whether all nodes hold the same.
+    /// Whether all nodes hold the same state.
     State,
-    /// Voters that answer.
     Quorum,
-    /// Faults that are made on purpose.
     Drill,
-    /// Who leads, and whether anybody listens.
     Leader,
-    /// Clocks of the machines.
     Clocks,
     /// How the votes are spread.
     Votes,
-    /// Each member by itself.
     Members,
-    /// What the nodes run.
     Versions,
-    /// What the nodes were told.
     Configuration,
     /// Addresses of a node that does not run.
     Listeners,
-    /// When certificates expire.
     Certificates,
-    /// Room for the data directory.
     Disk,
-    /// The way between voters.
+    /// Round trips between voters.
     Latency,
     /// Descriptors and connections.
     Limits,
 }
 
 impl Subject {
-    /// Every subject.
     #[cfg(test)]
     const ALL: [Self; 14] = [
         Self::State,
@@ -58,7 +45,7 @@ impl Subject {
         Self::Limits,
     ];
 
-    /// Its stable name.
+    /// Released in JSON output.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::State => "state",
@@ -97,17 +84,16 @@ impl Subject {
         }
     }
 
-    /// Nothing is to be done.
     pub(crate) fn well(self, seen: impl Into<String>) -> Diagnosis {
         self.judged(Severity::Ok, seen, "")
     }
 
-    /// Works, and is seldom meant, or will need somebody some day.
+    /// The subject works, but is probably unintended or will need attention.
     pub(crate) fn warning(self, seen: impl Into<String>, advice: impl Into<String>) -> Diagnosis {
         self.judged(Severity::Warning, seen, advice)
     }
 
-    /// Gets worse, or stays broken, unless somebody does something.
+    /// The subject stays broken or gets worse until an operator acts.
     pub(crate) fn needs_human(self, seen: impl Into<String>, advice: impl Into<String>) -> Diagnosis {
         self.judged(Severity::NeedsHuman, seen, advice)
     }
@@ -128,17 +114,16 @@ impl Subject {
     }
 }
 
-/// What is ill; what is well about it only where nothing is.
+/// Returns the problems, or the line for a healthy subject if there are none.
 pub(crate) fn ill_or(ill: Vec<Diagnosis>, well: impl FnOnce() -> Option<Diagnosis>) -> Vec<Diagnosis> {
     if ill.is_empty() { well().into_iter().collect() } else { ill }
 }
 
-/// The most pressing first, otherwise as they were.
+/// Sorts the most severe first, and otherwise keeps the order.
 pub(crate) fn by_urgency(diagnoses: &mut [Diagnosis]) {
     diagnoses.sort_by_key(|diagnosis| std::cmp::Reverse(diagnosis.severity));
 }
 
-/// Nodes in a sentence.
 pub(crate) fn list(nodes: &[u64]) -> String {
     nodes.iter().map(u64::to_string).collect::<Vec<_>>().join(", ")
 }
@@ -151,14 +136,14 @@ mod tests {
 
     use super::*;
 
-    /// As GitHub makes it of a heading.
+    /// GitHub's anchor for a heading.
     fn anchor(heading: &str) -> String {
         let kept = heading.chars().filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
         kept.collect::<String>().trim().to_lowercase().replace(' ', "-")
     }
 
     #[test]
-    fn each_subject_has_a_name_and_a_runbook_that_is_there() {
+    fn each_subject_has_unique_name_and_existing_runbook() {
         let names: BTreeSet<_> = Subject::ALL.iter().map(|subject| subject.name()).collect();
         assert_eq!(names.len(), Subject::ALL.len());
         let pages = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operations");

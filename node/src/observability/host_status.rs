@@ -1,6 +1,6 @@
-//! How this node's machine is: what is left of its disk, of descriptors and of places, and when certificates expire.
+//! Measures the node's host: disk space, file descriptors, connections and certificate expiry.
 //!
-//! Told to whoever asks for the status of the cluster, and judged there ([`judge`]). Nothing in a node goes by it.
+//! The values only feed the cluster status and `meridian doctor`. The node does not act on them.
 
 use std::convert::Infallible;
 use std::fs;
@@ -24,16 +24,15 @@ use crate::tls;
 
 pub(crate) mod judge;
 
-/// How old the answer may be. A look lists the data directory, which has some tens of files.
+/// Each measurement lists the data directory, which has some tens of files.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Where the vitals of a running node are read.
 pub(crate) struct Source {
     data_dir: PathBuf,
     /// Of the public listeners.
     places: ConnectionLimits,
     certificates: tls::Metrics,
-    /// What does not change while it runs.
+    /// The values that come from the configuration.
     lasting: Vitals,
 }
 
@@ -44,7 +43,7 @@ impl Source {
 
     /// Blocks for a few system calls.
     fn look(&self) -> Vitals {
-        // In a simulation a run must be like the one before, and the machine under it is not.
+        // Simulated runs must not depend on the real machine.
         if cfg!(feature = "simulation") {
             return self.lasting.clone();
         }
@@ -59,7 +58,7 @@ impl Source {
     }
 }
 
-/// Tells the others, until cancelled.
+/// Publishes measurements for the status, until cancelled.
 pub(crate) async fn keep(
     source: Source,
     handle: Handle,
@@ -77,9 +76,9 @@ pub(crate) async fn keep(
     Ok(())
 }
 
-/// Of a node that does not run, on the machine that it would run on.
+/// Measures the host of a node that is not running.
 pub(crate) fn before_start(config: &Config) -> Vitals {
-    // What a node raises its own limit to.
+    // A starting node raises its limit to the maximum.
     let descriptors = getrlimit(Resource::Nofile).maximum;
     let limits = &config.limits;
     let places = ConnectionLimits::within(descriptors, limits.connections, limits.connections_per_peer);
@@ -101,7 +100,7 @@ fn lasting(config: &Config) -> Vitals {
     }
 }
 
-/// What cannot be asked stays unknown.
+/// Leaves the disk's fields zero if it cannot be queried.
 fn with_disk(vitals: Vitals, data_dir: &Path) -> Vitals {
     // A node makes its directory when it starts for the first time.
     let existing =
@@ -117,9 +116,9 @@ fn with_disk(vitals: Vitals, data_dir: &Path) -> Vitals {
     }
 }
 
-/// What the files of a directory take on the disk. Leaves out what vanishes meanwhile.
+/// Skips files that vanish during the walk.
 fn taken_by(directory: &Path) -> u64 {
-    /// Of a `stat` block, whatever those of the file system are.
+    /// `stat` counts blocks of this size on every file system.
     const BLOCK_BYTES: u64 = 512;
     let (mut bytes, mut directories) = (0, vec![directory.to_owned()]);
     while let Some(directory) = directories.pop() {
@@ -140,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_disk_is_known_before_the_data_directory_is_there() {
+    fn disk_is_measured_before_data_dir_exists() {
         let temp = tempfile::tempdir().unwrap();
         let data_dir = temp.path().join("not/yet");
         let before = with_disk(Vitals::default(), &data_dir);

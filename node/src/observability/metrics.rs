@@ -1,7 +1,7 @@
-//! What `/metrics` shows: the node's own numbers, and the counters that the listeners register.
+//! The registry behind `/metrics`.
 //!
-//! The node's numbers are one table, [`NUMBERS`]: name, unit, meaning and where each is read. They are read when
-//! somebody asks, so nothing has to be kept up to date. `push` sends the same to a collector, in the form of `otlp`.
+//! Components register their own counters. `node` and `raft` read the node's state at each scrape, and `push`
+//! sends all metrics to an OTLP collector.
 
 use std::fmt;
 use std::hash::Hash;
@@ -329,8 +329,8 @@ const NUMBERS: [Number; 41] = [
     },
 ];
 
-/// Shows these series from the beginning. Prometheus sees no rise in a counter that appears with its first event, and an alert on
-/// its increase misses that event.
+/// Creates these series at zero, because Prometheus sees no increase in a counter that appears with its first
+/// event.
 pub(crate) fn show<L, M>(family: &Family<L, M>, labels: impl IntoIterator<Item = L>)
 where
     L: Clone + Eq + Hash,
@@ -339,14 +339,12 @@ where
     labels.into_iter().for_each(|labels| drop(family.get_or_create(&labels)));
 }
 
-/// Everything that is measured on this node.
 #[derive(Debug)]
 pub struct Metrics {
     registry: Registry,
 }
 
 impl Metrics {
-    /// The node's own numbers.
     pub fn new(config: &Config, health: Health, renderings: Renderings) -> Self {
         let mut registry = Registry::default();
         let labels = vec![
@@ -363,12 +361,11 @@ impl Metrics {
         Self { registry }
     }
 
-    /// Where the listeners register what they count, before the first reading.
+    /// Components register their metrics here before the first scrape.
     pub fn registry(&mut self) -> &mut Registry {
         &mut self.registry
     }
 
-    /// All of it, in this form.
     pub fn text(&self, format: Format) -> String {
         let mut out = String::new();
         text::encode(&mut out, &self.registry).expect("writing to a string does not fail");

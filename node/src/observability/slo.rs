@@ -1,16 +1,15 @@
-//! What readers and operators were promised, and how well this node keeps it: service level objectives, counted here.
+//! Service level objectives (SLOs): counts good and bad events over 30 days, and reports error budgets.
 //!
 //! | module | subject |
 //! |---|---|
-//! | `tally` | answers, counted where they are given |
-//! | `propagation` | how long releases take to readers here |
-//! | `probe`, `canary` | whether other regions answer, seen from outside |
-//! | `series`, `projects`, `book` | all of it over thirty days, in bounded memory |
-//! | `levels` | what all nodes counted, held against what was promised |
-//! | `metrics` | the same for Prometheus |
+//! | `tally` | counts responses on the request path |
+//! | `propagation` | measures the delay from a publish to this node |
+//! | `series`, `top_projects`, `ledger` | keep 30 days in bounded memory |
+//! | `report` | compares the counts of all nodes with the objectives |
+//! | `metrics` | exports the counts to Prometheus |
 //!
-//! Nothing is counted for a node that is out of service or not ready: it says so beforehand, and clients go elsewhere. A
-//! stream counts once, when it begins: every stream ends some day. Time is the stopwatch's, never the clock's.
+//! A node that is drained or not ready counts no events, because it announces that and clients go elsewhere.
+//! A stream counts once, when it opens. Time advances by the monotonic clock.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -43,17 +42,17 @@ use series::Counts;
 pub use tally::Tally;
 pub(crate) use tally::{Asker, is_good};
 
-/// How often the counts are taken: how far beside the end of a drain an answer may be counted.
+/// Also bounds how long after a drain a response may still be counted.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The leader commits its clock once a second, and an election takes less than that: with nothing committed for so long,
-/// nobody could have changed anything.
+/// Changes count as unavailable after this time without a commit. The leader commits a tick every second, and
+/// an election takes less than that.
 const COMMITTED_WITHIN: Duration = Duration::from_secs(3);
 
-/// Between two looks: then the process stood still, or its stopwatch leapt.
+/// A gap of this length between two samples means that the process stalled or its clock jumped.
 const LEAP: Duration = Duration::from_secs(30);
 
-/// What this node has counted. Cheap to clone; all clones are one.
+/// The service levels of this node. Clones share them.
 #[derive(Clone, Debug)]
 pub(crate) struct Levels {
     book: Arc<Mutex<Book>>,
@@ -61,13 +60,11 @@ pub(crate) struct Levels {
 }
 
 impl Levels {
-    /// Of a node in this region; nothing yet.
     pub(crate) fn new(region: String, objectives: Objectives) -> Self {
         let book = Book::new(region, objectives);
         Self { book: Arc::new(Mutex::new(book)), metrics: metrics::Metrics::default() }
     }
 
-    /// How another region answered.
     fn reached(&self, region: String, counts: Counts) {
         self.book().reached(region, counts);
     }
@@ -81,7 +78,7 @@ impl Levels {
     }
 }
 
-/// Everybody who answers readers, or turns them away.
+/// The components that respond to readers or reject them.
 pub(crate) struct Sources {
     /// Of the gRPC and the HTTP listener.
     pub(crate) tallies: [Tally; 2],
@@ -89,17 +86,17 @@ pub(crate) struct Sources {
     pub(crate) overload_refusals: Box<dyn Fn() -> u64 + Send + Sync>,
 }
 
-/// Keeps the book, and tells the others what is in it.
+/// Moves the counts into the ledger, and publishes it to the other nodes.
 pub(crate) struct Keeper {
     pub(crate) levels: Levels,
     pub(crate) sources: Sources,
     pub(crate) handle: Handle,
     pub(crate) service: ServingState,
-    /// A node that may have missed something for longer is stale.
+    /// The staleness above which a second counts as bad.
     pub(crate) stale_after: Duration,
 }
 
-/// What is remembered from one look to the next.
+/// The state at the previous sample.
 #[derive(Default)]
 struct Before {
     served: bool,
@@ -111,7 +108,6 @@ struct Before {
 }
 
 impl Keeper {
-    /// Until cancelled.
     pub(crate) async fn run(self, stopping: CancellationToken) -> Result<(), Infallible> {
         let objectives = *self.levels.book().objectives();
         self.sources.tallies.iter().for_each(|tally| tally.promise(objectives.latency));
@@ -136,7 +132,7 @@ impl Keeper {
         }
         let without_room = (self.sources.overload_refusals)();
         let refused = without_room.saturating_sub(std::mem::replace(&mut before.without_room, without_room));
-        // Taken also when it does not count, so that it does not count later.
+        // Taken even while the node is out of service, so that they are not counted later.
         let taken = self.sources.tallies.each_ref().map(Tally::take);
         let arrivals = self.handle.catalog().take_arrivals();
         let judged = before.propagation.look(arrivals, self.handle.leader_clock());

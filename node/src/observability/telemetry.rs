@@ -1,12 +1,12 @@
-//! What a node says of its work: lines on stderr, and spans to a collector.
+//! Logs to stderr, and traces to an OTLP collector.
 //!
 //! | file | subject |
 //! |---|---|
-//! | `requests`, `sampler` | which requests are followed, and what is told of them |
-//! | `sharing` | the same, agreed on roughly between the nodes |
-//! | `export` | spans on their way to a collector |
-//! | `resource` | what collectors are told of the node |
-//! | `lines` | the ids of traces in the log |
+//! | `requests`, `sampler` | choose the sampled requests, and record them |
+//! | `sample_gossip` | shares the sampler's counts between nodes |
+//! | `export` | sends spans to the collector |
+//! | `resource` | describes the node to collectors |
+//! | `lines` | adds trace ids to log lines |
 
 use std::error::Error;
 use std::io::{self, IsTerminal as _};
@@ -38,7 +38,7 @@ pub(crate) use requests::{Answering, let_in};
 pub(crate) use resource::on_the_wire as resource;
 pub(crate) use sharing::keep as share;
 
-/// Who makes the spans.
+/// The instrumentation scope of all spans.
 const SCOPE: &str = "meridian";
 
 /// Starts logging. Once per process: a second call changes nothing.
@@ -49,7 +49,7 @@ pub fn start(log: &Log) {
         LogFormat::Text => lines.with_ansi(io::stderr().is_terminal()).boxed(),
         LogFormat::Json => lines.json().flatten_event(true).map_event_format(lines::WithTrace).boxed(),
     };
-    // What is logged within a request that is followed is told to the collector too.
+    // Log lines within a sampled request become events of its span.
     let spans = tracing_opentelemetry::layer()
         .with_tracer(Late)
         .with_location(false)
@@ -61,7 +61,7 @@ pub fn start(log: &Log) {
     std::panic::set_hook(Box::new(panicked));
 }
 
-/// Makes spans for whoever takes them by then: logging starts before the configured collector is known to be usable.
+/// Looks up the global tracer for each span, because logging starts before the exporter does.
 #[derive(Debug)]
 struct Late;
 
@@ -83,7 +83,7 @@ fn panicked(info: &PanicHookInfo<'_>) {
     );
 }
 
-/// An error and what caused it, in one line.
+/// Formats an error and its causes in one line.
 pub fn with_causes(error: &dyn Error) -> String {
     let mut line = error.to_string();
     let mut cause = error.source();

@@ -228,7 +228,7 @@ async fn operator_cannot_grant_more_than_own_rights() {
     let request = new_operator("token-of-somebody", Role::Admin, &["shop"]);
     let longer = CreateOperatorRequest { valid_for_ms: Some(DAY_MS + 1), ..request.clone() };
     let refused = admin.create_operator(by_alice(longer)).await.unwrap_err();
-    assert_refused(&refused, PermissionDenied, "nobody gives more than they have");
+    assert_refused(&refused, PermissionDenied, "a token cannot grant a longer validity than its own");
     let bob = admin.create_operator(by_alice(request)).await.unwrap().into_inner().operator.unwrap();
     assert_eq!(bob.expires_at_ms, Some(bob.created_at_ms + DAY_MS), "as long as they have themselves");
 

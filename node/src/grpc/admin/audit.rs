@@ -1,4 +1,4 @@
-//! The record of who did what, for those who may see it.
+//! Lists and verifies the audit log.
 
 use meridian_model::audit::Link;
 use meridian_model::state::Directory;
@@ -11,15 +11,12 @@ use tonic::Status;
 use super::caller::Caller;
 use crate::grpc::{lookup, status, wire};
 
-/// Records in one answer, when the caller does not say, and at most.
+/// The default and the largest number of records in a response.
 const PAGE: u32 = 50;
-/// See [`PAGE`].
 const LARGEST_PAGE: u32 = 1_000;
 
-/// Which records are shown.
 struct Shown<'a> {
     caller: &'a Caller,
-    /// Of this project only.
     project: Option<Name>,
 }
 
@@ -54,7 +51,7 @@ impl Caller {
 }
 
 impl Shown<'_> {
-    /// What concerns no project is for those who look after the cluster.
+    /// Only admins of the whole cluster see records without a project.
     fn has(&self, link: &Link) -> bool {
         let project = link.project().ok().and_then(|project| project.parse::<Name>().ok());
         let meant = self.project.is_none() || self.project == project;
@@ -66,14 +63,14 @@ impl Shown<'_> {
     }
 }
 
-/// The records that are shown, oldest first: the first ones after a number, or the newest ones.
+/// Returns the visible records after a sequence number, or else the newest ones. Oldest first.
 fn page(
     directory: &Directory,
     after_sequence: Option<u64>,
     limit: usize,
     is_shown: impl Fn(&Link) -> bool,
 ) -> Vec<admin::AuditRecord> {
-    // Asked before the record is read: for one that is shown, all that are kept may be passed over.
+    // Filters before decoding, because a page may skip nearly all records.
     let shown = |(_, link): (u64, &Link)| {
         let record = is_shown(link).then(|| link.record())?.ok()?;
         Some(wire::audit_record(&record, &link.hash()))
@@ -95,7 +92,7 @@ mod tests {
     use crate::grpc::testing::Shop;
 
     #[test]
-    fn the_newest_records_are_shown_or_those_after_one() {
+    fn audit_page_has_newest_records_or_those_after_sequence() {
         let mut shop = Shop::default();
         for project in ["shop", "blog"] {
             shop.project(project);

@@ -1,4 +1,4 @@
-//! A consistent copy of everything, as a stream of pieces.
+//! Streams a consistent backup in chunks.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -15,7 +15,7 @@ use tonic::{Code, Status};
 use super::caller::Caller;
 use crate::grpc::{reason, status};
 
-/// One piece. A few are on their way at once, whatever the size of the whole.
+/// Only a few chunks are in memory at once, whatever the backup's size.
 const PIECE_BYTES: usize = 1 << 20;
 
 impl Caller {
@@ -24,7 +24,7 @@ impl Caller {
             return Err(status::because(
                 Code::ResourceExhausted,
                 reason::BACKUP_UNDER_WAY,
-                "as many backups are being taken from this node as may: wait for one, or ask another node",
+                "this node is sending too many backups: wait for one, or ask another node",
             ));
         };
         self.view()?;
@@ -42,7 +42,7 @@ impl Caller {
     }
 }
 
-/// A file that is read as fast as the caller takes it, for as long as they may.
+/// Reads a file at the caller's pace, while the caller's token is valid.
 struct Reading<F> {
     file: Arc<File>,
     left_bytes: u64,
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_file_comes_whole_and_in_order_or_with_an_error() {
+    async fn backup_stream_is_complete_or_fails() {
         let turns = Arc::new(Semaphore::new(1));
         for (written, announced) in [(0, 0), (1, 1), (PIECE_BYTES, PIECE_BYTES), (3 << 20, (3 << 20) + 1)] {
             let content: Vec<u8> = (0..written).map(|n| (n % 251) as u8).collect();
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_copy_ends_when_the_caller_may_not_have_it_any_more() {
+    async fn backup_stream_ends_when_token_is_revoked() {
         let file = tempfile::tempfile().unwrap();
         file.set_len(3 * PIECE_BYTES as u64).unwrap();
         let (turns, asked) = (Arc::new(Semaphore::new(1)), AtomicUsize::new(0));

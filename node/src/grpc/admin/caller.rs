@@ -1,7 +1,7 @@
-//! Who makes a call, once it is known that they may.
+//! Authorizes admin calls.
 //!
-//! A [`Caller`] comes from [`Admin::admit`] alone, and everything that a call works with comes from the caller: the view,
-//! the way to the log. So no call can forget to ask.
+//! Only [`Admin::admit`] creates a [`Caller`], and handlers reach the view and the log only through it. A
+//! handler therefore cannot skip authorization.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -22,29 +22,28 @@ use crate::auth::{self, Lack, Operator, Reason};
 use crate::grpc::{call, lookup, status};
 use crate::observability::telemetry;
 
-/// How long a change may take when the caller does not say: several elections.
+/// Applies without `grpc-timeout`, and covers several elections.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The longest that a caller may ask for. A change that waits holds memory.
+/// Bounded because a pending change holds memory.
 const LONGEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Somebody who may do what they ask for.
+/// An operator who is authorized for the current request.
 #[derive(Clone)]
 pub(super) struct Caller {
     operator: Operator,
     origin: Option<SocketAddr>,
-    /// When they stop waiting.
     until: Instant,
-    /// Whether a publish of theirs may change the format of its environment.
+    /// Whether a publish may change the format of its environment.
     pub(super) accepts_format: bool,
     shared: Arc<Shared>,
 }
 
 impl Admin {
-    /// Lets a request in whose sender has the role and the scope that it needs.
+    /// Checks that the sender has the role and scope that the request needs.
     pub(super) async fn admit<T: Asks>(&self, request: Request<T>) -> Result<(Caller, T), Status> {
         let (metadata, extensions, asked) = request.into_parts();
-        // The interceptor in front of the service put it there, before the body came: that may have taken a while.
+        // The interceptor ran before the body arrived, so the token is checked again below.
         let shown = extensions.get::<Operator>();
         let shown = shown.ok_or_else(|| Status::unauthenticated("administration needs an operator token"))?;
         let caller = Caller {
@@ -62,48 +61,44 @@ impl Admin {
 }
 
 impl Caller {
-    /// Who it is.
     pub(super) fn operator(&self) -> &Operator {
         &self.operator
     }
 
-    /// The address that they call from, for the record; empty where it is not known.
+    /// The caller's address for the audit log, or an empty string.
     pub(super) fn origin(&self) -> String {
         self.origin.map(|address| address.ip().to_canonical().to_string()).unwrap_or_default()
     }
 
-    /// How long they will wait from now on.
     pub(super) fn patience(&self) -> Duration {
         self.until.saturating_duration_since(Instant::now())
     }
 
-    /// Whether a project is any of their business.
+    /// Whether the caller may read the project.
     pub(super) fn sees(&self, project: &Name) -> bool {
         self.operator.may(Role::Reader, Some(project))
     }
 
-    /// The way to the cluster.
     pub(super) fn handle(&self) -> &Handle {
         &self.shared.handle
     }
 
-    /// What all calls share.
     pub(super) fn shared(&self) -> &Shared {
         &self.shared
     }
 
-    /// What a read looks at, on a node that is ready.
+    /// Fails on a node that is not ready.
     pub(super) fn view(&self) -> Result<Arc<View>, Status> {
         self.shared.access.ready()?;
         Ok(self.handle().catalog().view())
     }
 
-    /// A change that they ask for under this id, or under a new one where it is empty.
+    /// Begins a change under this request id, or under a new one if it is empty.
     pub(super) fn change(&self, request_id: &str) -> Result<Change<'_>, Status> {
         Change::of(self, request_id)
     }
 
-    /// Refuses on a node that does not lead, before it judges a request by a state that may be old.
+    /// Refuses on a follower, whose state may be too old to check a request against.
     pub(super) fn must_lead(&self) -> Result<(), Status> {
         let leader = self.handle().leader();
         if leader == Some(self.handle().node_id()) {
@@ -115,7 +110,7 @@ impl Caller {
         Err(status::not_leader(leader.as_ref()))
     }
 
-    /// Whether the token is still good: what takes long must ask again.
+    /// Checks that the token is still valid. Long calls repeat this check.
     pub(super) fn must_be_known(&self) -> Result<(), Status> {
         let auth = &self.shared.access.auth;
         if auth.operator(self.operator.hash()).is_some() {
@@ -143,7 +138,7 @@ impl Caller {
             Need::OfOperator(role, id) => {
                 let id = self.own_or(id)?;
                 if id == self.operator.id() {
-                    // Edges have one token in common, and none of them takes it from the others.
+                    // Excludes edges, because they share one token and one edge must not revoke it for all.
                     return self.has_somewhere(Role::Reader);
                 }
                 let owner = |view: &View| Some(view.directory.operator_by_id(id)?.projects.clone());
@@ -152,14 +147,16 @@ impl Caller {
         }
     }
 
-    /// The id of a token that a request names; their own where it names none.
+    /// Parses a token id. An empty id means the caller's own token.
     pub(super) fn own_or(&self, id: &str) -> Result<KeyId, Status> {
         if id.is_empty() { Ok(self.operator.id()) } else { lookup::id(id) }
     }
 
-    /// What a thing belongs to decides. A thing that is gone may be what the repeat of a request took away: then the log,
-    /// which remembers, is to answer. That it is not merely unknown here is made sure of first, or a leader that was just
-    /// elected would let somebody take away what is not theirs.
+    /// Checks the role in the projects that own a key or token.
+    ///
+    /// A missing object passes, because the request may be the retry of its removal, which the log
+    /// recognizes. A read barrier first proves that it is missing. Otherwise a new leader could let the
+    /// caller remove an object of another project.
     async fn has_with_owner(
         &self,
         role: Role,
@@ -177,7 +174,7 @@ impl Caller {
         }
         self.has_somewhere(role)?;
         self.must_lead()?;
-        // Boxed: it is rare, and would otherwise be a part of every call.
+        // Boxed, so that this rare path does not enlarge every call's future.
         let barrier = Box::pin(self.handle().barrier(self.patience()));
         barrier.await.map_err(|error| status::barrier(&error))?;
         match owner(&self.handle().catalog().view()) {
@@ -199,15 +196,15 @@ impl Caller {
         status::lack(lack)
     }
 
-    /// For how long the token with this hash may be valid, which they make.
+    /// The validity of a new token, which may not exceed that of the caller's token.
     pub(super) fn validity_to_give(
         &self,
         hash: &KeyHash,
         asked_ms: Option<u64>,
     ) -> Result<Option<u64>, Status> {
         let asked_ms = change::validity(asked_ms)?;
-        // A repeat must say what the request said at first, though the caller's own token may have been given an end by it.
-        // The log decides whether it is one.
+        // A retry must propose the same validity, although the first attempt may have shortened the caller's
+        // own token. The log decides whether this is a retry.
         if let Some(made) = self.handle().catalog().view().directory.operator(hash) {
             return Ok(made.expires_at_ms.map(|end_ms| end_ms.saturating_sub(made.created_at_ms)));
         }
@@ -218,7 +215,7 @@ impl Caller {
             (Some(longest_ms), Some(_)) => {
                 self.shared.access.auth.denials().note(Reason::Role, self.origin, Some(&self.operator));
                 Err(Status::permission_denied(format!(
-                    "valid_for_ms is more than the {longest_ms} ms that {} was given: nobody gives more than they have",
+                    "valid_for_ms is more than the {longest_ms} ms that {} was given: a token cannot grant a longer validity than its own",
                     self.operator
                 )))
             }
@@ -226,7 +223,7 @@ impl Caller {
     }
 }
 
-/// How long the caller waits, less a tenth, so that they hear from us and not from their own clock.
+/// The caller's timeout less a tenth, so that the response arrives before the caller gives up.
 fn timeout(metadata: &MetadataMap) -> Result<Duration, Status> {
     let Some(header) = metadata.as_ref().get(&call::TIMEOUT_HEADER) else { return Ok(DEFAULT_TIMEOUT) };
     let given = header.to_str().ok().and_then(call::parse_timeout);
@@ -240,7 +237,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_callers_deadline_is_honoured_within_bounds() {
+    fn admin_timeout_follows_header_within_bounds() {
         let seconds = |count| Some(Duration::from_secs(count));
         for (header, expected) in [
             (None, seconds(10)),

@@ -1,4 +1,4 @@
-//! One change on its way to the log: under which id, and with which texts and times.
+//! Proposes a change to the log, and validates its request id, texts and durations.
 
 use std::ops::RangeInclusive;
 
@@ -11,19 +11,17 @@ use uuid::Uuid;
 use super::caller::Caller;
 use crate::grpc::status;
 
-/// How long a key or a token may be valid, if not for ever: clocks of log entries are a second apart, and what is meant
-/// for more than ten years is meant for ever.
+/// From one second, the interval of the cluster's clock, to ten years.
 const VALIDITY_MS: RangeInclusive<u64> = 1_000..=10 * 366 * 24 * 3_600 * 1_000;
 
 /// A change before it is proposed.
 pub(super) struct Change<'a> {
-    /// Repeats carry the same one.
+    /// Retries carry the same id.
     pub(super) id: RequestId,
     caller: &'a Caller,
 }
 
 impl<'a> Change<'a> {
-    /// What this caller asks for under this id; under a new one if they chose none.
     pub(super) fn of(caller: &'a Caller, request_id: &str) -> Result<Self, Status> {
         Ok(Self { id: parse_request_id(request_id)?, caller })
     }
@@ -37,7 +35,7 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// As [`Change::commit`], and a refusal is a decision.
+    /// Like [`Change::commit`], but returns a refusal as an outcome.
     pub(super) async fn decide(self, mutation: Mutation) -> Result<Committed, Status> {
         let Self { id, caller } = self;
         // A large document may have waited long for its turn to be checked.
@@ -48,7 +46,7 @@ impl<'a> Change<'a> {
     }
 }
 
-/// The id that a caller chose; a new one if they did not.
+/// Generates an id if the request has none.
 fn parse_request_id(given: &str) -> Result<RequestId, Status> {
     if given.is_empty() {
         return Ok(RequestId(Uuid::new_v4().into_bytes()));
@@ -59,7 +57,7 @@ fn parse_request_id(given: &str) -> Result<RequestId, Status> {
     Ok(RequestId(id.into_bytes()))
 }
 
-/// A text for people: bounded, and without control characters, which would speak to the terminal it is shown on.
+/// Validates free text. Control characters are refused because terminals would interpret them.
 pub(super) fn text(what: &str, given: String) -> Result<String, Status> {
     if given.len() > MAX_TEXT_BYTES {
         return Err(Status::invalid_argument(format!(
@@ -73,7 +71,7 @@ pub(super) fn text(what: &str, given: String) -> Result<String, Status> {
     Ok(given)
 }
 
-/// How long something is to be valid.
+/// Validates the lifetime of a key or token.
 pub(super) fn validity(asked_ms: Option<u64>) -> Result<Option<u64>, Status> {
     match asked_ms {
         Some(asked_ms) if !VALIDITY_MS.contains(&asked_ms) => Err(Status::invalid_argument(format!(
@@ -85,7 +83,7 @@ pub(super) fn validity(asked_ms: Option<u64>) -> Result<Option<u64>, Status> {
     }
 }
 
-/// How long something stays valid beside what takes its place.
+/// Validates how long a rotated key or token stays valid beside its successor.
 pub(super) fn overlap(asked_ms: u64) -> Result<u64, Status> {
     if asked_ms > MAX_OVERLAP_MS {
         return Err(Status::invalid_argument(format!(
@@ -104,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_id_is_a_uuid_or_is_made() {
+    fn request_id_is_parsed_or_generated() {
         let id = parse_request_id("67e55044-10b1-426f-9247-bb680e5fe0c8").unwrap();
         assert_eq!(id.0[..4], [0x67, 0xe5, 0x50, 0x44]);
         assert_ne!(parse_request_id("").unwrap(), parse_request_id("").unwrap());
@@ -116,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_are_bounded_and_plain() {
+    fn text_refuses_excess_length_and_control_characters() {
         for good in ["", "why ✓", "two\nlines\tand a tab", &"x".repeat(MAX_TEXT_BYTES)] {
             assert_eq!(text("message", good.to_owned()).unwrap(), good);
         }
@@ -128,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_bounded() {
+    fn validity_and_overlap_are_bounded() {
         let refused = |answer: Result<Option<u64>, Status>| answer.map_err(|status| status.code());
         for (asked_ms, kept) in [
             (None, true),

@@ -1,4 +1,4 @@
-//! What this node knows of every node.
+//! The status and service levels of the whole cluster.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -18,7 +18,7 @@ mod problems;
 use problems::Seen;
 
 impl Caller {
-    /// Answered even by a node that is not ready: that is when operators ask.
+    /// Works on a node that is not ready too, because operators need it most then.
     pub(super) async fn cluster_status(&self) -> ClusterStatusResponse {
         let reports = self.handle().cluster().await;
         let view = self.handle().catalog().view();
@@ -42,7 +42,7 @@ impl Caller {
 }
 
 impl Caller {
-    /// As answered by any node. Of the projects only those that are the caller's business.
+    /// Leaves out the projects that the caller may not read.
     pub(super) async fn service_levels(&self) -> GetServiceLevelsResponse {
         let mut told = slo::of_cluster(self.handle()).await;
         let whole = self.operator().of_whole_cluster();
@@ -54,13 +54,13 @@ impl Caller {
     }
 }
 
-/// A leader that was cut off believes in itself until it hears of the next one: the newest term is right.
+/// Picks the newest term, because a partitioned leader still reports that it leads.
 fn leader(reports: &[NodeReport]) -> Option<&NodeStatus> {
     let answers = reports.iter().filter_map(|report| report.status.as_ref().ok());
     answers.filter(|status| leads(status)).max_by_key(|status| status.term)
 }
 
-/// The reports side by side, by id.
+/// Sorted by id.
 fn nodes(reports: &[NodeReport]) -> Vec<Node> {
     let answers = reports.iter().filter_map(|report| report.status.as_ref().ok());
     let longest_log = answers.map(|status| status.last_index).max().unwrap_or(0);
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn health_lag_and_leader_come_from_all_reports() {
+    fn status_derives_health_lag_and_leader_from_reports() {
         let silent =
             NodeReport { status: Err("no answer within 500 ms".to_owned()), ..answered(4, None, 0, 0) };
         let mut behind = answered(5, Some(1), 3, 40);

@@ -1,8 +1,8 @@
-//! Pages of the console: who may open one, and when it is told something.
+//! Feeds the open pages of the console.
 //!
-//! A page asks as any operator does, with the same rights ([`Admin::admit`]). It costs each member two questions a second: one
-//! about the cluster, whose answer all pages share, and one about its project. Right after a change here they come faster,
-//! until the other nodes have had time to follow.
+//! A page has the permissions of its operator. It costs each member two queries a second: one about the
+//! cluster, which all pages share, and one about its project. After a change, pages poll faster until the
+//! other nodes have had time to apply it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,22 +30,19 @@ use crate::reads::access::Access;
 
 mod told;
 
-/// Pages that may be open on a node. Each holds a connection of the admin listener, where probes must find one.
+/// Each page holds a connection of the admin listener, and health probes need some too.
 const PAGES: usize = 16;
 
-/// Between two looks of a page while nothing changes.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The same for a while after a change, and the least there ever is between two.
+/// After a change, a page polls at this interval for [`HURRY`].
 const HURRIED_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How long that while is.
 const HURRY: Duration = Duration::from_secs(2);
 
-/// How soon a change is noticed that this node has applied. Looking costs next to nothing.
+/// The interval of the cheap local check for changes.
 const NOTICE_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Serves pages. Cheap to clone; all clones are one.
 #[derive(Clone)]
 pub struct Console(Arc<Inner>);
 
@@ -53,25 +50,23 @@ struct Inner {
     admin: Admin,
     door: OperatorsOnly,
     pages: Arc<Semaphore>,
-    /// The last look at the cluster, which is for all pages. Locked while there is a new one.
+    /// The last poll of the cluster, shared by all pages. Locked during a poll.
     cluster: Mutex<Option<Arc<Cluster>>>,
     stopping: CancellationToken,
 }
 
-/// All members at one moment.
 struct Cluster {
     asked: Instant,
     status: ClusterStatusResponse,
-    /// Whom each node refuses most.
+    /// The most rejected clients, by node.
     refused: Vec<(u64, RefusedOften)>,
 }
 
-/// What a page is told.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Message {
     /// `cluster`, `projects`, `project` or `events`.
     pub about: &'static str,
-    /// As `meridian` prints it with `--output json`, where there is a command for it.
+    /// Has the form of `--output json` where a matching command exists.
     pub told: Value,
 }
 
@@ -79,18 +74,18 @@ pub struct Message {
 pub struct Page {
     console: Console,
     caller: Caller,
-    /// The project that was asked for; else the first that there is.
+    /// The requested project, or else the first visible one.
     project: Option<(Name, Tail)>,
-    /// What was told last, of what seldom changes.
+    /// The last message of each topic that is sent only when it changes.
     told: BTreeMap<&'static str, Value>,
-    /// `None`: the first look is due at once.
+    /// `None` before the first poll.
     looked: Option<Instant>,
     hurries_until: Instant,
     signs: Signs,
     _place: OwnedSemaphorePermit,
 }
 
-/// What is noticed without asking anybody: who leads, and how many changes operators have made.
+/// Local state that shows an election or an operator's change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Signs {
     leader: u64,
@@ -117,7 +112,7 @@ impl Console {
         }))
     }
 
-    /// Opens a page for whoever sent this head, about one project or else the first that they may see.
+    /// Authorizes the request, and opens a page for the project or else for the first visible one.
     pub async fn open(
         &self,
         headers: HeaderMap,
@@ -139,7 +134,7 @@ impl Console {
             return Err(status::because(
                 Code::ResourceExhausted,
                 reason::CONSOLES_OPEN,
-                "as many consoles are open on this node as may be: close one, or open that of another node",
+                "this node has too many open consoles: close one, or open that of another node",
             ));
         };
         Ok(Page {
@@ -154,13 +149,13 @@ impl Console {
         })
     }
 
-    /// With an operator's token; without any where the configuration lets everybody look on.
+    /// Needs an operator token unless the configuration opens the console.
     fn let_in(&self, headers: HeaderMap, extensions: Extensions) -> Result<Request<()>, Status> {
         let Inner { admin, door, .. } = &*self.0;
         let onlooker = admin.shared.access.auth.onlooker().filter(|_| auth::bearer(&headers).is_none());
         let mut request = Request::from_parts(MetadataMap::from_headers(headers), extensions, ());
         let Some(onlooker) = onlooker else {
-            // Over HTTP, who is not known is told apart from who may not.
+            // HTTP has 401 for an unknown token, and 403 for a missing role.
             let known = door.clone().call(request);
             return known.map_err(|status| match status.code() {
                 Code::PermissionDenied => Status::unauthenticated(status.message()),
@@ -171,7 +166,7 @@ impl Console {
         Ok(request)
     }
 
-    /// The cluster, as it was so long ago at most.
+    /// Polls the cluster unless the last poll is recent enough.
     async fn look(&self, caller: &Caller, age_max: Duration) -> Arc<Cluster> {
         let mut last = self.0.cluster.lock().await;
         if let Some(last) = last.as_ref().filter(|last| last.asked.elapsed() <= age_max) {
@@ -194,8 +189,8 @@ fn follow(caller: &Caller, project: Name) -> (Name, Tail) {
 }
 
 impl Page {
-    /// Waits for the next look, which comes once a second at least, and tells what it brought. `None`: the node stops. After
-    /// an error, e.g. because the token was revoked, the page is to be closed.
+    /// Returns the messages of the next poll, or `None` when the node stops. The caller closes the page after
+    /// an error, such as a revoked token.
     pub async fn next(&mut self) -> Option<Result<Vec<Message>, Status>> {
         let stopping = self.console.0.stopping.clone();
         stopping.run_until_cancelled(self.look()).await
@@ -213,7 +208,7 @@ impl Page {
                 None => None,
             }
         };
-        // Pages look at moments of their own, and find what another one has just asked.
+        // Reuses the result of another page that polled just now.
         let (cluster, in_project) = tokio::join!(self.console.look(&self.caller, interval / 2), in_project);
         let mut messages = vec![
             Message { about: "cluster", told: self.caller.cluster_told(&cluster) },
@@ -227,7 +222,7 @@ impl Page {
         Ok(messages)
     }
 
-    /// Waits for the next look, and answers after how long the one after it is due.
+    /// Waits until a poll is due, and returns the current interval.
     async fn until_due(&mut self) -> Duration {
         loop {
             let signs = Signs::of(&self.caller);
@@ -245,7 +240,7 @@ impl Page {
         }
     }
 
-    /// Whether it says something else than the last one about the same.
+    /// Whether the message differs from the last one of its topic.
     fn is_news(&mut self, message: &Message) -> bool {
         let Message { about, told } = message;
         matches!(*about, "cluster" | "events") || self.told.insert(about, told.clone()).as_ref() != Some(told)

@@ -1,5 +1,4 @@
-//! This node's part in a drill. What it does is for `replication` to keep and to end; here the request is read, and the
-//! leader writes down who drills.
+//! Validates drill requests and records them in the journal. `meridian_replication` runs and ends the drill.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -14,7 +13,7 @@ use super::caller::Caller;
 use super::change;
 use crate::grpc::{reason, status};
 
-/// Long enough to be renewed over a bad link, short enough to be over soon when who drills is gone.
+/// Long enough for a renewal over a bad link, and short enough to end soon after the operator's command dies.
 const LEASE_MS: RangeInclusive<u64> = 1_000..=10_000;
 
 impl Caller {
@@ -56,7 +55,7 @@ impl Caller {
         Ok(HoldDrillResponse {})
     }
 
-    /// Each node is asked, and one of them leads: there is one record.
+    /// Only the leader writes the record, because every node gets the request.
     async fn write_down(&self, text: String) -> Result<(), Status> {
         if self.must_lead().is_ok() {
             self.change("")?.commit(Mutation::Note { text }).await?;
@@ -65,7 +64,6 @@ impl Caller {
     }
 }
 
-/// As the others see it.
 pub(super) fn shown(drill: &meridian_proto::raft::Drill) -> admin::Drill {
     admin::Drill {
         id: Uuid::from_slice(&drill.id).unwrap_or_default().to_string(),

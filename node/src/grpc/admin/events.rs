@@ -1,7 +1,7 @@
-//! What happens in a project: the changes that all nodes agree on, and what each of them sees.
+//! Streams a project's live events: changes from the audit log, merged with the events of every node.
 //!
-//! A stream asks every member once a second what came since, and puts it together. It keeps no more than where it stands, and
-//! says so with each message: a stream that breaks off goes on from there, on any node.
+//! A stream polls all members once a second. Each message carries the stream's position, so a client can
+//! resume on any node.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -20,36 +20,33 @@ use super::caller::Caller;
 use crate::events::{KEPT, merge};
 use crate::grpc::{reason, status};
 
-/// How long something may have happened before it is shown.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Counts are asked for with the first look and then with each so manieth: they are larger than events.
+/// Only every nth poll fetches counts, because they are larger than events.
 const COUNTED_EACH: u64 = 5;
 
-/// Where the changes stand among the positions: no node has this id.
+/// The audit log's id among the positions. No node has this id.
 const CHANGES: u64 = 0;
 
-/// Where a stream stands.
 pub(super) struct Tail {
     caller: Caller,
     project: Name,
-    /// Memory and next number, by node.
+    /// The id of the numbering and the next number, by node.
     positions: BTreeMap<u64, (u64, u64)>,
     counts: Option<EventCounts>,
     looks: u64,
 }
 
-/// What is asked for beside events.
+/// The data that a poll fetches beside events.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Beside {
     Counts,
     Served,
 }
 
-/// What one look brings.
 pub(super) struct Look {
     pub(super) message: TailEventsResponse,
-    /// What each node serves of the project, if that was asked for; without those that do not answer.
+    /// The versions that each responding node serves, if requested.
     pub(super) served: BTreeMap<u64, Vec<ServedVersion>>,
 }
 
@@ -62,7 +59,7 @@ impl Caller {
             return Err(status::because(
                 Code::ResourceExhausted,
                 reason::EVENTS_WATCHED,
-                "as many streams of events are open on this node as may be: end one, or ask another node",
+                "this node has too many open event streams: end one, or ask another node",
             ));
         };
         let project = self.project(&asked.project)?;
@@ -74,7 +71,7 @@ impl Caller {
         Ok(messages.boxed())
     }
 
-    /// A project that there is.
+    /// Parses the name of a project, and checks that it exists.
     pub(super) fn project(&self, name: &str) -> Result<Name, Status> {
         let project = crate::grpc::lookup::name("project", name)?;
         match self.view()?.directory.project(&project) {
@@ -85,13 +82,13 @@ impl Caller {
 }
 
 impl Tail {
-    /// Begins with the last events, or after those of another stream.
+    /// Resumes after the positions, or begins with the last events if there are none.
     pub(super) fn new(caller: Caller, project: Name, after: Vec<EventPosition>) -> Self {
         let positions = after.into_iter().map(|after| (after.node, (after.memory, after.next))).collect();
         Self { caller, project, positions, counts: None, looks: 0 }
     }
 
-    /// Waits until there is something to say; the first message comes at once.
+    /// Polls until there is news. The first message comes at once.
     async fn next(&mut self) -> Result<TailEventsResponse, Status> {
         loop {
             let is_first = self.looks == 0;
@@ -106,7 +103,7 @@ impl Tail {
         }
     }
 
-    /// Asks every member what came since the last look.
+    /// Fetches the new events of every member.
     pub(super) async fn look(&mut self, beside: Beside) -> Look {
         let (is_first, begins) = (self.looks == 0, self.positions.is_empty());
         let with_counts = beside == Beside::Counts && self.looks.is_multiple_of(COUNTED_EACH);
@@ -153,10 +150,10 @@ impl Tail {
         Look { message, served: all_served }
     }
 
-    /// Changes that this stream has not shown yet, the last ones at most.
+    /// Returns the newest changes that this stream has not sent yet.
     fn changes(&mut self, directory: &Directory) -> Vec<LiveEvent> {
         let (_, after) = self.positions.get(&CHANGES).copied().unwrap_or_default();
-        // A node that is behind must not take the stream back.
+        // A lagging node must not move the position back.
         let newest = directory.audit_head().sequence.max(after);
         self.positions.insert(CHANGES, (0, newest));
         changes(directory, &self.project, after).into()
@@ -166,7 +163,7 @@ impl Tail {
 /// The last changes of a project after this record, oldest first.
 fn changes(directory: &Directory, project: &Name, after: u64) -> VecDeque<LiveEvent> {
     let mut found = VecDeque::new();
-    // The project is read first, and alone: of fifty thousand records few may be meant.
+    // Decodes only the project first, because few of 50,000 records may match.
     let meant = directory
         .audit(after)
         .rev()
@@ -202,7 +199,7 @@ mod tests {
     use crate::grpc::testing::Shop;
 
     #[test]
-    fn changes_of_the_project_are_shown_from_the_last_one_seen() {
+    fn tail_lists_project_changes_after_position() {
         let mut shop = Shop::default();
         shop.project("shop");
         shop.project("blog");
@@ -231,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_changes_than_are_kept_of_others() {
+    fn tail_bounds_listed_changes() {
         let mut shop = Shop::default();
         shop.project("shop");
         (0..2 * KEPT).for_each(|n| shop.environment("shop", &format!("e{n}")));

@@ -1,7 +1,6 @@
-//! What is agreed on about the nodes beside their membership: who is out of service, where leaders should be, and the
-//! journal of such changes.
+//! Drains, leader placement, and the journal of such changes.
 //!
-//! A request that names nodes or regions is checked against the members here: the log does not know them.
+//! Node ids and regions are checked here, because the state machine does not know the membership.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -17,12 +16,11 @@ use tonic::{Code, Status};
 use super::caller::Caller;
 use crate::grpc::{lookup, reason, status};
 
-/// A voter that is silent for less is restarting; nobody waits for more than a month.
+/// From five seconds, which a restart may take, to a month.
 const REPAIR_AFTER_MS: RangeInclusive<u64> = 5_000..=2_678_400_000;
 
-/// Events in one answer, when the caller does not say, and at most.
+/// The default and the largest number of events in a response.
 const PAGE: u32 = 50;
-/// See [`PAGE`].
 const LARGEST_PAGE: u32 = 1_000;
 
 impl Caller {
@@ -54,7 +52,7 @@ impl Caller {
         let regions = order(&regions)?;
         if let Some(after_ms) = repair_after_ms.filter(|after_ms| !REPAIR_AFTER_MS.contains(after_ms)) {
             return Err(Status::invalid_argument(format!(
-                "repair_after_ms is {after_ms}: write {} to {}, or leave it out to replace nobody",
+                "repair_after_ms is {after_ms}: write {} to {}, or leave it out to turn repairs off",
                 REPAIR_AFTER_MS.start(),
                 REPAIR_AFTER_MS.end()
             )));
@@ -95,7 +93,7 @@ pub(super) fn placement(placement: &meridian_model::Placement) -> admin::Placeme
     }
 }
 
-/// The nodes that a request is about, by id, each once.
+/// Resolves a request to distinct node ids.
 fn meant(members: &[ListedMember], asked: &DrainRequest) -> Result<Vec<u64>, Status> {
     match (asked.nodes.as_slice(), asked.region.as_str()) {
         ([], "") => Err(Status::invalid_argument("name nodes or a region")),
@@ -109,7 +107,7 @@ fn meant(members: &[ListedMember], asked: &DrainRequest) -> Result<Vec<u64>, Sta
                 if !members.iter().any(|listed| listed.node_id == *node) {
                     let known: Vec<String> =
                         members.iter().map(|listed| listed.node_id.to_string()).collect();
-                    let text = format!("node {node} is no member; members are {}", known.join(", "));
+                    let text = format!("node {node} is not a member; members are {}", known.join(", "));
                     return Err(status::because(Code::FailedPrecondition, reason::UNKNOWN_NODE, text));
                 }
             }
@@ -172,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_drain_means_members_by_id_or_by_region() {
+    fn drain_selects_members_by_id_or_region() {
         let check = |nodes: &[u64], region: &str, expected: Result<&[u64], (Code, &str)>| {
             let asked =
                 DrainRequest { nodes: nodes.to_vec(), region: region.to_owned(), ..Default::default() };
@@ -195,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn somebody_must_go_on_serving() {
+    fn drain_must_leave_one_serving_node() {
         let check = |drained: &[u64], asked: &[u64], allowed: bool| {
             let left = must_leave_some(&members(), &drained.iter().copied().collect(), asked);
             assert_eq!(left.is_ok(), allowed, "{drained:?} {asked:?}");
@@ -208,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_region_is_preferred_once() {
+    fn placement_refuses_duplicate_region() {
         let order = |regions: &[&str]| {
             let regions: Vec<String> = regions.iter().map(|region| (*region).to_owned()).collect();
             super::order(&regions).map(|order| order.len()).map_err(|status| status.code())

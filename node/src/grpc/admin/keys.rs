@@ -1,4 +1,4 @@
-//! SDK keys. Their secrets are made by who asks for them, and only pass through.
+//! SDK keys. The client generates a secret, and the node keeps only its hash and prefix.
 
 use meridian_model::{KeyHash, KeyId, Mutation, SdkKey};
 use meridian_proto::admin::{
@@ -20,7 +20,7 @@ impl Caller {
         let valid_for_ms = validity(asked.valid_for_ms)?;
         let (hash, prefix) = self.new_secret(&asked.secret)?;
         change.commit(Mutation::CreateKey { environment, hash, prefix, label, valid_for_ms }).await?;
-        // Gone only if this is the repeat of a request whose key was revoked meanwhile.
+        // The key is missing only for a retry after its revocation.
         let key = self.sdk_key(&hash).unwrap_or_else(|| only_id(hash.id()));
         Ok(CreateKeyResponse { key: Some(key) })
     }
@@ -48,7 +48,7 @@ impl Caller {
     pub(super) async fn revoke_key(&self, asked: RevokeKeyRequest) -> Result<RevokeKeyResponse, Status> {
         let change = self.change(&asked.request_id)?;
         let id = lookup::id(&asked.id)?;
-        // Looked up before it goes: for a repeat it is gone, and the id is all there is to say.
+        // Looked up before the revocation. A retry gets only the id.
         let key = self.sdk_key_by_id(id);
         change.commit(Mutation::RevokeKey { id }).await?;
         Ok(RevokeKeyResponse { key: Some(key) })
@@ -62,7 +62,7 @@ impl Caller {
         let old = self.sdk_key_by_id(id);
         change.commit(Mutation::RotateKey { id, hash, prefix, overlap_ms, valid_for_ms }).await?;
         let key = self.sdk_key(&hash).unwrap_or_else(|| only_id(hash.id()));
-        // With no overlap it is gone already.
+        // Without an overlap, the old key is gone already.
         let old = self.handle().catalog().view().directory.key_by_id(id).map_or(old, wire::sdk_key);
         Ok(RotateKeyResponse { key: Some(key), old: Some(old) })
     }
@@ -77,7 +77,7 @@ impl Caller {
     }
 }
 
-/// All that is known of a key that is gone.
+/// Describes a key that no longer exists.
 fn only_id(id: KeyId) -> admin::SdkKey {
     admin::SdkKey { id: id.to_string(), ..Default::default() }
 }

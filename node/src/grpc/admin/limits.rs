@@ -1,4 +1,4 @@
-//! The limits that single projects and keys have of their own.
+//! Quota overrides of projects and keys.
 
 use meridian_model::quota::{QuotaOverride, QuotaTarget};
 use meridian_model::state::Directory;
@@ -44,7 +44,7 @@ impl Caller {
     }
 }
 
-/// A quota that makes sense to the limiter, and in thousandths to the state.
+/// Validates a quota for the limiter, and converts it to the state's thousandths.
 fn parse(asked: admin::Quota) -> Result<QuotaOverride, Status> {
     let refused = |error: &dyn std::fmt::Display| Status::invalid_argument(format!("quota: {error}"));
     let sensible = Quota::new(asked.requests_per_second, asked.burst.into());
@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn absurd_limits_are_refused() {
+    fn quota_out_of_range_is_refused() {
         for (rate, burst, expected) in [
             (100.0, 200, Some(100_000)),
             (0.001, 1, Some(1)),
@@ -92,7 +92,7 @@ mod tests {
             (10.0, 0, None),
             (10.0, 1_000_001, None),
             (10.0, u32::MAX, None),
-            // A day would not fill it.
+            // The bucket would take more than a day to fill.
             (0.001, 87, None),
         ] {
             let quota = parse(admin::Quota { requests_per_second: rate, burst });

@@ -1,4 +1,4 @@
-//! Who is a member, and who leads. Both are decided by the leader, in replication; here the request is read.
+//! Parses requests for membership changes and leader transfers, which `meridian_replication` decides.
 
 use meridian_model::Mutation;
 use meridian_proto::admin::change_members_request::Change as Asked;
@@ -34,7 +34,7 @@ impl Caller {
     ) -> Result<TransferLeaderResponse, Status> {
         let to = Some(asked.to).filter(|to| *to > 0);
         self.must_lead()?;
-        // On the record while this node can write there. Whether it worked is seen by who leads then.
+        // Recorded before the transfer, while this node can still write to the log.
         let whom =
             to.map_or_else(|| "a voter in a preferred region".to_owned(), |node| format!("node {node}"));
         let text = format!("leadership: {whom} was asked to take over");
@@ -65,7 +65,7 @@ fn parse(asked: Option<Asked>) -> Result<MembershipChange, Status> {
     })
 }
 
-/// A member as the membership has it, without anything it says itself.
+/// Describes a member without its status.
 pub(super) fn node(listed: &ListedMember) -> Node {
     let member = &listed.member;
     Node {
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_names_what_it_is_about() {
+    fn membership_change_needs_nodes_or_address() {
         let set = |nodes: &[u64]| NodeSet { nodes: nodes.to_vec() };
         let add = |address: &str| Asked::Add(AddMember { peer_address: address.to_owned() });
         for (asked, expected) in [

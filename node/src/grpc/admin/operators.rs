@@ -1,7 +1,7 @@
-//! Operators of the cluster's table. As with keys, tokens are made by who asks for them, and only pass through.
+//! Operator tokens of the replicated state. The client generates a token, and the node keeps only its hash
+//! and prefix.
 //!
-//! Nobody gives more than they have: not more projects and not a higher role, which the table of rights sees to, and not
-//! for longer than they were given themselves.
+//! A new token never exceeds its creator's projects, role or validity.
 
 use meridian_model::credential::{Operator, parse_operator_name, parse_secret};
 use meridian_model::{KeyHash, KeyId, Mutation, Name, Refusal, Role};
@@ -17,7 +17,7 @@ use crate::auth;
 use crate::grpc::{lookup, reason, status, wire};
 
 impl Caller {
-    /// Answered even by a node that is not ready, if it knows the token.
+    /// Works on a node that is not ready too, if it knows the token.
     pub(super) fn who_am_i(&self) -> WhoAmIResponse {
         let operator = wire::operator(self.operator().token(), self.operator().configured());
         WhoAmIResponse { operator: Some(operator) }
@@ -31,21 +31,17 @@ impl Caller {
         let name =
             parse_operator_name(&asked.name).map_err(|error| Status::invalid_argument(error.to_string()))?;
         let role = wire::parse_role(asked.role).ok_or_else(|| {
-            Status::invalid_argument(
-                "role is none that this node knows: use reader, publisher, admin or edge",
-            )
+            Status::invalid_argument("role is unknown to this node: use reader, publisher, admin or edge")
         })?;
         let projects = projects(&asked.projects)?;
         let (hash, prefix) = self.new_secret(&asked.token)?;
         let valid_for_ms = self.validity_to_give(&hash, asked.valid_for_ms)?;
         let mutation = Mutation::CreateOperator { hash, prefix, name, role, projects, valid_for_ms };
         change.commit(mutation).await?;
-        // Only an id if this is the repeat of a request whose token was revoked meanwhile.
+        // A retry after the token's revocation gets only the id.
         Ok(CreateOperatorResponse { operator: Some(self.operator_by_id(hash.id())) })
     }
 
-    /// Those whom the caller may manage, and the caller; for whoever manages the cluster, also those of this node's
-    /// configuration.
     pub(super) fn list_operators(&self) -> Result<ListOperatorsResponse, Status> {
         let view = self.view()?;
         let own = *self.operator().hash();
@@ -69,7 +65,7 @@ impl Caller {
         let change = self.change(&asked.request_id)?;
         let id = lookup::id(&asked.id)?;
         self.must_be_of_table(id)?;
-        // Looked up before it goes: for a repeat it is gone, and the id is all there is to say.
+        // Looked up before the revocation. A retry gets only the id.
         let operator = self.operator_by_id(id);
         change.commit(Mutation::RevokeOperator { id }).await?;
         Ok(RevokeOperatorResponse { operator: Some(operator) })
@@ -88,14 +84,14 @@ impl Caller {
         let old = self.operator_by_id(id);
         change.commit(Mutation::RotateOperator { id, hash, prefix, overlap_ms, valid_for_ms }).await?;
         let operator = self.operator_by_id(hash.id());
-        // With no overlap it is gone already.
+        // Without an overlap, the old token is gone already.
         let view = self.handle().catalog().view();
         let old = view.directory.operator_by_id(id).map_or(old, |old| wire::operator(old, false));
         Ok(RotateOperatorResponse { operator: Some(operator), old: Some(old) })
     }
 
-    /// What may be kept of the secret of a new key or token. One that stands in the configuration would go on doing what
-    /// is said there, whatever the table said.
+    /// Returns the hash and prefix of a new secret. Refuses a configured token, because it would keep all
+    /// rights whatever the state says.
     pub(super) fn new_secret(&self, given: &str) -> Result<(KeyHash, String), Status> {
         let (hash, prefix) =
             parse_secret(given).map_err(|error| Status::invalid_argument(error.to_string()))?;
@@ -111,7 +107,7 @@ impl Caller {
             Code::FailedPrecondition,
             reason::CONFIGURED_OPERATOR,
             format!(
-                "{operator} stands in the configuration of this node: replace it under `auth.operator_token_sha256` on \
+                "{operator} is in the configuration of this node: replace it under `auth.operator_token_sha256` on \
                  every node"
             ),
         ))
@@ -123,13 +119,12 @@ impl Caller {
 
     fn operator_by_id(&self, id: KeyId) -> admin::Operator {
         let view = self.handle().catalog().view();
-        // All that is known of one that is gone.
         let gone = || admin::Operator { id: id.to_string(), ..Default::default() };
         view.directory.operator_by_id(id).map_or_else(gone, |operator| wire::operator(operator, false))
     }
 }
 
-/// In the order of their names, each once.
+/// Parses, sorts and deduplicates project names.
 fn projects(given: &[String]) -> Result<Vec<Name>, Status> {
     let mut projects =
         given.iter().map(|project| lookup::name("project", project)).collect::<Result<Vec<_>, _>>()?;

@@ -1,4 +1,4 @@
-//! What became of a change whose outcome its caller does not know.
+//! Looks up or settles a change whose outcome the client does not know.
 
 use meridian_model::{Mutation, Outcome, Refusal};
 use meridian_proto::admin::get_outcome_response::State;
@@ -17,7 +17,7 @@ impl Caller {
         }
         let change = self.change(&asked.request_id)?;
         if asked.settle {
-            // It goes by the log: what is decided there first, the change or this, is the outcome.
+            // The log decides: the change or this entry, whichever commits first.
             let settled = change.decide(Mutation::Settle).await?;
             return Ok(shown(Some(&settled.outcome), settled.revision));
         }
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_outcome_is_told_apart() {
+    fn each_outcome_has_its_own_response_state() {
         let exists = Outcome::Refused(Refusal::Exists("shop".to_owned()));
         for (outcome, state, version, reason) in [
             (None, State::Undecided, 0, ""),

@@ -1,26 +1,24 @@
-//! What each call needs of who makes it: the table of rights.
+//! The permission that each admin call needs.
 //!
-//! A request that is not in here cannot be served: [`Admin::admit`](super::Admin::admit) is the only way to what a call
-//! works with, and it asks this table.
+//! A call without an entry does not compile, because [`Admin::admit`](super::Admin::admit) consults this
+//! table.
 
 use meridian_model::Name;
 use meridian_model::credential::Role::{self, Admin, Publisher, Reader};
 use meridian_proto::admin::*;
 
-/// What a request needs: a role, and where.
+/// A role and its scope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Need<'a> {
-    /// Wherever the token is for. What is shown is what is in its scope, and no more.
+    /// In the token's own scope. The handler filters its response by that scope.
     Somewhere(Role),
-    /// In this project.
     Project(Role, &'a str),
-    /// In each of these projects; for the whole cluster where there is none.
+    /// In each of these projects, or in the whole cluster if the list is empty.
     Projects(Role, &'a [String]),
     /// In the project of the SDK key with this id.
     OfKey(Role, &'a str),
-    /// Wherever the operator with this id may act; whoever reads may do it to their own token, too.
+    /// In the scope of the token with this id. A reader's role suffices for the caller's own token.
     OfOperator(Role, &'a str),
-    /// For the whole cluster.
     Cluster(Role),
 }
 
@@ -42,7 +40,6 @@ impl Need<'_> {
 
 /// A request of this service.
 pub(super) trait Asks {
-    /// What it needs.
     fn needs(&self) -> Need<'_>;
 }
 
@@ -73,21 +70,21 @@ table! {
     RevokeOperatorRequest => |asked| OfOperator(Admin, &asked.id);
     RotateOperatorRequest => |asked| OfOperator(Admin, &asked.id);
 
-    // A project's limit protects everybody else from it, so it is not for the project to set. What its keys share
-    // within it is.
+    // A project's quota protects the other projects, so only a cluster admin sets it. A project's admin may
+    // divide it among the keys.
     SetLimitRequest => |asked| match &asked.target {
         Some(set_limit_request::Target::Key(id)) => OfKey(Admin, id),
         Some(set_limit_request::Target::Project(_)) | None => Cluster(Admin),
     };
     ListLimitsRequest => |_| Somewhere(Reader);
 
-    // A dry run changes nothing, and whoever reviews a change wants one.
+    // A dry run changes no state, and reviewers need it.
     PublishRequest => |asked| Project(if asked.validate_only { Reader } else { Publisher }, &asked.project);
     RollbackRequest => |asked| Project(Publisher, &asked.project);
     ListReleasesRequest => |asked| Project(Reader, &asked.project);
     GetReleaseRequest => |asked| Project(Reader, &asked.project);
 
-    // Who knows a request's id made it, or was told.
+    // Knowing the request id is proof enough, because only its sender has it.
     GetOutcomeRequest => |asked| Somewhere(if asked.settle { Publisher } else { Reader });
 
     ClusterStatusRequest => |_| Somewhere(Reader);

@@ -41,7 +41,7 @@ impl Caller {
     }
 }
 
-/// These projects with their environments, by name.
+/// Lists the visible projects with their environments, sorted by name.
 fn projects(directory: &Directory, seen: impl Fn(&Name) -> bool) -> Vec<Project> {
     // Both are in the order of the project's name.
     let mut environments = directory.environments().filter(|(at, _)| seen(&at.project)).peekable();
@@ -77,7 +77,7 @@ mod tests {
     use crate::grpc::testing::Shop;
 
     #[test]
-    fn every_environment_that_is_seen_is_listed_under_its_project() {
+    fn project_list_groups_visible_environments() {
         let mut shop = Shop::default();
         for project in ["blog", "empty", "shop", "wiki"] {
             shop.project(project);

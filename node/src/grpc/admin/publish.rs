@@ -1,4 +1,4 @@
-//! Publishing a document, and bringing an old one back.
+//! Publishes and rollbacks.
 
 use bytes::Bytes;
 use meridian_model::formats::{self, Finding};
@@ -15,11 +15,11 @@ use super::caller::Caller;
 use super::change::text;
 use crate::grpc::{lookup, status, wire};
 
-/// Documents up to this size are checked and sealed where they arrive: that takes less than a millisecond.
+/// Documents up to this size are validated on the request's task, which takes less than a millisecond.
 const INLINE_BYTES: usize = 16 << 10;
 
-/// Metadata in which a client names what a publish may do although it is refused otherwise. It is no field of the request,
-/// because applications build that by a literal.
+/// Metadata by which a client overrides checks of a publish. It is not a request field, because a new field
+/// would break the struct literals of applications.
 const ACCEPT: &str = "meridian-accept";
 
 /// Whether a publish may change the format of its environment.
@@ -56,7 +56,8 @@ impl Caller {
             }
             return Ok(PublishResponse { release: Some(wire::release(&release)), warnings, revision: 0 });
         }
-        // The log refuses a version conflict first, and answers the repeat of a publish whatever was published since.
+        // A version conflict takes precedence, and a retry gets its first outcome whatever was published
+        // since.
         if !self.accepts_format
             && self.must_have_format(&environment, format).is_err()
             && self.next_version(&environment, expect_version).is_ok()
@@ -65,8 +66,8 @@ impl Caller {
             self.must_have_format(&environment, format)?;
         }
         let at = environment.clone();
-        // Nodes of the release before do not heed `keep_format`: they would publish what the others refuse. So this release
-        // does not set it yet, and two publishes that cross may still change the format.
+        // Not set yet, because nodes of the previous release ignore it and would publish a document that the
+        // others refuse. Two concurrent publishes can therefore still change the format.
         let keep_format = false;
         let mutation = Mutation::Publish { environment, document, expect_version, message, keep_format };
         let committed = change.commit(mutation).await?;
@@ -79,7 +80,7 @@ impl Caller {
         let change = self.change(&asked.request_id)?;
         let at = lookup::environment_name(&asked.project, &asked.environment)?;
         let message = text("message", asked.message)?;
-        // The log gets a version by its number, which would be another one in a repeat: that is answered from what was decided.
+        // A retry would resolve version 0 differently, so it gets the recorded outcome.
         let decided = match asked.to_version {
             0 => self.decided(change.id).await?,
             _ => None,
@@ -101,7 +102,7 @@ impl Caller {
             }
         };
         let (version, _) = published(&committed)?;
-        // Its document is known by the release only. A thousand newer ones must have come for it to be gone.
+        // Only the release names the document. It is gone only after a thousand newer releases.
         let release = lookup::release(&self.handle().catalog().view().directory, &at, version)
             .map_err(|gone| status::refusal(&gone))?;
         if is_repeat && (release.rollback_of.is_none() || release.message != message) {
@@ -110,7 +111,7 @@ impl Caller {
         Ok(RollbackResponse { release: Some(wire::release(&release)), revision: committed.revision })
     }
 
-    /// Where a rollback goes that names no version.
+    /// The target of a rollback that names no version.
     fn earlier_version(&self, at: &EnvironmentRef) -> Result<Version, Status> {
         let directory = &self.handle().catalog().view().directory;
         lookup::environment(directory, at).map_err(|unknown| status::refusal(&unknown))?;
@@ -129,10 +130,10 @@ impl Caller {
         view.directory.must_have_format(at, format).map_err(|refusal| status::refusal(&refusal))
     }
 
-    /// What the leader knows to be decided about a request, of all that was committed before. A refusal is an error.
+    /// Looks up a request's outcome on the leader, after all earlier commits. A refusal is an error.
     async fn decided(&self, id: RequestId) -> Result<Option<Committed>, Status> {
         self.must_lead()?;
-        // Boxed: it is rare, and would otherwise be a part of every call.
+        // Boxed, so that this rare path does not enlarge every call's future.
         let decided = Box::pin(self.handle().outcome(id, self.patience())).await;
         match decided.map_err(|error| status::barrier(&error))? {
             (Some(Outcome::Refused(refusal)), _) => Err(status::refusal(&refusal)),
@@ -140,7 +141,7 @@ impl Caller {
         }
     }
 
-    /// Checks a document and seals it, out of the way of everybody else.
+    /// Validates and seals a document. A large one goes to a blocking thread.
     async fn check_and_seal(&self, format: Format, plain: Bytes) -> Result<Admitted, Status> {
         if plain.len() <= INLINE_BYTES {
             return admit(format, plain);
@@ -149,7 +150,7 @@ impl Caller {
         let Ok(Ok(turn)) = turn else {
             return Err(status::busy("too many large documents are being checked: try again soon"));
         };
-        // The turn ends with the work, even if the caller has gone by then.
+        // The work holds the permit, because it goes on if the caller disconnects.
         let work = offload(move || {
             let admitted = admit(format, plain);
             drop(turn);
@@ -173,8 +174,8 @@ impl Caller {
         }
     }
 
-    /// The release as it is kept. It differs from the one asked for if this was the repeat of a request that somebody
-    /// else made first; it is gone if a thousand newer ones have come since.
+    /// The stored release, which differs from the requested one when another operator sent the request first.
+    /// It is gone after a thousand newer releases.
     fn as_kept(&self, at: &EnvironmentRef, asked: Release) -> Release {
         let kept = self.handle().catalog().view().directory.release(at, asked.version).cloned();
         kept.map_or(asked, |kept| Release::clone(&kept))
@@ -212,7 +213,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_document_is_admitted_or_refused_whole() {
+    fn document_is_sealed_or_refused_whole() {
         let admitted =
             admit(Format::Json, Bytes::from_static(b"{\"a\":1}")).unwrap_or_else(|_| panic!("refused"));
         assert_eq!(admitted.document.open().unwrap(), "{\"a\":1}");

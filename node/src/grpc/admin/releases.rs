@@ -13,10 +13,9 @@ use super::caller::Caller;
 use crate::grpc::{lookup, status, wire};
 use crate::render::cache;
 
-/// Releases of one page, where the caller does not say.
 const DEFAULT_PAGE: usize = 50;
 
-/// Releases of one page at most: all that are kept.
+/// All releases that an environment keeps.
 const LARGEST_PAGE: usize = 1_000;
 
 impl Caller {
@@ -81,7 +80,7 @@ mod tests {
     use crate::grpc::testing::Shop;
 
     #[test]
-    fn pages_follow_each_other_without_gaps() {
+    fn release_pages_have_no_gaps() {
         let mut shop = Shop::default();
         shop.project("shop");
         for environment in ["live", "test"] {

@@ -1,4 +1,4 @@
-// How the cluster is: a sentence, its figures, what is wrong, its nodes, and who is refused.
+// The cluster view: summary, figures, problems, nodes and rejected clients.
 
 import { each, fill, find, make, mark, write } from "./dom.js";
 import { drawRing } from "./ring.js";
@@ -13,16 +13,16 @@ export function showCluster({ status, diagnoses, refused }) {
   showRefused(refused);
 }
 
-/** Who leads, if anybody can. */
+/** Describes the leader, or why there is none. */
 export function leadership({ nodes }) {
   const { all, there } = voters(nodes);
   if (2 * there <= all) return { tone: "bad", text: "Quorum lost: reads go on, nothing can be published" };
   const leader = nodes.find((node) => node.is_leader);
-  if (!leader) return { tone: "bad", text: "Nobody leads: reads go on, nothing can be published" };
+  if (!leader) return { tone: "bad", text: "No leader: reads go on, nothing can be published" };
   return { leader, text: `${leader.region} leads` };
 }
 
-/** That, and how the rest is, in a few words. */
+/** Summarizes leadership and the health of the nodes. */
 export function verdict({ status: { nodes }, diagnoses }) {
   const { leader, text, tone } = leadership({ nodes });
   if (!leader) return { text, tone };

@@ -1,4 +1,4 @@
-// The console: what a node tells, shown as it comes. It reads, and changes nothing.
+// The console's entry point: renders the node's messages as they arrive. It is read-only.
 
 import { leadership, showCluster, verdict } from "./cluster.js";
 import { find, mark, write } from "./dom.js";
@@ -7,13 +7,13 @@ import { Link } from "./link.js";
 import { forgetEvents, showEvents, showProject, showProjects } from "./project.js";
 import { clock, span } from "./words.js";
 
-/** Service levels change slowly, and take a question to every node. */
+/** Service levels change slowly, and each refresh queries every node. */
 const LEVELS_EVERY_MS = 15_000;
 
-/** A page that nobody sees gives its place to others after this long. */
+/** A hidden page closes its stream after this time, because a node allows only a few. */
 const HIDDEN_FOR_MS = 60_000;
 
-/** Whoever listens is told what has come of a change, and not each step of it. */
+/** Delays announcements, so that a screen reader gets the result of a change and not each step. */
 const SETTLED_AFTER_MS = 700;
 
 const TOKEN = "operator-token";
@@ -28,7 +28,7 @@ let lost = { since: 0, why: "" };
 
 const link = new Link({ hear, turn });
 const token = () => sessionStorage.getItem(TOKEN);
-/** The project in the address; empty: whichever is first. */
+/** The project in the URL. Empty means the first one. */
 const asked = () => new URLSearchParams(location.search).get("project");
 
 function open() {
@@ -55,7 +55,7 @@ function hear(about, news) {
 }
 
 function turn(next, why) {
-  // Whoever is known may still see another project.
+  // An authenticated operator may still be allowed to see another project.
   if (next === "refused" && why.status !== 401 && asked()) {
     notice(`${why.message}. Shown is another project.`);
     history.replaceState(null, "", location.pathname);
@@ -115,7 +115,7 @@ function refuse({ status, message }) {
 const unsaid = new Map();
 let settled = 0;
 
-/** For those who listen to the page. The last thing about something counts. */
+/** Queues an announcement for screen readers. The last one on a subject wins. */
 function say(about, text) {
   unsaid.set(about, text);
   clearTimeout(settled);

@@ -1,4 +1,4 @@
-// The way into the page: whatever comes from elsewhere becomes text here, never markup.
+// DOM helpers. Data always becomes text here, never markup.
 
 const SVG = "http://www.w3.org/2000/svg";
 
@@ -9,7 +9,7 @@ export function make(name, attributes = {}, ...children) {
   return dress(document.createElement(name), attributes, children);
 }
 
-/** The same within a drawing. */
+/** The same for SVG. */
 export function draw(name, attributes = {}, ...children) {
   return dress(document.createElementNS(SVG, name), attributes, children);
 }
@@ -20,7 +20,7 @@ function dress(element, attributes, children) {
   return element;
 }
 
-/** Changes nothing where nothing is new: a selection, or a reader's place, survives. */
+/** Leaves unchanged content alone, so that a selection or a screen reader's position survives. */
 export function write(element, text) {
   if (element.textContent !== text) element.textContent = text;
 }
@@ -32,7 +32,7 @@ export function mark(element, name, value) {
 
 const kept = new WeakMap();
 
-/** Makes the children of `parent` those of `items`, in their order, and keeps each for as long as its key is there. */
+/** Reconciles the children of `parent` with `items`, and reuses elements by key. */
 export function each(parent, items, keyOf, create, update) {
   const before = kept.get(parent) ?? new Map();
   const now = new Map();
@@ -52,9 +52,9 @@ export function each(parent, items, keyOf, create, update) {
 }
 
 /**
- * Fills a table with a row for each item. A column has a `label`, and `of(item)`: a text, or one with a `note` below it and
- * a `tone`. Its `kind` is `right` for numbers, and `wide` for what needs a line on a phone. One that is `lively` lights up
- * when it changes. Roles are written out, since a phone shows each row as a card.
+ * Fills a table with a row for each item. A column has a `label`, and `of(item)`, which returns a text or
+ * an object with `note` and `tone`. Its `kind` is `right` for numbers, or `wide` for a full line on a phone.
+ * A `lively` column lights up when it changes. ARIA roles are explicit, because a phone shows rows as cards.
  */
 export function fill(table, columns, items, keyOf) {
   if (!table.tHead) {

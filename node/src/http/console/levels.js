@@ -1,4 +1,4 @@
-// Service levels: how much of what was promised was kept, and how fast the room for errors is used up.
+// The service level view: error budgets and burn rates.
 
 import { fill, find } from "./dom.js";
 import { list } from "./words.js";
@@ -14,7 +14,7 @@ const NAMES = {
 
 const TONES = { page: "bad", ticket: "odd" };
 
-/** What `GET /slo` says: of all regions together, and where errors come faster than allowed. */
+/** Renders `GET /slo`: the sum of all regions, and the places that burn their budget too fast. */
 export function showLevels({ objectives, levels }) {
   const inAll = ({ slo, target }) => ({ target, ...levels.find((level) => level.slo === slo && !level.region && !level.project) });
   const burns = ({ slo }) => (level) => level.slo === slo && level.region && !level.project && level.burn_rates["1h"] >= 1;
@@ -42,7 +42,7 @@ export function showLevels({ objectives, levels }) {
   fill(find("levels"), columns, objectives.map(inAll), ({ slo }) => slo);
 }
 
-/** Rounded down, since 100 % is said of nothing less; but for what binary fractions take away. */
+/** Rounds down, so that only a perfect ratio shows as 100 %. The epsilon absorbs floating-point error. */
 function percent(ratio, digits) {
   return `${Math.floor(ratio * 10 ** (digits + 2) + 1e-6) / 10 ** digits} %`;
 }

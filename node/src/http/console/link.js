@@ -1,26 +1,26 @@
-// The line to this node: server-sent events, read with `fetch`, because `EventSource` shows no token.
+// The node's server-sent events, read with `fetch` because `EventSource` cannot send a token.
 
-/** A node says something each second. After this long it is lost. */
+/** A node sends a message every second. After this much silence, the connection counts as lost. */
 const SILENT_AFTER_MS = 3_500;
 
 const PAUSE_FIRST_MS = 250;
 const PAUSE_LONGEST_MS = 4_000;
 
-/** Refusals that asking again does not change. */
+/** Statuses that a retry does not change. */
 const FINAL = [400, 401, 403, 404];
 
 export class Link {
   #closing = null;
 
   /**
-   * `hear(about, told)` is called with each message; `turn(state, why)` when the line becomes `live`, is `lost`, or was
-   * `refused` for good.
+   * Calls `hear(about, told)` with each message, and `turn(state, why)` when the connection becomes `live`,
+   * is `lost`, or is `refused` permanently.
    */
   constructor({ hear, turn }) {
     Object.assign(this, { hear, turn });
   }
 
-  /** Asks about a project, or the first one, until it is closed or opened anew. */
+  /** Subscribes to a project, or to the first one, until the link is closed or reopened. */
   async open(project, token) {
     this.close();
     const closing = (this.#closing = new AbortController());

@@ -1,14 +1,14 @@
-// One project: which version each region serves of its environments, and what happens in it.
+// The project view: the versions that each region serves, and live events.
 
 import { each, fill, find, make, mark, write } from "./dom.js";
 import { ago, clock, date, several } from "./words.js";
 
-/** As many as are kept on the page. */
+/** The number of events that the page keeps. */
 const EVENTS = 200;
 
 export function showProjects({ names, are_more }, chosen) {
   const select = find("project");
-  // One that was asked for by name may not be among them.
+  // The list may lack a project that was opened by name.
   const all = chosen && !names.includes(chosen) ? [chosen, ...names] : names;
   each(select, all, (name) => name, (name) => make("option", { value: name }, name), () => {});
   select.hidden = all.length === 0;
@@ -37,7 +37,7 @@ export function showProject({ name, environments, served }, nodes, now_ms) {
   write(find("events-project"), name);
 }
 
-/** What the nodes of a region serve, against the newest. */
+/** Compares the versions on a region's nodes with the newest one. */
 function against(newest, served) {
   if (served.length === 0) return { text: "–", note: "no answer", tone: "odd" };
   const oldest = Math.min(...served);
@@ -66,7 +66,7 @@ export function forgetEvents() {
   showEvents({ events: [], skipped: 0 });
 }
 
-/** The last one on top. */
+/** Newest first. */
 export function showEvents({ events: came, skipped }) {
   const gap = skipped > 0 ? [{ key: ++arrived, skipped }] : [];
   events = [...came.map((event) => ({ key: ++arrived, ...event })).reverse(), ...gap, ...events].slice(0, EVENTS);

@@ -1,4 +1,4 @@
-// The regions on a globe, and the lines on which the leader reaches the others. The table beside it says the same in words.
+// Draws the regions on a globe, with the leader's links. The table beside it is the text alternative.
 
 import { answers } from "./cluster.js";
 import { draw } from "./dom.js";
@@ -19,7 +19,7 @@ export function drawRing(svg, nodes, leader) {
   if (seen === drawn) return;
   drawn = seen;
   const others = shown.filter(({ leads }) => !leads).map(({ region }) => region);
-  const who = leader ? `${leader.region} leads` : "nobody leads";
+  const who = leader ? `${leader.region} leads` : "no leader";
   svg.setAttribute("aria-label", others.length > 0 ? `Map: ${who}; beside it ${list(others)}` : `Map: ${who}`);
   const bottom = Math.max(RADIUS + 8, ...shown.map(({ label }) => label.y + 20));
   svg.setAttribute("viewBox", `${-WIDTH / 2} ${-TOP} ${WIDTH} ${TOP + bottom}`);

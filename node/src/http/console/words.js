@@ -7,14 +7,14 @@ const day = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", timeStyle: "
 
 export const count = (number) => whole.format(number);
 
-/** Of something that comes so often in a second. */
+/** Formats a rate per second. */
 export const rate = (number) => `${number < 10 ? short.format(number) : count(Math.round(number))}/s`;
 
 export const clock = (ms) => time.format(ms);
 
 export const date = (ms) => day.format(ms);
 
-/** One thing, or so many. */
+/** A number with its noun in singular or plural. */
 export const several = (number, one, many = `${one}s`) => `${count(number)} ${number === 1 ? one : many}`;
 
 /** A length of time in one unit. */

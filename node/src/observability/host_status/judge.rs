@@ -1,4 +1,4 @@
-//! What the vitals of some nodes mean. Pure: facts in, verdicts out.
+//! Turns the host measurements of nodes into diagnoses, without I/O.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,35 +9,33 @@ use meridian_proto::admin::{Certificate, Diagnosis, Vitals};
 use crate::observability::diagnosis::{Subject, ill_or};
 use crate::tls::validity::{SOON, about};
 
-/// With less room than this beyond once more what it has, a node may fill its disk before anybody looks: it writes the next
-/// snapshot beside those that are there, and the log grows by 128 MB meanwhile. A write that finds no room ends the node.
+/// Free space that a node needs beyond the size of its data. It writes the next snapshot beside the old ones,
+/// and the log grows by 128 MB meanwhile. A node stops when its log finds no room.
 const ROOM_MIN_BYTES: u64 = 512 << 20;
 
-/// While a snapshot is sent to a node that was away, the log grows by up to 1 GB; and a damaged catalog stays beside the one
-/// that is made anew.
+/// The margin below which a node gets a warning. The log grows by up to 1 GB while a snapshot is sent.
 const ROOM_BYTES: u64 = 2 << 30;
 
-/// A certificate that is not renewed by then will not be by itself: a weekend, and a day to do it.
+/// A weekend and a working day. Automatic renewal would have happened by then.
 const EXPIRES_NEXT: Duration = Duration::from_secs(3 * 86_400);
 
-/// Percent of descriptors or connections that are taken on a busy day. From the second on the next herd of clients waits
-/// outside, or the log cannot open its next file.
+/// Percent of descriptors or connections in use for a warning, and for an alarm. Past the second, a burst of
+/// clients has to wait, or the log cannot open its next file.
 const TAKEN: [u64; 2] = [80, 95];
 
-/// Percent of the heartbeat interval that the way to a voter and back may take: then a heartbeat is answered in time also
-/// when a machine stumbles. Every profile leaves as much for the distance it is made for.
+/// Percent of the heartbeat interval that a round trip between voters may take. The rest absorbs short
+/// stalls. Each Raft profile leaves this margin at its intended distance.
 const OF_HEARTBEAT: u64 = 75;
 
-/// A node, and what it says of itself.
 pub(crate) struct Told<'a> {
-    /// As people are to read it.
+    /// The node's name in messages.
     pub(crate) who: String,
-    /// A learner is waited for by nobody.
+    /// Only the latency of voters matters.
     pub(crate) votes: bool,
     pub(crate) vitals: &'a Vitals,
 }
 
-/// Everything that vitals can tell; for each subject what is ill, or else one line that it is well.
+/// Returns the problems of each subject, or one line that it is fine.
 pub(crate) fn judge(nodes: &[Told<'_>], now_ms: u64) -> Vec<Diagnosis> {
     [configuration(nodes), certificates(nodes, now_ms), disk(nodes), latency(nodes), limits(nodes)].concat()
 }
@@ -74,9 +72,7 @@ fn configuration(nodes: &[Told<'_>]) -> Vec<Diagnosis> {
     }));
     ill_or(ill, || {
         let known = !clocks.is_empty();
-        known.then(|| {
-            Subject::Configuration.well("nothing in it that is seldom meant, and Raft's clocks agree")
-        })
+        known.then(|| Subject::Configuration.well("no unusual settings, and the Raft timers agree"))
     })
 }
 
@@ -158,7 +154,7 @@ fn latency(nodes: &[Told<'_>]) -> Vec<Diagnosis> {
 fn limits(nodes: &[Told<'_>]) -> Vec<Diagnosis> {
     let mut ill = Vec::new();
     let mut most = None;
-    // Machines of one cluster are mostly alike.
+    // Grouped, because the machines of a cluster mostly have the same limits.
     let mut narrowed: BTreeMap<(u64, u64, u64), Vec<&str>> = BTreeMap::new();
     for Told { who, vitals, .. } in nodes {
         let Vitals { connections, connections_max, connections_configured, open_descriptors, .. } = **vitals;
@@ -206,7 +202,6 @@ fn limits(nodes: &[Told<'_>]) -> Vec<Diagnosis> {
     })
 }
 
-/// A size for people.
 fn size(bytes: u64) -> String {
     match bytes {
         0..1_000_000_000 => format!("{} MB", bytes / 1_000_000),

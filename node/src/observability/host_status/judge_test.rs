@@ -11,7 +11,6 @@ fn certificate(days: u64) -> Certificate {
     Certificate { setting: "tls.certificate_file".to_owned(), expires_at_ms: NOW_MS + days * DAY_MS }
 }
 
-/// Of a node on which all is well.
 fn healthy() -> Vitals {
     Vitals {
         clock_ms: NOW_MS,
@@ -31,7 +30,8 @@ fn healthy() -> Vitals {
     }
 }
 
-/// Two nodes, of which the second is as `change` makes it. `expected`: what is not well, with `!` before what needs a human.
+/// Diagnoses two nodes after `change` to the second. `expected` lists the problems, with `!` for
+/// `NeedsHuman`.
 #[track_caller]
 fn check(change: impl FnOnce(&mut Vitals), expected: &[&str]) {
     let (first, mut second) = (healthy(), healthy());
@@ -51,7 +51,7 @@ fn check(change: impl FnOnce(&mut Vitals), expected: &[&str]) {
 }
 
 #[test]
-fn configurations_are_compared() {
+fn host_checks_report_configuration_differences() {
     check(
         |it| it.election_timeout_max_ms = 500,
         &[
@@ -62,7 +62,7 @@ fn configurations_are_compared() {
 }
 
 #[test]
-fn certificates_expire() {
+fn host_checks_report_expiring_certificates() {
     check(|it| it.certificates.push(certificate(14)), &[]);
     let setting = "node 2: the certificate in tls.certificate_file";
     check(|it| it.certificates.push(certificate(13)), &[&format!("{setting} expires in 13 days")]);
@@ -76,7 +76,7 @@ fn certificates_expire() {
 }
 
 #[test]
-fn disks_fill() {
+fn host_checks_report_low_disk_space() {
     let room = |free: &str, data: &str| {
         format!("node 2: {free} of 30.0 GB are free on the disk with data_dir, which takes {data}")
     };
@@ -89,7 +89,7 @@ fn disks_fill() {
 }
 
 #[test]
-fn voters_are_far_from_each_other() {
+fn host_checks_report_distant_voters() {
     let way = "the longest way between two voters is that from node 2 to node 1 and back:";
     let trip = |micros| vec![RoundTrip { node: 1, micros }];
     check(|it| it.round_trips = trip(56_000), &[]);
@@ -101,7 +101,7 @@ fn voters_are_far_from_each_other() {
 }
 
 #[test]
-fn limits_are_reached() {
+fn host_checks_report_exhausted_limits() {
     check(|it| it.connections = 15_999, &[]);
     check(|it| it.connections = 16_000, &["node 2: 16000 of 20000 connections are taken"]);
     check(|it| it.connections = 19_000, &["!node 2: 19000 of 20000 connections are taken"]);
@@ -116,7 +116,7 @@ fn limits_are_reached() {
 }
 
 #[test]
-fn what_is_well_is_told_too() {
+fn host_checks_list_healthy_subjects() {
     let vitals = healthy();
     let told = |vitals| judge(&[Told { who: "node 1".to_owned(), votes: true, vitals }], NOW_MS);
     let found = told(&vitals);
@@ -125,7 +125,7 @@ fn what_is_well_is_told_too() {
     assert_eq!(
         found,
         [
-            ("configuration", "nothing in it that is seldom meant, and Raft's clocks agree"),
+            ("configuration", "no unusual settings, and the Raft timers agree"),
             ("certificates", "the first to expire does so in 90 days: tls.certificate_file of node 1"),
             ("disk", "node 1: 20.0 GB of 30.0 GB are free on the disk with data_dir, which takes 1.0 GB"),
             (

@@ -1,20 +1,15 @@
-//! The two forms in which scrapers read metrics: OpenMetrics, and the older text format of Prometheus for those who do not ask
-//! for it.
+//! The text formats of a scrape: OpenMetrics on request, and otherwise the Prometheus format.
 //!
-//! They differ in what stands above the samples: the older one calls a counter by the name of its sample, and knows neither
-//! infos nor units.
+//! The Prometheus format names a counter after its sample, and has neither infos nor units.
 
-/// A form that metrics can have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
-    /// Who asks for it.
     OpenMetrics,
-    /// Everybody else.
     Prometheus,
 }
 
 impl Format {
-    /// By what a scraper accepts.
+    /// Chooses by the `accept` header.
     pub fn of(accept: Option<&str>) -> Self {
         match accept {
             Some(accept) if accept.contains("application/openmetrics-text") => Self::OpenMetrics,
@@ -22,7 +17,6 @@ impl Format {
         }
     }
 
-    /// Its media type.
     pub fn content_type(self) -> &'static str {
         match self {
             Self::OpenMetrics => "application/openmetrics-text; version=1.0.0; charset=utf-8",
@@ -30,7 +24,7 @@ impl Format {
         }
     }
 
-    /// This form of what was written as OpenMetrics.
+    /// Converts OpenMetrics text to this format.
     pub(super) fn convert(self, text: String) -> String {
         match self {
             Self::OpenMetrics => text,
@@ -41,7 +35,7 @@ impl Format {
 
 fn prometheus(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
-    // It stands before the line that says what the name becomes.
+    // HELP precedes TYPE, which determines the name.
     let mut help = "";
     for line in text.lines() {
         if let Some(described) = line.strip_prefix("# HELP ") {
@@ -67,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn scrapers_get_what_they_ask_for() {
+    fn format_follows_accept_header() {
         for (accept, expected) in [
             (None, Format::Prometheus),
             (Some("*/*"), Format::Prometheus),
@@ -79,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_counter_is_called_by_its_sample() {
+    fn prometheus_format_names_counter_after_sample() {
         let text = "# HELP calls Calls, finished.\n# TYPE calls counter\ncalls_total{a=\"# b\"} 1\n\
                     # HELP build What runs.\n# TYPE build info\nbuild_info{v=\"1\"} 1\n\
                     # HELP age_seconds Its age.\n# TYPE age_seconds gauge\n# UNIT age_seconds seconds\nage_seconds 2.0\n\

@@ -1,6 +1,6 @@
-//! Metrics as OTLP carries them, read from the text that scrapers get: the one form in which every counter shows itself.
+//! Converts OpenMetrics text to OTLP metrics, because text is the only output of the registry.
 //!
-//! A metric keeps its name, without what OpenMetrics adds to that of a counter's sample.
+//! A metric keeps its name, without the suffix `_total` of a counter's sample.
 
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};
@@ -17,10 +17,10 @@ pub(super) struct Period {
     pub(super) read_ns: u64,
 }
 
-/// Every metric in an OpenMetrics text. What is no line of such a text is skipped.
+/// Skips malformed lines.
 pub(super) fn read(text: &str, period: Period) -> Vec<Metric> {
     let mut metrics = Vec::<Metric>::new();
-    // It stands before the line that says what the metric is.
+    // HELP precedes TYPE, which creates the metric.
     let mut help = "";
     for line in text.lines() {
         if let Some(described) = line.strip_prefix("# ") {
@@ -50,7 +50,7 @@ fn without_points(name: &str, kind: &str, help: &str) -> Metric {
     Metric { name, description, data: Some(data), ..Default::default() }
 }
 
-/// As units are written in OTLP.
+/// OTLP writes units as UCUM codes.
 fn ucum(unit: &str) -> &str {
     match unit {
         "seconds" => "s",
@@ -91,7 +91,7 @@ impl<'a> Sample<'a> {
                 let mut attributes = self.labels;
                 let bound = attributes.iter().position(|label| label.key == "le");
                 let bound = bound.and_then(|place| text(attributes.remove(place))?.parse::<f64>().ok());
-                // All samples with the same labels stand together.
+                // Samples with the same labels are adjacent.
                 if histogram.data_points.last().is_none_or(|last| last.attributes != attributes) {
                     histogram.data_points.push(HistogramDataPoint {
                         attributes,
@@ -113,17 +113,17 @@ impl<'a> Sample<'a> {
     }
 }
 
-/// OpenMetrics counts in each bucket what is in the smaller ones too, and OTLP does not.
+/// OpenMetrics buckets are cumulative, and OTLP buckets are not.
 fn add_bucket(point: &mut HistogramDataPoint, bound: f64, up_to_it: u64) {
     let smaller: u64 = point.bucket_counts.iter().sum();
     point.bucket_counts.push(up_to_it.saturating_sub(smaller));
-    // The last one has none.
+    // The last bucket has no bound.
     if bound.is_finite() {
         point.explicit_bounds.push(bound);
     }
 }
 
-/// Reads up to the closing brace, and answers what stands behind it too.
+/// Parses labels up to the closing brace, and returns the rest of the line too.
 fn labels(mut rest: &str) -> Option<(Vec<KeyValue>, &str)> {
     let mut labels = Vec::new();
     loop {
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_counted_here_is_told_whole() {
+    fn otlp_conversion_keeps_all_metric_types() {
         let mut registry = Registry::default();
         let calls = Family::<[(&str, &str); 2], Counter>::default();
         calls.get_or_create(&[("method", "a \"b\", {c}\\n\n"), ("code", "OK")]).inc_by(3);
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn other_text_is_skipped() {
+    fn otlp_conversion_skips_malformed_lines() {
         let text = "nothing\n# TYPE\n# TYPE a gauge\na{b=\"c 1\na{b} 1\na one\na\n\na 1\n# EOF\n";
         let metrics = read(text, PERIOD);
         assert_eq!(metrics.len(), 1);

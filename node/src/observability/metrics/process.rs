@@ -1,8 +1,7 @@
-//! What the operating system says of this process. Linux tells in `/proc`; elsewhere nothing is known.
+//! Resource use of this process, from Linux's `/proc`.
 
 use std::fs;
 
-/// This process, at one instant.
 pub(crate) struct Process {
     pub(super) resident_bytes: u64,
     pub(crate) open_descriptors: u64,
@@ -10,7 +9,7 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    /// `None` where the system does not tell.
+    /// `None` without `/proc`.
     pub(crate) fn read() -> Option<Self> {
         let status = fs::read_to_string("/proc/self/status").ok()?;
         let descriptors = fs::read_dir("/proc/self/fd").ok()?.count() as u64;
@@ -22,9 +21,9 @@ impl Process {
     }
 }
 
-/// Of all threads, from the 14th and 15th field. The second one is a name in brackets, whatever is in it.
+/// Sums fields 14 and 15. Field 2 is a name in parentheses that may contain any character.
 fn cpu_seconds(stat: &str) -> Option<f64> {
-    /// Linux counts for others in hundredths, whatever its own clock does.
+    /// `USER_HZ`, which does not depend on the kernel's tick rate.
     const TICKS_PER_S: f64 = 100.0;
     let (_, fields) = stat.rsplit_once(')')?;
     let ticks = fields.split_ascii_whitespace().skip(11).take(2).map(|ticks| ticks.parse::<u64>().ok());
@@ -43,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_memory_is_found_among_other_lines() {
+    fn resident_memory_is_parsed_from_status() {
         for (status, expected) in [
             ("Name:\tmeridian\nVmRSS:\t   1234 kB\nThreads:\t9\n", Some(1_263_616)),
             ("Name:\tmeridian\n", None),
@@ -56,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn processor_time_is_found_behind_any_name() {
+    fn cpu_time_is_parsed_after_any_process_name() {
         for (stat, expected) in [
             ("7 (a) b) c) S 1 7 7 0 -1 4194560 1 0 0 0 250 50 0 0 20 0 9 0 1 2 3", Some(3.0)),
             ("7 (a) S 1 7 7 0 -1 4194560 1 0 0 0 x 50", None),
@@ -68,7 +67,7 @@ mod tests {
 
     #[test]
     #[cfg(target_os = "linux")]
-    fn linux_tells() {
+    fn process_is_readable_on_linux() {
         assert!(Process::read().is_some_and(|it| it.resident_bytes > 0 && it.open_descriptors > 2));
     }
 }

@@ -1,7 +1,6 @@
-//! Metrics on their way to a collector, over OTLP: all of them, once in an interval, and a last time when the node stops.
+//! Pushes all metrics to an OTLP collector at an interval, and once more when the node stops.
 //!
-//! Nobody waits for it. A reading that the collector does not take is counted and forgotten: counters only rise, so that the
-//! next one says the same and more.
+//! A failed push is counted and not retried, because counters are cumulative.
 
 use std::convert::Infallible;
 use std::error::Error;
@@ -33,16 +32,14 @@ use super::{Format, Metrics};
 use crate::config::{Collector, MetricsPush, Protocol};
 use crate::observability::telemetry::with_causes;
 
-/// A collector that has not taken a reading by then hangs.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The same for the last one, for which the node waits.
+/// Shorter, because a stopping node waits for the last push.
 const LAST_ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What the collector wants to be shown: `name=value,…`, the values percent-encoded. The first one that is set.
+/// Variables with headers for the collector. The first one that is set applies.
 const HEADERS: [&str; 2] = ["OTEL_EXPORTER_OTLP_METRICS_HEADERS", "OTEL_EXPORTER_OTLP_HEADERS"];
 
-/// What became of the readings. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pushes {
     taken: Counter,
@@ -50,7 +47,6 @@ pub(crate) struct Pushes {
 }
 
 impl Pushes {
-    /// Makes the counters and shows them in `registry`.
     pub(crate) fn register(registry: &mut Registry) -> Self {
         let pushes = Self::default();
         let registry = registry.sub_registry_with_prefix("meridian_telemetry");
@@ -62,13 +58,11 @@ impl Pushes {
     }
 }
 
-/// The way to the collector.
 enum Way {
     Grpc(MetricsServiceClient<Channel>),
     Http(reqwest::Client, String),
 }
 
-/// Sends the metrics of one node.
 pub(crate) struct Pusher {
     way: Way,
     headers: HeaderMap,
@@ -76,12 +70,12 @@ pub(crate) struct Pusher {
     metrics: Arc<Metrics>,
     resource: Resource,
     pushes: Pushes,
-    /// The last reading was not taken, which was told.
+    /// Suppresses repeats of the warning.
     is_refused: bool,
 }
 
 impl Pusher {
-    /// Connects to nobody yet. `resource` is what the node says of itself.
+    /// Connects lazily. `resource` describes this node.
     pub(crate) fn new(
         push: &MetricsPush,
         metrics: Arc<Metrics>,
@@ -93,10 +87,13 @@ impl Pusher {
             Protocol::Grpc => Way::Grpc(MetricsServiceClient::new(
                 Endpoint::from_shared(url).context("cannot send metrics to metrics.otlp_url")?.connect_lazy(),
             )),
-            // What the collector is shown is for nobody else.
+            // The headers may hold credentials, which must not follow a redirect.
             Protocol::Http => {
                 let client = reqwest::Client::builder().redirect(reqwest::redirect::Policy::none());
-                Way::Http(client.build().context("cannot speak to the collector of metrics")?, url)
+                Way::Http(
+                    client.build().context("cannot create an HTTP client for the collector of metrics")?,
+                    url,
+                )
             }
         };
         let given = HEADERS.iter().find_map(|name| std::env::var(name).ok()).unwrap_or_default();
@@ -104,15 +101,14 @@ impl Pusher {
         Ok(Self { way, headers, interval, metrics, resource, pushes, is_refused: false })
     }
 
-    /// Until cancelled, and once more then.
     pub(crate) async fn run(mut self, stopping: CancellationToken) -> Result<(), Infallible> {
         let began_ns = now_ns();
         let mut ticks = interval(self.interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        // The first one comes at once, when there is nothing to tell yet.
+        // The first tick is immediate.
         ticks.tick().await;
         while stopping.run_until_cancelled(ticks.tick()).await.is_some() {
-            // A node that stops does not wait for this one: what it would have said is in the last one too.
+            // A stop cancels this push, because the last push supersedes it.
             let sent = timeout(ANSWER_TIMEOUT, self.send(began_ns));
             if let Some(sent) = stopping.run_until_cancelled(sent).await {
                 self.note(sent.unwrap_or_else(|late| Err(late.into())));
@@ -138,7 +134,7 @@ impl Pusher {
 
     async fn send(&self, began_ns: u64) -> Result<(), Box<dyn Error + Send + Sync>> {
         let metrics = self.metrics.clone();
-        // Some milliseconds of work, with many projects.
+        // Offloaded because it takes milliseconds with many projects.
         let read = offload(move || {
             otlp::read(&metrics.text(Format::OpenMetrics), Period { began_ns, read_ns: now_ns() })
         });
@@ -174,7 +170,7 @@ impl Pusher {
     }
 }
 
-/// `name=value,…`; what cannot be a header is left out.
+/// Parses `name=value,…` with percent-encoded values, and skips invalid pairs.
 fn headers(given: &str) -> impl Iterator<Item = (HeaderName, HeaderValue)> {
     given.split(',').filter_map(|pair| {
         let (name, value) = pair.split_once('=')?;
@@ -195,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn headers_are_read_as_collectors_describe_them() {
+    fn otlp_headers_are_percent_decoded() {
         let given = "authorization=Basic%20YWRhOng=, x-scope = a%2Cb,nonsense,bad name=1,";
         let read: Vec<_> = headers(given).collect();
         let read: Vec<_> = read.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();

@@ -1,4 +1,4 @@
-//! What the leader knows of its followers, and how long its own disk takes.
+//! Metrics of the leader's followers, and the flush latency of the Raft log.
 
 use std::fmt;
 
@@ -11,11 +11,10 @@ use prometheus_client::registry::Unit;
 
 use crate::lifecycle::Health;
 
-/// Read when asked; nothing until replication is up.
+/// Exports no metrics until replication runs.
 #[derive(Debug)]
 pub(super) struct Raft(pub(super) Health);
 
-/// One number of each follower.
 struct OfFollower {
     name: &'static str,
     unit: Option<Unit>,

@@ -1,5 +1,4 @@
-//! What one node counted of each promise: for its region, for its busiest projects, and for the regions that it looks at
-//! from outside.
+//! One node's series: for its region, its busiest projects, and the regions that it probes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,22 +12,20 @@ use super::tally::Taken;
 use crate::config::{Objectives, Slo};
 use crate::millis;
 
-/// Stands for all projects without numbers of their own. No project can be called so.
+/// The label of all projects without their own series. It is not a valid project name.
 pub(super) const OTHERS: &str = "_other";
 
-/// Other regions that are looked at; each takes 8 KB. As many as a placement may name.
+/// As many as a placement may name. Each probed region takes 8 KB.
 pub(super) const REGIONS: usize = 64;
 
-/// The series of one node.
 #[derive(Debug)]
 pub(super) struct Book {
     region: String,
     objectives: Objectives,
-    /// By the stopwatch of this process.
     age: Duration,
-    /// By [`Slo`], of the node's own region.
+    /// The series of the node's own region, indexed by [`Slo`].
     own: [Series; Slo::ALL.len()],
-    /// How other regions answered, by name.
+    /// Probe results by region.
     reached: BTreeMap<String, Series>,
     projects: Projects,
 }
@@ -39,7 +36,7 @@ impl Book {
         Self { region, objectives, age, own, reached: BTreeMap::new(), projects: Projects::default() }
     }
 
-    /// Whatever is added from now on happened at this age of the process.
+    /// Sets the process's uptime, at which further events are counted.
     pub(super) fn turn_to(&mut self, age: Duration) {
         self.age = age;
     }
@@ -48,7 +45,7 @@ impl Book {
         self.own[slo as usize].add(self.age, counts);
     }
 
-    /// Answers to readers, of whom `without_room` were refused because the node had enough to do.
+    /// Adds responses to readers. Requests rejected for overload count as failed.
     pub(super) fn add_reads(&mut self, taken: Taken, without_room: u64) {
         let mut others = taken.others;
         others.answers += Counts { good: 0, bad: without_room };
@@ -59,25 +56,24 @@ impl Book {
         self.projects.add(self.age, taken.projects, others);
     }
 
-    /// How another region answered. Those past [`REGIONS`] are not noted.
+    /// Adds a probe result, unless the region would exceed [`REGIONS`].
     pub(super) fn reached(&mut self, region: String, counts: Counts) {
         if self.reached.len() < REGIONS || self.reached.contains_key(&region) {
             self.reached.entry(region).or_default().add(self.age, counts);
         }
     }
 
-    /// Forgets regions that are no more.
     pub(super) fn keep_regions(&mut self, is_there: impl Fn(&str) -> bool) {
         self.reached.retain(|region, _| is_there(region));
     }
 
-    /// Of its readers in the last 30 days.
+    /// The reads of the last 30 days, and for how long they were counted.
     pub(super) fn reads(&self) -> (Counts, Duration) {
         let [.., month] = self.own[Slo::Reads as usize].windows(self.age);
         (month, self.age.min(LONGEST))
     }
 
-    /// Everything, but for the projects: whose it is, and what.
+    /// All series but those of projects, with objective and region.
     pub(super) fn series(&self) -> impl Iterator<Item = (Slo, &str, &Series)> {
         let own = Slo::ALL.into_iter().filter(|slo| *slo != Slo::Reachability);
         let own = own.map(|slo| (slo, self.region.as_str(), &self.own[slo as usize]));
@@ -96,7 +92,7 @@ impl Book {
         self.age
     }
 
-    /// What the other nodes are told.
+    /// The counts that this node reports to the others.
     pub(super) fn told(&self) -> ServiceLevelsResponse {
         let mut counts: Vec<ServiceCounts> = self
             .series()
@@ -167,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_region_is_the_sum_of_its_projects_and_of_what_nobody_got() {
+    fn ledger_region_sums_projects_and_rejections() {
         let mut book = Book::new("here".to_owned(), Objectives::default());
         book.turn_to(Duration::from_secs(100));
         let projects = vec![("blog".parse().unwrap(), reads(3, 0)), ("shop".parse().unwrap(), reads(10, 1))];
@@ -199,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_regions_are_noted_than_there_is_room_for() {
+    fn ledger_bounds_probed_regions() {
         let mut book = Book::new("here".to_owned(), Objectives::default());
         (0..1_000).for_each(|region| book.reached(region.to_string(), Counts::one(true)));
         assert_eq!(book.reached.len(), REGIONS);

@@ -1,7 +1,7 @@
-//! The right to read the canary, by which nodes look whether others answer.
+//! Probe keys, with which nodes read each other's canary config.
 //!
-//! Each member has a key for it that follows from its incarnation, which is told on the peer listener alone. It opens
-//! nothing: whoever has it reads a constant, and how fresh the node is. So nothing has to be configured, or agreed on.
+//! A member's key derives from its incarnation, which only the peer listener reveals, so it needs no
+//! configuration. The key reads only a constant and the node's freshness.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,15 +11,14 @@ use meridian_model::KeyHash;
 use meridian_replication::ListedMember;
 use sha2::{Digest as _, Sha256};
 
-/// Begins each key, so that no other credential is looked for among them.
+/// Lets other credentials skip the lookup.
 const PREFIX: &str = "canary-";
 
-/// The keys of all members, by hash. Cheap to clone; all clones are one.
+/// The hashes of all members' keys. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct Canaries(Arc<ArcSwap<BTreeSet<KeyHash>>>);
 
 impl Canaries {
-    /// From now on these are the members.
     pub(crate) fn follow(&self, members: &[ListedMember]) {
         let known = members.iter().map(|listed| KeyHash::of(&key(&listed.member.incarnation))).collect();
         if **self.0.load() != known {
@@ -27,13 +26,11 @@ impl Canaries {
         }
     }
 
-    /// Whether it is the key of a member.
     pub(crate) fn know(&self, credential: &str) -> bool {
         credential.starts_with(PREFIX) && self.0.load().contains(&KeyHash::of(credential))
     }
 }
 
-/// The key of the member with this incarnation.
 pub(crate) fn key(incarnation: &[u8; 16]) -> String {
     let digest = Sha256::new().chain_update("the canary of ").chain_update(incarnation).finalize();
     format!("{PREFIX}{}", hex::encode(&digest[..16]))
@@ -46,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_members_read_it() {
+    fn probe_keys_accept_only_current_members() {
         let listed = |node: u8| ListedMember {
             node_id: node.into(),
             member: Member { incarnation: [node; 16], ..Member::default() },

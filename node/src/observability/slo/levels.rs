@@ -1,4 +1,4 @@
-//! What all nodes counted, put together and held against what was promised.
+//! Merges the counts of all nodes, and computes error budgets, burn rates and alerts.
 
 use std::collections::BTreeMap;
 
@@ -9,17 +9,17 @@ use meridian_replication::Handle;
 use super::series::{Counts, LONGEST, WINDOWS};
 use crate::millis;
 
-/// How much faster than allowed errors may come in a longer and in a shorter window, by number in [`WINDOWS`], and whom it
-/// wakes if both are passed. The shorter one ends an alert soon after the errors do.
+/// Multiwindow alerts: burn rate, long and short window as indexes of [`WINDOWS`], and severity. Both windows
+/// must reach the rate. The short one ends an alert soon after the errors end.
 const ALERTS: [(f64, usize, usize, &str); 3] = [(14.4, 2, 0, PAGE), (6.0, 3, 1, PAGE), (1.0, 4, 3, TICKET)];
 
 const PAGE: &str = "page";
 const TICKET: &str = "ticket";
 
-/// Fewer errors than this wake nobody: of few answers a single one is a large share.
+/// Fewer errors raise no alert, because one error is a large share of little traffic.
 const FEWEST_ERRORS: u64 = 10;
 
-/// What this node knows of every node, asked now.
+/// Queries all members.
 pub(crate) async fn of_cluster(handle: &Handle) -> GetServiceLevelsResponse {
     let answers = handle.service_levels().await;
     let own = answers.iter().find(|(node, _)| *node == handle.node_id());
@@ -34,29 +34,29 @@ pub(crate) async fn of_cluster(handle: &Handle) -> GetServiceLevelsResponse {
     }
 }
 
-/// Of one promise, in one region and project.
+/// The counts of one objective in one region and project.
 #[derive(Debug, Default)]
 struct Sum {
     windows: [Counts; WINDOWS.len()],
-    /// Events in 30 days, if they go on to come as they did since the nodes began to count.
+    /// The number of events, extrapolated to 30 days.
     expected: f64,
 }
 
-/// In the order of the objectives; all regions together first, then each.
+/// Sorted by objective, with the sum of all regions before the single regions.
 fn levels<'a>(
     objectives: &[Objective],
     answers: impl Iterator<Item = &'a ServiceLevelsResponse>,
 ) -> Vec<ServiceLevel> {
     let place = |slo: &str| objectives.iter().position(|objective| objective.slo == slo);
     let mut sums = BTreeMap::<(usize, &str, &str), Sum>::new();
-    // Also where nothing was counted yet.
+    // Lists an objective even before its first event.
     for place in 0..objectives.len() {
         sums.entry((place, "", "")).or_default();
     }
     for answer in answers {
         let share = millis(LONGEST) as f64 / answer.counted_ms.max(1_000) as f64;
         for counts in &answer.counts {
-            // A node that is newer promises more than this one knows of.
+            // A newer node may have objectives that this one does not know.
             let Some(place) = place(&counts.slo) else { continue };
             let (region, project) = (counts.region.as_str(), counts.project.as_str());
             sums.entry((place, region, project)).or_default().add(counts, share);
@@ -104,7 +104,6 @@ impl Sum {
     }
 }
 
-/// Nothing of nothing is nothing.
 fn ratio(part: f64, whole: f64) -> f64 {
     if whole > 0.0 { part / whole } else { 0.0 }
 }
@@ -136,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_of_a_region_count_together_and_all_regions_too() {
+    fn report_sums_nodes_by_region_and_overall() {
         let steady = [(999, 1); 6];
         let unknown = ServiceCounts { slo: "of-tomorrow".to_owned(), ..ServiceCounts::default() };
         let newer = ServiceLevelsResponse { counts: vec![unknown], ..ServiceLevelsResponse::default() };
@@ -168,14 +167,14 @@ mod tests {
     }
 
     #[test]
-    fn a_young_node_has_used_up_a_part_of_thirty_days_only() {
+    fn budget_of_young_node_is_extrapolated_to_30_days() {
         let [_, level] = <[_; 2]>::try_from(check(&[answer("a", "", 3, [(990, 10); 6])])).unwrap();
         // Ten times as fast as allowed, for a tenth of the time.
         assert!(level.budget_left.abs() < 1e-9, "{}", level.budget_left);
     }
 
     #[test]
-    fn an_alert_takes_both_windows_and_more_than_a_few_errors() {
+    fn alert_needs_both_windows_and_enough_errors() {
         let all = 100_000;
         let windows = |per_mille: [u64; 6]| per_mille.map(|bad| (all - bad * all / 1_000, bad * all / 1_000));
         for (windows, expected) in [

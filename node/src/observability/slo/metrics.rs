@@ -1,5 +1,4 @@
-//! The service levels for Prometheus: events from which its rules work out the same as `/slo`, and what this node makes of
-//! its own.
+//! Service levels for Prometheus: this node's burn rates, and the counts from which rules compute `/slo`.
 
 use std::fmt;
 use std::time::Duration;
@@ -17,7 +16,6 @@ use super::book::OTHERS;
 use super::series::{Counts, WINDOWS};
 use crate::config::Slo;
 
-/// What is counted beside the book.
 #[derive(Clone, Debug)]
 pub(super) struct Metrics {
     leaps: Counter,
@@ -26,7 +24,7 @@ pub(super) struct Metrics {
 
 impl Default for Metrics {
     fn default() -> Self {
-        /// From the next rack to a node that was away.
+        /// From a neighbouring rack to a node that catches up.
         const BUCKETS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 60.0];
         Self { leaps: Counter::default(), propagation: Histogram::new(BUCKETS) }
     }
@@ -43,7 +41,6 @@ impl Metrics {
 }
 
 impl Levels {
-    /// Shows in `registry` what is counted.
     pub(crate) fn register(&self, registry: &mut Registry) {
         registry.register(
             "meridian_clock_jumps",

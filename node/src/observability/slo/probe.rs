@@ -1,8 +1,8 @@
-//! Whether other regions answer: each node reads the canary of every other one, once a second, as an application would.
+//! Probes the other regions: each node reads their canary config once a second.
 //!
-//! Through the public listener and with the shipped client, so that whatever stands between an application and a node stands
-//! here too. A region that was taken out of service is left alone. Where it cannot be told whether a region serves, because
-//! the two sides do not know each other's certificates or versions, nothing is counted, and the log says why.
+//! A probe uses the public listener and the client library, so it takes the same path as an application.
+//! Drained regions are skipped. A mismatch of certificates or versions is logged and not counted, because it
+//! does not show whether the region serves.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -23,19 +23,18 @@ use super::canary::{self, Canaries};
 use super::series::Counts;
 use crate::config::{Config, PeerTls};
 
-/// Between two reads of each region, whatever became of those before.
+/// Probes start at this interval even while earlier ones are pending.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// An application would have asked another region long ago.
+/// An application would have failed over by then.
 const DEADLINE: Duration = Duration::from_secs(2);
 
-/// Who became a member just now is asked, and asks, a little later: not everybody has heard of it.
+/// Delays the first probe, because the other nodes learn of a new member a little later.
 const KNOWN_AFTER: Duration = Duration::from_secs(3);
 
-/// A client reads its certificates when it is made, and they are renewed.
+/// A client is recreated at this age, because it reads renewed certificates only at creation.
 const REMADE_AFTER: Duration = Duration::from_secs(3_600);
 
-/// Looks at the other regions.
 pub(crate) struct Prober {
     handle: Handle,
     levels: Levels,
@@ -43,7 +42,7 @@ pub(crate) struct Prober {
     trust: Trust,
 }
 
-/// How this node speaks with the public listeners of others: as with its own.
+/// TLS settings for the public listeners of other nodes, assumed to match this node's.
 #[derive(Clone)]
 struct Trust {
     is_encrypted: bool,
@@ -57,17 +56,15 @@ struct Target {
     made_at: Instant,
     /// When it was first seen.
     since: Instant,
-    /// Public certificates may come from the authority of the nodes, or from one that everybody knows: the other one is tried
-    /// when one does not do.
+    /// Trusts the system's roots instead of the peers' CA. A failed handshake flips it, because either may
+    /// have signed the public certificate.
     by_system: bool,
-    /// Told in the log, so that it is not told each second.
+    /// Suppresses repeats of the warning.
     untold: bool,
 }
 
-/// What one read says of its region.
 enum Verdict {
     Counts(Counts),
-    /// Nothing, and why.
     Untold(Error),
 }
 
@@ -77,7 +74,7 @@ impl Prober {
         Self { handle, levels, region: config.region.to_string(), trust }
     }
 
-    /// Until cancelled. `canaries`: where this node looks up who may read its own.
+    /// Probes until cancelled, and keeps the keys that this node accepts in step with the membership.
     pub(crate) async fn run(self, canaries: Canaries, stopping: CancellationToken) -> Result<(), Infallible> {
         let mut targets = BTreeMap::<String, Target>::new();
         let mut reads = FuturesUnordered::new();
@@ -100,7 +97,7 @@ impl Prober {
         }
     }
 
-    /// Follows who is there, and where.
+    /// Creates and removes targets to match the membership.
     async fn aim(&self, targets: &mut BTreeMap<String, Target>, members: &[ListedMember]) {
         let Some(own) = members.iter().find(|listed| listed.node_id == self.handle.node_id()) else { return };
         let key = canary::key(&own.member.incarnation);
@@ -126,7 +123,7 @@ impl Prober {
         }
     }
 
-    /// Where the nodes of other regions are that are in service.
+    /// The addresses of the nodes in service, for each other region.
     fn others(&self, members: &[ListedMember]) -> BTreeMap<String, Vec<String>> {
         let view = self.handle.catalog().view();
         let fleet = view.directory.fleet();
@@ -150,7 +147,7 @@ impl Prober {
                 self.levels.reached(region, counts);
             }
             Verdict::Untold(error) => {
-                // Once for all reads that are under way; without endpoints the client is made anew.
+                // Clearing the endpoints recreates the client, and keeps pending probes from flipping back.
                 if matches!(error, Error::Handshake { .. }) && !target.endpoints.is_empty() {
                     target.by_system = !target.by_system;
                     target.endpoints.clear();
@@ -173,7 +170,7 @@ async fn read(region: String, client: Client) -> (String, Verdict) {
             | Error::CutShort { .. }
             | Error::Unknown { .. }
             | Error::MaybeDone { .. } => Verdict::Counts(Counts::one(false)),
-            // A node that is older knows no canary.
+            // A node of an older release has no canary.
             Error::Refused { .. }
             | Error::NotFound { .. }
             | Error::Invalid { .. }
@@ -191,7 +188,7 @@ async fn read(region: String, client: Client) -> (String, Verdict) {
 impl Trust {
     async fn client(&self, addresses: Vec<String>, key: String, by_system: bool) -> Result<Client, Error> {
         let trust = self.clone();
-        // It reads files.
+        // Offloaded because it reads files.
         let made = offload(move || {
             let scheme = if trust.is_encrypted { "https://" } else { "http://" };
             let endpoints =
@@ -206,7 +203,7 @@ impl Trust {
         made.await.unwrap_or(Err(Error::Options("making the client failed")))
     }
 
-    /// The certificate for other nodes is good for clients too. What cannot be read is left out: then nothing is told.
+    /// Uses the peer certificate as the client certificate. An unreadable file makes probes inconclusive.
     fn tls(&self, by_system: bool) -> Tls {
         let Some(PeerTls { certificate_file, key_file, ca_file }) = &self.peers else {
             return Tls::default();

@@ -1,8 +1,8 @@
-//! The busiest projects, each with numbers of its own; all others share one place.
+//! Separate series for the busiest projects. All other projects share one count.
 //!
-//! A project comes in when there is room, or when within a minute it was read more than twice as often as one of those that
-//! are there: two that are alike do not chase each other out. What was counted for one that has to go stays in the sums of
-//! its region.
+//! A project enters when there is room, or when it had more than twice the reads of an incumbent within a
+//! minute, so that similar projects do not keep replacing each other. The counts of a replaced project stay
+//! in its region's sum.
 
 use std::collections::HashMap;
 use std::mem;
@@ -14,23 +14,21 @@ use meridian_model::Name;
 use super::series::Series;
 use super::tally::Reads;
 
-/// Projects with numbers of their own: each takes 16 KB and some lines in `/metrics`, and more are not looked at.
+/// Each takes 16 KB and some lines in `/metrics`.
 pub(super) const APART: usize = 20;
 
-/// Between two looks at who is busiest.
 const RANKED_EVERY: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(super) struct Projects {
     apart: HashMap<Name, Apart, RandomState>,
-    /// Reads since the last ranking, of every project that was read.
+    /// Reads of each project since the last ranking.
     lately: HashMap<Name, u64, RandomState>,
     ranked_at: Duration,
-    /// What was counted for nobody in particular, since the process started.
+    /// Reads of all other projects since the process started.
     others: Reads,
 }
 
-/// One of the busiest.
 #[derive(Debug, Default)]
 pub(super) struct Apart {
     pub(super) reads: Series,
@@ -59,7 +57,7 @@ impl Projects {
         }
     }
 
-    /// Those with numbers of their own, by name.
+    /// Sorted by name.
     pub(super) fn apart(&self) -> impl Iterator<Item = (&Name, &Apart)> {
         let mut apart: Vec<_> = self.apart.iter().collect();
         apart.sort_unstable_by_key(|(project, _)| *project);
@@ -77,7 +75,7 @@ impl Projects {
         quiet.sort_unstable();
         let outside = lately.iter().filter(|(project, _)| !self.apart.contains_key(*project));
         let mut busy: Vec<(u64, &Name)> = outside.map(|(project, count)| (*count, project)).collect();
-        // The same on every machine, whatever order the map has.
+        // The name breaks ties, so that the result does not depend on the map's order.
         busy.sort_unstable_by(|(one, name), (other, other_name)| other.cmp(one).then(name.cmp(other_name)));
         for ((quiet, gone), (busy, project)) in quiet.into_iter().zip(busy) {
             if busy <= quiet.saturating_mul(2) {
@@ -101,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn the_busiest_of_ten_thousand_have_numbers_of_their_own() {
+    fn top_projects_finds_busiest_of_ten_thousand() {
         let mut projects = Projects::default();
         let mut total = 0;
         for minute in 0..3 {
@@ -119,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn those_who_are_alike_stay_where_they_are() {
+    fn top_projects_keeps_incumbent_on_tie() {
         let mut projects = Projects::default();
         projects.add(Duration::ZERO, (0..APART).map(|number| read(number, 10)).collect(), Reads::default());
         for (more, comes_in) in [(20, false), (21, true)] {

@@ -1,7 +1,7 @@
-//! How long releases take from the publish to readers here, by the leader's clock and this node's stopwatch.
+//! Measures the delay from a publish to this node, by the leader's clock and the local monotonic clock.
 //!
-//! A release is judged once the leader has said what its clock shows both before and after it came: only if the two agree was
-//! the clock in order meanwhile. What came while it jumped is not judged, and the jump is counted.
+//! A release is measured only if the readings of the leader's clock before and after it agree. Otherwise the
+//! node counts a clock jump.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -9,27 +9,25 @@ use std::time::Duration;
 use meridian_replication::LeaderClockReading;
 use meridian_replication::reads::catalog::{Arrival, Arrivals};
 
-/// Releases that wait to be judged; then the oldest are let go. Some seconds of the fastest publishing.
+/// Some seconds of the fastest publishing. Beyond it, the oldest releases are not measured.
 const WAITING: usize = 1_024;
 
-/// The releases that are not judged yet.
+/// Releases that wait for the next reading of the leader's clock.
 #[derive(Debug, Default)]
 pub(super) struct Propagation {
     last: Option<LeaderClockReading>,
     waiting: VecDeque<Arrival>,
 }
 
-/// What was found out at one look.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Judged {
-    /// How long releases took.
     pub(super) took: Vec<Duration>,
     /// The leader's clock jumped, or another leader's is not in step with it.
     pub(super) jumped: bool,
 }
 
 impl Propagation {
-    /// `arrivals` are those since the last look, `reading` is the newest there is.
+    /// Takes the arrivals since the last call, and the newest reading.
     pub(super) fn look(&mut self, arrivals: Arrivals, reading: Option<LeaderClockReading>) -> Judged {
         let mut judged = Judged::default();
         if let Some(reading) = reading.filter(|reading| Some(*reading) != self.last) {
@@ -38,7 +36,7 @@ impl Propagation {
             let known = self.waiting.drain(..).filter(|_| before.is_some() && !judged.jumped);
             judged.took = known.filter_map(|it| reading.since(it.published_ms, it.seen_at)).collect();
         }
-        // Of these nobody knows on which side of the jump they came.
+        // These releases may have arrived on either side of the jump.
         if !judged.jumped {
             self.waiting.extend(arrivals.last);
             let excess = self.waiting.len().saturating_sub(WAITING);
@@ -56,7 +54,8 @@ mod tests {
 
     const HOUR_MS: u64 = 3_600_000;
 
-    /// Looks once a second; each time a release has come that took 30 ms, by a clock that is ahead by so much.
+    /// Samples once a second, each time with a release that took 30 ms and a leader's clock that is this far
+    /// ahead.
     fn check(ahead_ms: &[u64], expected: &[(usize, bool)]) {
         let (began, mut propagation) = (Instant::now(), Propagation::default());
         for (second, (ahead_ms, expected)) in (0..).zip(ahead_ms.iter().zip(expected)) {
@@ -71,12 +70,12 @@ mod tests {
     }
 
     #[test]
-    fn each_release_is_judged_a_look_later() {
+    fn propagation_is_measured_one_sample_later() {
         check(&[0, 0, 0, 0], &[(0, false), (1, false), (1, false), (1, false)]);
     }
 
     #[test]
-    fn nothing_is_judged_by_a_clock_that_jumps() {
+    fn propagation_skips_releases_around_clock_jump() {
         let ahead = [HOUR_MS, HOUR_MS, 0, 0, 0, HOUR_MS, HOUR_MS, HOUR_MS];
         let jumps = [false, false, true, false, false, true, false, false];
         let judged = [0, 1, 0, 0, 1, 0, 0, 1];
@@ -84,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn while_no_leader_answers_no_more_than_so_many_wait() {
+    fn propagation_bounds_pending_releases_without_leader() {
         let mut propagation = Propagation::default();
         let arrival = Arrival { published_ms: 1, seen_at: Instant::now() };
         for _ in 0..10 {

@@ -1,13 +1,11 @@
-//! Good and bad events of the last thirty days, the coarser the longer ago: a few kilobytes, whatever happens.
+//! Good and bad events of the last 30 days in at most 8 KB, with coarser slots for longer windows.
 //!
-//! Time is handed in, as the age of the process by its stopwatch. If that leaps, what is too old by it is forgotten, and
-//! nothing grows.
+//! The caller passes the time. A jump of that time expires slots, and never adds memory.
 
 use std::collections::VecDeque;
 use std::ops::{AddAssign, Sub};
 use std::time::Duration;
 
-/// What was good, and what was not.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
     pub(crate) good: u64,
@@ -15,7 +13,6 @@ pub(crate) struct Counts {
 }
 
 impl Counts {
-    /// One event.
     pub(crate) fn one(is_good: bool) -> Self {
         Self { good: is_good.into(), bad: (!is_good).into() }
     }
@@ -35,13 +32,12 @@ impl AddAssign for Counts {
 impl Sub for Counts {
     type Output = Self;
 
-    /// Never below nothing.
     fn sub(self, less: Self) -> Self {
         Self { good: self.good.saturating_sub(less.good), bad: self.bad.saturating_sub(less.bad) }
     }
 }
 
-/// What is looked at together: the pairs of the alerts, and what objectives are for.
+/// The windows of the alerts, and the period of the objectives.
 pub(crate) const WINDOWS: [Window; 6] = [
     Window { name: "5m", seconds: 300, grain: 0 },
     Window { name: "30m", seconds: 1_800, grain: 0 },
@@ -51,23 +47,20 @@ pub(crate) const WINDOWS: [Window; 6] = [
     Window { name: "30d", seconds: LONGEST.as_secs(), grain: 3 },
 ];
 
-/// What objectives are for.
+/// The period of the objectives.
 pub(crate) const LONGEST: Duration = Duration::from_secs(30 * 86_400);
 
-/// A stretch of time up to now.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Window {
-    /// As others know it.
     pub(crate) name: &'static str,
     pub(crate) seconds: u64,
-    /// Which of [`GRAINS`] it is made of.
+    /// An index of [`GRAINS`].
     grain: usize,
 }
 
-/// Length of the slots in seconds, and how many there are besides the present one: each window is known to a tenth.
+/// Seconds per slot, and the number of past slots. A slot is at most a tenth of its window.
 const GRAINS: [(u64, u64); 4] = [(30, 120), (300, 72), (3_600, 72), (43_200, 60)];
 
-/// The events of one kind.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Series {
     total: Counts,
@@ -93,19 +86,19 @@ impl Series {
                 slots.pop_front();
             }
             match slots.back_mut() {
-                // Should the stopwatch ever go back, it is taken to stand still.
+                // Time that goes back counts as standing still.
                 Some(last) if last.number >= present => last.counts += more,
                 _ => slots.push_back(Slot { number: present, counts: more }),
             }
         }
     }
 
-    /// Since the series began.
+    /// The events since the process started.
     pub(crate) fn total(&self) -> Counts {
         self.total
     }
 
-    /// In each of [`WINDOWS`].
+    /// The events in each of [`WINDOWS`].
     pub(crate) fn windows(&self, age: Duration) -> [Counts; WINDOWS.len()] {
         WINDOWS.map(|window| {
             let (seconds, _) = GRAINS[window.grain];
@@ -132,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn each_window_forgets_in_its_own_time() {
+    fn series_expires_events_per_window() {
         let mut series = Series::default();
         series.add(Duration::from_secs(10), Counts { good: 5, bad: 1 });
         for (seconds, expected) in [
@@ -150,9 +143,9 @@ mod tests {
         assert_eq!(series.total(), Counts { good: 5, bad: 1 });
     }
 
-    /// A month of one event a second, and whatever a broken clock may say.
+    /// A month of events, followed by a broken clock.
     #[test]
-    fn it_never_takes_more_than_a_few_kilobytes() {
+    fn series_stays_within_8_kb() {
         let mut series = Series::default();
         let steady = (0..31 * DAY).step_by(10);
         let leaps = [u64::MAX, 0, 1, u64::MAX / 2, 40 * DAY, 3, u64::MAX];
@@ -165,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_steady_share_is_the_same_in_each_window() {
+    fn series_shows_steady_ratio_in_all_windows() {
         let mut series = Series::default();
         for second in 0..31 * DAY {
             series.add(Duration::from_secs(second), Counts::one(second % 100 > 0));

@@ -1,7 +1,7 @@
-//! Answers, counted where they are given: a few atomic additions each.
+//! Counts responses on the request path, with a few atomic additions each.
 //!
-//! *Failed* is what blames the service: it was unavailable, broken or too late. What clients got wrong, or were not allowed
-//! to have, is neither good nor failed. Whoever keeps the book takes the counts away once a second.
+//! A response is bad if the service was unavailable, broken or late. Client errors and denials are neither
+//! good nor bad.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -16,7 +16,7 @@ use tonic::Code;
 use super::series::Counts;
 use crate::config::Objectives;
 
-/// Answers since they were last taken. Cheap to clone; all clones are one.
+/// Responses since the last [`Tally::take`]. Clones share them.
 #[derive(Clone, Debug)]
 pub struct Tally(Arc<Inner>);
 
@@ -24,14 +24,13 @@ pub struct Tally(Arc<Inner>);
 struct Inner {
     /// A single read that takes longer is slow, in microseconds.
     latency_us: AtomicU64,
-    /// No more than there can be projects: only those who may read one get in here.
+    /// Bounded by the number of projects, because only authorized reads add an entry.
     projects: RwLock<HashMap<Name, Answers, RandomState>>,
-    /// To those of whom it is not known what they wanted to read.
+    /// Responses whose project is unknown.
     others: Answers,
     operators: [AtomicU64; 2],
 }
 
-/// Of one project.
 #[derive(Debug, Default)]
 struct Answers {
     good: AtomicU64,
@@ -40,11 +39,10 @@ struct Answers {
     slow: AtomicU64,
 }
 
-/// What became of reads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Reads {
     pub(crate) answers: Counts,
-    /// Of good answers to single reads.
+    /// Covers only successful single reads.
     pub(crate) latency: Counts,
 }
 
@@ -55,23 +53,22 @@ impl Reads {
     }
 }
 
-/// What was counted since the last time.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Taken {
-    /// By project, those that were read, in any order.
+    /// Only the projects that were read, in any order.
     pub(crate) projects: Vec<(Name, Reads)>,
     pub(crate) others: Reads,
     pub(crate) operators: Counts,
 }
 
-/// Who made a request. Set by the code that answers the request, and read by the code that counts the answer.
+/// The sender of a request. The handler sets it, and the code that counts the response reads it.
 #[derive(Debug, Default)]
 pub(crate) struct Asker(OnceLock<Who>);
 
 #[derive(Debug)]
 enum Who {
     Reader(Name),
-    /// Another node that looks whether this one answers: no user, and not counted as one.
+    /// Another node's probe, which is not counted.
     Prober,
 }
 
@@ -115,7 +112,7 @@ impl Tally {
         self.0.latency_us.store(latency.as_micros().try_into().unwrap_or(u64::MAX), Relaxed);
     }
 
-    /// Takes note of the answer to a read, or to whoever wants a stream. `took`: how long a single read did.
+    /// Counts the response to a read or to the opening of a stream. Only a single read has a duration.
     pub(crate) fn answered(&self, asker: &Asker, code: Code, took: Option<Duration>) {
         match is_good(code) {
             Some(is_good) if !asker.is_prober() => self.read(asker, is_good, took),
@@ -144,14 +141,15 @@ impl Tally {
         }
     }
 
-    /// Takes note of the answer to an operator. Where nobody leads, it is not the answer that failed.
+    /// Counts the response to an operator. `Unavailable` is left out, because time without a leader is
+    /// counted separately.
     pub(crate) fn operated(&self, code: Code) {
         if let Some(is_good) = is_good(code).filter(|_| code != Code::Unavailable) {
             self.0.operators[usize::from(is_good)].fetch_add(1, Relaxed);
         }
     }
 
-    /// What was counted since the last time, for the only one who keeps it.
+    /// Returns the counts and resets them.
     pub(crate) fn take(&self) -> Taken {
         let projects = self.0.projects.read();
         let read = projects.iter().map(|(project, answers)| (project, answers.take()));
@@ -169,19 +167,19 @@ impl Answers {
 }
 
 fn counts(good: &AtomicU64, bad: &AtomicU64) -> Counts {
-    // Most of them stand still, and looking is cheaper than writing.
+    // Most counters are zero, and a load is cheaper than a swap.
     let take = |count: &AtomicU64| if count.load(Relaxed) == 0 { 0 } else { count.swap(0, Relaxed) };
     Counts { good: take(good), bad: take(bad) }
 }
 
-/// Whether an answer is as it should be. `None`: it says nothing about the service.
+/// `None` if the code does not reflect on the service.
 pub(crate) fn is_good(code: Code) -> Option<bool> {
     match code {
         Code::Ok => Some(true),
         Code::Unavailable | Code::Internal | Code::Unknown | Code::DataLoss | Code::DeadlineExceeded => {
             Some(false)
         }
-        // Admission knows whose limit it was.
+        // Admission counts these, because it knows whether the node or the client reached a limit.
         Code::ResourceExhausted => None,
         Code::Cancelled
         | Code::InvalidArgument
@@ -206,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_blames_the_service_has_failed() {
+    fn tally_counts_only_service_errors_as_bad() {
         let (tally, asker) = (Tally::default(), Asker::default());
         for code in (0..=16).map(Code::from_i32) {
             tally.answered(&asker, code, None);
@@ -218,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_count_for_their_project_and_probes_for_nobody() {
+    fn tally_counts_reads_by_project_and_skips_probes() {
         let tally = Tally::default();
         tally.promise(Duration::from_millis(10));
         let (shop, blog): (Name, Name) = ("shop".parse().unwrap(), "blog".parse().unwrap());

@@ -1,11 +1,7 @@
-//! Spans on their way to a collector, over OTLP.
+//! Exports spans over OTLP, in batches on a thread of the OpenTelemetry SDK.
 //!
-//! ```text
-//! a span ends ──▶ Bounded ──▶ batches of the SDK, on a thread of their own ──▶ Delivery ──▶ collector
-//! ```
-//!
-//! Nobody waits for any of it. A span that finds no room, or whose batch is not taken in time, is counted and dropped; so a
-//! collector that hangs costs some memory, set aside for it, and nothing else.
+//! Requests never wait for the export. Spans that overflow the queue or time out are counted and dropped, so
+//! a hanging collector costs only bounded memory.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -28,27 +24,23 @@ use super::metrics::{Metrics, Reason};
 use super::resource;
 use crate::config::{Collector, Config, Protocol};
 
-/// Spans that wait, those under way included: about eight megabytes. A busy node makes so many in a minute.
+/// Includes spans in flight. About 8 MB, or a minute of a busy node.
 const QUEUED: usize = 8_192;
 
-/// Spans that go out at once.
 const BATCH: usize = 512;
 
-/// How long a span waits for company.
 const GATHERED_FOR: Duration = Duration::from_secs(1);
 
-/// A collector that has not taken a batch by then hangs.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long a node that stops waits for its last spans to be taken.
+/// How long a stopping node waits for the export of its last spans.
 const LAST_SPANS: Duration = Duration::from_secs(1);
 
-/// The way of this process to a collector.
 #[derive(Debug)]
 pub(crate) struct Export(SdkTracerProvider);
 
 impl Export {
-    /// From here on the spans of this process go to the collector that the configuration names. Needs a runtime.
+    /// Installs the global tracer provider. Needs a runtime.
     pub(crate) fn start(config: &Config, collector: &Collector, metrics: Metrics) -> anyhow::Result<Self> {
         let exporter = SpanExporter::builder();
         let exporter = match collector.protocol {
@@ -56,12 +48,12 @@ impl Export {
                 exporter.with_tonic().with_endpoint(&collector.url).with_timeout(ANSWER_TIMEOUT).build()
             }
             Protocol::Http => {
-                // What the collector is shown is for nobody else.
+                // The headers may hold credentials, which must not follow a redirect.
                 let client = reqwest::Client::builder().redirect(reqwest::redirect::Policy::none());
                 let client = client
                     .timeout(ANSWER_TIMEOUT)
                     .build()
-                    .context("cannot speak to the collector of spans")?;
+                    .context("cannot create an HTTP client for the collector of spans")?;
                 let exporter = exporter.with_http().with_http_client(client).with_endpoint(&collector.url);
                 exporter
                     .with_protocol(opentelemetry_otlp::Protocol::HttpBinary)
@@ -82,7 +74,7 @@ impl Export {
         Ok(Self(provider))
     }
 
-    /// Sends what is left, for a moment.
+    /// Flushes the queued spans, within a timeout.
     pub(crate) async fn finish(self) {
         let finished = tokio::task::spawn_blocking(move || self.0.shutdown_with_timeout(LAST_SPANS));
         if let Ok(Err(error)) = finished.await {
@@ -91,12 +83,12 @@ impl Export {
     }
 }
 
-/// Callers say which trace they are in, as the W3C has it; so does this node.
+/// Propagates traces by W3C Trace Context.
 pub(super) fn speak_w3c() {
     global::set_text_map_propagator(TraceContextPropagator::new());
 }
 
-/// Whoever makes the span of a request has decided on it; all others go with what they are a part of.
+/// Keeps every server span, because only sampled requests get one. Other spans follow their parent.
 #[derive(Clone, Debug)]
 struct AsDecided;
 
@@ -121,8 +113,7 @@ impl ShouldSample for AsDecided {
     }
 }
 
-/// Keeps so many spans in memory and no more. The SDK has a bound too, but it tells nobody what it dropped, and does not count
-/// what is under way.
+/// Bounds the queue. The SDK's own bound neither reports drops nor counts spans in flight.
 #[derive(Debug)]
 struct Bounded {
     batches: BatchSpanProcessor,
@@ -165,20 +156,20 @@ impl SpanProcessor for Bounded {
     }
 }
 
-/// Hands batches to the collector, and counts what becomes of them.
+/// Sends batches to the collector, and counts the results.
 #[derive(Debug)]
 struct Delivery<E> {
     exporter: E,
     runtime: Handle,
     metrics: Metrics,
-    /// The last batch was not taken, which was told.
+    /// Suppresses repeats of the warning.
     is_refused: AtomicBool,
 }
 
 impl<E: sdk::SpanExporter> sdk::SpanExporter for Delivery<E> {
     async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
         let spans = batch.len();
-        // The thread of the SDK, which has nothing else to do, has no runtime of its own; connections need one.
+        // Connections need a runtime, and the SDK's thread has none.
         let taken =
             self.runtime.block_on(async { timeout(ANSWER_TIMEOUT, self.exporter.export(batch)).await });
         let taken = taken.unwrap_or(Err(OTelSdkError::Timeout(ANSWER_TIMEOUT)));

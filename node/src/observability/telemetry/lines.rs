@@ -1,4 +1,4 @@
-//! Log lines as JSON, each with the ids of the trace that it belongs to, if it does.
+//! Adds the ids of the current trace to JSON log lines.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! What is counted of requests that are followed, and of their spans.
+//! Metrics of sampled requests and their spans.
 
 use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue};
 use prometheus_client::metrics::counter::Counter;
@@ -8,7 +8,6 @@ use prometheus_client::registry::Registry;
 
 use crate::observability::metrics::show;
 
-/// Counters of one node. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Metrics {
     followed: Family<Followed, Counter>,
@@ -24,18 +23,16 @@ struct Followed {
     why: Why,
 }
 
-/// Why a request is followed.
+/// The reason to sample a request. Variant names are metric labels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelValue)]
 pub(super) enum Why {
     /// It is one of the first of its kind in this quarter hour.
     First,
-    /// It stands for the others.
+    /// Chosen at random.
     Chance,
-    /// Its caller follows it.
+    /// The caller's trace is sampled.
     Asked,
-    /// It failed.
     Failed,
-    /// It took long.
     Slow,
 }
 
@@ -47,9 +44,9 @@ struct Dropped {
 /// Why a span did not get to the collector.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelValue)]
 pub(super) enum Reason {
-    /// Too many were waiting.
+    /// The queue was full.
     Queue,
-    /// It did not take them.
+    /// The export failed.
     Collector,
 }
 
@@ -72,7 +69,6 @@ impl Why {
 }
 
 impl Metrics {
-    /// Makes the counters and shows them in `registry`.
     pub fn register(registry: &mut Registry) -> Self {
         let metrics = Self {
             followed: Family::default(),

@@ -1,9 +1,8 @@
-//! Requests that are followed: with spans, wherever they lead, and a line in the log.
+//! Traces and logs sampled requests.
 //!
-//! It is decided once, as soon as it is known whose a request is, so that what is seen of it is complete. Of the others hardly
-//! more is kept than when they came; that is enough to tell afterwards of those that failed or were slow. *Failed* is what
-//! blames the service. What clients got wrong, or were refused, is counted elsewhere and is no more interesting than what went
-//! well: anybody could fill a log with it.
+//! The node decides once, as soon as it knows a request's project, so that a trace is complete. Of other
+//! requests it keeps enough to report them afterwards if they fail or are slow. Client errors and denials do
+//! not count as failures, because any client could fill the log with them.
 
 use std::future::poll_fn;
 use std::net::SocketAddr;
@@ -26,16 +25,16 @@ use super::metrics::{Metrics, Why};
 use super::sampler::{self, Sampler};
 use crate::config;
 
-/// Requests a second that are followed for what happened to them, or because their callers follow them. When everything fails,
-/// the log says so soon enough; the rest is counted.
+/// Bounds the requests that are sampled because they fail, are slow, or have a sampled caller. The rest are
+/// only counted.
 const TOLD_PER_S: u64 = 1_000;
 
 const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 
-/// Of answers, as the second level of W3C Trace Context has it.
+/// A response header of W3C Trace Context Level 2.
 const TRACERESPONSE: HeaderName = HeaderName::from_static("traceresponse");
 
-/// Follows the requests of one node. Cheap to clone; the default follows none.
+/// Samples the requests of one node. Cheap to clone. The default samples none.
 #[derive(Clone, Debug, Default)]
 pub struct Requests(Option<Arc<Inner>>);
 
@@ -46,13 +45,13 @@ struct Inner {
     slow_after: Duration,
     log: bool,
     began: Instant,
-    /// The present second, and requests that were told in it.
+    /// The current second in the high 32 bits, and its reported requests in the low ones.
     told: AtomicU64,
     metrics: Metrics,
 }
 
 impl Requests {
-    /// As configured. Follows none if nobody would be told.
+    /// Samples no requests if neither a collector nor the request log is configured.
     pub fn new(config: &config::Telemetry, metrics: Metrics) -> Self {
         let config::Telemetry { collector, log_requests: log, sampling } = config;
         let config::Sampling { first, one_in, slow_after } = *sampling;
@@ -72,12 +71,12 @@ impl Requests {
         Self(inner.map(Arc::new))
     }
 
-    /// `None` if no requests are followed.
+    /// `None` if sampling is off.
     pub(super) fn sampler(&self) -> Option<&Sampler> {
         Some(&self.0.as_ref()?.sampler)
     }
 
-    /// A request of which only the head has come.
+    /// Starts to track a request when its headers arrive.
     pub(crate) fn begin(
         &self,
         method: &Arc<str>,
@@ -127,7 +126,7 @@ impl Inner {
     }
 }
 
-/// One request, for those who find out whose it is. In its extensions.
+/// A request extension by which a handler reports the project.
 #[derive(Clone)]
 pub(crate) struct Request(Arc<Course>);
 
@@ -136,7 +135,7 @@ struct Course {
     method: Arc<str>,
     from: Option<SocketAddr>,
     began: Instant,
-    /// Its client asked to be kept waiting, so that taking long says nothing.
+    /// A long poll never counts as slow.
     waits: AtomicBool,
     /// The trace that the caller is in.
     caller: Option<Context>,
@@ -148,27 +147,26 @@ struct Decided {
     followed: Option<Followed>,
 }
 
-/// A request that is followed, from its head to its answer.
 struct Followed {
     why: Why,
-    /// With the span of the whole request.
+    /// Holds the span of the whole request.
     context: Context,
-    /// Within it, what is done after it was let in: lines that are logged meanwhile belong to it.
+    /// A child span for the work after admission, and for its log lines.
     work: Span,
 }
 
 impl Request {
-    /// It was let in, and is about this project, or about none. Now it is decided.
+    /// Makes the sampling decision for an admitted request.
     pub(crate) async fn is_about(&self, project: Option<&Name>) {
         let decided = self.0.decided.get_or_init(|| self.0.decide(project));
         if decided.followed.is_some() {
-            // Its work goes on within its span, which those who poll it have only now: see `Answering::work`.
+            // Yields so that [`Answering::work`] enters the new span at the next poll.
             tokio::task::yield_now().await;
         }
     }
 }
 
-/// Tells the request with these extensions, if it may be followed, that it was let in. See [`Request::is_about`].
+/// Calls [`Request::is_about`] for the request with these extensions.
 pub(crate) async fn let_in(extensions: &Extensions, project: Option<&Name>) {
     if let Some(request) = extensions.get::<Request>() {
         request.is_about(project).await;
@@ -191,7 +189,7 @@ impl Course {
         Decided { project: project.cloned(), followed }
     }
 
-    /// Its span from the beginning on, whenever that is made.
+    /// Creates the request's span, backdated to its arrival.
     fn span(&self, project: Option<&Name>, why: Why) -> Context {
         let mut attributes = vec![KeyValue::new("meridian.followed", why.name())];
         attributes.extend(project.map(|project| KeyValue::new("meridian.project", project.to_string())));
@@ -248,7 +246,7 @@ impl Course {
                 took_ms = took.as_micros() as f64 / 1e3,
                 from = self.from.map(|from| tracing::field::display(from.ip())),
                 why = why.name(),
-                // How many requests like it there were for each such line.
+                // The number of requests that this line represents.
                 stands_for = if why == Why::Chance { self.inner.one_in } else { 1 },
                 "answered"
             );
@@ -256,11 +254,11 @@ impl Course {
     }
 }
 
-/// A request that is being answered. One that is dropped before its end was given up by its client.
+/// The trace of a request in progress. Dropping it before its end records a cancellation.
 pub(crate) struct Answering(Option<Request>);
 
 impl Answering {
-    /// Lets it be found by those who know whose it is.
+    /// Lets a tonic handler find the trace.
     pub(crate) fn note_on(&self, extensions: &mut Extensions) {
         if let Some(request) = &self.0 {
             extensions.insert(request.clone());
@@ -274,14 +272,14 @@ impl Answering {
         }
     }
 
-    /// The client wants to wait for news: it is not slow, however long it takes.
+    /// Marks a long poll, which never counts as slow.
     pub(crate) fn waits(&self) {
         if let Some(Request(course)) = &self.0 {
             course.waits.store(true, Ordering::Relaxed);
         }
     }
 
-    /// Works out the answer; as soon as the request is followed, within its span.
+    /// Polls the handler, inside the request's span once it is sampled.
     pub(crate) async fn work<F: Future>(&self, answer: F) -> F::Output {
         let Some(Request(course)) = &self.0 else { return answer.await };
         let mut answer = pin!(answer);
@@ -294,7 +292,6 @@ impl Answering {
         .await
     }
 
-    /// The answer to a gRPC call begins.
     pub(crate) fn end_grpc(self, code: Code, name: &str, headers: &mut HeaderMap) {
         let has_failed = matches!(
             code,
@@ -303,13 +300,13 @@ impl Answering {
         self.end(name, has_failed, headers);
     }
 
-    /// The answer begins. Tells the client under which id it was followed.
+    /// Ends the trace when the response begins, and sends the client its id.
     pub(crate) fn end(mut self, code: &str, has_failed: bool, headers: &mut HeaderMap) {
         let Some(Request(course)) = self.0.take() else { return };
         if let Some(followed) = course.followed() {
             let span = followed.context.span();
             let ids = span.span_context();
-            // Without a collector there are none, but for those of the caller.
+            // Without a collector, only the caller's ids exist.
             if ids.is_valid() {
                 let response = format!("00-{}-{}-01", ids.trace_id(), ids.span_id());
                 headers
@@ -339,7 +336,7 @@ mod tests {
 
     const FOLLOWED_BY_CALLER: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 
-    /// Follows the first request of each kind, and none by chance.
+    /// Samples the first request of each kind, and none at random.
     struct Node {
         requests: Requests,
         registry: Registry,
@@ -372,7 +369,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_request_is_followed_for_one_reason_or_none() {
+    async fn request_is_sampled_for_at_most_one_reason() {
         let node = Node::new();
         let (soon, late) = (Duration::ZERO, Duration::from_secs(2));
         let shop: Name = "shop".parse().unwrap();
@@ -385,7 +382,7 @@ mod tests {
             (Some(&shop), Some("nonsense"), soon, Code::Ok, None),
             (Some(&shop), None, soon, Code::Unavailable, Some("Failed")),
             (Some(&shop), None, late, Code::Ok, Some("Slow")),
-            // Nobody knows whose these are: they came no further than their heads.
+            // These requests end before their project is known.
             (None, Some(FOLLOWED_BY_CALLER), soon, Code::Unauthenticated, None),
             (None, None, soon, Code::Internal, Some("Failed")),
         ] {
@@ -403,7 +400,7 @@ mod tests {
         // The client has given up.
         drop(node.begin(None, late));
         assert_eq!(node.followed("Slow"), 2);
-        // It wanted to wait.
+        // A long poll.
         let answering = node.begin(None, late);
         answering.waits();
         drop(answering);
@@ -411,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn when_everything_fails_a_part_is_told_and_the_rest_counted() {
+    fn failure_flood_is_sampled_at_limited_rate() {
         const REQUESTS: u64 = 10_000;
         let (node, began) = (Node::new(), Instant::now());
         for _ in 0..REQUESTS {

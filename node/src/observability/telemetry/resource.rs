@@ -1,4 +1,4 @@
-//! What a node says of itself to collectors, with everything that it sends them.
+//! The OpenTelemetry resource that describes this node.
 
 use opentelemetry::KeyValue;
 use opentelemetry_proto::tonic::resource::v1::Resource as OnTheWire;

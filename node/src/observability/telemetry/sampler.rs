@@ -1,8 +1,7 @@
-//! Which requests are the first of their kind in the present quarter hour, in the whole cluster.
+//! Samples the first requests of each project and method in every quarter hour, across the cluster.
 //!
-//! Every project is seen so, however small, and a large one costs no more than it. Nodes tell one another what they have
-//! counted; while they cannot, each counts for itself and more are first. What is remembered is bounded and goes with its
-//! quarter hour. Time is handed in.
+//! Small projects thus appear in traces, and large ones cost no more. Nodes exchange their counts. A
+//! partitioned node counts alone, and so samples more.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -11,20 +10,17 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
 
-/// A quarter hour.
 const WINDOW_MS: u64 = 15 * 60 * 1_000;
 
-/// Kinds that are told apart: three methods of twenty thousand projects, in about two megabytes. The requests of further ones
-/// are never first.
+/// Three methods of 20,000 projects, in about 2 MB. Requests of further kinds never count as first.
 const KINDS: usize = 65_536;
 
-/// Requests of different kinds seldom wait for each other.
 const SHARDS: usize = 16;
 
-/// Kinds that are told to the other nodes at once; the rest is told the next time.
+/// Further kinds wait for the next message.
 const TOLD: usize = 4_096;
 
-/// A project and a method. The same on all nodes of a version; between versions nodes may have to count for themselves.
+/// A hash of project and method. It may differ between versions, whose nodes then count separately.
 pub(super) type Kind = u64;
 
 pub(super) fn kind(project: &str, method: &str) -> Kind {
@@ -33,10 +29,9 @@ pub(super) fn kind(project: &str, method: &str) -> Kind {
     hasher.finish()
 }
 
-/// Counts the first requests of each kind.
 #[derive(Debug)]
 pub(super) struct Sampler {
-    /// Of each kind so many are first.
+    /// The number of requests to sample of each kind.
     first: u8,
     window: AtomicU64,
     shards: [Mutex<Shard>; SHARDS],
@@ -46,19 +41,18 @@ pub(super) struct Sampler {
 struct Shard {
     window: u64,
     counts: HashMap<Kind, Count>,
-    /// Kinds of which there is something to tell.
+    /// Kinds whose counts changed since the last message.
     untold: Vec<Kind>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Count {
     own: u8,
-    /// The most that another node has told. Not their sum: what is told twice would count twice.
+    /// The highest count of another node. A sum would count repeated messages twice.
     others: u8,
     is_untold: bool,
 }
 
-/// What a node has counted.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Counts {
     pub(super) window: u64,
@@ -90,12 +84,12 @@ impl Sampler {
         true
     }
 
-    /// Says which quarter hour it is. All that was counted in another one is forgotten.
+    /// Sets the quarter hour. A change discards all counts.
     pub(super) fn turn(&self, window: u64) {
         self.window.store(window, Ordering::Relaxed);
     }
 
-    /// What has changed since the last call.
+    /// Returns the counts that changed since the last call.
     pub(super) fn tell(&self) -> Counts {
         let mut told = Counts { window: self.window.load(Ordering::Relaxed), ..Counts::default() };
         for shard in &self.shards {
@@ -113,7 +107,7 @@ impl Sampler {
         told
     }
 
-    /// What another node has counted. Of another quarter hour it is of no use.
+    /// Merges another node's counts, if they are of the same quarter hour.
     pub(super) fn hear(&self, told: &Counts) {
         if told.window != self.window.load(Ordering::Relaxed) {
             return;
@@ -155,8 +149,8 @@ impl Clock {
         Self { cluster_ms: 0, moved: now }
     }
 
-    /// By the cluster's clock, so that it is the same one everywhere; by this node's stopwatch while that stands still,
-    /// because nobody leads.
+    /// Uses the cluster's clock, so that nodes agree. The monotonic clock extends it while there is no
+    /// leader.
     pub(super) fn window(&mut self, cluster_ms: u64, now: Instant) -> u64 {
         if cluster_ms != self.cluster_ms {
             *self = Self { cluster_ms, moved: now };
@@ -177,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_ones_of_each_quarter_hour_are_followed() {
+    fn sampler_takes_first_requests_of_each_window() {
         let sampler = Sampler::new(3);
         let (shop, blog) = (kind("shop", "GetConfig"), kind("blog", "GetConfig"));
         assert_eq!((first(&sampler, shop, 100), first(&sampler, blog, 2)), (3, 2));
@@ -189,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_that_hear_each_other_count_together() {
+    fn samplers_share_counts_by_gossip() {
         let (one, two) = (Sampler::new(10), Sampler::new(10));
         let shop = kind("shop", "GetConfig");
         assert_eq!(first(&one, shop, 7), 7);
@@ -201,14 +195,14 @@ mod tests {
         assert_eq!(first(&two, shop, 100), 3);
         one.hear(&two.tell());
         assert_eq!(first(&one, shop, 100), 0);
-        // Whoever is in another quarter hour counts alone.
+        // A node in another quarter hour counts alone.
         two.turn(1);
         two.hear(&told);
         assert_eq!(first(&two, shop, 100), 10);
     }
 
     #[test]
-    fn what_is_remembered_is_bounded() {
+    fn sampler_bounds_tracked_kinds() {
         let (sampler, other) = (Sampler::new(1), Sampler::new(1));
         let mut followed = 0;
         for project in 0..200_000 {
@@ -235,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quarter_hour_ends_although_nobody_leads() {
+    fn sampling_window_advances_without_leader() {
         let began = Instant::now();
         let mut clock = Clock::new(began);
         let at = |minutes: u64| began + Duration::from_secs(60 * minutes);
@@ -248,10 +242,10 @@ mod tests {
         assert_eq!(clock.window(ms(1_516), at(18)), 101);
     }
 
-    /// A hundred requests of one large project for each one of a hundred small ones together. A ratio that shows as much of
-    /// each small project as this does would have to show a hundred times as much in all.
+    /// One project has a hundred times the requests of a hundred small ones together. Sampling by ratio needs
+    /// a hundred times the lines to show as much of each small project.
     #[test]
-    fn small_projects_are_seen_at_a_hundredth_of_the_lines() {
+    fn sampler_covers_small_projects_with_hundredth_of_lines() {
         const SMALL: usize = 100;
         const REQUESTS: usize = 1_000_000;
         let Sampling { first, one_in, .. } = Sampling::default();
@@ -259,7 +253,7 @@ mod tests {
         let kinds: Vec<Kind> =
             (0..=SMALL).map(|project| kind(&format!("project-{project}"), "GetConfig")).collect();
         let mut followed = vec![0_usize; SMALL + 1];
-        // What a ratio must be at least for each request to be in its sample.
+        // The lowest ratio that would sample each request.
         let mut ratios = vec![Vec::new(); SMALL + 1];
         for request in 0..REQUESTS {
             let project = if request % 101 == 0 { 1 + request / 101 % SMALL } else { 0 };

@@ -1,4 +1,4 @@
-//! Nodes tell one another which requests they have followed: a few numbers, and only what is new.
+//! Exchanges the sampler's changed counts with the other nodes.
 
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
@@ -12,10 +12,10 @@ use tokio_util::sync::CancellationToken;
 use super::requests::Requests;
 use super::sampler::{Clock, Counts};
 
-/// How much later a node hears of the first requests elsewhere. Meanwhile it follows some more.
+/// Until a node hears the counts of the others, it samples more requests than configured.
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// Keeps the quarter hours, and the counts of all nodes together, until cancelled.
+/// Advances the sampler's window and exchanges its counts, until cancelled.
 pub(crate) async fn keep(
     requests: Requests,
     handle: Handle,

@@ -1,4 +1,4 @@
-//! How each member is by itself, out of what it answers.
+//! Diagnoses each member from its own report.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use meridian_replication::{NodeReport, NodeStatus, ServiceState};
 use crate::observability::diagnosis::{Subject, ill_or, list};
 use crate::observability::host_status::judge::{Told, judge};
 
-/// For each subject what is ill, or else one line that it is well.
+/// Returns the problems of each subject, or one line that it is fine.
 pub(super) fn diagnoses(reports: &[NodeReport], now_ms: u64) -> Vec<Diagnosis> {
     let answers: Vec<&NodeStatus> = reports.iter().filter_map(|report| report.status.as_ref().ok()).collect();
     let told = reports.iter().filter_map(|report| {
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_member_is_looked_at() {
+    fn member_checks_report_each_problem() {
         let check = |change: fn(&mut NodeReport), expected: &[(&str, Severity, &str)]| {
             let mut reports = [answered(1, Some(1), 3, 90), answered(2, Some(1), 3, 90)];
             change(&mut reports[1]);

@@ -1,4 +1,4 @@
-//! What an operator should know first about a cluster, out of what its nodes say of themselves.
+//! Diagnoses the cluster as a whole from the reports of its nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,17 +8,17 @@ use meridian_replication::{NodeReport, NodeStatus};
 
 use crate::observability::diagnosis::{Subject, ill_or, list};
 
-/// A leader whose majority is silent for so long commits nothing. More than any election timeout that makes sense.
+/// A leader that has not heard from a majority for this long cannot commit. It exceeds any sensible election
+/// timeout.
 const QUORUM_AGE_MAX: Duration = Duration::from_secs(2);
 
-/// Clocks further apart than this mislead people, and are set by nobody: what sets them keeps them within milliseconds.
-/// More than half of the time that an answer may take, by which a difference may be off.
+/// Time synchronization keeps clocks within milliseconds. This also exceeds the measurement error, which is
+/// half of the status timeout.
 const CLOCK_DIFFERENCE_MAX_MS: u64 = 1_000;
 
-/// Credentials expire by the leader's clock, and certificates by everybody's own: from here on that is noticed.
+/// From this skew on, credentials and certificates expire at noticeably wrong times.
 const CLOCK_DIFFERENCE_HARMS_MS: u64 = 60_000;
 
-/// What one look at a cluster shows.
 pub(super) struct Seen<'a> {
     pub(super) reports: &'a [NodeReport],
     /// The leader of the newest term, if any node leads.
@@ -27,7 +27,7 @@ pub(super) struct Seen<'a> {
     pub(super) drained: BTreeSet<u64>,
 }
 
-/// The most pressing first; for each subject what is ill, or else one line that it is well.
+/// Returns the problems of each subject, or one line that it is fine. The most urgent subjects come first.
 pub(super) fn diagnoses(seen: &Seen<'_>) -> Vec<Diagnosis> {
     [differences(seen), quorum(seen), drills(seen), leadership(seen), clocks(seen), votes(seen)].concat()
 }
@@ -81,7 +81,7 @@ fn quorum(seen: &Seen<'_>) -> Vec<Diagnosis> {
     }]
 }
 
-/// Harm that is done on purpose must not be taken for a fault.
+/// Reports drills, so that operators do not take them for faults.
 fn drills(seen: &Seen<'_>) -> Vec<Diagnosis> {
     let answers = seen.reports.iter().filter_map(|report| report.status.as_ref().ok());
     let cuts = answers.filter_map(|status| {
@@ -94,7 +94,7 @@ fn drills(seen: &Seen<'_>) -> Vec<Diagnosis> {
                 list(&drill.cut_from),
                 drill.ends_in_ms.div_ceil(1_000)
             );
-            Subject::Drill.warning(seen, "wait for its end, or ask whoever makes it")
+            Subject::Drill.warning(seen, "wait for its end, or ask that operator")
         })
     });
     cuts.collect()
@@ -126,7 +126,7 @@ fn leadership(seen: &Seen<'_>) -> Vec<Diagnosis> {
     }]
 }
 
-/// Each against the leader's, which is in everything that is decided.
+/// Compares each clock with the leader's, which stamps all changes.
 fn clocks(seen: &Seen<'_>) -> Vec<Diagnosis> {
     let clock_of = |node_id| {
         let report = seen.reports.iter().find(|report| report.node_id == node_id);
@@ -171,7 +171,10 @@ fn votes(seen: &Seen<'_>) -> Vec<Diagnosis> {
     let mut ill = Vec::new();
     if voters > 0 && voters.is_multiple_of(2) {
         ill.push(Subject::Votes.warning(
-            format!("{voters} voters are an even number: they bear no more losses than {} do", voters - 1),
+            format!(
+                "{voters} voters are an even number: they tolerate no more failures than {} do",
+                voters - 1
+            ),
             "give one more node a vote, `meridian member promote`, or take one away",
         ));
     }
@@ -179,7 +182,7 @@ fn votes(seen: &Seen<'_>) -> Vec<Diagnosis> {
     ill.extend(majorities.map(|(region, votes)| {
         let told =
             format!("region {region} holds {votes} of {voters} votes: without it nothing can be published");
-        // Who has one region only has chosen so; with nodes in others, the votes are where they should not be.
+        // A single region is a choice. With nodes in other regions, the votes are misplaced.
         match seen.reports.iter().any(|report| report.member.region != **region) {
             true => Subject::Votes.needs_human(
                 told,
@@ -223,7 +226,7 @@ mod tests {
         report.status = Err("no answer".to_owned());
     }
 
-    /// `expected`: what is not well, with `!` before what needs a human.
+    /// `expected` lists the problems, with `!` for `NeedsHuman`.
     fn check(change: impl FnOnce(&mut Vec<NodeReport>), drained: &[u64], expected: &[&str]) {
         let mut reports = healthy();
         change(&mut reports);
@@ -242,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn each_problem_is_named() {
+    fn cluster_checks_report_each_problem() {
         let status =
             |report: &mut NodeReport, change: fn(&mut NodeStatus)| change(report.status.as_mut().unwrap());
         check(|_| {}, &[], &[]);
@@ -314,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_well_is_told_too() {
+    fn cluster_checks_list_healthy_subjects() {
         let reports = healthy();
         let leader = reports[0].status.as_ref().ok();
         let found = diagnoses(&Seen { reports: &reports, leader, drained: BTreeSet::new() });

@@ -1,4 +1,4 @@
-//! What a page is told, as JSON: no more than its operator may know.
+//! The JSON messages of the console, filtered by the operator's permissions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,11 +15,11 @@ use super::{Caller, Cluster, Message};
 use crate::events::now_ms;
 use crate::events::peer_activity::ENVIRONMENTS;
 
-/// Projects that are listed; others can be asked for by name.
+/// Further projects are not listed, but open by name.
 const PROJECTS: usize = 500;
 
 impl Caller {
-    /// The first project that they may see, by name.
+    /// The first project by name that the caller may read.
     pub(super) fn first_project(&self) -> Option<Name> {
         let view = self.view().ok()?;
         view.directory.projects().map(|(name, _)| name).find(|name| self.sees(name)).cloned()
@@ -61,7 +61,7 @@ impl Caller {
         })
     }
 
-    /// Those who are refused most by all nodes together.
+    /// The most rejected clients, summed over all nodes.
     fn refused_told(&self, refused: &[(u64, RefusedOften)]) -> Vec<Value> {
         let mut together: Vec<(&Who, f64, BTreeSet<u64>)> = Vec::new();
         for (node, refused) in refused {
@@ -85,7 +85,7 @@ impl Caller {
         told.collect()
     }
 
-    /// Who it is, and how much each node allows them. `None`: that is none of this operator's business.
+    /// Returns a client's kind, name and quota per node, or `None` if the operator may not see it.
     fn limited(&self, who: &Who) -> Option<(&'static str, String, Option<f64>)> {
         let common = self.shared().access.admission.common();
         let rate = |quota: Option<Quota>| quota.map(|quota| quota.rate_per_s());
@@ -112,7 +112,6 @@ impl Caller {
     }
 }
 
-/// What happened, if something did.
 pub(super) fn events(message: TailEventsResponse) -> Option<Message> {
     let TailEventsResponse { events, skipped, .. } = message;
     if events.is_empty() && skipped == 0 {

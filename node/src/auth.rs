@@ -16,13 +16,16 @@ use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, KeyHash};
 use meridian_replication::Catalog;
 
+use crate::now_ms;
 use crate::observability::slo::Canaries;
 
 pub mod denials;
+mod last_use;
 mod operator;
 mod origin;
 
 pub use denials::{Denials, Reason};
+pub(crate) use last_use::LastUse;
 pub use operator::{Lack, Operator};
 pub use origin::origin;
 
@@ -34,6 +37,7 @@ pub struct Auth {
     catalog: Arc<Catalog>,
     canaries: Canaries,
     denials: Denials,
+    last_use: LastUse,
 }
 
 /// A valid credential.
@@ -82,8 +86,9 @@ impl Auth {
         catalog: Arc<Catalog>,
         denials: Denials,
     ) -> Self {
-        let configured = operator_token_sha256.into_iter().map(Operator::of_configuration).collect();
-        Self { configured, onlooker: None, catalog, canaries: Canaries::default(), denials }
+        let configured: Vec<_> = operator_token_sha256.into_iter().map(Operator::of_configuration).collect();
+        let last_use = LastUse::new(configured.iter().map(Operator::id).collect());
+        Self { configured, onlooker: None, catalog, canaries: Canaries::default(), denials, last_use }
     }
 
     /// Lets visitors of the console read the whole cluster without a token.
@@ -94,15 +99,17 @@ impl Auth {
     /// Looks up a key or token that a client presents, and records its use.
     pub fn know(&self, credential: &str) -> Option<Known> {
         let hash = KeyHash::of(credential);
-        match self.operator(&hash) {
-            Some(operator) => Some(Known::Operator(operator)),
-            None => self.sdk_key(&hash).map(|environment| Known::Key(hash, environment)),
-        }
+        let known = match self.operator(&hash) {
+            Some(operator) => Known::Operator(operator),
+            None => Known::Key(hash, self.sdk_key(&hash)?),
+        };
+        self.last_use.record(hash.id(), now_ms());
+        Some(known)
     }
 
     /// Looks up an operator token that a client presents, and records its use.
     pub fn identify(&self, token: &str) -> Option<Operator> {
-        self.operator(&KeyHash::of(token))
+        self.operator(&KeyHash::of(token)).inspect(|operator| self.last_use.record(operator.id(), now_ms()))
     }
 
     /// The operator whose token has this hash.
@@ -146,6 +153,10 @@ impl Auth {
 
     pub fn denials(&self) -> &Denials {
         &self.denials
+    }
+
+    pub(crate) fn last_use(&self) -> &LastUse {
+        &self.last_use
     }
 }
 

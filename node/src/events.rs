@@ -8,17 +8,20 @@ use std::convert::Infallible;
 use std::fmt::Display;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
 
+use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Name};
 use meridian_proto::admin::LiveEvent;
 use meridian_proto::admin::live_event::Kind;
 use meridian_proto::raft::{ActivityRequest, ActivityResponse};
 use parking_lot::Mutex;
+use prost::Message as _;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 
-use crate::millis;
+use crate::counters::Table;
+use crate::now_ms;
 use activity::Activity;
 use batch::Batch;
 
@@ -174,6 +177,7 @@ impl Events {
         let bytes = {
             let mut activity = remembered.activity.lock();
             change(&mut activity);
+            activity.revision = activity.revision.wrapping_add(1);
             activity.bytes()
         };
         // The cache reads a weight only at insertion.
@@ -184,16 +188,44 @@ impl Events {
     }
 }
 
+/// A row is a project's complete `ActivityResponse`.
+impl Table for Events {
+    fn name(&self) -> &'static str {
+        "events"
+    }
+
+    fn revisions(&self) -> Vec<(String, u64)> {
+        self.0
+            .projects
+            .iter()
+            .map(|(name, entry)| (name.to_string(), entry.activity.lock().revision))
+            .collect()
+    }
+
+    fn encode(&self, key: &str) -> Option<Vec<u8>> {
+        let entry = self.0.projects.peek(&key.parse::<Name>().ok()?)?;
+        let row = entry.activity.lock().answer(&ActivityRequest { with_counts: true, ..Default::default() });
+        Some(row.encode_to_vec())
+    }
+
+    fn restore(&self, key: &str, value: &[u8]) -> Option<()> {
+        let saved = ActivityResponse::decode(value).ok()?;
+        self.change(&key.parse().ok()?, |activity| activity.restore(saved));
+        Some(())
+    }
+
+    fn prune(&self, key: &str, directory: &Directory) -> bool {
+        key.parse()
+            .is_ok_and(|name| directory.project(&name).is_none() && self.0.projects.remove(&name).is_some())
+    }
+}
+
 fn address(from: Option<SocketAddr>) -> String {
     from.map(|from| from.ip().to_canonical().to_string()).unwrap_or_default()
 }
 
 fn cut(text: &str) -> &str {
     &text[..text.floor_char_boundary(TEXT_BYTES)]
-}
-
-pub(crate) fn now_ms() -> u64 {
-    millis(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
 }
 
 #[cfg(test)]

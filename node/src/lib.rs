@@ -16,6 +16,7 @@
 //! | [`listener`] | connections and their limits |
 //! | [`lifecycle`] | serving state and health |
 //! | [`render`] | content codings, patches and their cache |
+//! | `counters` | keeps events, service levels and last uses across restarts |
 //! | [`config`] | settings |
 //! | [`tls`] | certificates and key files |
 
@@ -26,6 +27,7 @@ pub mod auth;
 pub mod backup;
 pub mod commands;
 pub mod config;
+mod counters;
 pub mod events;
 pub mod grpc;
 pub mod http;
@@ -40,4 +42,9 @@ pub mod tls;
 
 fn millis(duration: std::time::Duration) -> u64 {
     duration.as_millis().try_into().unwrap_or(u64::MAX)
+}
+
+/// Unix time in milliseconds.
+fn now_ms() -> u64 {
+    millis(std::time::UNIX_EPOCH.elapsed().unwrap_or_default())
 }

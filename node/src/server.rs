@@ -26,6 +26,7 @@ use crate::backup;
 use crate::config::Config;
 #[cfg(not(feature = "simulation"))]
 use crate::config::Listen;
+use crate::counters;
 use crate::events::peer_activity;
 use crate::grpc;
 use crate::http;
@@ -159,6 +160,7 @@ pub async fn run(
     let (frontend, mut metrics) = Frontend::new(&config, raise_descriptor_limit())?;
     let levels = slo::Levels::new(config.region.to_string(), config.objectives);
     levels.register(metrics.registry());
+    let counter_errors = counters::register(metrics.registry());
     let backup_metrics = backup::schedule::Metrics::register(metrics.registry());
     let vitals = host_status::Source::new(&config, frontend.places.clone(), frontend.tls_metrics.clone());
 
@@ -177,7 +179,14 @@ pub async fn run(
     let handle = start_replication(&config, frontend.tls.peers(), listeners.peer).await?;
     let state = grpc::Backend::Member(handle.clone());
     let access = frontend.access(&config, &state);
-    peer_activity::answer_others(&handle, access.events.clone(), frontend.admission.clone());
+    let (events, last_use) = (access.events.clone(), access.auth.last_use().clone());
+    peer_activity::answer_others(&handle, events.clone(), frontend.admission.clone(), last_use.clone());
+    let replica = access.replica.clone();
+    let saver = counters::Saver::new(
+        &config.data_dir,
+        vec![Box::new(events), Box::new(last_use), Box::new(levels.clone())],
+        move || replica.readiness().is_ready().then(|| replica.catalog().view().directory.clone()),
+    );
     let (health, streams, admission) =
         (frontend.health.clone(), frontend.streams.clone(), frontend.admission.clone());
     let service = health.service().clone();
@@ -213,6 +222,7 @@ pub async fn run(
     };
     tasks.spawn(REPLICATION, Policy::Essential, unless_stopping::<FatalError>(stopping.clone(), failed));
     frontend.start_listeners(&config, state, &access, (listeners.grpc, listeners.http), &console, &tasks)?;
+    tasks.spawn("counters", Policy::Dispensable, saver.run(counter_errors, stopping.clone()));
     tasks.spawn("slo", Policy::Dispensable, keeper.run(stopping.clone()));
     tasks.spawn("prober", Policy::Dispensable, prober.run(canaries, stopping.clone()));
     tasks.spawn("vitals", Policy::Dispensable, host_status::keep(vitals, handle.clone(), stopping.clone()));

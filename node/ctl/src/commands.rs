@@ -9,6 +9,7 @@ pub(crate) mod gitops;
 pub(crate) mod history;
 pub(crate) mod journal;
 pub(crate) mod keys;
+mod last_use;
 pub(crate) mod members;
 pub(crate) mod operators;
 pub(crate) mod outcome;

@@ -21,6 +21,10 @@ pub(super) struct Activity {
     /// Identifies this numbering, which changes with a restart or an eviction.
     memory: u64,
     next: u64,
+    /// The numbering of the previous run, and its next number at the last save.
+    restored: Option<(u64, u64)>,
+    /// Rises with each change. It starts at random, so that it differs after an eviction too.
+    pub(super) revision: u64,
     last: VecDeque<LiveEvent>,
     /// The time of the last recorded rejection, and the number of suppressed ones since.
     rejected: Option<(Instant, u64)>,
@@ -32,7 +36,15 @@ impl Default for Activity {
     fn default() -> Self {
         // A reader without a position sends 0.
         let memory = fastrand::u64(1..);
-        Self { memory, next: 0, last: VecDeque::new(), rejected: None, counts: None }
+        Self {
+            memory,
+            next: 0,
+            restored: None,
+            revision: memory,
+            last: VecDeque::new(),
+            rejected: None,
+            counts: None,
+        }
     }
 }
 
@@ -69,10 +81,27 @@ impl Activity {
         self.counts.get_or_insert_with(|| Box::new(Counts::since(now_ms)))
     }
 
+    /// Puts the events of the previous run before those of this run, and adds its counts.
+    pub(super) fn restore(&mut self, saved: ActivityResponse) {
+        self.restored = Some((saved.memory, saved.next));
+        self.next += saved.next;
+        for event in saved.events.into_iter().rev().take(KEPT - self.last.len()) {
+            self.last.push_front(event);
+        }
+        if let Some(counts) = saved.counts {
+            self.counts(counts.since_ms).restore(&counts);
+        }
+    }
+
     pub(super) fn answer(&self, asked: &ActivityRequest) -> ActivityResponse {
         let oldest = self.next - self.last.len() as u64;
-        // A reader without a known position gets all kept events, and none counts as skipped.
-        let from = if asked.memory == self.memory { asked.next.min(self.next) } else { oldest };
+        let from = match self.restored {
+            _ if asked.memory == self.memory => asked.next.min(self.next),
+            // The reader may have seen events that a crash lost, and their numbers are in use again.
+            Some((memory, next)) if asked.memory == memory => asked.next.min(next),
+            // A reader without a known position gets all kept events, and none counts as skipped.
+            _ => oldest,
+        };
         let seen = from.saturating_sub(oldest) as usize;
         ActivityResponse {
             memory: self.memory,

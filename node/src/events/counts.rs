@@ -28,17 +28,29 @@ impl Counts {
     }
 
     pub(super) fn add(&mut self, name: &str, user: Option<&str>) {
-        let name = cut(name);
-        if let Some(count) = self.names.get_mut(name) {
-            *count += 1;
-        } else if self.names.len() < NAMES {
-            self.names.insert(name.into(), 1);
-        } else {
-            self.others += 1;
-        }
+        self.add_named(cut(name), 1);
         if let Some(user) = user {
             self.users.add(user);
         }
+    }
+
+    fn add_named(&mut self, name: &str, events: u64) {
+        if let Some(count) = self.names.get_mut(name) {
+            *count += events;
+        } else if self.names.len() < NAMES {
+            self.names.insert(name.into(), events);
+        } else {
+            self.others += events;
+        }
+    }
+
+    /// Adds the counts of the previous run.
+    pub(super) fn restore(&mut self, saved: &ActivityCounts) {
+        self.since_ms = self.since_ms.min(saved.since_ms);
+        self.others += saved.others;
+        saved.names.iter().for_each(|named| self.add_named(&named.name, named.count));
+        self.sdk_instances.restore(&saved.sdk_instances);
+        self.users.restore(&saved.users);
     }
 
     pub(super) fn encode(&self) -> ActivityCounts {

@@ -7,6 +7,7 @@
 use std::collections::VecDeque;
 use std::fs;
 use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 /// Events as gzipped JSON lines.
@@ -36,7 +37,8 @@ pub(super) struct Spool {
 impl Spool {
     /// Picks up the chunks of an earlier run.
     pub(super) fn open(directory: &Path, capacity_bytes: u64) -> io::Result<Self> {
-        fs::create_dir_all(directory)?;
+        // Private, because events hold users' data.
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
         let mut waiting = Vec::new();
         for file in fs::read_dir(directory)? {
             let file = file?;

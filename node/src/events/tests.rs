@@ -91,3 +91,29 @@ fn truncate_keeps_character_boundaries() {
     assert_eq!(cut(&format!("x{long}")).len(), TEXT_BYTES - 1);
     assert_eq!(cut("short"), "short");
 }
+
+#[test]
+fn restored_events_merge_with_new_ones_until_project_is_gone() {
+    let (before, after) = (events(), events());
+    send(&before, "shop", (0..10_000).map(|n| n.to_string()));
+    let (row, revisions) = (before.encode("shop").unwrap(), before.revisions());
+    // A reader sees this event, and then a crash loses it.
+    before.connected(&at("shop"), None);
+    assert_ne!(before.revisions(), revisions);
+    let ActivityResponse { memory, next, .. } = ask(&before, "shop");
+
+    send(&after, "shop", ["7".to_owned()].into_iter());
+    after.restore("shop", &row).unwrap();
+    let all = ask(&after, "shop");
+    assert_eq!((all.events.len(), &*all.events[0].name, &*all.events[49].name), (50, "9951", "7"));
+    let resumed =
+        after.answer(&ActivityRequest { project: "shop".to_owned(), memory, next, ..Default::default() });
+    assert_eq!(resumed.events, all.events[49..]);
+    send(&after, "shop", (5_000..15_000).map(|n| n.to_string()));
+    let counts = merge([(1, ask(&after, "shop").counts)]);
+    assert_eq!((counts.names[0].count, counts.others, counts.sdk_instances), (2, 19_800, 1));
+    assert!(counts.users.abs_diff(15_000) <= 300, "{} users", counts.users);
+
+    assert!(after.prune("shop", &Directory::default()));
+    assert_eq!(ask(&after, "shop"), ActivityResponse::default());
+}

@@ -30,6 +30,15 @@ impl Uniques {
         self.0.update(text);
     }
 
+    /// Adds an encoded sketch, unless it is unreadable.
+    pub(super) fn restore(&mut self, encoded: &[u8]) {
+        let mut merged = Merged::default();
+        if merged.add(encoded).is_ok() {
+            merged.0.update(&self.0);
+            self.0 = merged.0.to_sketch(HllType::Hll6);
+        }
+    }
+
     pub(super) fn encode(&self) -> Vec<u8> {
         self.0.serialize()
     }

@@ -28,6 +28,7 @@ mod drill;
 mod events;
 mod fleet;
 mod keys;
+mod last_use;
 mod limits;
 mod members;
 mod operators;
@@ -150,6 +151,7 @@ calls! {
         |caller, asked| caller.revoke_operator(asked).await;
     rotate_operator(RotateOperatorRequest) -> RotateOperatorResponse:
         |caller, asked| caller.rotate_operator(asked).await;
+    get_last_use(GetLastUseRequest) -> GetLastUseResponse: |caller, asked| caller.get_last_use(asked).await;
     set_limit(SetLimitRequest) -> SetLimitResponse: |caller, asked| caller.set_limit(asked).await;
     list_limits(ListLimitsRequest) -> ListLimitsResponse: |caller, _| caller.list_limits();
     publish(PublishRequest) -> PublishResponse: |caller, asked| caller.publish(asked).await;

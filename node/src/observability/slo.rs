@@ -22,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::{Objectives, Slo};
 use crate::lifecycle::ServingState;
+use crate::now_ms;
 
 mod book;
 mod canary;
@@ -61,7 +62,9 @@ pub(crate) struct Levels {
 
 impl Levels {
     pub(crate) fn new(region: String, objectives: Objectives) -> Self {
-        let book = Book::new(region, objectives);
+        // Simulated runs must not depend on the real clock.
+        let started_ms = if cfg!(feature = "simulation") { 0 } else { now_ms() };
+        let book = Book::new(region, objectives, Duration::from_millis(started_ms));
         Self { book: Arc::new(Mutex::new(book)), metrics: metrics::Metrics::default() }
     }
 

@@ -10,7 +10,9 @@ use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use meridian_proto::admin::live_event::Kind;
-use meridian_proto::admin::{EventPosition, LiveEvent, TailEventsRequest, TailEventsResponse};
+use meridian_proto::admin::{
+    EventPosition, GetLastUseRequest, LiveEvent, TailEventsRequest, TailEventsResponse,
+};
 use meridian_proto::config::{Format, GetConfigRequest};
 use serde_json::json;
 use tonic::{Code, Streaming};
@@ -59,6 +61,38 @@ async fn until(
             return seen;
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn events_service_levels_and_last_use_survive_restart() {
+    let mut cluster = Cluster::start(&["a"], &[]).await;
+    cluster.publish(Format::Json, "{}").await;
+    let node = &mut cluster.nodes[0];
+    let good_reads = async |node: &Daemon| Some(node.status().await?.nodes[0].answers?.good);
+    let last_use = async |node: &Daemon| {
+        let ids = vec![meridian_model::KeyHash::of(KEY).id().to_string()];
+        let response = node.admin().get_last_use(operator(GetLastUseRequest { ids })).await.ok()?;
+        response.into_inner().last_used_at_ms.into_values().next()
+    };
+    assert_eq!(last_use(node).await, None);
+    assert_eq!(send(node, "identity", &sent("ada")).await.status, 202);
+    daemon::until("a read is counted", async || {
+        node.fetch(&[]).await.status == 200 && good_reads(node).await > Some(0)
+    })
+    .await;
+    let (reads, used) = (good_reads(node).await, last_use(node).await.unwrap());
+    let before = next(&mut tail(node, Vec::new()).await).await.unwrap();
+
+    node.stop().await;
+    node.start_again().await;
+    daemon::until("the counters are restored", async || {
+        good_reads(node).await >= reads && last_use(node).await == Some(used)
+    })
+    .await;
+    let after = next(&mut tail(node, Vec::new()).await).await.unwrap();
+    assert_eq!((after.events, after.counts), (before.events, before.counts));
+    assert_eq!(next(&mut tail(node, before.next).await).await.unwrap().events, []);
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

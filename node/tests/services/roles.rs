@@ -80,6 +80,7 @@ fn table(key_id: &str, operator_id: &str) -> Vec<Row> {
             projects: vec![shop(), "blog".to_owned()], request_id: id(), ..Default::default()
         }),
         row!("ListOperators" list_operators Reader Any ListOperatorsRequest {}),
+        row!("GetLastUse" get_last_use Reader Any GetLastUseRequest::default()),
         row!("RevokeOperator" revoke_operator Admin Shop RevokeOperatorRequest { id: token(), request_id: id() }),
         row!("RotateOperator" rotate_operator Admin Shop RotateOperatorRequest {
             id: token(), request_id: id(), ..Default::default()

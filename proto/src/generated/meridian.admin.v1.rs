@@ -211,6 +211,24 @@ pub struct ListOperatorsResponse {
     pub operators: ::prost::alloc::vec::Vec<Operator>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetLastUseRequest {
+    /// Ids of SDK keys and operator tokens. Ids that the caller may not list are ignored.
+    #[prost(string, repeated, tag = "1")]
+    pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetLastUseResponse {
+    /// By id, to a second. A stream counts when it opens. A credential without a recorded use is absent.
+    #[prost(map = "string, uint64", tag = "1")]
+    pub last_used_at_ms: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
+    /// Members that did not report, and may know of later uses.
+    #[prost(uint64, repeated, tag = "2")]
+    pub missing_nodes: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RevokeOperatorRequest {
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
@@ -916,7 +934,8 @@ pub mod live_event {
         }
     }
 }
-/// SDK events, summed over all nodes. Each node counts from its first event of the project.
+/// Events that SDKs sent, summed over all nodes. Each node counts from the first event of a project, and keeps
+/// its counts across restarts.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EventCounts {
     /// Most frequent first.
@@ -1782,6 +1801,31 @@ pub mod admin_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns when keys and tokens were last presented to any member. Uses at edges are not included.
+        pub async fn get_last_use(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetLastUseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetLastUseResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v1.AdminService/GetLastUse",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("meridian.admin.v1.AdminService", "GetLastUse"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Overrides the quota of a project or an SDK key on every node.
         pub async fn set_limit(
             &mut self,
@@ -2395,6 +2439,14 @@ pub mod admin_service_server {
             request: tonic::Request<super::RotateOperatorRequest>,
         ) -> std::result::Result<
             tonic::Response<super::RotateOperatorResponse>,
+            tonic::Status,
+        >;
+        /// Returns when keys and tokens were last presented to any member. Uses at edges are not included.
+        async fn get_last_use(
+            &self,
+            request: tonic::Request<super::GetLastUseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetLastUseResponse>,
             tonic::Status,
         >;
         /// Overrides the quota of a project or an SDK key on every node.
@@ -3161,6 +3213,51 @@ pub mod admin_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RotateOperatorSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v1.AdminService/GetLastUse" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetLastUseSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::GetLastUseRequest>
+                    for GetLastUseSvc<T> {
+                        type Response = super::GetLastUseResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetLastUseRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::get_last_use(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetLastUseSvc(inner);
                         let codec = crate::codec::Prost::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

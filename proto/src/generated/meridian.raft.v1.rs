@@ -965,6 +965,9 @@ pub struct ActivityRequest {
     /// Include the most rejected clients of all projects.
     #[prost(bool, tag = "6")]
     pub with_refused: bool,
+    /// Ids of keys and tokens, as big-endian numbers.
+    #[prost(fixed64, repeated, tag = "7")]
+    pub last_use_of: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ActivityResponse {
@@ -987,6 +990,9 @@ pub struct ActivityResponse {
     /// Most refused first, ten at most.
     #[prost(message, repeated, tag = "7")]
     pub refused: ::prost::alloc::vec::Vec<RefusedOften>,
+    /// One for each id in `last_use_of`; 0 without a recorded use.
+    #[prost(uint64, repeated, tag = "8")]
+    pub last_used_at_ms: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServedVersion {

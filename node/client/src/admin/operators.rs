@@ -1,8 +1,9 @@
 //! Admin calls for operators and the audit log.
 
 use meridian_proto::admin::{
-    CreateOperatorRequest, ListAuditRequest, ListAuditResponse, ListOperatorsRequest, Operator,
-    RevokeOperatorRequest, RotateOperatorRequest, VerifyAuditRequest, VerifyAuditResponse, WhoAmIRequest,
+    CreateOperatorRequest, GetLastUseRequest, GetLastUseResponse, ListAuditRequest, ListAuditResponse,
+    ListOperatorsRequest, Operator, RevokeOperatorRequest, RotateOperatorRequest, VerifyAuditRequest,
+    VerifyAuditResponse, WhoAmIRequest,
 };
 
 use crate::admin::catalog::request_id;
@@ -34,6 +35,14 @@ impl Client {
     pub fn list_audit(&self, message: ListAuditRequest) -> Answer<'_, ListAuditResponse> {
         Box::pin(async move {
             let send = |stubs: Stubs, request| async move { stubs.admin().list_audit(request).await };
+            self.caller.read(ReadMode::Plain, message, send).await
+        })
+    }
+
+    /// Returns when keys and tokens were last presented to any member. Uses at edges are not included.
+    pub fn last_use(&self, message: GetLastUseRequest) -> Answer<'_, GetLastUseResponse> {
+        Box::pin(async move {
+            let send = |stubs: Stubs, request| async move { stubs.admin().get_last_use(request).await };
             self.caller.read(ReadMode::Plain, message, send).await
         })
     }

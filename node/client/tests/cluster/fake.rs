@@ -366,6 +366,7 @@ admin_service! {
     who_am_i(WhoAmIRequest) -> WhoAmIResponse = WhoAmIResponse { operator: Some(Operator::default()) };
     create_operator(CreateOperatorRequest, id request_id) -> CreateOperatorResponse =
         CreateOperatorResponse { operator: Some(Operator::default()) };
+    get_last_use(GetLastUseRequest) -> GetLastUseResponse = Default::default();
     list_operators(ListOperatorsRequest) -> ListOperatorsResponse = Default::default();
     revoke_operator(RevokeOperatorRequest, id request_id) -> RevokeOperatorResponse =
         RevokeOperatorResponse { operator: Some(Operator::default()) };

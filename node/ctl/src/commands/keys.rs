@@ -12,6 +12,7 @@ use meridian_client::{Client, Error, Secret};
 use serde::Serialize;
 use uuid::Uuid;
 
+use super::last_use::{self, WithLastUse};
 use crate::error::CommandError;
 use crate::exit::examples;
 use crate::flags::{Retry, Validity, or_empty, overlap, secret};
@@ -43,6 +44,8 @@ pub enum KeyCommand {
         import: Import,
     },
     /// List keys, without their secrets
+    ///
+    /// LAST USED is the newest use that a member recorded. Uses at edges are not included.
     #[command(after_help = examples!("meridian key list shop/production"))]
     List {
         /// List only the keys of this environment
@@ -126,7 +129,8 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
         }
         KeyCommand::List { environment } => {
             let (project, environment) = environment.map(|name| name.parts()).unwrap_or_default();
-            output.show(&listed(client.keys(ListKeysRequest { project, environment }).await?))
+            let keys = client.keys(ListKeysRequest { project, environment }).await?;
+            output.show(&listed(last_use::add(client, output, keys, |key| &key.id).await))
         }
         KeyCommand::Revoke { id, retry } => {
             let request = RevokeKeyRequest { id: id.to_string(), request_id: retry.id() };
@@ -155,14 +159,15 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
     }
 }
 
-fn listed(keys: Vec<SdkKey>) -> impl View {
-    const COLUMNS: &[Column<SdkKey>] = &[
-        ("ID", |key, _| key.id.clone()),
-        ("PREFIX", |key, _| format!("{}…", key.prefix)),
-        ("ENVIRONMENT", |key, _| format!("{}/{}", key.project, key.environment)),
-        ("LABEL", |key, _| key.label.clone()),
-        ("CREATED", |key, now_ms| age(now_ms, key.created_at_ms)),
-        ("EXPIRES", |key, now_ms| until(now_ms, key.expires_at_ms)),
+fn listed(keys: Vec<WithLastUse<SdkKey>>) -> impl View {
+    const COLUMNS: &[Column<WithLastUse<SdkKey>>] = &[
+        ("ID", |key, _| key.item.id.clone()),
+        ("PREFIX", |key, _| format!("{}…", key.item.prefix)),
+        ("ENVIRONMENT", |key, _| format!("{}/{}", key.item.project, key.item.environment)),
+        ("LABEL", |key, _| key.item.label.clone()),
+        ("CREATED", |key, now_ms| age(now_ms, key.item.created_at_ms)),
+        ("EXPIRES", |key, now_ms| until(now_ms, key.item.expires_at_ms)),
+        ("LAST USED", WithLastUse::text),
     ];
     list("keys", keys, COLUMNS)
 }
@@ -212,13 +217,14 @@ mod tests {
 
     #[test]
     fn key_output_matches_golden() {
+        let used = |item, last_used_at_ms| WithLastUse { item, last_used_at_ms, last_use_complete: true };
         check(
-            &listed(vec![key(None), key(Some(NOW_MS + 90 * 86_400_000))]),
-            "ID                PREFIX      ENVIRONMENT  LABEL  CREATED  EXPIRES\n\
-             9f86d081884c7d65  secret-A1…  shop/live    web    60s ago  -\n\
-             9f86d081884c7d65  secret-A1…  shop/live    web    60s ago  in 90d\n",
+            &listed(vec![used(key(None), None), used(key(Some(NOW_MS + 90 * 86_400_000)), Some(NOW_MS))]),
+            "ID                PREFIX      ENVIRONMENT  LABEL  CREATED  EXPIRES  LAST USED\n\
+             9f86d081884c7d65  secret-A1…  shop/live    web    60s ago  -        -\n\
+             9f86d081884c7d65  secret-A1…  shop/live    web    60s ago  in 90d   now\n",
             &format!(
-                r#"{{"keys":[{{{FACTS},"expires_at_ms":null}},{{{FACTS},"expires_at_ms":1735776000000}}]}}"#
+                r#"{{"keys":[{{{FACTS},"expires_at_ms":null,"last_used_at_ms":null,"last_use_complete":true}},{{{FACTS},"expires_at_ms":1735776000000,"last_used_at_ms":{NOW_MS},"last_use_complete":true}}]}}"#
             ),
         );
         check(

@@ -10,6 +10,7 @@ use meridian_client::{Client, Secret};
 use serde::Serialize;
 
 use super::keys::new_secret;
+use super::last_use::{self, WithLastUse};
 use crate::error::CommandError;
 use crate::exit::examples;
 use crate::flags::{Retry, Validity, or_empty, overlap};
@@ -42,6 +43,8 @@ pub enum OperatorCommand {
         validity: Validity,
     },
     /// List operators, without their tokens
+    ///
+    /// LAST USED is the newest use that a member recorded. Uses at edges are not included.
     #[command(after_help = examples!("meridian operator list"))]
     List,
     /// Revoke a token
@@ -111,7 +114,10 @@ pub(crate) async fn run(client: &Client, command: OperatorCommand, output: Outpu
             output.note(&format!("operator {name} with token {id}: it is shown this once"));
             output.show(&issued(operator, token, None))
         }
-        OperatorCommand::List => output.show(&listed(client.operators().await?)),
+        OperatorCommand::List => {
+            let operators = client.operators().await?.into_iter().map(Operator::from).collect();
+            output.show(&listed(last_use::add(client, output, operators, |operator| &operator.id).await))
+        }
         OperatorCommand::Revoke { id, retry } => {
             let request = RevokeOperatorRequest { id: id.to_string(), request_id: retry.id() };
             output.show(&revoked(client.revoke_operator(request).await?))
@@ -172,20 +178,24 @@ impl From<admin::Operator> for Operator {
     }
 }
 
-fn listed(operators: Vec<admin::Operator>) -> impl View {
-    const COLUMNS: &[Column<Operator>] = &[
-        ("ID", |row, _| row.id.clone()),
-        ("NAME", |row, _| row.name.clone()),
-        ("PREFIX", |row, _| if row.prefix.is_empty() { "-".into() } else { format!("{}…", row.prefix) }),
-        ("ROLE", |row, _| row.role.into()),
-        ("PROJECTS", |row, _| row.scope()),
-        ("CREATED", |row, now_ms| match row.configured {
+fn listed(operators: Vec<WithLastUse<Operator>>) -> impl View {
+    const COLUMNS: &[Column<WithLastUse<Operator>>] = &[
+        ("ID", |row, _| row.item.id.clone()),
+        ("NAME", |row, _| row.item.name.clone()),
+        (
+            "PREFIX",
+            |row, _| if row.item.prefix.is_empty() { "-".into() } else { format!("{}…", row.item.prefix) },
+        ),
+        ("ROLE", |row, _| row.item.role.into()),
+        ("PROJECTS", |row, _| row.item.scope()),
+        ("CREATED", |row, now_ms| match row.item.configured {
             true => "configured".into(),
-            false => age(now_ms, row.created_at_ms),
+            false => age(now_ms, row.item.created_at_ms),
         }),
-        ("EXPIRES", |row, now_ms| until(now_ms, row.expires_at_ms)),
+        ("EXPIRES", |row, now_ms| until(now_ms, row.item.expires_at_ms)),
+        ("LAST USED", WithLastUse::text),
     ];
-    list("operators", operators.into_iter().map(Operator::from).collect(), COLUMNS)
+    list("operators", operators, COLUMNS)
 }
 
 #[derive(Serialize)]
@@ -250,12 +260,14 @@ mod tests {
 
     #[test]
     fn operator_output_matches_golden() {
+        const UNKNOWN: &str = r#""last_used_at_ms":null,"last_use_complete":false"#;
+        let unknown = |item| WithLastUse { item, last_used_at_ms: None, last_use_complete: false };
         check(
-            &listed(vec![root(), ci()]),
-            "ID                NAME        PREFIX     ROLE       PROJECTS    CREATED     EXPIRES\n\
-             60303ae22b998861  root\\u{1b}  -          admin      everything  configured  -\n\
-             9f86d081884c7d65  ci          op-A1b2C…  publisher  shop,web    60s ago     in 2h\n",
-            &format!(r#"{{"operators":[{{{ROOT}}},{{{CI}}}]}}"#),
+            &listed(vec![unknown(root().into()), unknown(ci().into())]),
+            "ID                NAME        PREFIX     ROLE       PROJECTS    CREATED     EXPIRES  LAST USED\n\
+             60303ae22b998861  root\\u{1b}  -          admin      everything  configured  -        ?\n\
+             9f86d081884c7d65  ci          op-A1b2C…  publisher  shop,web    60s ago     in 2h    ?\n",
+            &format!(r#"{{"operators":[{{{ROOT},{UNKNOWN}}},{{{CI},{UNKNOWN}}}]}}"#),
         );
         check(
             &issued(ci(), "op-A1b2C3".into(), None),

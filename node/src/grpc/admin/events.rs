@@ -112,7 +112,7 @@ impl Tail {
         let ask = |node| {
             let (memory, next) = self.positions.get(&node).copied().unwrap_or_default();
             let project = self.project.to_string();
-            ActivityRequest { project, memory, next, with_counts, with_served, with_refused: false }
+            ActivityRequest { project, memory, next, with_counts, with_served, ..Default::default() }
         };
         let mut answers = self.caller.handle().activity(ask).await;
         let view = self.caller.handle().catalog().view();
@@ -125,11 +125,10 @@ impl Tail {
             all_served.insert(*node, std::mem::take(served));
             message.skipped += *skipped;
             message.events.append(events);
-            // A node that remembers nothing has no place to go on from.
-            match memory {
-                0 => self.positions.remove(node),
-                memory => self.positions.insert(*node, (*memory, *next)),
-            };
+            // A node without events may still be restoring them, so its old position stays.
+            if *memory != 0 {
+                self.positions.insert(*node, (*memory, *next));
+            }
         }
         message.events.sort_by_key(|event| event.time_ms);
         if begins {

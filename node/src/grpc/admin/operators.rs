@@ -44,16 +44,12 @@ impl Caller {
 
     pub(super) fn list_operators(&self) -> Result<ListOperatorsResponse, Status> {
         let view = self.view()?;
-        let own = *self.operator().hash();
-        let manages = |projects: &[Name]| match projects {
-            [] => self.operator().may(Role::Admin, None),
-            projects => projects.iter().all(|project| self.operator().may(Role::Admin, Some(project))),
-        };
-        let seen = |operator: &&Operator| manages(&operator.projects) || operator.hash == own;
-        let mut of_table: Vec<&Operator> = view.directory.operators().filter(seen).collect();
+        let mut of_table: Vec<_> =
+            view.directory.operators().filter(|token| self.sees_token(token)).collect();
         of_table.sort_by(|a, b| (&a.name, a.created_at_ms, a.hash).cmp(&(&b.name, b.created_at_ms, b.hash)));
-        let configured = if manages(&[]) { self.shared().access.auth.configured() } else { &[] };
-        let configured = configured.iter().map(|operator| wire::operator(operator.token(), true));
+        let configured = self.shared().access.auth.configured().iter().map(auth::Operator::token);
+        let configured =
+            configured.filter(|token| self.sees_token(token)).map(|token| wire::operator(token, true));
         let of_table = of_table.into_iter().map(|operator| wire::operator(operator, false));
         Ok(ListOperatorsResponse { operators: configured.chain(of_table).collect() })
     }
@@ -113,7 +109,16 @@ impl Caller {
         ))
     }
 
-    fn configured(&self, id: KeyId) -> Option<&auth::Operator> {
+    /// Whether the token is the caller's own, or one that the caller manages.
+    pub(super) fn sees_token(&self, token: &Operator) -> bool {
+        let manages = match token.projects.as_slice() {
+            [] => self.operator().may(Role::Admin, None),
+            projects => projects.iter().all(|project| self.operator().may(Role::Admin, Some(project))),
+        };
+        manages || token.hash == *self.operator().hash()
+    }
+
+    pub(super) fn configured(&self, id: KeyId) -> Option<&auth::Operator> {
         self.shared().access.auth.configured().iter().find(|operator| operator.id() == id)
     }
 

@@ -67,6 +67,7 @@ table! {
     WhoAmIRequest => |_| Somewhere(Reader);
     CreateOperatorRequest => |asked| Projects(Admin, &asked.projects);
     ListOperatorsRequest => |_| Somewhere(Reader);
+    GetLastUseRequest => |_| Somewhere(Reader);
     RevokeOperatorRequest => |asked| OfOperator(Admin, &asked.id);
     RotateOperatorRequest => |asked| OfOperator(Admin, &asked.id);
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use meridian_model::state::Directory;
 use meridian_proto::admin::Objective;
 use meridian_proto::raft::{ServiceCounts, ServiceLevelsResponse};
 
@@ -10,6 +11,7 @@ use super::projects::Projects;
 use super::series::{Counts, LONGEST, Series, WINDOWS};
 use super::tally::Taken;
 use crate::config::{Objectives, Slo};
+use crate::counters::Table;
 use crate::millis;
 
 /// The label of all projects without their own series. It is not a valid project name.
@@ -22,7 +24,11 @@ pub(super) const REGIONS: usize = 64;
 pub(super) struct Book {
     region: String,
     objectives: Objectives,
-    age: Duration,
+    /// The Unix time of the start. Slots are numbered from 1970, so that they keep their meaning on disk.
+    started: Duration,
+    uptime: Duration,
+    /// For how long earlier runs counted within the last 30 days.
+    earlier: Duration,
     /// The series of the node's own region, indexed by [`Slo`].
     own: [Series; Slo::ALL.len()],
     /// Probe results by region.
@@ -31,18 +37,19 @@ pub(super) struct Book {
 }
 
 impl Book {
-    pub(super) fn new(region: String, objectives: Objectives) -> Self {
-        let (age, own) = (Duration::ZERO, Default::default());
-        Self { region, objectives, age, own, reached: BTreeMap::new(), projects: Projects::default() }
+    pub(super) fn new(region: String, objectives: Objectives, started: Duration) -> Self {
+        let (uptime, earlier, own, reached, projects) = Default::default();
+        Self { region, objectives, started, uptime, earlier, own, reached, projects }
     }
 
     /// Sets the process's uptime, at which further events are counted.
-    pub(super) fn turn_to(&mut self, age: Duration) {
-        self.age = age;
+    pub(super) fn turn_to(&mut self, uptime: Duration) {
+        self.uptime = uptime;
     }
 
     pub(super) fn add(&mut self, slo: Slo, counts: Counts) {
-        self.own[slo as usize].add(self.age, counts);
+        let now = self.now();
+        self.own[slo as usize].add(now, counts);
     }
 
     /// Adds responses to readers. Requests rejected for overload count as failed.
@@ -53,13 +60,14 @@ impl Book {
         taken.projects.iter().for_each(|(_, reads)| sum.add(*reads));
         self.add(Slo::Reads, sum.answers);
         self.add(Slo::Latency, sum.latency);
-        self.projects.add(self.age, taken.projects, others);
+        self.projects.add(self.now(), taken.projects, others);
     }
 
     /// Adds a probe result, unless the region would exceed [`REGIONS`].
     pub(super) fn reached(&mut self, region: String, counts: Counts) {
-        if self.reached.len() < REGIONS || self.reached.contains_key(&region) {
-            self.reached.entry(region).or_default().add(self.age, counts);
+        let now = self.now();
+        if let Some(series) = self.probed(region) {
+            series.add(now, counts);
         }
     }
 
@@ -69,8 +77,8 @@ impl Book {
 
     /// The reads of the last 30 days, and for how long they were counted.
     pub(super) fn reads(&self) -> (Counts, Duration) {
-        let [.., month] = self.own[Slo::Reads as usize].windows(self.age);
-        (month, self.age.min(LONGEST))
+        let [.., month] = self.own[Slo::Reads as usize].windows(self.now());
+        (month, self.counted())
     }
 
     /// All series but those of projects, with objective and region.
@@ -88,21 +96,41 @@ impl Book {
         &self.objectives
     }
 
-    pub(super) fn age(&self) -> Duration {
-        self.age
+    pub(super) fn now(&self) -> Duration {
+        self.started + self.uptime
+    }
+
+    fn counted(&self) -> Duration {
+        (self.earlier + self.uptime).min(LONGEST)
+    }
+
+    /// All series by their keys on disk: `objective/region/` or `objective/region/project`.
+    fn rows(&self) -> impl Iterator<Item = (String, &Series)> {
+        let of_projects = self.projects.apart().flat_map(|(project, apart)| {
+            [(Slo::Reads, &apart.reads), (Slo::Latency, &apart.latency)]
+                .map(|(slo, series)| (format!("{}/{}/{project}", slo.name(), self.region), series))
+        });
+        self.series()
+            .map(|(slo, region, series)| (format!("{}/{region}/", slo.name()), series))
+            .chain(of_projects)
+    }
+
+    fn probed(&mut self, region: String) -> Option<&mut Series> {
+        let has_room = self.reached.len() < REGIONS || self.reached.contains_key(&region);
+        has_room.then(|| self.reached.entry(region).or_default())
     }
 
     /// The counts that this node reports to the others.
     pub(super) fn told(&self) -> ServiceLevelsResponse {
         let mut counts: Vec<ServiceCounts> = self
             .series()
-            .map(|(slo, region, series)| told(slo, region, "", series.windows(self.age)))
+            .map(|(slo, region, series)| told(slo, region, "", series.windows(self.now())))
             .collect();
         for slo in [Slo::Reads, Slo::Latency] {
-            let mut others = self.own[slo as usize].windows(self.age);
+            let mut others = self.own[slo as usize].windows(self.now());
             for (project, apart) in self.projects.apart() {
                 let series = if slo == Slo::Reads { &apart.reads } else { &apart.latency };
-                let windows = series.windows(self.age);
+                let windows = series.windows(self.now());
                 others.iter_mut().zip(windows).for_each(|(others, own)| *others = *others - own);
                 counts.push(told(slo, &self.region, project.as_str(), windows));
             }
@@ -111,10 +139,53 @@ impl Book {
             }
         }
         ServiceLevelsResponse {
-            counted_ms: millis(self.age.min(LONGEST)),
+            counted_ms: millis(self.counted()),
             counts,
             objectives: Slo::ALL.map(|slo| objective(slo, &self.objectives)).into(),
         }
+    }
+}
+
+impl Table for super::Levels {
+    fn name(&self) -> &'static str {
+        "slo"
+    }
+
+    fn revisions(&self) -> Vec<(String, u64)> {
+        self.book().rows().map(|(key, series)| (key, series.total().all())).collect()
+    }
+
+    fn encode(&self, key: &str) -> Option<Vec<u8>> {
+        self.book().rows().find(|(row, _)| row == key).map(|(_, series)| series.encode())
+    }
+
+    fn restore(&self, key: &str, value: &[u8]) -> Option<()> {
+        let (name, scope) = key.split_once('/')?;
+        let (region, project) = scope.rsplit_once('/')?;
+        let slo = Slo::ALL.into_iter().find(|slo| slo.name() == name)?;
+        let mut book = self.book();
+        let now = book.now();
+        let series = match (slo, project) {
+            (Slo::Reachability, _) => book.probed(region.to_owned())?,
+            (_, "") => &mut book.own[slo as usize],
+            _ => {
+                let apart = book.projects.entry(&project.parse().ok()?)?;
+                if slo == Slo::Reads { &mut apart.reads } else { &mut apart.latency }
+            }
+        };
+        series.restore(now, value)?;
+        if slo == Slo::Freshness {
+            // This series has one event for each second in service.
+            let [.., month] = series.windows(now);
+            book.earlier = Duration::from_secs((month - series.total()).all());
+        }
+        Some(())
+    }
+
+    fn prune(&self, key: &str, directory: &Directory) -> bool {
+        let project = key.rsplit('/').next().and_then(|project| project.parse().ok());
+        let gone = project.filter(|project| directory.project(project).is_none());
+        gone.inspect(|project| self.book().projects.remove(project)).is_some()
     }
 }
 
@@ -164,7 +235,7 @@ mod tests {
 
     #[test]
     fn ledger_region_sums_projects_and_rejections() {
-        let mut book = Book::new("here".to_owned(), Objectives::default());
+        let mut book = Book::new("here".to_owned(), Objectives::default(), Duration::ZERO);
         book.turn_to(Duration::from_secs(100));
         let projects = vec![("blog".parse().unwrap(), reads(3, 0)), ("shop".parse().unwrap(), reads(10, 1))];
         book.add_reads(Taken { projects, others: reads(2, 0), operators: Counts::default() }, 4);
@@ -195,8 +266,41 @@ mod tests {
     }
 
     #[test]
+    fn restored_ledger_expires_downtime_and_restarts_totals() {
+        let run = |hour: u64| {
+            let mut book =
+                Book::new("here".to_owned(), Objectives::default(), Duration::from_secs(hour * 3_600));
+            book.add_reads(
+                Taken { projects: vec![("shop".parse().unwrap(), reads(9, 1))], ..Taken::default() },
+                0,
+            );
+            book.add(Slo::Freshness, Counts { good: 60, bad: 0 });
+            book.reached("there".to_owned(), Counts::one(false));
+            let levels = super::super::Levels::new(String::new(), Objectives::default());
+            *levels.book() = book;
+            levels
+        };
+        let before = run(100);
+        // At once, two hours later, after more than 30 days, and with a clock that was set back.
+        for (hour, bad, counted_s) in
+            [(100, [2; 6], 60), (102, [1, 1, 1, 2, 2, 2], 60), (900, [1; 6], 0), (50, [1; 6], 0)]
+        {
+            let after = run(hour);
+            for (key, _) in before.revisions() {
+                after.restore(&key, &before.encode(&key).unwrap()).unwrap();
+            }
+            assert_eq!(after.revisions(), before.revisions());
+            let told = after.book().told();
+            let failing = told.counts.iter().filter(|counts| counts.bad == bad).count();
+            assert_eq!((failing, told.counted_ms), (3, counted_s * 1_000), "hour {hour}");
+        }
+        let pruned = ["reads/here/", "reads/here/shop"].map(|key| before.prune(key, &Directory::default()));
+        assert_eq!((pruned, before.encode("latency/here/shop")), ([false, true], None));
+    }
+
+    #[test]
     fn ledger_bounds_probed_regions() {
-        let mut book = Book::new("here".to_owned(), Objectives::default());
+        let mut book = Book::new("here".to_owned(), Objectives::default(), Duration::ZERO);
         (0..1_000).for_each(|region| book.reached(region.to_string(), Counts::one(true)));
         assert_eq!(book.reached.len(), REGIONS);
     }

@@ -107,7 +107,7 @@ impl Collector for Levels {
             MetricType::Gauge,
         )?;
         for (slo, region, series) in book.series() {
-            for (window, counts) in WINDOWS.iter().zip(series.windows(book.age())) {
+            for (window, counts) in WINDOWS.iter().zip(series.windows(book.now())) {
                 let labels = [("slo", slo.name()), ("region", region), ("window", window.name)];
                 let rate = counts.bad as f64 / counts.all().max(1) as f64 / share(slo);
                 ConstGauge::new(rate).encode(burn_rates.encode_family(&labels)?)?;

@@ -36,20 +36,17 @@ pub(super) struct Apart {
 }
 
 impl Projects {
-    pub(super) fn add(&mut self, age: Duration, projects: Vec<(Name, Reads)>, others: Reads) {
-        if age.saturating_sub(self.ranked_at) >= RANKED_EVERY {
-            self.ranked_at = age;
+    pub(super) fn add(&mut self, now: Duration, projects: Vec<(Name, Reads)>, others: Reads) {
+        if now.saturating_sub(self.ranked_at) >= RANKED_EVERY {
+            self.ranked_at = now;
             self.rank();
         }
         self.others.add(others);
         for (project, reads) in projects {
-            if self.apart.len() < APART && !self.apart.contains_key(&project) {
-                self.apart.insert(project.clone(), Apart::default());
-            }
-            match self.apart.get_mut(&project) {
+            match self.entry(&project) {
                 Some(apart) => {
-                    apart.reads.add(age, reads.answers);
-                    apart.latency.add(age, reads.latency);
+                    apart.reads.add(now, reads.answers);
+                    apart.latency.add(now, reads.latency);
                 }
                 None => self.others.add(reads),
             }
@@ -62,6 +59,18 @@ impl Projects {
         let mut apart: Vec<_> = self.apart.iter().collect();
         apart.sort_unstable_by_key(|(project, _)| *project);
         apart.into_iter()
+    }
+
+    /// The project's series, which are created if there is room.
+    pub(super) fn entry(&mut self, project: &Name) -> Option<&mut Apart> {
+        if self.apart.len() < APART {
+            self.apart.entry(project.clone()).or_default();
+        }
+        self.apart.get_mut(project)
+    }
+
+    pub(super) fn remove(&mut self, project: &Name) {
+        self.apart.remove(project);
     }
 
     pub(super) fn others(&self) -> Reads {

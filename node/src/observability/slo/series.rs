@@ -6,6 +6,8 @@ use std::collections::VecDeque;
 use std::ops::{AddAssign, Sub};
 use std::time::Duration;
 
+use prost::Message as _;
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
     pub(crate) good: u64,
@@ -74,14 +76,45 @@ struct Slot {
     counts: Counts,
 }
 
+/// The stored form of a series. A change of [`GRAINS`] needs a new tag.
+#[derive(prost::Message)]
+struct StoredSeries {
+    /// Four numbers for each slot: the index of its resolution, its number, good and bad events.
+    #[prost(uint64, repeated, tag = "1")]
+    slots: Vec<u64>,
+}
+
 impl Series {
-    pub(crate) fn add(&mut self, age: Duration, more: Counts) {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let slots = (0..).zip(&self.slots).flat_map(|(grain, slots)| {
+            slots.iter().flat_map(move |slot| [grain, slot.number, slot.counts.good, slot.counts.bad])
+        });
+        StoredSeries { slots: slots.collect() }.encode_to_vec()
+    }
+
+    /// Adds the slots of an earlier run, but for expired ones and those of a clock that was ahead. The total
+    /// stays, because Prometheus expects counters to restart at zero.
+    pub(crate) fn restore(&mut self, now: Duration, encoded: &[u8]) -> Option<()> {
+        for &[grain, number, good, bad] in StoredSeries::decode(encoded).ok()?.slots.as_chunks().0 {
+            let (seconds, kept) = *GRAINS.get(grain as usize)?;
+            let (slots, counts) = (&mut self.slots[grain as usize], Counts { good, bad });
+            if (now.as_secs() / seconds).checked_sub(number).is_some_and(|past| past <= kept) {
+                match slots.binary_search_by_key(&number, |slot| slot.number) {
+                    Ok(index) => slots[index].counts += counts,
+                    Err(index) => slots.insert(index, Slot { number, counts }),
+                }
+            }
+        }
+        Some(())
+    }
+
+    pub(crate) fn add(&mut self, now: Duration, more: Counts) {
         if more == Counts::default() {
             return;
         }
         self.total += more;
         for ((seconds, kept), slots) in GRAINS.into_iter().zip(&mut self.slots) {
-            let present = age.as_secs() / seconds;
+            let present = now.as_secs() / seconds;
             while slots.front().is_some_and(|first| first.number + kept < present) {
                 slots.pop_front();
             }
@@ -99,10 +132,10 @@ impl Series {
     }
 
     /// The events in each of [`WINDOWS`].
-    pub(crate) fn windows(&self, age: Duration) -> [Counts; WINDOWS.len()] {
+    pub(crate) fn windows(&self, now: Duration) -> [Counts; WINDOWS.len()] {
         WINDOWS.map(|window| {
             let (seconds, _) = GRAINS[window.grain];
-            let (present, slots) = (age.as_secs() / seconds, window.seconds / seconds);
+            let (present, slots) = (now.as_secs() / seconds, window.seconds / seconds);
             let mut sum = Counts::default();
             let within =
                 self.slots[window.grain].iter().rev().take_while(|slot| slot.number + slots >= present);

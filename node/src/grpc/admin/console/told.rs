@@ -12,8 +12,8 @@ use meridian_ratelimit::Quota;
 use serde_json::{Value, json};
 
 use super::{Caller, Cluster, Message};
-use crate::events::now_ms;
 use crate::events::peer_activity::ENVIRONMENTS;
+use crate::now_ms;
 
 /// Further projects are not listed, but open by name.
 const PROJECTS: usize = 500;

@@ -6,10 +6,13 @@
 
 use std::convert::Infallible;
 use std::fmt::Display;
+use std::io::Write as _;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Name};
 use meridian_proto::admin::LiveEvent;
@@ -146,7 +149,7 @@ impl Events {
             activity.skip(forgotten as u64);
             last.into_iter().for_each(|event| activity.push(event));
         });
-        self.0.metrics.received(batch.events.len());
+        self.0.metrics.received.inc_by(batch.events.len() as u64);
     }
 
     pub fn answer(&self, asked: &ActivityRequest) -> ActivityResponse {
@@ -218,6 +221,12 @@ impl Table for Events {
         key.parse()
             .is_ok_and(|name| directory.project(&name).is_none() && self.0.projects.remove(&name).is_some())
     }
+}
+
+fn gzip<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> Vec<u8> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    let written = parts.into_iter().try_for_each(|part| encoder.write_all(part));
+    written.and_then(|()| encoder.finish()).expect("writing to memory does not fail")
 }
 
 fn address(from: Option<SocketAddr>) -> String {

@@ -51,7 +51,7 @@ impl Denials {
         show(&counted, Reason::ALL.map(|reason| Labels { reason }));
         registry.register(
             "meridian_auth_denied",
-            "Requests turned away for want of a credential or a right, by reason",
+            "Requests denied for a missing credential or permission, by reason",
             counted.clone(),
         );
         Self { counted, lines: Arc::default() }

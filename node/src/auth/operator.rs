@@ -173,43 +173,25 @@ mod tests {
 
     #[test]
     fn permission_error_names_needed_and_held_role() {
-        let check =
-            |operator: Operator, role, project: Option<&str>, expected: Result<(), (Reason, &str)>| {
-                let project = project.map(|name| name.parse::<Name>().unwrap());
-                let answer = operator.must(role, project.as_ref());
-                let answer = answer.map_err(|lack| (lack.reason(), lack.to_string()));
-                assert_eq!(answer, expected.map_err(|(reason, text)| (reason, text.to_owned())));
-            };
-        check(operator(Role::Admin, &[]), Role::Admin, None, Ok(()));
-        check(operator(Role::Admin, &[]), Role::Reader, Some("shop"), Ok(()));
-        check(operator(Role::Publisher, &["shop"]), Role::Publisher, Some("shop"), Ok(()));
+        use Role::{Admin, Publisher, Reader};
+        let shop = Some(&"shop".parse().unwrap());
+        assert_eq!(operator(Admin, &[]).must(Admin, None), Ok(()));
+        assert_eq!(operator(Admin, &[]).must(Reader, shop), Ok(()));
+        assert_eq!(operator(Publisher, &["shop"]).must(Publisher, shop), Ok(()));
+        let check = |error: Lack, reason, needed: &str, held: &str| {
+            let text = format!("this takes {needed}: alice (1f1f1f1f1f1f1f1f) is {held}");
+            assert_eq!((error.reason(), error.to_string()), (reason, text));
+        };
+        let error = operator(Publisher, &["shop"]).must(Admin, shop).unwrap_err();
+        check(error, Reason::Role, "an admin of project shop", "a publisher of project shop");
+        let error = operator(Admin, &["blog", "wiki"]).must(Reader, shop).unwrap_err();
+        check(error, Reason::Scope, "a reader of project shop", "an admin of projects blog, wiki");
+        let error = operator(Admin, &["a", "b", "c", "d", "e"]).must(Admin, None).unwrap_err();
         check(
-            operator(Role::Publisher, &["shop"]),
-            Role::Admin,
-            Some("shop"),
-            Err((
-                Reason::Role,
-                "this takes an admin of project shop: alice (1f1f1f1f1f1f1f1f) is a publisher of project shop",
-            )),
-        );
-        check(
-            operator(Role::Admin, &["blog", "wiki"]),
-            Role::Reader,
-            Some("shop"),
-            Err((
-                Reason::Scope,
-                "this takes a reader of project shop: alice (1f1f1f1f1f1f1f1f) is an admin of projects blog, wiki",
-            )),
-        );
-        check(
-            operator(Role::Admin, &["a", "b", "c", "d", "e"]),
-            Role::Admin,
-            None,
-            Err((
-                Reason::Scope,
-                "this takes an admin of the whole cluster: alice (1f1f1f1f1f1f1f1f) is an admin of projects a, b, c and \
-                 2 more",
-            )),
+            error,
+            Reason::Scope,
+            "an admin of the whole cluster",
+            "an admin of projects a, b, c and 2 more",
         );
     }
 

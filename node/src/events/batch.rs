@@ -92,13 +92,13 @@ pub struct Batch<'a> {
     /// In the order in which they happened.
     #[serde(borrow, deserialize_with = "events")]
     pub events: Vec<Event<'a>>,
-    #[serde(borrow, default, rename = "statsigMetadata")]
+    #[serde(borrow, rename = "statsigMetadata")]
     sdk: Option<Sdk<'a>>,
 }
 
 #[derive(Debug, Deserialize)]
 struct Sdk<'a> {
-    #[serde(borrow, default, rename = "sessionID")]
+    #[serde(borrow, rename = "sessionID")]
     session_id: Option<&'a RawValue>,
 }
 
@@ -107,30 +107,26 @@ pub struct Event<'a> {
     /// The SDK's own events begin with `statsig::`.
     #[serde(borrow, rename = "eventName")]
     pub name: Cow<'a, str>,
-    #[serde(borrow, default)]
     user: Option<User<'a>>,
-    #[serde(borrow, default)]
     value: Option<&'a RawValue>,
-    #[serde(borrow, default)]
     metadata: Option<&'a RawValue>,
 }
 
 #[derive(Debug, Deserialize)]
 struct User<'a> {
-    #[serde(borrow, default, rename = "userID")]
+    #[serde(borrow, rename = "userID")]
     id: Option<&'a RawValue>,
 }
 
 /// The metadata of an exposure. A layer has its name in `config`.
 #[derive(Default, Deserialize)]
 struct Exposure<'a> {
-    #[serde(borrow, default)]
+    #[serde(borrow)]
     gate: Option<&'a RawValue>,
-    #[serde(borrow, default)]
     config: Option<&'a RawValue>,
-    #[serde(borrow, default, rename = "gateValue")]
+    #[serde(rename = "gateValue")]
     gate_value: Option<&'a RawValue>,
-    #[serde(borrow, default, rename = "ruleID")]
+    #[serde(rename = "ruleID")]
     rule_id: Option<&'a RawValue>,
 }
 
@@ -221,10 +217,6 @@ fn events<'de: 'a, 'a, D: Deserializer<'de>>(from: D) -> Result<Vec<Event<'a>>, 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use std::io::Write as _;
-
-    use flate2::Compression;
-    use flate2::write::GzEncoder;
 
     use super::*;
 
@@ -238,9 +230,7 @@ mod tests {
     ],"statsigMetadata":{"sdkType":"statsig-server-core-python","sessionID":"c3e3479b-1f3f-4476-8764-a4e77f745df1"}}"#;
 
     fn gzip(text: &[u8]) -> Bytes {
-        let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
-        encoder.write_all(text).unwrap();
-        encoder.finish().unwrap().into()
+        crate::events::gzip([text]).into()
     }
 
     #[test]

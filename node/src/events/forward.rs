@@ -4,28 +4,26 @@
 //! while another is in flight, waits in the spool on disk. Delivery is at least once. The forwarder has its
 //! own thread, so clients never wait for it. Events that find no room are counted and dropped.
 
-use std::io::{self, Write as _};
+use std::io;
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use flate2::Compression;
-use flate2::write::GzEncoder;
 use meridian_model::EnvironmentRef;
 use meridian_replication::platform;
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use reqwest::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use reqwest::{Client, RequestBuilder, StatusCode};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
 use super::metrics::{Dropped, Metrics};
 use super::otlp;
-use super::spool::{Parcel, Spool};
+use super::spool::{Line, Parcel, Spool};
 use super::{cut, now_ms};
 use crate::config::{EventSink, SinkFormat};
 
@@ -131,21 +129,12 @@ struct Untouched<'a> {
     events: Vec<&'a RawValue>,
 }
 
-#[derive(Serialize)]
-struct Line<'a> {
-    project: &'a str,
-    environment: &'a str,
-    received_ms: u64,
-    /// Only the id, because the SDK's whole metadata may be larger than the event on each line.
-    sdk_instance: Option<&'a str>,
-    event: &'a RawValue,
-}
-
 fn lines(at: &EnvironmentRef, batch: &Untouched<'_>, instance: Option<&str>) -> Vec<u8> {
-    let (received_ms, sdk_instance) = (now_ms(), instance.map(cut));
+    let received_ms = now_ms();
     let mut text = Vec::new();
     for event in &batch.events {
-        let (project, environment) = (at.project.as_str(), at.environment.as_str());
+        let (project, environment) = (at.project.as_str().into(), at.environment.as_str().into());
+        let sdk_instance = instance.map(|instance| cut(instance).into());
         let begin = text.len();
         serde_json::to_writer(&mut text, &Line { project, environment, received_ms, sdk_instance, event })
             .expect("names, numbers and json are written to memory");
@@ -176,16 +165,11 @@ impl Gathered {
     }
 
     fn pack(self, number: u64) -> Parcel {
-        let mut packed = GzEncoder::new(Vec::new(), Compression::fast());
-        for lines in &self.lines {
-            packed.write_all(&lines.text).expect(IN_MEMORY);
-        }
+        let packed = super::gzip(self.lines.iter().map(|lines| &*lines.text)).into();
         let events = self.lines.iter().map(|lines| lines.events).sum();
-        Parcel { number, events, packed: packed.finish().expect(IN_MEMORY).into() }
+        Parcel { number, events, packed }
     }
 }
-
-const IN_MEMORY: &str = "writing to memory does not fail";
 
 #[derive(Debug, PartialEq, Eq)]
 enum Answer {
@@ -293,7 +277,7 @@ impl Forwarder {
     fn answered(&mut self, answer: Answer) {
         let Some(Sending { parcel, .. }) = self.sending.take() else { return };
         match answer {
-            Answer::Taken => self.metrics.forwarded(parcel.events),
+            Answer::Taken => _ = self.metrics.forwarded.inc_by(parcel.events),
             Answer::Refused(status) => {
                 tracing::warn!(%status, events = parcel.events, "the sink refuses events for good: they are dropped");
                 self.metrics.dropped(Dropped::Refused, parcel.events);

@@ -12,8 +12,8 @@ use crate::observability::metrics::show;
 #[derive(Clone, Debug, Default)]
 pub struct Metrics {
     batches: Family<Answer, Counter>,
-    received: Counter,
-    forwarded: Counter,
+    pub(super) received: Counter,
+    pub(super) forwarded: Counter,
     dropped: Family<Why, Counter>,
     spooled_bytes: Gauge,
 }
@@ -52,27 +52,15 @@ impl Metrics {
         let registry = registry.sub_registry_with_prefix("meridian_events");
         registry.register("batches", "Batches of events that SDKs sent, by status", metrics.batches.clone());
         registry.register("received", "Events in the accepted batches", metrics.received.clone());
-        registry.register("forwarded", "Events that the sink took", metrics.forwarded.clone());
-        registry.register(
-            "dropped",
-            "Events that were meant for the sink and did not get there, by reason",
-            metrics.dropped.clone(),
-        );
+        registry.register("forwarded", "Events that the sink accepted", metrics.forwarded.clone());
+        registry.register("dropped", "Events that the sink never got, by reason", metrics.dropped.clone());
         registry.register_with_unit(
             "spooled",
-            "Events that wait on the disk for the sink, packed",
+            "Compressed size of the events that wait on disk for the sink",
             Unit::Bytes,
             metrics.spooled_bytes.clone(),
         );
         metrics
-    }
-
-    pub(super) fn received(&self, events: usize) {
-        self.received.inc_by(events as u64);
-    }
-
-    pub(super) fn forwarded(&self, events: u64) {
-        self.forwarded.inc_by(events);
     }
 
     pub(super) fn dropped(&self, reason: Dropped, events: u64) {

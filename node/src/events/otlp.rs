@@ -2,12 +2,9 @@
 //!
 //! The conversion happens at sending, because the sink's format may change while events are spooled.
 
-use std::borrow::Cow;
-use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::io::{self, BufRead as _, BufReader};
 
-use flate2::Compression;
 use flate2::read::GzDecoder;
-use flate2::write::GzEncoder;
 use opentelemetry_proto::tonic::collector::logs::v1::ExportLogsServiceRequest;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::common::v1::{
@@ -16,22 +13,9 @@ use opentelemetry_proto::tonic::common::v1::{
 use opentelemetry_proto::tonic::logs::v1::{LogRecord, ResourceLogs, ScopeLogs, SeverityNumber};
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use prost::Message as _;
-use serde::Deserialize;
-use serde_json::value::RawValue;
 
-/// Made by the forwarder.
-#[derive(Deserialize)]
-struct Line<'a> {
-    #[serde(borrow)]
-    project: Cow<'a, str>,
-    #[serde(borrow)]
-    environment: Cow<'a, str>,
-    received_ms: u64,
-    #[serde(borrow)]
-    sdk_instance: Option<Cow<'a, str>>,
-    #[serde(borrow)]
-    event: &'a RawValue,
-}
+use super::gzip;
+use super::spool::Line;
 
 /// Builds a gzipped request body from a chunk. `resource` describes this node.
 pub(super) fn request(packed: &[u8], resource: &Resource) -> io::Result<Vec<u8>> {
@@ -44,9 +28,7 @@ pub(super) fn request(packed: &[u8], resource: &Resource) -> io::Result<Vec<u8>>
     let scope_logs = vec![ScopeLogs { scope, log_records, schema_url: String::new() }];
     let resource = Some(resource.clone());
     let resource_logs = vec![ResourceLogs { resource, scope_logs, schema_url: String::new() }];
-    let mut body = GzEncoder::new(Vec::new(), Compression::fast());
-    body.write_all(&ExportLogsServiceRequest { resource_logs }.encode_to_vec())?;
-    body.finish()
+    Ok(gzip([&*ExportLogsServiceRequest { resource_logs }.encode_to_vec()]))
 }
 
 fn record(line: Line<'_>) -> LogRecord {
@@ -106,10 +88,13 @@ mod tests {
 
     use super::*;
 
-    fn packed(text: &str) -> Vec<u8> {
-        let mut packed = GzEncoder::new(Vec::new(), Compression::fast());
-        packed.write_all(text.as_bytes()).unwrap();
-        packed.finish().unwrap()
+    fn records(lines: &str) -> Vec<LogRecord> {
+        let mut message = Vec::new();
+        let body = request(&gzip([lines.as_bytes()]), &Resource::default()).unwrap();
+        GzDecoder::new(&*body).read_to_end(&mut message).unwrap();
+        ExportLogsServiceRequest::decode(&*message).unwrap().resource_logs[0].scope_logs[0]
+            .log_records
+            .clone()
     }
 
     #[test]
@@ -121,11 +106,7 @@ mod tests {
             r#"{"project":"sh\u006fp","environment":"live","received_ms":8,"sdk_instance":null,"event":{"eventName":"left"}}"#,
             "\n",
         );
-        let mut message = Vec::new();
-        let body = request(&packed(lines), &Resource::default()).unwrap();
-        GzDecoder::new(&*body).read_to_end(&mut message).unwrap();
-        let message = ExportLogsServiceRequest::decode(&*message).unwrap();
-        let [bought, left] = &message.resource_logs[0].scope_logs[0].log_records[..] else { panic!() };
+        let [bought, left] = &records(lines)[..] else { panic!() };
         assert_eq!((bought.time_unix_nano, bought.observed_time_unix_nano), (5_000_000, 7_000_000));
         assert_eq!((left.time_unix_nano, &*left.event_name), (8_000_000, "left"));
         assert_eq!((bought.attributes.len(), left.attributes.len()), (3, 2));
@@ -144,18 +125,13 @@ mod tests {
         let lines = strange.clone().map(|event| {
             format!(r#"{{"project":"shop","environment":"live","received_ms":7,"sdk_instance":null,"event":{event}}}"#)
         });
-        let mut message = Vec::new();
-        let body = request(&packed(&lines.join("\n")), &Resource::default()).unwrap();
-        GzDecoder::new(&*body).read_to_end(&mut message).unwrap();
-        let message = ExportLogsServiceRequest::decode(&*message).unwrap();
-        let bodies =
-            message.resource_logs[0].scope_logs[0].log_records.iter().map(|record| record.body.clone());
+        let bodies = records(&lines.join("\n")).into_iter().map(|record| record.body);
         assert!(bodies.eq(strange.map(|event| Some(string(event)))));
     }
 
     #[test]
     fn otlp_request_fails_for_damaged_chunk() {
-        let whole = packed("{}\n");
+        let whole = gzip([b"{}\n".as_slice()]);
         for broken in [&b"nothing"[..], &whole[..whole.len() / 2], &whole] {
             assert!(request(broken, &Resource::default()).is_err());
         }

@@ -4,11 +4,27 @@
 //! oldest chunk. Files are not synced, because that would delay the Raft log, so a power cut may lose the
 //! last seconds.
 
+use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::fs;
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+/// One event, as the spool stores it and a sink of JSON lines receives it.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Line<'a> {
+    pub(super) project: Cow<'a, str>,
+    pub(super) environment: Cow<'a, str>,
+    pub(super) received_ms: u64,
+    /// Only the id, because the SDK's whole metadata may be larger than the event on each line.
+    pub(super) sdk_instance: Option<Cow<'a, str>>,
+    #[serde(borrow)]
+    pub(super) event: &'a RawValue,
+}
 
 /// Events as gzipped JSON lines.
 #[derive(Clone, Debug, PartialEq, Eq)]

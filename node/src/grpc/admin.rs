@@ -59,6 +59,14 @@ const BACKUPS: usize = 2;
 
 const TAILS: usize = 32;
 
+/// The number of items in a page, for a request's `limit`. 0 means the default.
+fn page_size(limit: u32) -> usize {
+    const DEFAULT_PAGE_SIZE: usize = 50;
+    /// All releases that an environment keeps.
+    const MAX_PAGE_SIZE: usize = 1_000;
+    if limit == 0 { DEFAULT_PAGE_SIZE } else { MAX_PAGE_SIZE.min(limit as usize) }
+}
+
 impl Admin {
     pub(super) fn new(handle: Handle, access: Arc<Access>) -> Self {
         let [checks, backups, tails] = [CHECKS, BACKUPS, TAILS].map(|most| Arc::new(Semaphore::new(most)));

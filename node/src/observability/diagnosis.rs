@@ -27,60 +27,23 @@ pub(crate) enum Subject {
 }
 
 impl Subject {
-    #[cfg(test)]
-    const ALL: [Self; 14] = [
-        Self::State,
-        Self::Quorum,
-        Self::Drill,
-        Self::Leader,
-        Self::Clocks,
-        Self::Votes,
-        Self::Members,
-        Self::Versions,
-        Self::Configuration,
-        Self::Listeners,
-        Self::Certificates,
-        Self::Disk,
-        Self::Latency,
-        Self::Limits,
-    ];
-
-    /// Released in JSON output.
-    pub(crate) const fn name(self) -> &'static str {
+    /// The released name, and the runbook in `docs/operations`.
+    const fn name_and_runbook(self) -> (&'static str, &'static str) {
         match self {
-            Self::State => "state",
-            Self::Quorum => "quorum",
-            Self::Drill => "drill",
-            Self::Leader => "leader",
-            Self::Clocks => "clocks",
-            Self::Votes => "votes",
-            Self::Members => "members",
-            Self::Versions => "versions",
-            Self::Configuration => "configuration",
-            Self::Listeners => "listeners",
-            Self::Certificates => "certificates",
-            Self::Disk => "disk",
-            Self::Latency => "latency",
-            Self::Limits => "limits",
-        }
-    }
-
-    /// The page of `docs/operations` that says more.
-    const fn runbook(self) -> &'static str {
-        match self {
-            Self::State => "backup-and-damage.md",
-            Self::Quorum | Self::Leader => "quorum-lost.md",
-            Self::Drill => "drills.md",
-            Self::Votes => "members-and-placement.md#votes",
-            Self::Members => "running-a-node.md#health",
-            Self::Versions => "draining-and-rolling-restarts.md",
-            Self::Configuration => "running-a-node.md#configuration",
-            Self::Listeners => "running-a-node.md#ports-and-who-may-reach-them",
-            Self::Certificates => "security.md#renew",
-            Self::Limits => "limits-and-overload.md#how-to-choose",
-            Self::Clocks => "doctor.md#clocks",
-            Self::Disk => "doctor.md#disk",
-            Self::Latency => "doctor.md#latency",
+            Self::State => ("state", "backup-and-damage.md"),
+            Self::Quorum => ("quorum", "quorum-lost.md"),
+            Self::Drill => ("drill", "drills.md"),
+            Self::Leader => ("leader", "quorum-lost.md"),
+            Self::Clocks => ("clocks", "doctor.md#clocks"),
+            Self::Votes => ("votes", "members-and-placement.md#votes"),
+            Self::Members => ("members", "running-a-node.md#health"),
+            Self::Versions => ("versions", "draining-and-rolling-restarts.md"),
+            Self::Configuration => ("configuration", "running-a-node.md#configuration"),
+            Self::Listeners => ("listeners", "running-a-node.md#ports-and-who-may-reach-them"),
+            Self::Certificates => ("certificates", "security.md#renew"),
+            Self::Disk => ("disk", "doctor.md#disk"),
+            Self::Latency => ("latency", "doctor.md#latency"),
+            Self::Limits => ("limits", "limits-and-overload.md#how-to-choose"),
         }
     }
 
@@ -104,12 +67,13 @@ impl Subject {
         seen: impl Into<String>,
         advice: impl Into<String>,
     ) -> Diagnosis {
+        let (name, runbook) = self.name_and_runbook();
         Diagnosis {
-            subject: self.name().to_owned(),
+            subject: name.to_owned(),
             severity: severity.into(),
             seen: seen.into(),
             advice: advice.into(),
-            runbook: if severity == Severity::Ok { "" } else { self.runbook() }.to_owned(),
+            runbook: if severity == Severity::Ok { "" } else { runbook }.to_owned(),
         }
     }
 }
@@ -144,11 +108,15 @@ mod tests {
 
     #[test]
     fn each_subject_has_unique_name_and_existing_runbook() {
-        let names: BTreeSet<_> = Subject::ALL.iter().map(|subject| subject.name()).collect();
-        assert_eq!(names.len(), Subject::ALL.len());
+        use Subject::*;
+        let of_cluster = [State, Quorum, Drill, Leader, Clocks, Votes, Members, Versions];
+        let of_host = [Configuration, Listeners, Certificates, Disk, Latency, Limits];
+        let mut names = BTreeSet::new();
         let pages = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operations");
-        for subject in Subject::ALL {
-            let (page, section) = subject.runbook().split_once('#').unwrap_or((subject.runbook(), ""));
+        for subject in of_cluster.into_iter().chain(of_host) {
+            let (name, runbook) = subject.name_and_runbook();
+            assert!(names.insert(name));
+            let (page, section) = runbook.split_once('#').unwrap_or((runbook, ""));
             let text = fs::read_to_string(pages.join(page)).unwrap_or_default();
             assert!(!text.is_empty(), "{subject:?}: there is no page {page}");
             let mut headings = text.lines().filter(|line| line.starts_with('#'));

@@ -68,14 +68,6 @@ impl Levels {
         Self { book: Arc::new(Mutex::new(book)), metrics: metrics::Metrics::default() }
     }
 
-    fn reached(&self, region: String, counts: Counts) {
-        self.book().reached(region, counts);
-    }
-
-    fn keep_regions(&self, is_there: impl Fn(&str) -> bool) {
-        self.book().keep_regions(is_there);
-    }
-
     fn book(&self) -> MutexGuard<'_, Book> {
         self.book.lock()
     }
@@ -128,7 +120,7 @@ impl Keeper {
         let serves = self.service.ready().is_ok() && status.ready;
         let counts = std::mem::replace(&mut before.served, serves) && serves;
         if age.saturating_sub(std::mem::replace(&mut before.age, age)) >= LEAP {
-            self.metrics().leapt();
+            self.levels.metrics.leaps.inc();
         }
         if before.tick.0 != status.state_index {
             before.tick = (status.state_index, age);
@@ -140,7 +132,7 @@ impl Keeper {
         let arrivals = self.handle.catalog().take_arrivals();
         let judged = before.propagation.look(arrivals, self.handle.leader_clock());
         if judged.jumped {
-            self.metrics().leapt();
+            self.levels.metrics.leaps.inc();
         }
         let mut book = self.levels.book();
         book.turn_to(age);
@@ -154,16 +146,12 @@ impl Keeper {
             book.add(Slo::Changes, Counts::one(age.saturating_sub(before.tick.1) <= COMMITTED_WITHIN));
             let promised = book.objectives().propagation;
             for took in judged.took {
-                self.metrics().arrived(took);
+                self.levels.metrics.propagation.observe(took.as_secs_f64());
                 book.add(Slo::Propagation, Counts::one(took <= promised));
             }
         }
         let (reads, window) = book.reads();
         self.handle.report_answers(reads.good, reads.bad, window);
         self.handle.report_service_levels(book.told());
-    }
-
-    fn metrics(&self) -> &metrics::Metrics {
-        &self.levels.metrics
     }
 }

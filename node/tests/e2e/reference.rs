@@ -132,7 +132,13 @@ static METRICS: LazyLock<String> = LazyLock::new(|| {
     let encrypted = Cluster::start(&["--regions", "solo", "--tls", "server"]);
     let pages = [edge.http("/metrics"), http_get(&encrypted.admin["solo"], "/metrics")];
     let pages = pages.into_iter().chain(cluster.nodes.iter().map(|node| node.http("/metrics")));
-    pages.map(|page| page.unwrap().1).collect()
+    let has_unique_names = |page: &String| {
+        let mut names = BTreeSet::new();
+        for line in page.lines().filter(|line| line.starts_with("# TYPE ")) {
+            assert!(names.insert(line.split(' ').nth(2)), "registered twice: {line}");
+        }
+    };
+    pages.map(|page| page.unwrap().1).inspect(has_unique_names).collect()
 });
 
 #[test]

@@ -11,26 +11,17 @@ use tonic::Status;
 use super::caller::Caller;
 use crate::grpc::{lookup, status, wire};
 
-/// The default and the largest number of records in a response.
-const PAGE: u32 = 50;
-const LARGEST_PAGE: u32 = 1_000;
-
-struct Shown<'a> {
-    caller: &'a Caller,
-    project: Option<Name>,
-}
-
 impl Caller {
     pub(super) fn list_audit(&self, asked: &ListAuditRequest) -> Result<ListAuditResponse, Status> {
         let project = Some(&asked.project).filter(|project| !project.is_empty());
         let project = project.map(|project| lookup::name("project", project)).transpose()?;
-        let limit = match asked.limit {
-            0 => PAGE,
-            limit => limit.min(LARGEST_PAGE),
-        };
+        let limit = super::page_size(asked.limit);
         let view = self.view()?;
-        let shown = Shown { caller: self, project };
-        let records = page(&view.directory, asked.after_sequence, limit as usize, |link| shown.has(link));
+        let is_shown = |link: &Link| match link.project().ok().and_then(|name| name.parse::<Name>().ok()) {
+            Some(name) => project.as_ref().is_none_or(|wanted| *wanted == name) && self.sees(&name),
+            None => project.is_none() && self.operator().may(Role::Admin, None),
+        };
+        let records = page(&view.directory, asked.after_sequence, limit, is_shown);
         Ok(ListAuditResponse { records, last_sequence: view.directory.audit_head().sequence })
     }
 
@@ -47,19 +38,6 @@ impl Caller {
             hash: verdict.hash.map(hex::encode).unwrap_or_default(),
             problem: verdict.problem.map(|problem| problem.to_string()).unwrap_or_default(),
         })
-    }
-}
-
-impl Shown<'_> {
-    /// Only admins of the whole cluster see records without a project.
-    fn has(&self, link: &Link) -> bool {
-        let project = link.project().ok().and_then(|project| project.parse::<Name>().ok());
-        let meant = self.project.is_none() || self.project == project;
-        meant
-            && match &project {
-                Some(project) => self.caller.sees(project),
-                None => self.caller.operator().may(Role::Admin, None),
-            }
     }
 }
 

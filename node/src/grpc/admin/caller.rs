@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Status};
 
-use super::change::{self, Change};
+use super::change;
 use super::permission::{Asks, Need};
 use super::{Admin, Shared, publish};
 use crate::auth::{self, Lack, Operator, Reason};
@@ -91,11 +91,6 @@ impl Caller {
     pub(super) fn view(&self) -> Result<Arc<View>, Status> {
         self.shared.access.ready()?;
         Ok(self.handle().catalog().view())
-    }
-
-    /// Begins a change under this request id, or under a new one if it is empty.
-    pub(super) fn change(&self, request_id: &str) -> Result<Change<'_>, Status> {
-        Change::of(self, request_id)
     }
 
     /// Refuses on a follower, whose state may be too old to check a request against.

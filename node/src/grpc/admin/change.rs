@@ -21,11 +21,14 @@ pub(super) struct Change<'a> {
     caller: &'a Caller,
 }
 
-impl<'a> Change<'a> {
-    pub(super) fn of(caller: &'a Caller, request_id: &str) -> Result<Self, Status> {
-        Ok(Self { id: parse_request_id(request_id)?, caller })
+impl Caller {
+    /// Begins a change under this request id, or under a new one if it is empty.
+    pub(super) fn change(&self, request_id: &str) -> Result<Change<'_>, Status> {
+        Ok(Change { id: parse_request_id(request_id)?, caller: self })
     }
+}
 
+impl Change<'_> {
     /// Proposes the change and waits for the decision. A refusal is an error.
     pub(super) async fn commit(self, mutation: Mutation) -> Result<Committed, Status> {
         let committed = self.decide(mutation).await?;

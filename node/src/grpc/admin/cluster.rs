@@ -1,14 +1,11 @@
 //! The status and service levels of the whole cluster.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use meridian_proto::admin::diagnosis::Severity;
 use meridian_proto::admin::{Answers, ClusterStatusResponse, GetServiceLevelsResponse, Node};
 use meridian_replication::{ListedMember, NodeReport, NodeStatus};
 
 use super::caller::Caller;
 use super::{drill, fleet, members};
-use crate::millis;
 use crate::observability::diagnosis::by_urgency;
 use crate::observability::slo;
 
@@ -23,12 +20,11 @@ impl Caller {
         let reports = self.handle().cluster().await;
         let view = self.handle().catalog().view();
         let fleet = view.directory.fleet();
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let seen = Seen { reports: &reports, leader: leader(&reports), drained: fleet.drained().collect() };
         let mut diagnoses = problems::diagnoses(&seen);
         let ill = diagnoses.iter().filter(|it| it.severity() != Severity::Ok);
         let problems = ill.map(|it| it.seen.clone()).collect();
-        diagnoses.extend(fitness::diagnoses(&reports, millis(now)));
+        diagnoses.extend(fitness::diagnoses(&reports, crate::now_ms()));
         by_urgency(&mut diagnoses);
         ClusterStatusResponse {
             cluster_id: self.handle().cluster_id().to_owned(),
@@ -39,9 +35,7 @@ impl Caller {
             diagnoses,
         }
     }
-}
 
-impl Caller {
     /// Leaves out the projects that the caller may not read.
     pub(super) async fn service_levels(&self) -> GetServiceLevelsResponse {
         let mut told = slo::of_cluster(self.handle()).await;

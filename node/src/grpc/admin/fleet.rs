@@ -19,10 +19,6 @@ use crate::grpc::{lookup, reason, status};
 /// From five seconds, which a restart may take, to a month.
 const REPAIR_AFTER_MS: RangeInclusive<u64> = 5_000..=2_678_400_000;
 
-/// The default and the largest number of events in a response.
-const PAGE: u32 = 50;
-const LARGEST_PAGE: u32 = 1_000;
-
 impl Caller {
     pub(super) async fn drain(&self, asked: DrainRequest) -> Result<DrainResponse, Status> {
         let change = self.change(&asked.request_id)?;
@@ -69,12 +65,9 @@ impl Caller {
     }
 
     pub(super) fn list_events(&self, asked: &ListEventsRequest) -> Result<ListEventsResponse, Status> {
-        let limit = match asked.limit {
-            0 => PAGE,
-            limit => limit.min(LARGEST_PAGE),
-        };
+        let limit = super::page_size(asked.limit);
         let view = self.view()?;
-        let newest_first = view.directory.fleet().events().rev().take(limit as usize);
+        let newest_first = view.directory.fleet().events().rev().take(limit);
         let events = newest_first.map(|(sequence, event)| admin::Event {
             sequence,
             time_ms: event.time_ms,

@@ -13,11 +13,6 @@ use super::caller::Caller;
 use crate::grpc::{lookup, status, wire};
 use crate::render::cache;
 
-const DEFAULT_PAGE: usize = 50;
-
-/// All releases that an environment keeps.
-const LARGEST_PAGE: usize = 1_000;
-
 impl Caller {
     pub(super) fn list_releases(&self, asked: &ListReleasesRequest) -> Result<ListReleasesResponse, Status> {
         let view = self.view()?;
@@ -63,7 +58,7 @@ fn page(
     limit: u32,
 ) -> (Vec<Arc<Release>>, Version) {
     let end = if before_version == 0 { Version::MAX } else { before_version };
-    let limit = if limit == 0 { DEFAULT_PAGE } else { LARGEST_PAGE.min(limit as usize) };
+    let limit = super::page_size(limit);
     let mut newest_first = directory.releases(at, 0..end).rev().cloned();
     let page: Vec<_> = newest_first.by_ref().take(limit).collect();
     let next = match (page.last(), newest_first.next()) {

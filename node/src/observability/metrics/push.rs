@@ -50,9 +50,9 @@ impl Pushes {
     pub(crate) fn register(registry: &mut Registry) -> Self {
         let pushes = Self::default();
         let registry = registry.sub_registry_with_prefix("meridian_telemetry");
-        let taken = "Readings of all metrics that the collector took";
+        let taken = "Metric pushes that the collector accepted";
         registry.register("metrics_pushed", taken, pushes.taken.clone());
-        let lost = "Readings of all metrics that it did not take";
+        let lost = "Metric pushes that failed";
         registry.register("metrics_lost", lost, pushes.lost.clone());
         pushes
     }

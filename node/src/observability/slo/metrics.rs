@@ -1,7 +1,6 @@
 //! Service levels for Prometheus: this node's burn rates, and the counts from which rules compute `/slo`.
 
 use std::fmt;
-use std::time::Duration;
 
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
@@ -18,8 +17,8 @@ use crate::config::Slo;
 
 #[derive(Clone, Debug)]
 pub(super) struct Metrics {
-    leaps: Counter,
-    propagation: Histogram,
+    pub(super) leaps: Counter,
+    pub(super) propagation: Histogram,
 }
 
 impl Default for Metrics {
@@ -30,26 +29,16 @@ impl Default for Metrics {
     }
 }
 
-impl Metrics {
-    pub(super) fn leapt(&self) {
-        self.leaps.inc();
-    }
-
-    pub(super) fn arrived(&self, took: Duration) {
-        self.propagation.observe(took.as_secs_f64());
-    }
-}
-
 impl Levels {
     pub(crate) fn register(&self, registry: &mut Registry) {
         registry.register(
             "meridian_clock_jumps",
-            "Times that the leader's clock jumped, or that this process stood still for half a minute",
+            "Jumps of the leader's clock, and stalls of this process for 30 s or more",
             self.metrics.leaps.clone(),
         );
         registry.register_with_unit(
             "meridian_propagation",
-            "From a publish to the readers of this node",
+            "Time from a publish until this node serves it",
             Unit::Seconds,
             self.metrics.propagation.clone(),
         );
@@ -60,24 +49,17 @@ impl Levels {
 impl Collector for Levels {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let book = self.book();
-        let mut events = encoder.encode_descriptor(
-            "meridian_slo_events",
-            "What was good and what was bad, by objective and by the region whose it is",
-            None,
-            MetricType::Counter,
-        )?;
+        let help = "Good and bad events, by objective and region";
+        let mut events = encoder.encode_descriptor("meridian_slo_events", help, None, MetricType::Counter)?;
         for (slo, region, series) in book.series() {
             for (outcome, count) in outcomes(series.total()) {
                 let labels = [("slo", slo.name()), ("region", region), ("outcome", outcome)];
                 ConstCounter::new(count).encode(events.encode_family(&labels)?)?;
             }
         }
-        let mut events = encoder.encode_descriptor(
-            "meridian_slo_project_events",
-            "The same of the projects that are read most; all others together are _other",
-            None,
-            MetricType::Counter,
-        )?;
+        let help = "Good and bad events of the busiest projects; the rest is summed as _other";
+        let mut events =
+            encoder.encode_descriptor("meridian_slo_project_events", help, None, MetricType::Counter)?;
         let others = book.projects().others();
         let apart = book.projects().apart().flat_map(|(project, apart)| {
             [(Slo::Reads, apart.reads.total()), (Slo::Latency, apart.latency.total())]
@@ -90,22 +72,16 @@ impl Collector for Levels {
                 ConstCounter::new(count).encode(events.encode_family(&labels)?)?;
             }
         }
-        let mut allowed = encoder.encode_descriptor(
-            "meridian_slo_allowed_ratio",
-            "Share of the events that may be bad",
-            None,
-            MetricType::Gauge,
-        )?;
+        let help = "Share of the events that may be bad";
+        let mut allowed =
+            encoder.encode_descriptor("meridian_slo_allowed_ratio", help, None, MetricType::Gauge)?;
         let share = |slo| f64::from(book.objectives().allowed_per_million(slo)) / 1e6;
         for slo in Slo::ALL {
             ConstGauge::new(share(slo)).encode(allowed.encode_family(&[("slo", slo.name())])?)?;
         }
-        let mut burn_rates = encoder.encode_descriptor(
-            "meridian_slo_burn_rate",
-            "How many times faster than allowed bad events came, as this node counts them",
-            None,
-            MetricType::Gauge,
-        )?;
+        let help = "Share of bad events on this node, divided by the allowed share";
+        let mut burn_rates =
+            encoder.encode_descriptor("meridian_slo_burn_rate", help, None, MetricType::Gauge)?;
         for (slo, region, series) in book.series() {
             for (window, counts) in WINDOWS.iter().zip(series.windows(book.now())) {
                 let labels = [("slo", slo.name()), ("region", region), ("window", window.name)];

@@ -102,7 +102,7 @@ impl Prober {
         let Some(own) = members.iter().find(|listed| listed.node_id == self.handle.node_id()) else { return };
         let key = canary::key(&own.member.incarnation);
         let regions = self.others(members);
-        self.levels.keep_regions(|region| members.iter().any(|listed| listed.member.region == region));
+        self.levels.book().keep_regions(|region| members.iter().any(|listed| listed.member.region == region));
         targets.retain(|region, _| regions.contains_key(region));
         for (region, endpoints) in regions {
             let known = targets.get(&region);
@@ -144,7 +144,7 @@ impl Prober {
         match verdict {
             Verdict::Counts(counts) => {
                 target.untold = false;
-                self.levels.reached(region, counts);
+                self.levels.book().reached(region, counts);
             }
             Verdict::Untold(error) => {
                 // Clearing the endpoints recreates the client, and keeps pending probes from flipping back.

@@ -8,10 +8,10 @@ use prometheus_client::registry::Registry;
 
 use crate::observability::metrics::show;
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Metrics {
     followed: Family<Followed, Counter>,
-    withheld: Counter,
+    pub(super) withheld: Counter,
     pub(super) exported: Counter,
     dropped: Family<Dropped, Counter>,
     /// Spans that wait for the collector, those under way included.
@@ -50,10 +50,6 @@ pub(super) enum Reason {
     Collector,
 }
 
-impl Reason {
-    const ALL: [Self; 2] = [Self::Queue, Self::Collector];
-}
-
 impl Why {
     const ALL: [Self; 5] = [Self::First, Self::Chance, Self::Asked, Self::Failed, Self::Slow];
 
@@ -70,38 +66,24 @@ impl Why {
 
 impl Metrics {
     pub fn register(registry: &mut Registry) -> Self {
-        let metrics = Self {
-            followed: Family::default(),
-            withheld: Counter::default(),
-            exported: Counter::default(),
-            dropped: Family::default(),
-            queued: Gauge::default(),
-        };
+        let metrics = Self::default();
         show(&metrics.followed, Why::ALL.map(|why| Followed { why }));
-        show(&metrics.dropped, Reason::ALL.map(|reason| Dropped { reason }));
+        show(&metrics.dropped, [Reason::Queue, Reason::Collector].map(|reason| Dropped { reason }));
         let registry = registry.sub_registry_with_prefix("meridian_telemetry");
-        registry.register("requests", "Requests that were followed, by reason", metrics.followed.clone());
+        registry.register("requests", "Sampled requests, by reason", metrics.followed.clone());
         registry.register(
             "requests_withheld",
-            "Requests that would have been followed for what happened to them, but for too many others",
+            "Requests that the rate limit kept from being sampled",
             metrics.withheld.clone(),
         );
-        registry.register("spans_exported", "Spans that the collector took", metrics.exported.clone());
-        registry.register(
-            "spans_dropped",
-            "Spans that did not get to the collector, by reason",
-            metrics.dropped.clone(),
-        );
+        registry.register("spans_exported", "Spans that the collector accepted", metrics.exported.clone());
+        registry.register("spans_dropped", "Dropped spans, by reason", metrics.dropped.clone());
         registry.register("spans_queued", "Spans that wait for the collector", metrics.queued.clone());
         metrics
     }
 
     pub(super) fn followed(&self, why: Why) {
         self.followed.get_or_create(&Followed { why }).inc();
-    }
-
-    pub(super) fn withheld(&self) {
-        self.withheld.inc();
     }
 
     pub(super) fn dropped(&self, reason: Reason, spans: u64) {

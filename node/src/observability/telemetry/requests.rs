@@ -120,7 +120,7 @@ impl Inner {
         };
         let may = self.told.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).is_ok();
         if !may {
-            self.metrics.withheld();
+            self.metrics.withheld.inc();
         }
         may
     }
@@ -293,10 +293,7 @@ impl Answering {
     }
 
     pub(crate) fn end_grpc(self, code: Code, name: &str, headers: &mut HeaderMap) {
-        let has_failed = matches!(
-            code,
-            Code::Unavailable | Code::Internal | Code::Unknown | Code::DataLoss | Code::DeadlineExceeded
-        );
+        let has_failed = crate::observability::slo::is_good(code) == Some(false);
         self.end(name, has_failed, headers);
     }
 

@@ -10,8 +10,8 @@ use meridian_proto::admin::Diagnosis;
 use crate::config::{self, Config, Loaded, Sources};
 use crate::millis;
 use crate::observability::diagnosis::{Subject, by_urgency};
+use crate::observability::host_checks::{Told, judge};
 use crate::observability::host_status;
-use crate::observability::host_status::judge::{Told, judge};
 use crate::server;
 
 /// Returns diagnoses, most urgent first. An invalid configuration yields only its problems.

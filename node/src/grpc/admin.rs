@@ -29,13 +29,13 @@ mod events;
 mod fleet;
 mod keys;
 mod last_use;
-mod limits;
 mod members;
 mod operators;
 mod outcome;
 mod permission;
 mod projects;
 mod publish;
+mod quotas;
 mod releases;
 
 pub(super) struct Admin {

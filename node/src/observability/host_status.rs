@@ -22,8 +22,6 @@ use crate::listener::ConnectionLimits;
 use crate::observability::metrics::process::Process;
 use crate::tls;
 
-pub(crate) mod judge;
-
 /// Each measurement lists the data directory, which has some tens of files.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 

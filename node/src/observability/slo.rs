@@ -24,21 +24,21 @@ use crate::config::{Objectives, Slo};
 use crate::lifecycle::ServingState;
 use crate::now_ms;
 
-mod book;
-mod canary;
-mod levels;
+mod ledger;
 mod metrics;
 mod probe;
-mod projects;
+mod probe_key;
 mod propagation;
+mod report;
 mod series;
 mod tally;
+mod top_projects;
 
-use book::Book;
-pub use canary::Canaries;
-pub(crate) use levels::of_cluster;
+use ledger::Book;
 pub(crate) use probe::Prober;
+pub use probe_key::Canaries;
 use propagation::Propagation;
+pub(crate) use report::of_cluster;
 use series::Counts;
 pub use tally::Tally;
 pub(crate) use tally::{Asker, is_good};

@@ -28,15 +28,15 @@ mod lines;
 mod metrics;
 mod requests;
 mod resource;
+mod sample_gossip;
 mod sampler;
-mod sharing;
 
 pub(crate) use export::Export;
 pub use metrics::Metrics;
 pub use requests::Requests;
 pub(crate) use requests::{Answering, let_in};
 pub(crate) use resource::on_the_wire as resource;
-pub(crate) use sharing::keep as share;
+pub(crate) use sample_gossip::keep as share;
 
 /// The instrumentation scope of all spans.
 const SCOPE: &str = "meridian";

@@ -9,10 +9,10 @@ use super::{drill, fleet, members};
 use crate::observability::diagnosis::by_urgency;
 use crate::observability::slo;
 
-mod fitness;
-mod problems;
+mod cluster_checks;
+mod member_checks;
 
-use problems::Seen;
+use cluster_checks::Seen;
 
 impl Caller {
     /// Works on a node that is not ready too, because operators need it most then.
@@ -21,10 +21,10 @@ impl Caller {
         let view = self.handle().catalog().view();
         let fleet = view.directory.fleet();
         let seen = Seen { reports: &reports, leader: leader(&reports), drained: fleet.drained().collect() };
-        let mut diagnoses = problems::diagnoses(&seen);
+        let mut diagnoses = cluster_checks::diagnoses(&seen);
         let ill = diagnoses.iter().filter(|it| it.severity() != Severity::Ok);
         let problems = ill.map(|it| it.seen.clone()).collect();
-        diagnoses.extend(fitness::diagnoses(&reports, crate::now_ms()));
+        diagnoses.extend(member_checks::diagnoses(&reports, crate::now_ms()));
         by_urgency(&mut diagnoses);
         ClusterStatusResponse {
             cluster_id: self.handle().cluster_id().to_owned(),

@@ -28,7 +28,7 @@ use crate::auth;
 use crate::grpc::{reason, status};
 use crate::reads::access::Access;
 
-mod told;
+mod messages;
 
 /// Each page holds a connection of the admin listener, and health probes need some too.
 const PAGES: usize = 16;
@@ -216,7 +216,7 @@ impl Page {
         ];
         if let (Some((name, _)), Some(look)) = (&self.project, in_project) {
             messages.push(Message { about: "project", told: self.caller.project_told(name, look.served) });
-            messages.extend(told::events(look.message));
+            messages.extend(messages::events(look.message));
         }
         messages.retain(|message| self.is_news(message));
         Ok(messages)

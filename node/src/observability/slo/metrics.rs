@@ -11,7 +11,7 @@ use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
 
 use super::Levels;
-use super::book::OTHERS;
+use super::ledger::OTHERS;
 use super::series::{Counts, WINDOWS};
 use crate::config::Slo;
 

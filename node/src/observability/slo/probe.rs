@@ -18,8 +18,8 @@ use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
 use super::Levels;
-use super::book::REGIONS;
-use super::canary::{self, Canaries};
+use super::ledger::REGIONS;
+use super::probe_key::{self, Canaries};
 use super::series::Counts;
 use crate::config::{Config, PeerTls};
 
@@ -100,7 +100,7 @@ impl Prober {
     /// Creates and removes targets to match the membership.
     async fn aim(&self, targets: &mut BTreeMap<String, Target>, members: &[ListedMember]) {
         let Some(own) = members.iter().find(|listed| listed.node_id == self.handle.node_id()) else { return };
-        let key = canary::key(&own.member.incarnation);
+        let key = probe_key::key(&own.member.incarnation);
         let regions = self.others(members);
         self.levels.book().keep_regions(|region| members.iter().any(|listed| listed.member.region == region));
         targets.retain(|region, _| regions.contains_key(region));

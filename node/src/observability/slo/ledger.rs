@@ -7,9 +7,9 @@ use meridian_model::state::Directory;
 use meridian_proto::admin::Objective;
 use meridian_proto::raft::{ServiceCounts, ServiceLevelsResponse};
 
-use super::projects::Projects;
 use super::series::{Counts, LONGEST, Series, WINDOWS};
 use super::tally::Taken;
+use super::top_projects::Projects;
 use crate::config::{Objectives, Slo};
 use crate::counters::Table;
 use crate::millis;

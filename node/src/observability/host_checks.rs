@@ -210,5 +210,5 @@ fn size(bytes: u64) -> String {
 }
 
 #[cfg(test)]
-#[path = "judge_test.rs"]
+#[path = "host_checks_test.rs"]
 mod tests;

@@ -6,7 +6,7 @@ use meridian_proto::admin::Diagnosis;
 use meridian_replication::{NodeReport, NodeStatus, ServiceState};
 
 use crate::observability::diagnosis::{Subject, ill_or, list};
-use crate::observability::host_status::judge::{Told, judge};
+use crate::observability::host_checks::{Told, judge};
 
 /// Returns the problems of each subject, or one line that it is fine.
 pub(super) fn diagnoses(reports: &[NodeReport], now_ms: u64) -> Vec<Diagnosis> {

@@ -17,7 +17,7 @@ use meridian_model::{EnvironmentRef, KeyHash};
 use meridian_replication::Catalog;
 
 use crate::now_ms;
-use crate::observability::slo::Canaries;
+use crate::observability::slo::ProbeKeys;
 
 pub mod denials;
 mod last_use;
@@ -26,23 +26,23 @@ mod origin;
 
 pub use denials::{Denials, Reason};
 pub(crate) use last_use::LastUse;
-pub use operator::{Lack, Operator};
+pub use operator::{Operator, PermissionError};
 pub use origin::origin;
 
 /// Knows every credential that this node accepts.
 #[derive(Debug)]
 pub struct Auth {
     configured: Vec<Operator>,
-    onlooker: Option<Operator>,
+    anonymous: Option<Operator>,
     catalog: Arc<Catalog>,
-    canaries: Canaries,
+    probe_keys: ProbeKeys,
     denials: Denials,
     last_use: LastUse,
 }
 
 /// A valid credential.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Known {
+pub enum Credential {
     Operator(Operator),
     /// An SDK key, and the one environment that it reads.
     Key(KeyHash, EnvironmentRef),
@@ -60,21 +60,21 @@ pub enum Holder {
 
 /// Why a credential does not read an environment.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Denied {
+pub enum DeniedError {
     #[error("this credential is not known: it was never created, it expired, or it was revoked")]
     Unknown,
     #[error("this sdk key reads another environment than the one asked for")]
     OtherEnvironment,
     #[error(transparent)]
-    Lack(#[from] Lack),
+    Permission(#[from] PermissionError),
 }
 
-impl Denied {
+impl DeniedError {
     pub fn reason(&self) -> Reason {
         match self {
             Self::Unknown => Reason::Unknown,
             Self::OtherEnvironment => Reason::Scope,
-            Self::Lack(lack) => lack.reason(),
+            Self::Permission(lack) => lack.reason(),
         }
     }
 }
@@ -88,20 +88,20 @@ impl Auth {
     ) -> Self {
         let configured: Vec<_> = operator_token_sha256.into_iter().map(Operator::of_configuration).collect();
         let last_use = LastUse::new(configured.iter().map(Operator::id).collect());
-        Self { configured, onlooker: None, catalog, canaries: Canaries::default(), denials, last_use }
+        Self { configured, anonymous: None, catalog, probe_keys: ProbeKeys::default(), denials, last_use }
     }
 
     /// Lets visitors of the console read the whole cluster without a token.
-    pub fn with_onlookers(self) -> Self {
-        Self { onlooker: Some(Operator::onlooker()), ..self }
+    pub fn with_anonymous_console(self) -> Self {
+        Self { anonymous: Some(Operator::anonymous()), ..self }
     }
 
     /// Looks up a key or token that a client presents, and records its use.
-    pub fn know(&self, credential: &str) -> Option<Known> {
+    pub fn authenticate(&self, credential: &str) -> Option<Credential> {
         let hash = KeyHash::of(credential);
         let known = match self.operator(&hash) {
-            Some(operator) => Known::Operator(operator),
-            None => Known::Key(hash, self.sdk_key(&hash)?),
+            Some(operator) => Credential::Operator(operator),
+            None => Credential::Key(hash, self.sdk_key(&hash)?),
         };
         self.last_use.record(hash.id(), now_ms());
         Some(known)
@@ -116,12 +116,12 @@ impl Auth {
     pub fn operator(&self, hash: &KeyHash) -> Option<Operator> {
         configured(&self.configured, hash)
             .or_else(|| self.catalog.view().directory.operator(hash).map(Operator::of_table))
-            .or_else(|| self.onlooker.clone().filter(|onlooker| onlooker.hash() == hash))
+            .or_else(|| self.anonymous.clone().filter(|anonymous| anonymous.hash() == hash))
     }
 
     /// The identity of a console visitor without a token, if the configuration allows one.
-    pub fn onlooker(&self) -> Option<&Operator> {
-        self.onlooker.as_ref()
+    pub fn anonymous(&self) -> Option<&Operator> {
+        self.anonymous.as_ref()
     }
 
     pub fn sdk_key(&self, hash: &KeyHash) -> Option<EnvironmentRef> {
@@ -129,11 +129,11 @@ impl Auth {
     }
 
     /// Authenticates a credential, and checks that it may read this environment.
-    pub fn may_read(&self, credential: &str, at: &EnvironmentRef) -> Result<Holder, Denied> {
-        match self.know(credential).ok_or(Denied::Unknown)? {
-            Known::Operator(operator) => Ok(operator.reads(at)?),
-            Known::Key(hash, own) if own == *at => Ok(Holder::Key(hash)),
-            Known::Key(..) => Err(Denied::OtherEnvironment),
+    pub fn may_read(&self, credential: &str, at: &EnvironmentRef) -> Result<Holder, DeniedError> {
+        match self.authenticate(credential).ok_or(DeniedError::Unknown)? {
+            Credential::Operator(operator) => Ok(operator.reads(at)?),
+            Credential::Key(hash, own) if own == *at => Ok(Holder::Key(hash)),
+            Credential::Key(..) => Err(DeniedError::OtherEnvironment),
         }
     }
 
@@ -147,8 +147,8 @@ impl Auth {
         &self.configured
     }
 
-    pub fn canaries(&self) -> &Canaries {
-        &self.canaries
+    pub fn probe_keys(&self) -> &ProbeKeys {
+        &self.probe_keys
     }
 
     pub fn denials(&self) -> &Denials {
@@ -168,7 +168,7 @@ impl Operator {
         }
     }
 
-    pub fn reads(&self, at: &EnvironmentRef) -> Result<Holder, Lack> {
+    pub fn reads(&self, at: &EnvironmentRef) -> Result<Holder, PermissionError> {
         self.must(Role::Reader, Some(&at.project))?;
         Ok(self.holder())
     }

@@ -38,7 +38,7 @@ pub(crate) mod peer_activity;
 mod spool;
 mod uniques;
 
-pub(crate) use activity::KEPT;
+pub(crate) use activity::MAX_EVENTS;
 pub(crate) use counts::merge;
 pub use metrics::Metrics;
 
@@ -52,10 +52,10 @@ const STEP_BYTES: u64 = 4 << 10;
 const SHARDS: usize = 4;
 
 /// Bounds how long a batch holds the project's lock, which a client needs to open a stream.
-const AT_ONCE: usize = 256;
+const MAX_EVENTS_PER_LOCK: usize = 256;
 
 /// Texts from clients are truncated to this length.
-const TEXT_BYTES: usize = 96;
+const MAX_TEXT_BYTES: usize = 96;
 
 /// Clones share the events.
 #[derive(Clone, Debug)]
@@ -64,13 +64,13 @@ pub struct Events(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     node_id: u64,
-    projects: Cache<Name, Remembered, ByBytes>,
+    projects: Cache<Name, ProjectEntry, ByBytes>,
     metrics: Metrics,
 }
 
 /// A project's activity, with its weight at the last insertion.
 #[derive(Clone, Debug)]
-struct Remembered {
+struct ProjectEntry {
     activity: Arc<Mutex<Activity>>,
     bytes: u64,
 }
@@ -78,9 +78,9 @@ struct Remembered {
 #[derive(Clone, Debug)]
 struct ByBytes;
 
-impl Weighter<Name, Remembered> for ByBytes {
-    fn weight(&self, _: &Name, remembered: &Remembered) -> u64 {
-        remembered.bytes
+impl Weighter<Name, ProjectEntry> for ByBytes {
+    fn weight(&self, _: &Name, entry: &ProjectEntry) -> u64 {
+        entry.bytes
     }
 }
 
@@ -109,13 +109,13 @@ impl Events {
     }
 
     /// Records the rejection of a client that has a credential for this environment.
-    pub(crate) fn turned_away(&self, at: &EnvironmentRef, from: Option<SocketAddr>, why: &dyn Display) {
+    pub(crate) fn rejected(&self, at: &EnvironmentRef, from: Option<SocketAddr>, why: &dyn Display) {
         self.change(&at.project, |activity| {
             // Rate limited, so that a flood of rejections costs little and does not displace other events.
-            let Some(unsaid) = activity.may_say_reject(Instant::now()) else { return };
-            let detail = match unsaid {
+            let Some(suppressed) = activity.allow_rejection(Instant::now()) else { return };
+            let detail = match suppressed {
                 0 => why.to_string(),
-                unsaid => format!("{why}; and {unsaid} more before"),
+                suppressed => format!("{why}; and {suppressed} more before"),
             };
             activity.push(self.event(Kind::Reject, at, "client", address(from), detail));
         });
@@ -126,15 +126,15 @@ impl Events {
         let now_ms = now_ms();
         let shown = batch.events.iter().filter(|event| event.is_shown());
         let count = shown.clone().count();
-        let forgotten = count.saturating_sub(KEPT);
+        let forgotten = count.saturating_sub(MAX_EVENTS);
         let last: Vec<LiveEvent> = shown
             .skip(forgotten)
             .map(|event| {
-                let (kind, name, detail) = event.told();
+                let (kind, name, detail) = event.summary();
                 self.event(kind, at, &name, event.user_id().unwrap_or_default().into_owned(), detail)
             })
             .collect();
-        for events in batch.events.chunks(AT_ONCE) {
+        for events in batch.events.chunks(MAX_EVENTS_PER_LOCK) {
             self.change(&at.project, |activity| {
                 let counts = activity.counts(now_ms);
                 if let Some(instance) = instance {
@@ -152,10 +152,9 @@ impl Events {
         self.0.metrics.received.inc_by(batch.events.len() as u64);
     }
 
-    pub fn answer(&self, asked: &ActivityRequest) -> ActivityResponse {
-        let remembered = asked.project.parse::<Name>().ok().and_then(|name| self.0.projects.get(&name));
-        remembered
-            .map_or_else(ActivityResponse::default, |remembered| remembered.activity.lock().answer(asked))
+    pub fn answer(&self, request: &ActivityRequest) -> ActivityResponse {
+        let entry = request.project.parse::<Name>().ok().and_then(|name| self.0.projects.get(&name));
+        entry.map_or_else(ActivityResponse::default, |entry| entry.activity.lock().answer(request))
     }
 
     fn event(&self, kind: Kind, at: &EnvironmentRef, name: &str, who: String, detail: String) -> LiveEvent {
@@ -164,9 +163,9 @@ impl Events {
             node: self.0.node_id,
             kind: kind.into(),
             environment: at.environment.to_string(),
-            name: cut(name).to_owned(),
-            who: cut(&who).to_owned(),
-            detail: cut(&detail).to_owned(),
+            name: truncate(name).to_owned(),
+            who: truncate(&who).to_owned(),
+            detail: truncate(&detail).to_owned(),
         }
     }
 
@@ -174,19 +173,19 @@ impl Events {
         let fresh = || {
             let activity = Activity::default();
             let bytes = activity.bytes();
-            Ok::<_, Infallible>(Remembered { activity: Arc::new(Mutex::new(activity)), bytes })
+            Ok::<_, Infallible>(ProjectEntry { activity: Arc::new(Mutex::new(activity)), bytes })
         };
-        let Ok(remembered) = self.0.projects.get_or_insert_with(project, fresh);
+        let Ok(entry) = self.0.projects.get_or_insert_with(project, fresh);
         let bytes = {
-            let mut activity = remembered.activity.lock();
+            let mut activity = entry.activity.lock();
             change(&mut activity);
             activity.revision = activity.revision.wrapping_add(1);
             activity.bytes()
         };
         // The cache reads a weight only at insertion.
-        if bytes > remembered.bytes {
+        if bytes > entry.bytes {
             let bytes = bytes.next_multiple_of(STEP_BYTES);
-            self.0.projects.insert(project.clone(), Remembered { bytes, ..remembered });
+            self.0.projects.insert(project.clone(), ProjectEntry { bytes, ..entry });
         }
     }
 }
@@ -233,8 +232,8 @@ fn address(from: Option<SocketAddr>) -> String {
     from.map(|from| from.ip().to_canonical().to_string()).unwrap_or_default()
 }
 
-fn cut(text: &str) -> &str {
-    &text[..text.floor_char_boundary(TEXT_BYTES)]
+fn truncate(text: &str) -> &str {
+    &text[..text.floor_char_boundary(MAX_TEXT_BYTES)]
 }
 
 #[cfg(test)]

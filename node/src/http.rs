@@ -11,8 +11,8 @@ use axum::response::Response;
 
 use crate::auth;
 use crate::listener::Protocol;
-use crate::observability::slo::Asker;
-use crate::observability::telemetry::Answering;
+use crate::observability::slo::Requester;
+use crate::observability::telemetry::RequestTrace;
 use crate::reads::access::{Access, Reader};
 
 pub mod admin;
@@ -49,9 +49,9 @@ pub struct Context {
 pub(crate) struct Call<'a> {
     pub(crate) context: &'a Context,
     pub(crate) head: &'a Parts,
-    pub(crate) answering: Answering,
+    pub(crate) answering: RequestTrace,
     from: Option<SocketAddr>,
-    asker: Asker,
+    requester: Requester,
     /// `None` for long polls and streams, whose duration is not a latency.
     began: Option<Instant>,
 }
@@ -60,21 +60,21 @@ impl<'a> Call<'a> {
     pub(crate) fn begin(context: &'a Context, method: &Arc<str>, head: &'a Parts) -> Self {
         let (from, began) = (auth::origin(&head.extensions), Instant::now());
         let answering = context.access.requests.begin(method, &head.headers, from, began);
-        Self { context, head, answering, from, asker: Asker::default(), began: Some(began) }
+        Self { context, head, answering, from, requester: Requester::default(), began: Some(began) }
     }
 
     /// Attributes the call to the reader's project and charges its quotas.
     pub(crate) async fn charge(&self, reader: &Reader) -> Result<(), Refusal> {
-        self.asker.reads(&reader.environment.project);
+        self.requester.reads(&reader.environment.project);
         self.context.access.charge(&reader.environment, reader.holder.hash(), self.from)?;
-        self.answering.is_about(&reader.environment.project).await;
+        self.answering.set_project(&reader.environment.project).await;
         Ok(())
     }
 
     pub(crate) fn end(self, result: Result<Response, Refusal>) -> Response {
         let mut response = result.unwrap_or_else(|refusal| refusal.record(&self.context.access, self.from));
         let status = response.status();
-        self.context.metrics.answered(&self.asker, status, self.began.map(|began| began.elapsed()));
+        self.context.metrics.answered(&self.requester, status, self.began.map(|began| began.elapsed()));
         self.answering.end(status.as_str(), status.is_server_error(), response.headers_mut());
         response
     }

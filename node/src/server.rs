@@ -158,7 +158,7 @@ pub async fn run(
     stop: impl Future<Output = Stop>,
 ) -> anyhow::Result<()> {
     let (frontend, mut metrics) = Frontend::new(&config, raise_descriptor_limit())?;
-    let levels = slo::Levels::new(config.region.to_string(), config.objectives);
+    let levels = slo::ServiceLevels::new(config.region.to_string(), config.objectives);
     levels.register(metrics.registry());
     let counter_errors = counters::register(metrics.registry());
     let backup_metrics = backup::schedule::Metrics::register(metrics.registry());
@@ -180,7 +180,7 @@ pub async fn run(
     let state = grpc::Backend::Member(handle.clone());
     let access = frontend.access(&config, &state);
     let (events, last_use) = (access.events.clone(), access.auth.last_use().clone());
-    peer_activity::answer_others(&handle, events.clone(), frontend.admission.clone(), last_use.clone());
+    peer_activity::respond_to_peers(&handle, events.clone(), frontend.admission.clone(), last_use.clone());
     let replica = access.replica.clone();
     let saver = counters::Saver::new(
         &config.data_dir,
@@ -199,7 +199,7 @@ pub async fn run(
     drainer.begin();
     health.running(state.replica(), state.member().cloned(), config.freshness);
     let prober = slo::Prober::new(handle.clone(), levels.clone(), &config);
-    let keeper = slo::Keeper {
+    let keeper = slo::Recorder {
         levels,
         sources: slo::Sources {
             tallies: [frontend.grpc_metrics.readers().clone(), frontend.http_metrics.readers().clone()],
@@ -209,9 +209,9 @@ pub async fn run(
         service: service.clone(),
         stale_after: config.freshness.degraded_after,
     };
-    let canaries = access.auth.canaries().clone();
+    let probe_keys = access.auth.probe_keys().clone();
     // Precedes the listeners, because peers probe this node as soon as it responds.
-    canaries.follow(&handle.members());
+    probe_keys.set_members(&handle.members());
 
     let tasks = Supervisor::default();
     let stopping = tasks.stopping();
@@ -224,10 +224,10 @@ pub async fn run(
     frontend.start_listeners(&config, state, &access, (listeners.grpc, listeners.http), &console, &tasks)?;
     tasks.spawn("counters", Policy::Dispensable, saver.run(counter_errors, stopping.clone()));
     tasks.spawn("slo", Policy::Dispensable, keeper.run(stopping.clone()));
-    tasks.spawn("prober", Policy::Dispensable, prober.run(canaries, stopping.clone()));
-    tasks.spawn("vitals", Policy::Dispensable, host_status::keep(vitals, handle.clone(), stopping.clone()));
+    tasks.spawn("prober", Policy::Dispensable, prober.run(probe_keys, stopping.clone()));
+    tasks.spawn("vitals", Policy::Dispensable, host_status::run(vitals, handle.clone(), stopping.clone()));
     tasks.spawn("drain", Policy::Essential, drainer.run(stopping.clone()));
-    let shared = telemetry::share(frontend.requests.clone(), handle.clone(), stopping.clone());
+    let shared = telemetry::gossip(frontend.requests.clone(), handle.clone(), stopping.clone());
     tasks.spawn("shared samples", Policy::Dispensable, shared);
     frontend.push_metrics(&config, metrics, &tasks)?;
     if let Some(config) = config.backup {

@@ -42,7 +42,7 @@ struct Labels {
 #[derive(Clone, Debug)]
 pub struct Denials {
     counted: Family<Labels, Counter>,
-    lines: Arc<Mutex<Lines>>,
+    lines: Arc<Mutex<LogLimiter>>,
 }
 
 impl Denials {
@@ -75,22 +75,22 @@ impl Denials {
 
 /// Limits the rate of log lines.
 #[derive(Debug, Default)]
-struct Lines {
+struct LogLimiter {
     second: Option<Instant>,
     written: u32,
     unsaid: u64,
 }
 
 /// Further denials are only counted, so that a flood cannot fill the disk.
-const LINES_PER_S: u32 = 5;
+const MAX_LINES_PER_S: u32 = 5;
 
-impl Lines {
+impl LogLimiter {
     /// Whether a line may be written now, and how many were left out before it.
     fn take(&mut self, now: Instant) -> Option<u64> {
         if self.second.is_none_or(|began| now.duration_since(began) >= Duration::from_secs(1)) {
             (self.second, self.written) = (Some(now), 0);
         }
-        if self.written == LINES_PER_S {
+        if self.written == MAX_LINES_PER_S {
             self.unsaid += 1;
             return None;
         }
@@ -112,7 +112,7 @@ mod tests {
         }
         assert_eq!(denials.counted.get_or_create(&Labels { reason: Reason::Unknown }).get(), 1_000);
 
-        let (mut lines, began) = (Lines::default(), Instant::now());
+        let (mut lines, began) = (LogLimiter::default(), Instant::now());
         let at = |ms| began + Duration::from_millis(ms);
         let said: Vec<_> = (0..10).map(|ms| lines.take(at(ms)).is_some()).collect();
         assert_eq!(said, [true, true, true, true, true, false, false, false, false, false]);

@@ -18,7 +18,7 @@ pub struct Operator {
 /// The operator lacks a role or a scope.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("this takes {}{}: {who}", article(*.needed), of(.project.as_slice()))]
-pub struct Lack {
+pub struct PermissionError {
     needed: Role,
     /// `None` for the whole cluster.
     project: Option<Name>,
@@ -26,7 +26,7 @@ pub struct Lack {
     reason: Reason,
 }
 
-impl Lack {
+impl PermissionError {
     /// [`Reason::Scope`] if the role would do elsewhere, else [`Reason::Role`].
     pub fn reason(&self) -> Reason {
         self.reason
@@ -54,7 +54,7 @@ impl Operator {
     }
 
     /// A console visitor without a token. No known token has this hash.
-    pub fn onlooker() -> Self {
+    pub fn anonymous() -> Self {
         let token = credential::Operator {
             name: "onlooker".to_owned(),
             role: Role::Reader,
@@ -91,11 +91,11 @@ impl Operator {
     }
 
     /// As [`Operator::may`], with the reason.
-    pub fn must(&self, role: Role, project: Option<&Name>) -> Result<(), Lack> {
+    pub fn must(&self, role: Role, project: Option<&Name>) -> Result<(), PermissionError> {
         if self.may(role, project) {
             return Ok(());
         }
-        Err(Lack {
+        Err(PermissionError {
             needed: role,
             project: project.cloned(),
             who: format!("{} is {}{}", self, article(self.token.role), of(&self.token.projects)),
@@ -104,7 +104,7 @@ impl Operator {
     }
 
     /// Checks the role in the token's own scope. A token has the same role in all of its projects.
-    pub fn must_somewhere(&self, role: Role) -> Result<(), Lack> {
+    pub fn must_somewhere(&self, role: Role) -> Result<(), PermissionError> {
         self.must(role, self.token.projects.first())
     }
 
@@ -178,7 +178,7 @@ mod tests {
         assert_eq!(operator(Admin, &[]).must(Admin, None), Ok(()));
         assert_eq!(operator(Admin, &[]).must(Reader, shop), Ok(()));
         assert_eq!(operator(Publisher, &["shop"]).must(Publisher, shop), Ok(()));
-        let check = |error: Lack, reason, needed: &str, held: &str| {
+        let check = |error: PermissionError, reason, needed: &str, held: &str| {
             let text = format!("this takes {needed}: alice (1f1f1f1f1f1f1f1f) is {held}");
             assert_eq!((error.reason(), error.to_string()), (reason, text));
         };

@@ -9,8 +9,8 @@ use meridian_proto::admin::Diagnosis;
 
 use crate::config::{self, Config, Loaded, Sources};
 use crate::millis;
-use crate::observability::diagnosis::{Subject, by_urgency};
-use crate::observability::host_checks::{Told, judge};
+use crate::observability::diagnosis::{Subject, sort_by_severity};
+use crate::observability::host_checks::{NodeFacts, diagnose};
 use crate::observability::host_status;
 use crate::server;
 
@@ -35,9 +35,9 @@ pub fn examine(sources: Sources) -> Vec<Diagnosis> {
     vitals.configuration_warnings = warnings;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let mut diagnoses = vec![listeners(&config)];
-    let told = Told { who: "this machine".to_owned(), votes: false, vitals: &vitals };
-    diagnoses.extend(judge(&[told], millis(now)));
-    by_urgency(&mut diagnoses);
+    let told = NodeFacts { who: "this machine".to_owned(), votes: false, vitals: &vitals };
+    diagnoses.extend(diagnose(&[told], millis(now)));
+    sort_by_severity(&mut diagnoses);
     diagnoses
 }
 
@@ -49,7 +49,7 @@ fn listeners(config: &Config) -> Diagnosis {
     });
     let taken: Vec<String> = taken.collect();
     match taken.as_slice() {
-        [] => Subject::Listeners.well("all addresses are free"),
+        [] => Subject::Listeners.ok("all addresses are free"),
         some => Subject::Listeners.needs_human(
             some.join("; "),
             "if this node holds them, it is running: use `meridian doctor` without --config",

@@ -6,14 +6,14 @@ use std::time::{Duration, Instant};
 use meridian_proto::admin::LiveEvent;
 use meridian_proto::raft::{ActivityRequest, ActivityResponse};
 
-use super::TEXT_BYTES;
+use super::MAX_TEXT_BYTES;
 use super::counts::Counts;
 
 /// The number of events that a node keeps of a project, and that a stream begins with.
-pub(crate) const KEPT: usize = 50;
+pub(crate) const MAX_EVENTS: usize = 50;
 
 /// The largest size of an event: three texts and overhead.
-const EVENT_BYTES: u64 = 3 * TEXT_BYTES as u64 + 192;
+const EVENT_BYTES: u64 = 3 * MAX_TEXT_BYTES as u64 + 192;
 
 /// The last events, numbered from 0 on, and the counts of all.
 #[derive(Debug)]
@@ -50,7 +50,7 @@ impl Default for Activity {
 
 impl Activity {
     pub(super) fn push(&mut self, event: LiveEvent) {
-        if self.last.len() == KEPT {
+        if self.last.len() == MAX_EVENTS {
             self.last.pop_front();
         }
         self.last.push_back(event);
@@ -66,14 +66,14 @@ impl Activity {
     }
 
     /// Allows one rejection a second, and returns how many were suppressed before it.
-    pub(super) fn may_say_reject(&mut self, now: Instant) -> Option<u64> {
+    pub(super) fn allow_rejection(&mut self, now: Instant) -> Option<u64> {
         const INTERVAL: Duration = Duration::from_secs(1);
         match &mut self.rejected {
-            Some((said, unsaid)) if now.saturating_duration_since(*said) < INTERVAL => {
-                *unsaid += 1;
+            Some((said, suppressed)) if now.saturating_duration_since(*said) < INTERVAL => {
+                *suppressed += 1;
                 None
             }
-            rejected => Some(rejected.replace((now, 0)).map_or(0, |(_, unsaid)| unsaid)),
+            rejected => Some(rejected.replace((now, 0)).map_or(0, |(_, suppressed)| suppressed)),
         }
     }
 
@@ -85,7 +85,7 @@ impl Activity {
     pub(super) fn restore(&mut self, saved: ActivityResponse) {
         self.restored = Some((saved.memory, saved.next));
         self.next += saved.next;
-        for event in saved.events.into_iter().rev().take(KEPT - self.last.len()) {
+        for event in saved.events.into_iter().rev().take(MAX_EVENTS - self.last.len()) {
             self.last.push_front(event);
         }
         if let Some(counts) = saved.counts {
@@ -93,12 +93,12 @@ impl Activity {
         }
     }
 
-    pub(super) fn answer(&self, asked: &ActivityRequest) -> ActivityResponse {
+    pub(super) fn answer(&self, request: &ActivityRequest) -> ActivityResponse {
         let oldest = self.next - self.last.len() as u64;
         let from = match self.restored {
-            _ if asked.memory == self.memory => asked.next.min(self.next),
+            _ if request.memory == self.memory => request.next.min(self.next),
             // The reader may have seen events that a crash lost, and their numbers are in use again.
-            Some((memory, next)) if asked.memory == memory => asked.next.min(next),
+            Some((memory, next)) if request.memory == memory => request.next.min(next),
             // A reader without a known position gets all kept events, and none counts as skipped.
             _ => oldest,
         };
@@ -108,7 +108,7 @@ impl Activity {
             next: self.next,
             skipped: oldest.saturating_sub(from),
             events: self.last.iter().skip(seen).cloned().collect(),
-            counts: self.counts.as_ref().filter(|_| asked.with_counts).map(|counts| counts.encode()),
+            counts: self.counts.as_ref().filter(|_| request.with_counts).map(|counts| counts.encode()),
             ..Default::default()
         }
     }
@@ -164,10 +164,10 @@ mod tests {
     fn activity_counts_displaced_events_as_skipped() {
         let mut activity = with(10);
         activity.skip(1_000);
-        (0..KEPT).for_each(|_| activity.push(LiveEvent::default()));
-        let asked = ActivityRequest { memory: activity.memory, next: 10, ..Default::default() };
-        let answer = activity.answer(&asked);
-        assert_eq!((answer.events.len(), answer.skipped, answer.next), (KEPT, 1_000, 1_060));
+        (0..MAX_EVENTS).for_each(|_| activity.push(LiveEvent::default()));
+        let request = ActivityRequest { memory: activity.memory, next: 10, ..Default::default() };
+        let answer = activity.answer(&request);
+        assert_eq!((answer.events.len(), answer.skipped, answer.next), (MAX_EVENTS, 1_000, 1_060));
     }
 
     #[test]
@@ -175,7 +175,7 @@ mod tests {
         let (mut activity, began) = (Activity::default(), Instant::now());
         let shown: Vec<_> = [0, 1, 999, 1_000, 1_500, 5_000]
             .into_iter()
-            .map(|ms| activity.may_say_reject(began + Duration::from_millis(ms)))
+            .map(|ms| activity.allow_rejection(began + Duration::from_millis(ms)))
             .collect();
         assert_eq!(shown, [Some(0), None, None, Some(2), None, Some(1)]);
     }

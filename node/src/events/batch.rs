@@ -18,7 +18,7 @@ use serde_json::value::RawValue;
 /// Bounds a batch before and after decompression. SDKs send up to 2,000 events of about 1 KB each.
 pub const BATCH_BYTES: usize = 8 << 20;
 
-const EVENTS: usize = 10_000;
+const MAX_BATCH_EVENTS: usize = 10_000;
 
 /// The `content-encoding` of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub enum Encoding {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub enum BatchError {
     #[error("content-encoding {0:?} is not understood")]
     Encoding(String),
     #[error("the body cannot be opened as {encoding}")]
@@ -52,22 +52,22 @@ impl fmt::Display for Encoding {
 }
 
 impl Encoding {
-    pub fn of(headers: &HeaderMap) -> Result<Self, Error> {
+    pub fn of(headers: &HeaderMap) -> Result<Self, BatchError> {
         let Some(named) = headers.get(CONTENT_ENCODING) else { return Ok(Self::Identity) };
         let name = String::from_utf8_lossy(named.as_bytes()).trim().to_ascii_lowercase();
         match name.as_str() {
             "" | "identity" => Ok(Self::Identity),
             "gzip" | "x-gzip" => Ok(Self::Gzip),
             "zstd" => Ok(Self::Zstd),
-            _ => Err(Error::Encoding(name)),
+            _ => Err(BatchError::Encoding(name)),
         }
     }
 
-    pub fn open(self, body: Bytes) -> Result<Bytes, Error> {
+    pub fn open(self, body: Bytes) -> Result<Bytes, BatchError> {
         /// A window larger than the largest batch would waste memory.
         const WINDOW_LOG: u32 = BATCH_BYTES.ilog2();
         let opened = match self {
-            Self::Identity if body.len() > BATCH_BYTES => return Err(Error::TooLarge),
+            Self::Identity if body.len() > BATCH_BYTES => return Err(BatchError::TooLarge),
             Self::Identity => return Ok(body),
             Self::Gzip => read(GzDecoder::new(&*body)),
             Self::Zstd => zstd::stream::read::Decoder::with_buffer(&*body).and_then(|mut decoder| {
@@ -75,15 +75,15 @@ impl Encoding {
                 read(decoder)
             }),
         };
-        let opened = opened.map_err(|source| Error::Packed { encoding: self, source })?;
-        if opened.len() > BATCH_BYTES { Err(Error::TooLarge) } else { Ok(opened.into()) }
+        let opened = opened.map_err(|source| BatchError::Packed { encoding: self, source })?;
+        if opened.len() > BATCH_BYTES { Err(BatchError::TooLarge) } else { Ok(opened.into()) }
     }
 }
 
 /// Stops one byte past the bound, so that the caller can detect an excess.
-fn read(packed: impl Read) -> io::Result<Vec<u8>> {
+fn read(compressed: impl Read) -> io::Result<Vec<u8>> {
     let mut opened = Vec::new();
-    packed.take(BATCH_BYTES as u64 + 1).read_to_end(&mut opened)?;
+    compressed.take(BATCH_BYTES as u64 + 1).read_to_end(&mut opened)?;
     Ok(opened)
 }
 
@@ -131,7 +131,7 @@ struct Exposure<'a> {
 }
 
 impl<'a> Batch<'a> {
-    pub fn read(opened: &'a [u8]) -> Result<Self, Error> {
+    pub fn read(opened: &'a [u8]) -> Result<Self, BatchError> {
         Ok(serde_json::from_slice(opened)?)
     }
 
@@ -152,7 +152,7 @@ impl<'a> Event<'a> {
     }
 
     /// Returns the kind, name and detail that operators see.
-    pub(super) fn told(&self) -> (Kind, Cow<'_, str>, String) {
+    pub(super) fn summary(&self) -> (Kind, Cow<'_, str>, String) {
         let Some(what) = self.exposed() else {
             return (
                 Kind::Custom,
@@ -202,8 +202,10 @@ fn events<'de: 'a, 'a, D: Deserializer<'de>>(from: D) -> Result<Vec<Event<'a>>, 
         fn visit_seq<S: SeqAccess<'de>>(self, mut from: S) -> Result<Self::Value, S::Error> {
             let mut events = Vec::new();
             while let Some(event) = from.next_element()? {
-                if events.len() == EVENTS {
-                    return Err(de::Error::custom(format_args!("more than {EVENTS} events at once")));
+                if events.len() == MAX_BATCH_EVENTS {
+                    return Err(de::Error::custom(format_args!(
+                        "more than {MAX_BATCH_EVENTS} events at once"
+                    )));
                 }
                 events.push(event);
             }
@@ -237,12 +239,12 @@ mod tests {
     fn batch_of_real_sdk_is_parsed() {
         let batch = Batch::read(SENT.as_bytes()).unwrap();
         assert_eq!(batch.session_id().as_deref(), Some("c3e3479b-1f3f-4476-8764-a4e77f745df1"));
-        let told: Vec<_> = batch
+        let summary: Vec<_> = batch
             .events
             .iter()
             .filter(|event| event.is_shown())
             .map(|event| {
-                let (kind, name, detail) = event.told();
+                let (kind, name, detail) = event.summary();
                 (kind, name.into_owned(), event.user_id().unwrap_or_default().into_owned(), detail)
             })
             .collect();
@@ -254,7 +256,7 @@ mod tests {
         ];
         let expected = expected
             .map(|(kind, name, user, detail)| (kind, name.to_owned(), user.to_owned(), detail.to_owned()));
-        assert_eq!(told, expected);
+        assert_eq!(summary, expected);
     }
 
     #[test]
@@ -270,7 +272,7 @@ mod tests {
             assert_eq!(encoding.open(body).unwrap(), SENT, "{name:?}");
         }
         let headers = HeaderMap::from_iter([(CONTENT_ENCODING, "br".parse().unwrap())]);
-        assert!(matches!(Encoding::of(&headers), Err(Error::Encoding(name)) if name == "br"));
+        assert!(matches!(Encoding::of(&headers), Err(BatchError::Encoding(name)) if name == "br"));
     }
 
     #[test]
@@ -283,7 +285,7 @@ mod tests {
             (Encoding::Zstd, gzip),
             (Encoding::Zstd, Bytes::copy_from_slice(&zstd[..zstd.len() / 2])),
         ] {
-            assert!(matches!(encoding.open(body), Err(Error::Packed { .. })), "{encoding}");
+            assert!(matches!(encoding.open(body), Err(BatchError::Packed { .. })), "{encoding}");
         }
     }
 
@@ -296,14 +298,17 @@ mod tests {
             (Encoding::Gzip, gzip(&zeros)),
             (Encoding::Zstd, zstd.into()),
         ] {
-            assert!(matches!(encoding.open(body), Err(Error::TooLarge)), "{encoding}");
+            assert!(matches!(encoding.open(body), Err(BatchError::TooLarge)), "{encoding}");
         }
     }
 
     #[test]
     fn batch_of_other_json_is_refused_with_position() {
-        let many = format!(r#"{{"events":[{}{{"eventName":""}}]}}"#, r#"{"eventName":""},"#.repeat(EVENTS));
-        for (sent, told) in [
+        let many = format!(
+            r#"{{"events":[{}{{"eventName":""}}]}}"#,
+            r#"{"eventName":""},"#.repeat(MAX_BATCH_EVENTS)
+        );
+        for (sent, summary) in [
             ("", "EOF"),
             ("{}", "missing field `events`"),
             ("[1]", "line 1"),
@@ -314,7 +319,7 @@ mod tests {
             (&"[".repeat(100_000), "line 1"),
         ] {
             let error = Batch::read(sent.as_bytes()).unwrap_err().to_string();
-            assert!(error.contains(told), "{error}");
+            assert!(error.contains(summary), "{error}");
         }
     }
 }

@@ -5,11 +5,11 @@ use std::collections::HashMap;
 use meridian_proto::admin::{EventCount, EventCounts};
 use meridian_proto::raft::ActivityCounts;
 
-use super::cut;
+use super::truncate;
 use super::uniques::{Merged, Uniques};
 
 /// Further event names of a project share one count, because an application may put ids into its names.
-const NAMES: usize = 200;
+const MAX_NAMES: usize = 200;
 
 /// The counts of one project on one node.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ impl Counts {
     }
 
     pub(super) fn add(&mut self, name: &str, user: Option<&str>) {
-        self.add_named(cut(name), 1);
+        self.add_named(truncate(name), 1);
         if let Some(user) = user {
             self.users.add(user);
         }
@@ -37,7 +37,7 @@ impl Counts {
     fn add_named(&mut self, name: &str, events: u64) {
         if let Some(count) = self.names.get_mut(name) {
             *count += events;
-        } else if self.names.len() < NAMES {
+        } else if self.names.len() < MAX_NAMES {
             self.names.insert(name.into(), events);
         } else {
             self.others += events;

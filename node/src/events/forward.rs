@@ -21,25 +21,25 @@ use serde_json::value::RawValue;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
-use super::metrics::{Dropped, Metrics};
+use super::metrics::{DropReason, Metrics};
 use super::otlp;
-use super::spool::{Line, Parcel, Spool};
-use super::{cut, now_ms};
+use super::spool::{Chunk, Line, Spool};
+use super::{now_ms, truncate};
 use crate::config::{EventSink, SinkFormat};
 
 /// One second of 16,000 events. Further events are dropped.
-const QUEUED_BYTES: usize = 16 << 20;
+const MAX_QUEUED_BYTES: usize = 16 << 20;
 
-const QUEUED: usize = 4_096;
+const MAX_QUEUED_BATCHES: usize = 4_096;
 
 /// A chunk is closed at this size or age.
-const PARCEL_BYTES: usize = 1 << 20;
-const GATHERED_FOR: Duration = Duration::from_secs(1);
+const MAX_CHUNK_BYTES: usize = 1 << 20;
+const MAX_CHUNK_AGE: Duration = Duration::from_secs(1);
 
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The first and the longest delay between attempts. It doubles with each failure.
-const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+const RETRY_DELAYS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 
 /// The forwarder's queue. The forwarder ends when the last clone is dropped.
 #[derive(Clone, Debug)]
@@ -58,7 +58,7 @@ struct Lines {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub enum ForwardError {
     #[error("cannot use the directory in which events wait for the sink")]
     Spool(#[source] io::Error),
     #[error("cannot create an HTTP client for the sink of events")]
@@ -75,20 +75,20 @@ pub fn spawn(
     resource: Resource,
     directory: &Path,
     metrics: Metrics,
-) -> Result<(Outbox, impl Future<Output = Result<(), Error>> + Send + use<>), Error> {
-    let spool = Spool::open(directory, sink.spool_bytes).map_err(Error::Spool)?;
+) -> Result<(Outbox, impl Future<Output = Result<(), ForwardError>> + Send + use<>), ForwardError> {
+    let spool = Spool::open(directory, sink.spool_bytes).map_err(ForwardError::Spool)?;
     let client = Client::builder()
-        .timeout(ANSWER_TIMEOUT)
+        .timeout(RESPONSE_TIMEOUT)
         // Events and the token must reach only the configured URL.
         .redirect(reqwest::redirect::Policy::none())
         .build()?;
-    let (queue, lines) = mpsc::channel(QUEUED);
-    let outbox = Outbox { queue, room: Arc::new(Semaphore::new(QUEUED_BYTES)), metrics: metrics.clone() };
+    let (queue, lines) = mpsc::channel(MAX_QUEUED_BATCHES);
+    let outbox = Outbox { queue, room: Arc::new(Semaphore::new(MAX_QUEUED_BYTES)), metrics: metrics.clone() };
     let forwarder = Forwarder {
         next_number: spool.next_number(),
         retry_at: Instant::now(),
-        pause: PAUSES.0,
-        gathered: Gathered::default(),
+        retry_delay: RETRY_DELAYS.0,
+        open_chunk: OpenChunk::default(),
         sending: None,
         spool,
         lines,
@@ -103,14 +103,14 @@ pub fn spawn(
         // The receiver is gone when the process is ending.
         let _ = ended.send(());
     })
-    .map_err(Error::Thread)?;
-    Ok((outbox, async move { end.await.map_err(|_| Error::Panicked) }))
+    .map_err(ForwardError::Thread)?;
+    Ok((outbox, async move { end.await.map_err(|_| ForwardError::Panicked) }))
 }
 
 impl Outbox {
     /// Queues a decompressed batch. `instance` identifies the running SDK.
     pub(crate) fn put(&self, at: &EnvironmentRef, opened: &[u8], instance: Option<&str>) {
-        let Ok(batch) = serde_json::from_slice::<Untouched<'_>>(opened) else { return };
+        let Ok(batch) = serde_json::from_slice::<RawBatch<'_>>(opened) else { return };
         let events = batch.events.len() as u64;
         let text = lines(at, &batch, instance);
         let queued = u32::try_from(text.len()).ok().and_then(|bytes| {
@@ -118,23 +118,23 @@ impl Outbox {
             self.queue.try_send(Lines { text, events, _room: room }).ok()
         });
         if queued.is_none() {
-            self.metrics.dropped(Dropped::Queue, events);
+            self.metrics.dropped(DropReason::Queue, events);
         }
     }
 }
 
 #[derive(Deserialize)]
-struct Untouched<'a> {
+struct RawBatch<'a> {
     #[serde(borrow)]
     events: Vec<&'a RawValue>,
 }
 
-fn lines(at: &EnvironmentRef, batch: &Untouched<'_>, instance: Option<&str>) -> Vec<u8> {
+fn lines(at: &EnvironmentRef, batch: &RawBatch<'_>, instance: Option<&str>) -> Vec<u8> {
     let received_ms = now_ms();
     let mut text = Vec::new();
     for event in &batch.events {
         let (project, environment) = (at.project.as_str().into(), at.environment.as_str().into());
-        let sdk_instance = instance.map(|instance| cut(instance).into());
+        let sdk_instance = instance.map(|instance| truncate(instance).into());
         let begin = text.len();
         serde_json::to_writer(&mut text, &Line { project, environment, received_ms, sdk_instance, event })
             .expect("names, numbers and json are written to memory");
@@ -147,33 +147,33 @@ fn lines(at: &EnvironmentRef, batch: &Untouched<'_>, instance: Option<&str>) -> 
 
 /// The content of the next chunk.
 #[derive(Default)]
-struct Gathered {
+struct OpenChunk {
     lines: Vec<Lines>,
     bytes: usize,
     due: Option<Instant>,
 }
 
-impl Gathered {
+impl OpenChunk {
     fn add(&mut self, lines: Lines) {
         self.bytes += lines.text.len();
         self.lines.push(lines);
         let now = Instant::now();
-        let due = self.due.get_or_insert(now + GATHERED_FOR);
-        if self.bytes >= PARCEL_BYTES {
+        let due = self.due.get_or_insert(now + MAX_CHUNK_AGE);
+        if self.bytes >= MAX_CHUNK_BYTES {
             *due = now;
         }
     }
 
-    fn pack(self, number: u64) -> Parcel {
-        let packed = super::gzip(self.lines.iter().map(|lines| &*lines.text)).into();
+    fn compress(self, number: u64) -> Chunk {
+        let compressed = super::gzip(self.lines.iter().map(|lines| &*lines.text)).into();
         let events = self.lines.iter().map(|lines| lines.events).sum();
-        Parcel { number, events, packed }
+        Chunk { number, events, compressed }
     }
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Answer {
-    Taken,
+enum Delivery {
+    Accepted,
     /// Permanent: the chunk is dropped.
     Refused(StatusCode),
     /// Temporary: the chunk is retried.
@@ -181,18 +181,18 @@ enum Answer {
 }
 
 struct Sending {
-    parcel: Parcel,
-    answer: Pin<Box<dyn Future<Output = Answer> + Send>>,
+    chunk: Chunk,
+    delivery: Pin<Box<dyn Future<Output = Delivery> + Send>>,
 }
 
 struct Forwarder {
     lines: mpsc::Receiver<Lines>,
-    gathered: Gathered,
+    open_chunk: OpenChunk,
     next_number: u64,
     sending: Option<Sending>,
     spool: Spool,
     retry_at: Instant,
-    pause: Duration,
+    retry_delay: Duration,
     client: Client,
     sink: EventSink,
     resource: Resource,
@@ -204,64 +204,64 @@ impl Forwarder {
     async fn run(mut self) {
         self.metrics.spooled(self.spool.bytes());
         loop {
-            let due = self.gathered.due;
+            let due = self.open_chunk.due;
             let may_retry = self.sending.is_none() && !self.spool.is_empty();
             tokio::select! {
-                lines = self.lines.recv(), if self.gathered.bytes < PARCEL_BYTES => match lines {
-                    Some(lines) => self.gathered.add(lines),
+                lines = self.lines.recv(), if self.open_chunk.bytes < MAX_CHUNK_BYTES => match lines {
+                    Some(lines) => self.open_chunk.add(lines),
                     None => break,
                 },
-                () = sleep_until(due.unwrap_or(self.retry_at)), if due.is_some() => self.close_parcel(),
-                answer = answer(&mut self.sending), if self.sending.is_some() => self.answered(answer),
+                () = sleep_until(due.unwrap_or(self.retry_at)), if due.is_some() => self.close_chunk(),
+                delivery = delivery(&mut self.sending), if self.sending.is_some() => self.delivered(delivery),
                 () = sleep_until(self.retry_at), if may_retry => self.send_oldest(),
             }
         }
-        if let Some(Sending { parcel, .. }) = self.sending.take() {
-            self.keep(&parcel);
+        if let Some(Sending { chunk, .. }) = self.sending.take() {
+            self.keep(&chunk);
         }
-        if self.gathered.due.is_some() {
-            let parcel = self.parcel();
-            self.keep(&parcel);
+        if self.open_chunk.due.is_some() {
+            let chunk = self.chunk();
+            self.keep(&chunk);
         }
     }
 
-    fn parcel(&mut self) -> Parcel {
+    fn chunk(&mut self) -> Chunk {
         let number = self.next_number;
         self.next_number += 1;
-        std::mem::take(&mut self.gathered).pack(number)
+        std::mem::take(&mut self.open_chunk).compress(number)
     }
 
-    fn close_parcel(&mut self) {
-        let parcel = self.parcel();
+    fn close_chunk(&mut self) {
+        let chunk = self.chunk();
         match self.sending.is_none() && self.spool.is_empty() && self.retry_at <= Instant::now() {
-            true => self.send(parcel),
+            true => self.send(chunk),
             // Keeps the order.
-            false => self.keep(&parcel),
+            false => self.keep(&chunk),
         }
     }
 
     fn send_oldest(&mut self) {
         match self.spool.oldest() {
-            Ok(Some(parcel)) => self.send(parcel),
+            Ok(Some(chunk)) => self.send(chunk),
             Ok(None) => {}
             Err(error) => {
                 tracing::warn!(%error, "events that waited for the sink are lost: their file cannot be read");
                 let lost = self.spool.remove_oldest();
-                self.metrics.dropped(Dropped::Disk, lost.unwrap_or_default());
+                self.metrics.dropped(DropReason::Disk, lost.unwrap_or_default());
             }
         }
     }
 
-    fn send(&mut self, parcel: Parcel) {
+    fn send(&mut self, chunk: Chunk) {
         let (content_type, body) = match self.sink.format {
-            SinkFormat::Lines => ("application/x-ndjson", parcel.packed.clone()),
-            SinkFormat::Otlp => match otlp::request(&parcel.packed, &self.resource) {
+            SinkFormat::Lines => ("application/x-ndjson", chunk.compressed.clone()),
+            SinkFormat::Otlp => match otlp::request(&chunk.compressed, &self.resource) {
                 Ok(body) => ("application/x-protobuf", body.into()),
                 // Only a chunk from the disk can be malformed.
                 Err(error) => {
                     tracing::warn!(%error, "events that waited for the sink are lost: their file is damaged");
-                    self.metrics.dropped(Dropped::Disk, parcel.events);
-                    return self.forget(parcel.number);
+                    self.metrics.dropped(DropReason::Disk, chunk.events);
+                    return self.forget(chunk.number);
                 }
             },
         };
@@ -270,30 +270,30 @@ impl Forwarder {
             Some(token) => request.bearer_auth(token.expose()),
             None => request,
         };
-        let answer = Box::pin(deliver(request, body));
-        self.sending = Some(Sending { parcel, answer });
+        let delivery = Box::pin(deliver(request, body));
+        self.sending = Some(Sending { chunk, delivery });
     }
 
-    fn answered(&mut self, answer: Answer) {
-        let Some(Sending { parcel, .. }) = self.sending.take() else { return };
-        match answer {
-            Answer::Taken => _ = self.metrics.forwarded.inc_by(parcel.events),
-            Answer::Refused(status) => {
-                tracing::warn!(%status, events = parcel.events, "the sink refuses events for good: they are dropped");
-                self.metrics.dropped(Dropped::Refused, parcel.events);
+    fn delivered(&mut self, delivery: Delivery) {
+        let Some(Sending { chunk, .. }) = self.sending.take() else { return };
+        match delivery {
+            Delivery::Accepted => _ = self.metrics.forwarded.inc_by(chunk.events),
+            Delivery::Refused(status) => {
+                tracing::warn!(%status, events = chunk.events, "the sink refuses events for good: they are dropped");
+                self.metrics.dropped(DropReason::Refused, chunk.events);
             }
-            Answer::Failed(why) => {
-                if self.pause == PAUSES.0 {
+            Delivery::Failed(why) => {
+                if self.retry_delay == RETRY_DELAYS.0 {
                     tracing::warn!(why, "the sink takes no events: they wait on the disk");
                 }
-                self.keep(&parcel);
-                self.retry_at = Instant::now() + self.pause;
-                self.pause = (self.pause * 2).min(PAUSES.1);
+                self.keep(&chunk);
+                self.retry_at = Instant::now() + self.retry_delay;
+                self.retry_delay = (self.retry_delay * 2).min(RETRY_DELAYS.1);
                 return;
             }
         }
-        self.pause = PAUSES.0;
-        self.forget(parcel.number);
+        self.retry_delay = RETRY_DELAYS.0;
+        self.forget(chunk.number);
     }
 
     fn forget(&mut self, number: u64) {
@@ -303,13 +303,13 @@ impl Forwarder {
         self.metrics.spooled(self.spool.bytes());
     }
 
-    fn keep(&mut self, parcel: &Parcel) {
-        match self.spool.put(parcel) {
+    fn keep(&mut self, chunk: &Chunk) {
+        match self.spool.put(chunk) {
             Ok(0) => {}
-            Ok(dropped) => self.metrics.dropped(Dropped::Spool, dropped),
+            Ok(dropped) => self.metrics.dropped(DropReason::Spool, dropped),
             Err(error) => {
                 tracing::warn!(%error, "events cannot wait on the disk");
-                self.metrics.dropped(Dropped::Disk, parcel.events);
+                self.metrics.dropped(DropReason::Disk, chunk.events);
             }
         }
         self.metrics.spooled(self.spool.bytes());
@@ -317,29 +317,29 @@ impl Forwarder {
 }
 
 /// Stays pending while no chunk is in flight.
-async fn answer(sending: &mut Option<Sending>) -> Answer {
+async fn delivery(sending: &mut Option<Sending>) -> Delivery {
     match sending {
-        Some(sending) => sending.answer.as_mut().await,
+        Some(sending) => sending.delivery.as_mut().await,
         None => std::future::pending().await,
     }
 }
 
-async fn deliver(request: RequestBuilder, packed: Bytes) -> Answer {
-    match request.header(CONTENT_ENCODING, "gzip").body(packed).send().await {
-        Ok(response) => judge(response.status()),
-        Err(error) => Answer::Failed(crate::observability::telemetry::with_causes(&error.without_url())),
+async fn deliver(request: RequestBuilder, compressed: Bytes) -> Delivery {
+    match request.header(CONTENT_ENCODING, "gzip").body(compressed).send().await {
+        Ok(response) => classify(response.status()),
+        Err(error) => Delivery::Failed(crate::observability::telemetry::with_causes(&error.without_url())),
     }
 }
 
 /// Only errors about the events are permanent, because an operator can correct a token or an address.
-fn judge(status: StatusCode) -> Answer {
+fn classify(status: StatusCode) -> Delivery {
     match status {
-        status if status.is_success() => Answer::Taken,
+        status if status.is_success() => Delivery::Accepted,
         StatusCode::BAD_REQUEST
         | StatusCode::PAYLOAD_TOO_LARGE
         | StatusCode::UNSUPPORTED_MEDIA_TYPE
-        | StatusCode::UNPROCESSABLE_ENTITY => Answer::Refused(status),
-        status => Answer::Failed(status.to_string()),
+        | StatusCode::UNPROCESSABLE_ENTITY => Delivery::Refused(status),
+        status => Delivery::Failed(status.to_string()),
     }
 }
 
@@ -364,17 +364,17 @@ mod tests {
     #[test]
     fn delivery_fails_permanently_only_for_bad_events() {
         for (status, expected) in [
-            (200, Answer::Taken),
-            (204, Answer::Taken),
-            (400, Answer::Refused(StatusCode::BAD_REQUEST)),
-            (413, Answer::Refused(StatusCode::PAYLOAD_TOO_LARGE)),
-            (401, Answer::Failed("401 Unauthorized".to_owned())),
-            (404, Answer::Failed("404 Not Found".to_owned())),
-            (429, Answer::Failed("429 Too Many Requests".to_owned())),
-            (302, Answer::Failed("302 Found".to_owned())),
-            (503, Answer::Failed("503 Service Unavailable".to_owned())),
+            (200, Delivery::Accepted),
+            (204, Delivery::Accepted),
+            (400, Delivery::Refused(StatusCode::BAD_REQUEST)),
+            (413, Delivery::Refused(StatusCode::PAYLOAD_TOO_LARGE)),
+            (401, Delivery::Failed("401 Unauthorized".to_owned())),
+            (404, Delivery::Failed("404 Not Found".to_owned())),
+            (429, Delivery::Failed("429 Too Many Requests".to_owned())),
+            (302, Delivery::Failed("302 Found".to_owned())),
+            (503, Delivery::Failed("503 Service Unavailable".to_owned())),
         ] {
-            assert_eq!(judge(StatusCode::from_u16(status).unwrap()), expected, "{status}");
+            assert_eq!(classify(StatusCode::from_u16(status).unwrap()), expected, "{status}");
         }
     }
 }

@@ -11,26 +11,26 @@ use crate::observability::metrics::show;
 
 #[derive(Clone, Debug, Default)]
 pub struct Metrics {
-    batches: Family<Answer, Counter>,
+    batches: Family<StatusLabels, Counter>,
     pub(super) received: Counter,
     pub(super) forwarded: Counter,
-    dropped: Family<Why, Counter>,
+    dropped: Family<DropLabels, Counter>,
     spooled_bytes: Gauge,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Answer {
+struct StatusLabels {
     status: u16,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Why {
-    reason: Dropped,
+struct DropLabels {
+    reason: DropReason,
 }
 
 /// Why the sink does not get an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelValue)]
-pub(super) enum Dropped {
+pub(super) enum DropReason {
     /// Events arrived faster than the forwarder compressed them.
     Queue,
     /// The spool was full.
@@ -41,14 +41,14 @@ pub(super) enum Dropped {
     Refused,
 }
 
-impl Dropped {
+impl DropReason {
     const ALL: [Self; 4] = [Self::Queue, Self::Spool, Self::Disk, Self::Refused];
 }
 
 impl Metrics {
     pub fn register(registry: &mut Registry) -> Self {
         let metrics = Self::default();
-        show(&metrics.dropped, Dropped::ALL.map(|reason| Why { reason }));
+        show(&metrics.dropped, DropReason::ALL.map(|reason| DropLabels { reason }));
         let registry = registry.sub_registry_with_prefix("meridian_events");
         registry.register("batches", "Batches of events that SDKs sent, by status", metrics.batches.clone());
         registry.register("received", "Events in the accepted batches", metrics.received.clone());
@@ -63,8 +63,8 @@ impl Metrics {
         metrics
     }
 
-    pub(super) fn dropped(&self, reason: Dropped, events: u64) {
-        self.dropped.get_or_create(&Why { reason }).inc_by(events);
+    pub(super) fn dropped(&self, reason: DropReason, events: u64) {
+        self.dropped.get_or_create(&DropLabels { reason }).inc_by(events);
     }
 
     pub(super) fn spooled(&self, bytes: u64) {
@@ -72,6 +72,6 @@ impl Metrics {
     }
 
     pub(crate) fn answered(&self, status: StatusCode) {
-        self.batches.get_or_create(&Answer { status: status.as_u16() }).inc();
+        self.batches.get_or_create(&StatusLabels { status: status.as_u16() }).inc();
     }
 }

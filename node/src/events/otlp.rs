@@ -18,9 +18,9 @@ use super::gzip;
 use super::spool::Line;
 
 /// Builds a gzipped request body from a chunk. `resource` describes this node.
-pub(super) fn request(packed: &[u8], resource: &Resource) -> io::Result<Vec<u8>> {
+pub(super) fn request(compressed: &[u8], resource: &Resource) -> io::Result<Vec<u8>> {
     let mut log_records = Vec::new();
-    for line in BufReader::new(GzDecoder::new(packed)).lines() {
+    for line in BufReader::new(GzDecoder::new(compressed)).lines() {
         let line = line?;
         log_records.push(record(serde_json::from_str(&line)?));
     }
@@ -112,9 +112,9 @@ mod tests {
         assert_eq!((bought.attributes.len(), left.attributes.len()), (3, 2));
         assert_eq!(left.attributes[0].value, Some(string("shop")));
         let Some(Value::KvlistValue(body)) = &bought.body.as_ref().unwrap().value else { panic!() };
-        let told = |name: &str| body.values.iter().find(|field| field.key == name).unwrap().value.clone();
-        assert_eq!(told("value"), Some(AnyValue { value: Some(Value::DoubleValue(12.5)) }));
-        let Some(Value::KvlistValue(user)) = told("user").unwrap().value else { panic!() };
+        let summary = |name: &str| body.values.iter().find(|field| field.key == name).unwrap().value.clone();
+        assert_eq!(summary("value"), Some(AnyValue { value: Some(Value::DoubleValue(12.5)) }));
+        let Some(Value::KvlistValue(user)) = summary("user").unwrap().value else { panic!() };
         assert_eq!(user.values.len(), 2);
     }
 

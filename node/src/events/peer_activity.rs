@@ -14,10 +14,10 @@ use crate::auth::LastUse;
 use crate::events::Events;
 
 /// Bounds the environments of a project that the console shows.
-pub(crate) const ENVIRONMENTS: usize = 100;
+pub(crate) const MAX_ENVIRONMENTS: usize = 100;
 
 #[derive(Clone)]
-struct Witness {
+struct ActivityResponder {
     events: Events,
     admission: Admission,
     last_use: LastUse,
@@ -25,35 +25,35 @@ struct Witness {
 }
 
 /// Installs the responder. It runs on the current runtime, to keep the work off Raft's thread.
-pub(crate) fn answer_others(handle: &Handle, events: Events, admission: Admission, last_use: LastUse) {
+pub(crate) fn respond_to_peers(handle: &Handle, events: Events, admission: Admission, last_use: LastUse) {
     let runtime = runtime::Handle::current();
     // Holding the handle would make a reference cycle.
-    let witness = Witness { events, admission, last_use, catalog: handle.catalog().clone() };
-    handle.on_activity(Box::new(move |asked| {
-        let witness = witness.clone();
-        let answer = runtime.spawn(async move { witness.answer(&asked) });
+    let responder = ActivityResponder { events, admission, last_use, catalog: handle.catalog().clone() };
+    handle.on_activity(Box::new(move |request| {
+        let responder = responder.clone();
+        let answer = runtime.spawn(async move { responder.answer(&request) });
         // It only fails when the runtime ends, and the node with it.
         answer.map(Result::unwrap_or_default).boxed()
     }));
 }
 
-impl Witness {
-    fn answer(&self, asked: &ActivityRequest) -> ActivityResponse {
-        let project = asked.project.parse().ok().filter(|_| asked.with_served);
+impl ActivityResponder {
+    fn answer(&self, request: &ActivityRequest) -> ActivityResponse {
+        let project = request.project.parse().ok().filter(|_| request.with_served);
         let served = project.map(|project| served(&self.catalog.view(), &project));
-        let refused = asked.with_refused.then(|| self.admission.refused_most());
+        let refused = request.with_refused.then(|| self.admission.refused_most());
         let last_used = |id: &u64| self.last_use.get(KeyId(id.to_be_bytes())).unwrap_or(0);
         ActivityResponse {
-            last_used_at_ms: asked.last_use_of.iter().map(last_used).collect(),
+            last_used_at_ms: request.last_use_of.iter().map(last_used).collect(),
             served: served.unwrap_or_default(),
             refused: refused.unwrap_or_default(),
-            ..self.events.answer(asked)
+            ..self.events.answer(request)
         }
     }
 }
 
 fn served(view: &View, project: &Name) -> Vec<ServedVersion> {
-    let environments = view.directory.environments_of(project).take(ENVIRONMENTS);
+    let environments = view.directory.environments_of(project).take(MAX_ENVIRONMENTS);
     let served = environments.map(|(at, _)| ServedVersion {
         environment: at.environment.to_string(),
         version: view.served(at).map_or(0, |served| served.release.version),

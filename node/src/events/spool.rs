@@ -28,10 +28,10 @@ pub(super) struct Line<'a> {
 
 /// Events as gzipped JSON lines.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Parcel {
+pub(super) struct Chunk {
     pub(super) number: u64,
     pub(super) events: u64,
-    pub(super) packed: bytes::Bytes,
+    pub(super) compressed: bytes::Bytes,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -61,7 +61,7 @@ impl Spool {
             match Entry::parse(&file.file_name().to_string_lossy()) {
                 Some(entry) => waiting.push(Entry { bytes: file.metadata()?.len(), ..entry }),
                 // A crash left this partial file.
-                None if file.path().extension().is_some_and(|end| end == PART) => {
+                None if file.path().extension().is_some_and(|end| end == PARTIAL_EXTENSION) => {
                     fs::remove_file(file.path())?
                 }
                 None => {}
@@ -85,40 +85,41 @@ impl Spool {
     }
 
     /// Stores a chunk unless it is stored already. Returns the number of events dropped for lack of room.
-    pub(super) fn put(&mut self, parcel: &Parcel) -> io::Result<u64> {
-        let bytes = parcel.packed.len() as u64;
-        if self.waiting.iter().any(|entry| entry.number == parcel.number) {
+    pub(super) fn put(&mut self, chunk: &Chunk) -> io::Result<u64> {
+        let bytes = chunk.compressed.len() as u64;
+        if self.waiting.iter().any(|entry| entry.number == chunk.number) {
             return Ok(0);
         }
         if bytes > self.capacity_bytes {
-            return Ok(parcel.events);
+            return Ok(chunk.events);
         }
         let mut dropped = 0;
         while self.bytes + bytes > self.capacity_bytes {
             dropped += self.remove_oldest()?;
         }
-        let entry = Entry { number: parcel.number, events: parcel.events, bytes };
-        let (path, part) = (self.path(&entry), self.directory.join(format!("{}.{PART}", parcel.number)));
-        fs::write(&part, &parcel.packed).and_then(|()| fs::rename(&part, path)).inspect_err(|_| {
+        let entry = Entry { number: chunk.number, events: chunk.events, bytes };
+        let (path, part) =
+            (self.path(&entry), self.directory.join(format!("{}.{PARTIAL_EXTENSION}", chunk.number)));
+        fs::write(&part, &chunk.compressed).and_then(|()| fs::rename(&part, path)).inspect_err(|_| {
             // The disk may be full.
             let _ = fs::remove_file(&part);
         })?;
-        let place = self.waiting.partition_point(|other| other.number < entry.number);
-        self.waiting.insert(place, entry);
+        let index = self.waiting.partition_point(|other| other.number < entry.number);
+        self.waiting.insert(index, entry);
         self.bytes += bytes;
         Ok(dropped)
     }
 
     /// Reads the oldest chunk without removing it.
-    pub(super) fn oldest(&self) -> io::Result<Option<Parcel>> {
+    pub(super) fn oldest(&self) -> io::Result<Option<Chunk>> {
         let Some(entry) = self.waiting.front() else { return Ok(None) };
-        let packed = fs::read(self.path(entry))?.into();
-        Ok(Some(Parcel { number: entry.number, events: entry.events, packed }))
+        let compressed = fs::read(self.path(entry))?.into();
+        Ok(Some(Chunk { number: entry.number, events: entry.events, compressed }))
     }
 
     pub(super) fn remove(&mut self, number: u64) -> io::Result<()> {
         match self.waiting.iter().position(|entry| entry.number == number) {
-            Some(place) => self.remove_at(place).map(drop),
+            Some(index) => self.remove_at(index).map(drop),
             None => Ok(()),
         }
     }
@@ -128,8 +129,8 @@ impl Spool {
         self.remove_at(0)
     }
 
-    fn remove_at(&mut self, place: usize) -> io::Result<u64> {
-        let Some(entry) = self.waiting.remove(place) else { return Ok(0) };
+    fn remove_at(&mut self, index: usize) -> io::Result<u64> {
+        let Some(entry) = self.waiting.remove(index) else { return Ok(0) };
         self.bytes -= entry.bytes;
         match fs::remove_file(self.path(&entry)) {
             // An operator may have removed the file.
@@ -139,18 +140,18 @@ impl Spool {
     }
 
     fn path(&self, Entry { number, events, .. }: &Entry) -> PathBuf {
-        self.directory.join(format!("{number:020}-{events}.{WHOLE}"))
+        self.directory.join(format!("{number:020}-{events}.{CHUNK_EXTENSION}"))
     }
 }
 
 /// Extensions of complete and of partial files.
-const WHOLE: &str = "ndjson.gz";
-const PART: &str = "part";
+const CHUNK_EXTENSION: &str = "ndjson.gz";
+const PARTIAL_EXTENSION: &str = "part";
 
 impl Entry {
     /// Parses a file name.
     fn parse(name: &str) -> Option<Self> {
-        let (number, events) = name.strip_suffix(WHOLE)?.strip_suffix('.')?.split_once('-')?;
+        let (number, events) = name.strip_suffix(CHUNK_EXTENSION)?.strip_suffix('.')?.split_once('-')?;
         Some(Self { number: number.parse().ok()?, events: events.parse().ok()?, bytes: 0 })
     }
 }
@@ -160,8 +161,8 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    fn parcel(number: u64, bytes: usize) -> Parcel {
-        Parcel { number, events: number + 1, packed: vec![b'x'; bytes].into() }
+    fn chunk(number: u64, bytes: usize) -> Chunk {
+        Chunk { number, events: number + 1, compressed: vec![b'x'; bytes].into() }
     }
 
     /// Numbers in the order in which they go out.
@@ -181,10 +182,10 @@ mod tests {
         let mut spool = Spool::open(&directory, 1_000).unwrap();
         // One that could not be sent comes back after the next one.
         for number in [1, 0, 2] {
-            assert_eq!(spool.put(&parcel(number, 10)).unwrap(), 0);
+            assert_eq!(spool.put(&chunk(number, 10)).unwrap(), 0);
         }
-        assert_eq!(spool.put(&parcel(0, 10)).unwrap(), 0);
-        assert_eq!(spool.oldest().unwrap(), Some(parcel(0, 10)));
+        assert_eq!(spool.put(&chunk(0, 10)).unwrap(), 0);
+        assert_eq!(spool.oldest().unwrap(), Some(chunk(0, 10)));
         fs::write(directory.join("3.part"), "half").unwrap();
         fs::write(directory.join("notes.txt"), "not ours").unwrap();
         let mut spool = Spool::open(&directory, 1_000).unwrap();
@@ -202,7 +203,7 @@ mod tests {
         let dropped: Vec<u64> = [40, 40, 40, 100, 101]
             .into_iter()
             .zip(0..)
-            .map(|(bytes, n)| spool.put(&parcel(n, bytes)).unwrap())
+            .map(|(bytes, n)| spool.put(&chunk(n, bytes)).unwrap())
             .collect();
         // The first; the second and the third; the last itself.
         assert_eq!(dropped, [0, 0, 1, 5, 5]);

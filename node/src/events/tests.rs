@@ -31,7 +31,7 @@ fn events_are_listed_in_order() {
     events.connected(&at("shop"), from);
     send(&events, "shop", ["bought".to_owned(), "statsig::diagnostics".to_owned()].into_iter());
     for _ in 0..3 {
-        events.turned_away(&at("shop"), from, &"too many requests");
+        events.rejected(&at("shop"), from, &"too many requests");
     }
     let answer = ask(&events, "shop");
     let shown: Vec<_> = answer
@@ -60,7 +60,7 @@ fn million_event_names_take_bounded_memory() {
         send(&events, "shop", (0..5_000).map(|n| format!("order {}", batch * 5_000 + n)));
     }
     let answer = ask(&events, "shop");
-    assert_eq!((answer.next, answer.events.len()), (1_000_000, KEPT));
+    assert_eq!((answer.next, answer.events.len()), (1_000_000, MAX_EVENTS));
     let counts = merge([(1, answer.counts)]);
     let named: u64 = counts.names.iter().map(|named| named.count).sum();
     assert_eq!(named + counts.others, 1_000_000);
@@ -86,10 +86,10 @@ fn many_projects_stay_within_capacity() {
 
 #[test]
 fn truncate_keeps_character_boundaries() {
-    let long = "ä".repeat(TEXT_BYTES);
-    assert_eq!(cut(&long), "ä".repeat(TEXT_BYTES / 2));
-    assert_eq!(cut(&format!("x{long}")).len(), TEXT_BYTES - 1);
-    assert_eq!(cut("short"), "short");
+    let long = "ä".repeat(MAX_TEXT_BYTES);
+    assert_eq!(truncate(&long), "ä".repeat(MAX_TEXT_BYTES / 2));
+    assert_eq!(truncate(&format!("x{long}")).len(), MAX_TEXT_BYTES - 1);
+    assert_eq!(truncate("short"), "short");
 }
 
 #[test]

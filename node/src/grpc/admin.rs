@@ -53,11 +53,11 @@ struct Shared {
     tails: Arc<Semaphore>,
 }
 
-const CHECKS: usize = 2;
+const MAX_VALIDATIONS: usize = 2;
 
-const BACKUPS: usize = 2;
+const MAX_BACKUPS: usize = 2;
 
-const TAILS: usize = 32;
+const MAX_TAILS: usize = 32;
 
 /// The number of items in a page, for a request's `limit`. 0 means the default.
 fn page_size(limit: u32) -> usize {
@@ -69,7 +69,8 @@ fn page_size(limit: u32) -> usize {
 
 impl Admin {
     pub(super) fn new(handle: Handle, access: Arc<Access>) -> Self {
-        let [checks, backups, tails] = [CHECKS, BACKUPS, TAILS].map(|most| Arc::new(Semaphore::new(most)));
+        let [checks, backups, tails] =
+            [MAX_VALIDATIONS, MAX_BACKUPS, MAX_TAILS].map(|most| Arc::new(Semaphore::new(most)));
         Self { shared: Arc::new(Shared { handle, access, checks, backups, tails }) }
     }
 }
@@ -94,7 +95,7 @@ impl OperatorsOnly {
         let text = if !auth.has_operators() {
             "this node knows no operator token: list the SHA-256 of one under `auth.operator_token_sha256` in its \
              configuration"
-        } else if auth.know(token).is_some() {
+        } else if auth.authenticate(token).is_some() {
             "this is an sdk key: administration needs an operator token"
         } else {
             "this operator token is not known: it was never created, it expired, or it was revoked"

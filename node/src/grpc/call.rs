@@ -29,10 +29,10 @@ use super::response::{BodySource, CallRecorder, ResponseBody};
 use super::unauthenticated_streams::UnauthenticatedStreams;
 use super::{lookup, status, web};
 use crate::admission::Class;
-use crate::auth::{self, Denied, Holder, Known, Reason};
+use crate::auth::{self, Credential, DeniedError, Holder, Reason};
 use crate::listener::{self, Origin, RequestBody};
-use crate::observability::slo::Asker;
-use crate::observability::telemetry::Answering;
+use crate::observability::slo::Requester;
+use crate::observability::telemetry::RequestTrace;
 use crate::reads::access::{Access, Reader};
 use crate::reads::consistency::Consistency;
 
@@ -103,7 +103,8 @@ impl CallContext {
         }
         let credential =
             auth::bearer(&head.headers).or_else(|| head.headers.get(method.key_header?)?.to_str().ok());
-        let Some(Known::Key(key, environment)) = credential.and_then(|credential| auth.know(credential))
+        let Some(Credential::Key(key, environment)) =
+            credential.and_then(|credential| auth.authenticate(credential))
         else {
             return Ok(None);
         };
@@ -123,7 +124,7 @@ struct AdmittedCall {
 impl AdmittedCall {
     async fn respond<B: RequestBody>(self, mut head: Parts, body: B) -> Response<ResponseBody> {
         let Self { calls, method, class, from, reader } = self;
-        let (began, asker) = (Instant::now(), Asker::default());
+        let (began, requester) = (Instant::now(), Requester::default());
         let client_timeout = client_timeout(&head.headers);
         let answering = calls.access.requests.begin(&method.name, &head.headers, Some(from.address), began);
         let mut recorder = CallRecorder::new(calls, method);
@@ -132,7 +133,7 @@ impl AdmittedCall {
             let mut work = pin!(async {
                 let Some(handler) = method.handler else {
                     let permit = calls.unauthenticated.permit(head.uri.path())?;
-                    answering.note_on(&mut head.extensions);
+                    answering.attach_to(&mut head.extensions);
                     head.extensions.insert(from);
                     let Ok(response) = calls.others.clone().call(Request::from_parts(head, body)).await;
                     return Ok(response.map(|body| BodySource::Other { body, _permit: permit }));
@@ -143,7 +144,7 @@ impl AdmittedCall {
                     headers,
                     from,
                     reader: reader.as_ref(),
-                    asker: &asker,
+                    requester: &requester,
                     answering: &answering,
                 };
                 handler.call(&caller, body).await
@@ -152,13 +153,13 @@ impl AdmittedCall {
             let result = timeout(client_timeout, answering.work(work.as_mut())).await;
             result.unwrap_or_else(|_| Err(late())).unwrap_or_else(Status::into_http)
         };
-        if asker.is_prober() {
+        if requester.is_prober() {
             recorder.method = recorder.calls.methods.canary.clone();
         }
         // A response without a body has its status in the headers.
         recorder.read(response.headers());
         let code = recorder.code.unwrap_or(Code::Ok);
-        recorder.calls.metrics.answered(class, &recorder.method, &asker, code, began.elapsed());
+        recorder.calls.metrics.answered(class, &recorder.method, &requester, code, began.elapsed());
         let (mut head, body) = response.into_parts();
         answering.end_grpc(code, code_name(code), &mut head.headers);
         Response::from_parts(head, ResponseBody::new(body, recorder))
@@ -186,8 +187,8 @@ pub(crate) struct Caller<'a> {
     pub(crate) from: SocketAddr,
     /// Set if the headers have an SDK key, which is then already charged.
     pub(super) reader: Option<&'a Reader>,
-    pub(crate) asker: &'a Asker,
-    pub(crate) answering: &'a Answering,
+    pub(crate) requester: &'a Requester,
+    pub(crate) answering: &'a RequestTrace,
 }
 
 /// A node that leaves service refuses streams before reads.
@@ -216,8 +217,8 @@ impl From<AuthError> for Status {
     }
 }
 
-impl From<Denied> for AuthError {
-    fn from(denied: Denied) -> Self {
+impl From<DeniedError> for AuthError {
+    fn from(denied: DeniedError) -> Self {
         Self { reason: Some(denied.reason()), status: status::denied(&denied) }
     }
 }
@@ -275,13 +276,13 @@ impl Caller<'_> {
             }
             refused.status
         })?;
-        self.asker.reads(&reader.environment.project);
+        self.requester.reads(&reader.environment.project);
         // The message may have another key than the headers.
         if self.reader.is_none_or(|charged| charged.holder != reader.holder) {
             let charged = self.access.charge(&reader.environment, reader.holder.hash(), Some(self.from));
             charged.map_err(|refused| meridian_ratelimit::grpc::status(&refused))?;
         }
-        self.answering.is_about(&reader.environment.project).await;
+        self.answering.set_project(&reader.environment.project).await;
         Ok(reader)
     }
 
@@ -301,11 +302,11 @@ impl Caller<'_> {
         self.access.serves(call)?;
         let reader = match self.reader {
             Some(reader) => reader.clone(),
-            None => match self.access.auth.know(credential).ok_or(Denied::Unknown)? {
-                Known::Key(hash, environment) => Reader { environment, holder: Holder::Key(hash) },
-                Known::Operator(operator) => {
+            None => match self.access.auth.authenticate(credential).ok_or(DeniedError::Unknown)? {
+                Credential::Key(hash, environment) => Reader { environment, holder: Holder::Key(hash) },
+                Credential::Operator(operator) => {
                     let environment = lookup::environment_name(project, environment)?;
-                    let holder = operator.reads(&environment).map_err(Denied::Lack)?;
+                    let holder = operator.reads(&environment).map_err(DeniedError::Permission)?;
                     lookup::environment(&self.access.replica.catalog().view().directory, &environment)
                         .map_err(|unknown| status::refusal(&unknown))?;
                     return Ok(Reader { environment, holder });
@@ -314,25 +315,25 @@ impl Caller<'_> {
         };
         let own = &reader.environment;
         check_environment(own, project, environment)
-            .inspect_err(|denied| self.access.events.turned_away(own, Some(self.from), denied))?;
+            .inspect_err(|denied| self.access.events.rejected(own, Some(self.from), denied))?;
         Ok(reader)
     }
 
     pub(crate) fn by_key(&self, call: CallKind, secret: &str) -> Result<Reader, AuthError> {
         self.access.serves(call)?;
-        match self.access.auth.know(secret) {
-            Some(Known::Key(hash, environment)) => Ok(Reader { environment, holder: Holder::Key(hash) }),
-            Some(Known::Operator(_)) | None => Err(Denied::Unknown.into()),
+        match self.access.auth.authenticate(secret) {
+            Some(Credential::Key(hash, environment)) => Ok(Reader { environment, holder: Holder::Key(hash) }),
+            Some(Credential::Operator(_)) | None => Err(DeniedError::Unknown.into()),
         }
     }
 }
 
 /// Empty names mean the key's own project and environment.
-fn check_environment(own: &EnvironmentRef, project: &str, environment: &str) -> Result<(), Denied> {
+fn check_environment(own: &EnvironmentRef, project: &str, environment: &str) -> Result<(), DeniedError> {
     let means = |given: &str, own: &str| given.is_empty() || given == own;
     match means(project, own.project.as_str()) && means(environment, own.environment.as_str()) {
         true => Ok(()),
-        false => Err(Denied::OtherEnvironment),
+        false => Err(DeniedError::OtherEnvironment),
     }
 }
 

@@ -38,7 +38,7 @@ const MIN_STAMP_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) async fn get_config(caller: &Caller<'_>, body: Bytes) -> Result<Response<GrpcFrame>, Status> {
     let (access, request) = (caller.access, decode::<GetConfigRequest>(body)?);
     if caller.reader.is_none()
-        && auth::bearer(caller.headers).is_some_and(|key| access.auth.canaries().know(key))
+        && auth::bearer(caller.headers).is_some_and(|key| access.auth.probe_keys().contains(key))
     {
         return canary(caller);
     }
@@ -93,7 +93,7 @@ async fn watch_config(caller: &Caller<'_>, body: Bytes) -> Result<Response<Frame
 
 /// Responds to another node's availability probe with a constant document.
 fn canary(caller: &Caller<'_>) -> Result<Response<GrpcFrame>, Status> {
-    caller.asker.probes();
+    caller.requester.probes();
     caller.access.serves(CallKind::Read)?;
     let message = GetConfigResponse {
         release: Some(Release { version: 1, format: Format::Json.into(), ..Release::default() }),

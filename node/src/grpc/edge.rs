@@ -50,7 +50,7 @@ impl RelayService for EdgeService {
             )));
         }
         let open = self.access.streams.open(operator.holder())?;
-        telemetry::let_in(&extensions, None).await;
+        telemetry::set_project(&extensions, None).await;
         let scope = Scope { region, projects: operator.token().projects.clone() };
         let sender =
             Sender::new(self.access.replica.clone(), self.state.cluster_id(), scope, digests(&request.held)?);

@@ -28,7 +28,7 @@ use super::response::{BodySource, FrameStream, GrpcFrame, PREFIX_BYTES, SdkBody}
 use super::{MAX_SDK_REQUEST_BYTES, config};
 use crate::admission::Class;
 use crate::listener::RequestBody;
-use crate::observability::slo::{self, Asker, Tally};
+use crate::observability::slo::{self, Requester, Tally};
 
 /// A gRPC service from which SDKs read configs.
 #[derive(Clone, Copy)]
@@ -189,7 +189,14 @@ impl Metrics {
         Self { counts_requests, ..self }
     }
 
-    pub(super) fn answered(&self, class: Class, method: &Method, asker: &Asker, code: Code, took: Duration) {
+    pub(super) fn answered(
+        &self,
+        class: Class,
+        method: &Method,
+        requester: &Requester,
+        code: Code,
+        took: Duration,
+    ) {
         if !self.counts_requests {
             return;
         }
@@ -203,8 +210,8 @@ impl Metrics {
         };
         seconds.observe(took.as_secs_f64());
         match class {
-            Class::Fetch => self.readers.answered(asker, code, Some(took)),
-            Class::Stream => self.readers.answered(asker, code, None),
+            Class::Fetch => self.readers.answered(requester, code, Some(took)),
+            Class::Stream => self.readers.answered(requester, code, None),
             Class::Operators => self.readers.operated(code),
             Class::Health | Class::Edge => {}
         }

@@ -16,7 +16,7 @@ use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
 use super::{reason, wire};
-use crate::auth::{Denied, Lack};
+use crate::auth::{DeniedError, PermissionError};
 use crate::lifecycle::NotServingError;
 use crate::reads::access::AccessError;
 use crate::reads::consistency::{ConsistencyError, HeaderError};
@@ -91,14 +91,14 @@ pub(super) fn uncertain(why: &BarrierError) -> Status {
     Status::unavailable(format!("this node cannot tell whether it knows what was asked for: {why}"))
 }
 
-pub(super) fn denied(denied: &Denied) -> Status {
+pub(super) fn denied(denied: &DeniedError) -> Status {
     match denied {
-        Denied::Unknown | Denied::OtherEnvironment => Status::permission_denied(denied.to_string()),
-        Denied::Lack(lack) => self::lack(lack),
+        DeniedError::Unknown | DeniedError::OtherEnvironment => Status::permission_denied(denied.to_string()),
+        DeniedError::Permission(lack) => self::lack(lack),
     }
 }
 
-pub(super) fn lack(lack: &Lack) -> Status {
+pub(super) fn lack(lack: &PermissionError) -> Status {
     Status::permission_denied(lack.to_string())
 }
 

@@ -29,7 +29,7 @@ use meridian_replication::reads::catalog::View;
 use super::negotiation::{Preconditions, tag};
 use super::{Call, Context, Refusal};
 use crate::admission::{BytePermit, Class, MeteredBody};
-use crate::auth::{self, Denied, Known};
+use crate::auth::{self, Credential, DeniedError};
 use crate::reads::access::{Access, Reader};
 use crate::reads::consistency::Consistency;
 use crate::render::coding::Coding;
@@ -186,7 +186,7 @@ impl Context {
         let Access { auth, checker, events, .. } = &*self.access;
         let holder = match auth.may_read(credential, &environment) {
             // The credential may be new and this node lagging.
-            Err(Denied::Unknown) if *consistency != Consistency::default() => {
+            Err(DeniedError::Unknown) if *consistency != Consistency::default() => {
                 checker.catch_up().await.map_err(|why| {
                     Refusal::soon(format_args!(
                         "this node cannot tell whether it knows this credential: {why}"
@@ -194,10 +194,10 @@ impl Context {
                 })?;
                 auth.may_read(credential, &environment)?
             }
-            Err(denied @ Denied::OtherEnvironment) => {
+            Err(denied @ DeniedError::OtherEnvironment) => {
                 // Reported to the project that owns the key, not to the requested one.
-                if let Some(Known::Key(_, own)) = auth.know(credential) {
-                    events.turned_away(&own, from, &denied);
+                if let Some(Credential::Key(_, own)) = auth.authenticate(credential) {
+                    events.rejected(&own, from, &denied);
                 }
                 return Err(denied.into());
             }

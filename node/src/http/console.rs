@@ -48,9 +48,9 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
 
 /// The console's data source, which is empty until the node runs. Clones share it.
 #[derive(Clone, Default)]
-pub struct Source(Arc<OnceLock<Answering>>);
+pub struct Source(Arc<OnceLock<Backend>>);
 
-struct Answering {
+struct Backend {
     console: Console,
     /// Polls run here, to keep them off the thread that serves health probes.
     runtime: runtime::Handle,
@@ -59,7 +59,7 @@ struct Answering {
 impl Source {
     /// Starts to serve data, on the current runtime.
     pub fn open(&self, console: Console) {
-        self.0.get_or_init(|| Answering { console, runtime: runtime::Handle::current() });
+        self.0.get_or_init(|| Backend { console, runtime: runtime::Handle::current() });
     }
 }
 
@@ -87,13 +87,13 @@ fn file(media_type: &'static str, text: &'static str) -> impl IntoResponse {
         (REFERRER_POLICY, "no-referrer"),
         // A cached page of another version might not understand the messages.
         (CACHE_CONTROL, "no-cache"),
-        GOODBYE,
+        CONNECTION_CLOSE,
     ];
     (headers, text)
 }
 
 /// A browser would otherwise hold one of the listener's few connections.
-const GOODBYE: (HeaderName, &str) = (CONNECTION, "close");
+const CONNECTION_CLOSE: (HeaderName, &str) = (CONNECTION, "close");
 
 async fn events(
     State(source): State<Source>,
@@ -101,7 +101,7 @@ async fn events(
     extensions: Extensions,
     project: Option<String>,
 ) -> Response {
-    let Some(Answering { console, runtime }) = source.0.get() else {
+    let Some(Backend { console, runtime }) = source.0.get() else {
         return refused(&Status::unavailable(
             "this node is starting, or it is an edge, which has no console",
         ));
@@ -113,9 +113,9 @@ async fn events(
     let opened = runtime.spawn(async move { console.open(headers, extensions, project).await });
     match opened.await {
         Ok(Ok(page)) => {
-            let messages = stream::unfold(Some(page), move |page| look(runtime.clone(), page));
+            let messages = stream::unfold(Some(page), move |page| poll(runtime.clone(), page));
             let messages = futures::StreamExt::flat_map(messages, stream::iter);
-            ([(CACHE_CONTROL, "no-store"), GOODBYE], Sse::new(messages)).into_response()
+            ([(CACHE_CONTROL, "no-store"), CONNECTION_CLOSE], Sse::new(messages)).into_response()
         }
         Ok(Err(status)) => refused(&status),
         Err(_) => refused(&Status::unavailable("this node is stopping")),
@@ -125,15 +125,15 @@ async fn events(
 type Events = Vec<Result<Event, Infallible>>;
 
 /// Returns the events of the next poll. An error becomes a final `end` event.
-async fn look(runtime: runtime::Handle, page: Option<Page>) -> Option<(Events, Option<Page>)> {
+async fn poll(runtime: runtime::Handle, page: Option<Page>) -> Option<(Events, Option<Page>)> {
     let mut page = page?;
-    let looked = runtime.spawn(async move { (page.next().await, page) });
-    match looked.await.ok()? {
+    let polled = runtime.spawn(async move { (page.next().await, page) });
+    match polled.await.ok()? {
         (Some(Ok(messages)), page) => Some((messages.iter().map(event).collect(), Some(page))),
         (Some(Err(status)), _) => {
-            let told =
+            let data =
                 serde_json::json!({ "status": http_status(&status).as_u16(), "error": status.message() });
-            Some((vec![event(&Message { about: "end", told })], None))
+            Some((vec![event(&Message { topic: "end", data })], None))
         }
         (None, _) => None,
     }
@@ -141,7 +141,7 @@ async fn look(runtime: runtime::Handle, page: Option<Page>) -> Option<(Events, O
 
 fn event(message: &Message) -> Result<Event, Infallible> {
     // Compact JSON has no line breaks.
-    Ok(Event::default().event(message.about).data(message.told.to_string()))
+    Ok(Event::default().event(message.topic).data(message.data.to_string()))
 }
 
 /// Whether `host` names this machine. This guards an open console against DNS rebinding.
@@ -159,7 +159,7 @@ fn refused(status: &Status) -> Response {
         Code::NotFound => "choose another project",
         _ => "try again, or open the console of another node",
     };
-    ([GOODBYE], Refusal::new(http_status(status), status.message(), hint)).into_response()
+    ([CONNECTION_CLOSE], Refusal::new(http_status(status), status.message(), hint)).into_response()
 }
 
 fn http_status(status: &Status) -> StatusCode {

@@ -24,7 +24,7 @@ use serde_json::json;
 use tokio::sync::Semaphore;
 
 use super::refusal::Refusal;
-use crate::auth::{self, Known, Reason};
+use crate::auth::{self, Credential, Reason};
 use crate::events::Metrics;
 use crate::events::batch::{self, BATCH_BYTES, Batch, Encoding};
 use crate::events::forward::Outbox;
@@ -102,7 +102,7 @@ impl Receiver {
         let at = self.sender(&head.headers)?;
         let encoding = Encoding::of(&head.headers)?;
         let budget = match http_body::Body::size_hint(&body).exact() {
-            Some(bytes) if bytes > BATCH_BYTES as u64 => return Err(batch::Error::TooLarge.into()),
+            Some(bytes) if bytes > BATCH_BYTES as u64 => return Err(batch::BatchError::TooLarge.into()),
             known => {
                 let budget = self.budget.hold(&at.project, known.unwrap_or(BATCH_BYTES as u64)).await;
                 budget
@@ -123,7 +123,7 @@ impl Receiver {
             if let Some(outbox) = outbox {
                 outbox.put(&at, &opened, session_id.as_deref());
             }
-            Ok::<_, batch::Error>(())
+            Ok::<_, batch::BatchError>(())
         });
         Ok(read.await.map_err(|_| Refusal::soon("reading the batch was interrupted"))??)
     }
@@ -136,9 +136,9 @@ impl Receiver {
             .ok_or_else(|| Refusal::no_credential("no sdk key", "send an sdk key as `statsig-api-key: …`"))?;
         // Checked before the key, because a lagging node does not know every key.
         self.source.access.health.answers_reads()?;
-        match self.source.access.auth.know(key) {
-            Some(Known::Key(_, environment)) => Ok(environment),
-            Some(Known::Operator(_)) => Err(Refusal::new(
+        match self.source.access.auth.authenticate(key) {
+            Some(Credential::Key(_, environment)) => Ok(environment),
+            Some(Credential::Operator(_)) => Err(Refusal::new(
                 StatusCode::FORBIDDEN,
                 "this is an operator's token: events belong to the environment of an sdk key",
                 "make an sdk key with `meridian key create`",
@@ -152,20 +152,20 @@ impl Receiver {
 async fn collect(body: Body) -> Result<Bytes, Refusal> {
     match Limited::new(body, BATCH_BYTES).collect().await {
         Ok(collected) => Ok(collected.to_bytes()),
-        Err(error) if error.is::<LengthLimitError>() => Err(batch::Error::TooLarge.into()),
+        Err(error) if error.is::<LengthLimitError>() => Err(batch::BatchError::TooLarge.into()),
         Err(_) => Err(Refusal::new(StatusCode::BAD_REQUEST, "the body broke off", SEND_IT_WHOLE)),
     }
 }
 
-impl From<batch::Error> for Refusal {
-    fn from(error: batch::Error) -> Self {
+impl From<batch::BatchError> for Refusal {
+    fn from(error: batch::BatchError) -> Self {
         let (status, hint) = match &error {
-            batch::Error::Encoding(_) => {
+            batch::BatchError::Encoding(_) => {
                 (StatusCode::UNSUPPORTED_MEDIA_TYPE, "send it plain, as gzip or as zstd")
             }
-            batch::Error::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "send fewer events at once"),
-            batch::Error::Packed { .. } => (StatusCode::BAD_REQUEST, SEND_IT_WHOLE),
-            batch::Error::Json(_) => (StatusCode::BAD_REQUEST, r#"send {"events":[{"eventName":"…"}]}"#),
+            batch::BatchError::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "send fewer events at once"),
+            batch::BatchError::Packed { .. } => (StatusCode::BAD_REQUEST, SEND_IT_WHOLE),
+            batch::BatchError::Json(_) => (StatusCode::BAD_REQUEST, r#"send {"events":[{"eventName":"…"}]}"#),
         };
         let refusal = Self::new(status, error, hint);
         match status {

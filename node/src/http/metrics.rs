@@ -9,7 +9,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
 
-use crate::observability::slo::{Asker, Tally};
+use crate::observability::slo::{Requester, Tally};
 
 #[derive(Clone, Debug)]
 pub struct Metrics {
@@ -56,16 +56,21 @@ impl Metrics {
     }
 
     /// `took` is `None` for long polls and streams.
-    pub(in crate::http) fn answered(&self, asker: &Asker, status: StatusCode, took: Option<Duration>) {
+    pub(in crate::http) fn answered(
+        &self,
+        requester: &Requester,
+        status: StatusCode,
+        took: Option<Duration>,
+    ) {
         if !self.counts_requests {
             return;
         }
         self.answers.get_or_create(&Labels { status: status.as_u16() }).inc();
         took.into_iter().for_each(|took| self.seconds.observe(took.as_secs_f64()));
         if status.is_server_error() {
-            self.readers.read(asker, false, took);
+            self.readers.read(requester, false, took);
         } else if status.is_success() || status == StatusCode::NOT_MODIFIED {
-            self.readers.read(asker, true, took);
+            self.readers.read(requester, true, took);
         }
     }
 }

@@ -11,7 +11,7 @@ use meridian_proto::config;
 use meridian_ratelimit::LimitError;
 use serde_json::json;
 
-use crate::auth::{Denied, Reason};
+use crate::auth::{DeniedError, Reason};
 use crate::lifecycle::HealthError;
 use crate::reads::access::{Access, AccessError};
 use crate::reads::consistency::ConsistencyError;
@@ -115,15 +115,17 @@ impl From<HealthError> for Refusal {
     }
 }
 
-impl From<Denied> for Refusal {
-    fn from(denied: Denied) -> Self {
+impl From<DeniedError> for Refusal {
+    fn from(denied: DeniedError) -> Self {
         let (status, hint) = match &denied {
-            Denied::Unknown => (StatusCode::UNAUTHORIZED, MAKE_A_KEY),
-            Denied::OtherEnvironment => (
+            DeniedError::Unknown => (StatusCode::UNAUTHORIZED, MAKE_A_KEY),
+            DeniedError::OtherEnvironment => (
                 StatusCode::FORBIDDEN,
                 "ask for the environment the key was made for, or make a key for this one",
             ),
-            Denied::Lack(_) => (StatusCode::FORBIDDEN, "ask an admin for a token that is for this project"),
+            DeniedError::Permission(_) => {
+                (StatusCode::FORBIDDEN, "ask an admin for a token that is for this project")
+            }
         };
         Self::new(status, &denied, hint).counted_as(denied.reason())
     }

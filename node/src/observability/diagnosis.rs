@@ -47,21 +47,21 @@ impl Subject {
         }
     }
 
-    pub(crate) fn well(self, seen: impl Into<String>) -> Diagnosis {
-        self.judged(Severity::Ok, seen, "")
+    pub(crate) fn ok(self, seen: impl Into<String>) -> Diagnosis {
+        self.diagnosis(Severity::Ok, seen, "")
     }
 
     /// The subject works, but is probably unintended or will need attention.
     pub(crate) fn warning(self, seen: impl Into<String>, advice: impl Into<String>) -> Diagnosis {
-        self.judged(Severity::Warning, seen, advice)
+        self.diagnosis(Severity::Warning, seen, advice)
     }
 
     /// The subject stays broken or gets worse until an operator acts.
     pub(crate) fn needs_human(self, seen: impl Into<String>, advice: impl Into<String>) -> Diagnosis {
-        self.judged(Severity::NeedsHuman, seen, advice)
+        self.diagnosis(Severity::NeedsHuman, seen, advice)
     }
 
-    pub(crate) fn judged(
+    pub(crate) fn diagnosis(
         self,
         severity: Severity,
         seen: impl Into<String>,
@@ -79,12 +79,15 @@ impl Subject {
 }
 
 /// Returns the problems, or the line for a healthy subject if there are none.
-pub(crate) fn ill_or(ill: Vec<Diagnosis>, well: impl FnOnce() -> Option<Diagnosis>) -> Vec<Diagnosis> {
-    if ill.is_empty() { well().into_iter().collect() } else { ill }
+pub(crate) fn problems_or(
+    findings: Vec<Diagnosis>,
+    ok: impl FnOnce() -> Option<Diagnosis>,
+) -> Vec<Diagnosis> {
+    if findings.is_empty() { ok().into_iter().collect() } else { findings }
 }
 
 /// Sorts the most severe first, and otherwise keeps the order.
-pub(crate) fn by_urgency(diagnoses: &mut [Diagnosis]) {
+pub(crate) fn sort_by_severity(diagnoses: &mut [Diagnosis]) {
     diagnoses.sort_by_key(|diagnosis| std::cmp::Reverse(diagnosis.severity));
 }
 

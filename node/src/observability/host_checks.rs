@@ -6,28 +6,28 @@ use std::time::Duration;
 use meridian_proto::admin::diagnosis::Severity;
 use meridian_proto::admin::{Certificate, Diagnosis, Vitals};
 
-use crate::observability::diagnosis::{Subject, ill_or};
+use crate::observability::diagnosis::{Subject, problems_or};
 use crate::tls::validity::{SOON, about};
 
 /// Free space that a node needs beyond the size of its data. It writes the next snapshot beside the old ones,
 /// and the log grows by 128 MB meanwhile. A node stops when its log finds no room.
-const ROOM_MIN_BYTES: u64 = 512 << 20;
+const MIN_FREE_BYTES: u64 = 512 << 20;
 
 /// The margin below which a node gets a warning. The log grows by up to 1 GB while a snapshot is sent.
-const ROOM_BYTES: u64 = 2 << 30;
+const LOW_FREE_BYTES: u64 = 2 << 30;
 
 /// A weekend and a working day. Automatic renewal would have happened by then.
-const EXPIRES_NEXT: Duration = Duration::from_secs(3 * 86_400);
+const URGENT_EXPIRY: Duration = Duration::from_secs(3 * 86_400);
 
 /// Percent of descriptors or connections in use for a warning, and for an alarm. Past the second, a burst of
 /// clients has to wait, or the log cannot open its next file.
-const TAKEN: [u64; 2] = [80, 95];
+const USAGE_THRESHOLDS: [u64; 2] = [80, 95];
 
 /// Percent of the heartbeat interval that a round trip between voters may take. The rest absorbs short
 /// stalls. Each Raft profile leaves this margin at its intended distance.
-const OF_HEARTBEAT: u64 = 75;
+const MAX_ROUND_TRIP_PERCENT: u64 = 75;
 
-pub(crate) struct Told<'a> {
+pub(crate) struct NodeFacts<'a> {
     /// The node's name in messages.
     pub(crate) who: String,
     /// Only the latency of voters matters.
@@ -36,14 +36,14 @@ pub(crate) struct Told<'a> {
 }
 
 /// Returns the problems of each subject, or one line that it is fine.
-pub(crate) fn judge(nodes: &[Told<'_>], now_ms: u64) -> Vec<Diagnosis> {
+pub(crate) fn diagnose(nodes: &[NodeFacts<'_>], now_ms: u64) -> Vec<Diagnosis> {
     [configuration(nodes), certificates(nodes, now_ms), disk(nodes), latency(nodes), limits(nodes)].concat()
 }
 
-fn configuration(nodes: &[Told<'_>]) -> Vec<Diagnosis> {
+fn configuration(nodes: &[NodeFacts<'_>]) -> Vec<Diagnosis> {
     let mut clocks: BTreeMap<(u64, u64), Vec<&str>> = BTreeMap::new();
     let mut warnings: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for Told { who, vitals, .. } in nodes {
+    for NodeFacts { who, vitals, .. } in nodes {
         if vitals.heartbeat_interval_ms > 0 {
             let clock = (vitals.heartbeat_interval_ms, vitals.election_timeout_max_ms);
             clocks.entry(clock).or_default().push(who);
@@ -52,12 +52,12 @@ fn configuration(nodes: &[Told<'_>]) -> Vec<Diagnosis> {
             warnings.entry(warning).or_default().push(who);
         }
     }
-    let mut ill = Vec::new();
+    let mut findings = Vec::new();
     if clocks.len() > 1 {
         let groups = clocks
             .iter()
             .map(|((heartbeat, timeout), who)| format!("{heartbeat} and {timeout} ms on {}", who.join(", ")));
-        ill.push(Subject::Configuration.needs_human(
+        findings.push(Subject::Configuration.needs_human(
             format!(
                 "heartbeat_interval_ms and election_timeout_max_ms differ: {}",
                 groups.collect::<Vec<_>>().join("; ")
@@ -66,24 +66,24 @@ fn configuration(nodes: &[Told<'_>]) -> Vec<Diagnosis> {
              after the other: leases rest on it",
         ));
     }
-    ill.extend(warnings.into_iter().map(|(warning, who)| {
+    findings.extend(warnings.into_iter().map(|(warning, who)| {
         let seen = format!("{}: {warning}", who.join(", "));
         Subject::Configuration.warning(seen, "correct it, or leave it if it is meant")
     }));
-    ill_or(ill, || {
+    problems_or(findings, || {
         let known = !clocks.is_empty();
-        known.then(|| Subject::Configuration.well("no unusual settings, and the Raft timers agree"))
+        known.then(|| Subject::Configuration.ok("no unusual settings, and the Raft timers agree"))
     })
 }
 
-fn certificates(nodes: &[Told<'_>], now_ms: u64) -> Vec<Diagnosis> {
+fn certificates(nodes: &[NodeFacts<'_>], now_ms: u64) -> Vec<Diagnosis> {
     let all = nodes.iter().flat_map(|node| node.vitals.certificates.iter().map(|it| (node.who.as_str(), it)));
     let mut all: Vec<(&str, &Certificate)> = all.collect();
     all.sort_by_key(|(_, certificate)| certificate.expires_at_ms);
-    let ill = all.iter().filter_map(|(who, Certificate { setting, expires_at_ms })| {
+    let findings = all.iter().filter_map(|(who, Certificate { setting, expires_at_ms })| {
         let left = Duration::from_millis(expires_at_ms.saturating_sub(now_ms));
         let severity = match left {
-            _ if left < EXPIRES_NEXT => Severity::NeedsHuman,
+            _ if left < URGENT_EXPIRY => Severity::NeedsHuman,
             _ if left < SOON => Severity::Warning,
             _ => return None,
         };
@@ -96,40 +96,40 @@ fn certificates(nodes: &[Told<'_>], now_ms: u64) -> Vec<Diagnosis> {
         };
         let advice =
             "put a new one in its place; a running node takes it up within seconds, without a restart";
-        Some(Subject::Certificates.judged(severity, seen, advice))
+        Some(Subject::Certificates.diagnosis(severity, seen, advice))
     });
-    ill_or(ill.collect(), || {
+    problems_or(findings.collect(), || {
         let (who, Certificate { setting, expires_at_ms }) = all.first()?;
         let left = about(expires_at_ms.saturating_sub(now_ms) / 1_000);
-        Some(Subject::Certificates.well(format!("the first to expire does so in {left}: {setting} of {who}")))
+        Some(Subject::Certificates.ok(format!("the first to expire does so in {left}: {setting} of {who}")))
     })
 }
 
-fn disk(nodes: &[Told<'_>]) -> Vec<Diagnosis> {
-    let known: Vec<&Told<'_>> = nodes.iter().filter(|node| node.vitals.disk_total_bytes > 0).collect();
-    let room = |Told { who, vitals, .. }: &Told<'_>| {
+fn disk(nodes: &[NodeFacts<'_>]) -> Vec<Diagnosis> {
+    let known: Vec<&NodeFacts<'_>> = nodes.iter().filter(|node| node.vitals.disk_total_bytes > 0).collect();
+    let room = |NodeFacts { who, vitals, .. }: &NodeFacts<'_>| {
         let Vitals { disk_free_bytes, disk_total_bytes, data_bytes, .. } = vitals;
         let (free, total, data) = (size(*disk_free_bytes), size(*disk_total_bytes), size(*data_bytes));
         format!("{who}: {free} of {total} are free on the disk with data_dir, which takes {data}")
     };
-    let ill = known.iter().filter_map(|node| {
+    let findings = known.iter().filter_map(|node| {
         let Vitals { disk_free_bytes: free, data_bytes: data, .. } = *node.vitals;
         let severity = match free {
-            _ if free < data.saturating_add(ROOM_MIN_BYTES) => Severity::NeedsHuman,
-            _ if free < data.saturating_mul(2).saturating_add(ROOM_BYTES) => Severity::Warning,
+            _ if free < data.saturating_add(MIN_FREE_BYTES) => Severity::NeedsHuman,
+            _ if free < data.saturating_mul(2).saturating_add(LOW_FREE_BYTES) => Severity::Warning,
             _ => return None,
         };
         let advice = "make room or a larger disk: a node that cannot write stops. Remove nothing in data_dir by hand but \
                       directories named damaged-…";
-        Some(Subject::Disk.judged(severity, room(node), advice))
+        Some(Subject::Disk.diagnosis(severity, room(node), advice))
     });
-    ill_or(ill.collect(), || {
+    problems_or(findings.collect(), || {
         let least = known.iter().min_by_key(|node| node.vitals.disk_free_bytes)?;
-        Some(Subject::Disk.well(room(least)))
+        Some(Subject::Disk.ok(room(least)))
     })
 }
 
-fn latency(nodes: &[Told<'_>]) -> Vec<Diagnosis> {
+fn latency(nodes: &[NodeFacts<'_>]) -> Vec<Diagnosis> {
     let voters = nodes.iter().filter(|node| node.votes);
     let trips = voters.flat_map(|node| node.vitals.round_trips.iter().map(move |trip| (node, trip)));
     let Some((node, trip)) = trips.max_by_key(|(_, trip)| trip.micros) else { return Vec::new() };
@@ -146,17 +146,17 @@ fn latency(nodes: &[Told<'_>]) -> Vec<Diagnosis> {
                   are nearer to each other";
     vec![match percent {
         100.. => Subject::Latency.needs_human(format!("{seen}: it is answered too late to count"), advice),
-        OF_HEARTBEAT.. => Subject::Latency.warning(seen, advice),
-        _ => Subject::Latency.well(seen),
+        MAX_ROUND_TRIP_PERCENT.. => Subject::Latency.warning(seen, advice),
+        _ => Subject::Latency.ok(seen),
     }]
 }
 
-fn limits(nodes: &[Told<'_>]) -> Vec<Diagnosis> {
-    let mut ill = Vec::new();
+fn limits(nodes: &[NodeFacts<'_>]) -> Vec<Diagnosis> {
+    let mut findings = Vec::new();
     let mut most = None;
     // Grouped, because the machines of a cluster mostly have the same limits.
     let mut narrowed: BTreeMap<(u64, u64, u64), Vec<&str>> = BTreeMap::new();
-    for Told { who, vitals, .. } in nodes {
+    for NodeFacts { who, vitals, .. } in nodes {
         let Vitals { connections, connections_max, connections_configured, open_descriptors, .. } = **vitals;
         let descriptors = (
             "descriptors",
@@ -174,19 +174,19 @@ fn limits(nodes: &[Told<'_>]) -> Vec<Diagnosis> {
             let Some(percent) = taken.saturating_mul(100).checked_div(all) else { continue };
             most = most.max(Some((percent, what, who)));
             let severity = match percent {
-                _ if percent >= TAKEN[1] => Severity::NeedsHuman,
-                _ if percent >= TAKEN[0] => Severity::Warning,
+                _ if percent >= USAGE_THRESHOLDS[1] => Severity::NeedsHuman,
+                _ if percent >= USAGE_THRESHOLDS[0] => Severity::Warning,
                 _ => continue,
             };
             let seen = format!("{who}: {taken} of {all} {what} are taken");
-            ill.push(Subject::Limits.judged(severity, seen, advice));
+            findings.push(Subject::Limits.diagnosis(severity, seen, advice));
         }
         if connections_max < connections_configured {
             let allowed = (connections_configured, vitals.descriptors_max.unwrap_or(0), connections_max);
             narrowed.entry(allowed).or_default().push(who);
         }
     }
-    ill.extend(narrowed.into_iter().map(|((configured, descriptors, connections), who)| {
+    findings.extend(narrowed.into_iter().map(|((configured, descriptors, connections), who)| {
         let seen = format!(
             "{}: limits.connections allows {configured}, and the process may open {descriptors} files, so that it takes \
              {connections} connections",
@@ -196,9 +196,9 @@ fn limits(nodes: &[Told<'_>]) -> Vec<Diagnosis> {
             "let the process open more files (LimitNOFILE= of systemd, `ulimit -Hn`), or lower limits.connections";
         Subject::Limits.warning(seen, advice)
     }));
-    ill_or(ill, || {
+    problems_or(findings, || {
         let (percent, what, who) = most?;
-        Some(Subject::Limits.well(format!("at most {percent} % are taken: {what} of {who}")))
+        Some(Subject::Limits.ok(format!("at most {percent} % are taken: {what} of {who}")))
     })
 }
 

@@ -36,12 +36,12 @@ fn healthy() -> Vitals {
 fn check(change: impl FnOnce(&mut Vitals), expected: &[&str]) {
     let (first, mut second) = (healthy(), healthy());
     change(&mut second);
-    let told = [(1, &first), (2, &second)].map(|(id, vitals)| Told {
+    let told = [(1, &first), (2, &second)].map(|(id, vitals)| NodeFacts {
         who: format!("node {id}"),
         votes: true,
         vitals,
     });
-    let mut found = judge(&told, NOW_MS);
+    let mut found = diagnose(&told, NOW_MS);
     found.retain(|found| found.severity() != Severity::Ok);
     let shown = |found: &Diagnosis| {
         assert!(!found.advice.is_empty() && !found.runbook.is_empty(), "{found:?}");
@@ -118,7 +118,7 @@ fn host_checks_report_exhausted_limits() {
 #[test]
 fn host_checks_list_healthy_subjects() {
     let vitals = healthy();
-    let told = |vitals| judge(&[Told { who: "node 1".to_owned(), votes: true, vitals }], NOW_MS);
+    let told = |vitals| diagnose(&[NodeFacts { who: "node 1".to_owned(), votes: true, vitals }], NOW_MS);
     let found = told(&vitals);
     assert!(found.iter().all(|found| found.severity() == Severity::Ok && found.advice.is_empty()));
     let found: Vec<_> = found.iter().map(|it| (it.subject.as_str(), it.seen.as_str())).collect();

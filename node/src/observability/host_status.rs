@@ -23,7 +23,7 @@ use crate::observability::metrics::process::Process;
 use crate::tls;
 
 /// Each measurement lists the data directory, which has some tens of files.
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+const MEASURE_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(crate) struct Source {
     data_dir: PathBuf,
@@ -31,19 +31,19 @@ pub(crate) struct Source {
     places: ConnectionLimits,
     certificates: tls::Metrics,
     /// The values that come from the configuration.
-    lasting: Vitals,
+    configured: Vitals,
 }
 
 impl Source {
     pub(crate) fn new(config: &Config, places: ConnectionLimits, certificates: tls::Metrics) -> Self {
-        Self { data_dir: config.data_dir.clone(), places, certificates, lasting: lasting(config) }
+        Self { data_dir: config.data_dir.clone(), places, certificates, configured: configured(config) }
     }
 
     /// Blocks for a few system calls.
-    fn look(&self) -> Vitals {
+    fn measure(&self) -> Vitals {
         // Simulated runs must not depend on the real machine.
         if cfg!(feature = "simulation") {
-            return self.lasting.clone();
+            return self.configured.clone();
         }
         Vitals {
             open_descriptors: Process::read().map_or(0, |process| process.open_descriptors),
@@ -51,23 +51,23 @@ impl Source {
             connections: self.places.taken() as u64,
             connections_max: self.places.count() as u64,
             certificates: self.certificates.certificates(),
-            ..with_disk(self.lasting.clone(), &self.data_dir)
+            ..with_disk(self.configured.clone(), &self.data_dir)
         }
     }
 }
 
 /// Publishes measurements for the status, until cancelled.
-pub(crate) async fn keep(
+pub(crate) async fn run(
     source: Source,
     handle: Handle,
     stopping: CancellationToken,
 ) -> Result<(), Infallible> {
     let source = Arc::new(source);
-    let mut ticks = tokio::time::interval(LOOK_INTERVAL);
+    let mut ticks = tokio::time::interval(MEASURE_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     while stopping.run_until_cancelled(ticks.tick()).await.is_some() {
         let looked = source.clone();
-        if let Ok(vitals) = offload(move || looked.look()).await {
+        if let Ok(vitals) = offload(move || looked.measure()).await {
             handle.report_vitals(vitals);
         }
     }
@@ -84,11 +84,11 @@ pub(crate) fn before_start(config: &Config) -> Vitals {
         descriptors_max: descriptors,
         connections_max: places.count() as u64,
         certificates: tls::certificates(&config.into()),
-        ..with_disk(lasting(config), &config.data_dir)
+        ..with_disk(configured(config), &config.data_dir)
     }
 }
 
-fn lasting(config: &Config) -> Vitals {
+fn configured(config: &Config) -> Vitals {
     Vitals {
         connections_configured: config.limits.connections as u64,
         heartbeat_interval_ms: config.timing.heartbeat_interval_ms,
@@ -109,13 +109,13 @@ fn with_disk(vitals: Vitals, data_dir: &Path) -> Vitals {
     Vitals {
         disk_free_bytes: disk.f_bavail.saturating_mul(disk.f_frsize),
         disk_total_bytes: disk.f_blocks.saturating_mul(disk.f_frsize),
-        data_bytes: taken_by(data_dir),
+        data_bytes: disk_usage(data_dir),
         ..vitals
     }
 }
 
 /// Skips files that vanish during the walk.
-fn taken_by(directory: &Path) -> u64 {
+fn disk_usage(directory: &Path) -> u64 {
     /// `stat` counts blocks of this size on every file system.
     const BLOCK_BYTES: u64 = 512;
     let (mut bytes, mut directories) = (0, vec![directory.to_owned()]);

@@ -34,42 +34,42 @@ mod series;
 mod tally;
 mod top_projects;
 
-use ledger::Book;
+use ledger::Ledger;
 pub(crate) use probe::Prober;
-pub use probe_key::Canaries;
+pub use probe_key::ProbeKeys;
 use propagation::Propagation;
 pub(crate) use report::of_cluster;
 use series::Counts;
 pub use tally::Tally;
-pub(crate) use tally::{Asker, is_good};
+pub(crate) use tally::{Requester, is_good};
 
 /// Also bounds how long after a drain a response may still be counted.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Changes count as unavailable after this time without a commit. The leader commits a tick every second, and
 /// an election takes less than that.
-const COMMITTED_WITHIN: Duration = Duration::from_secs(3);
+const MAX_COMMIT_GAP: Duration = Duration::from_secs(3);
 
 /// A gap of this length between two samples means that the process stalled or its clock jumped.
-const LEAP: Duration = Duration::from_secs(30);
+const STALL_THRESHOLD: Duration = Duration::from_secs(30);
 
 /// The service levels of this node. Clones share them.
 #[derive(Clone, Debug)]
-pub(crate) struct Levels {
-    book: Arc<Mutex<Book>>,
+pub(crate) struct ServiceLevels {
+    ledger: Arc<Mutex<Ledger>>,
     metrics: metrics::Metrics,
 }
 
-impl Levels {
+impl ServiceLevels {
     pub(crate) fn new(region: String, objectives: Objectives) -> Self {
         // Simulated runs must not depend on the real clock.
         let started_ms = if cfg!(feature = "simulation") { 0 } else { now_ms() };
-        let book = Book::new(region, objectives, Duration::from_millis(started_ms));
-        Self { book: Arc::new(Mutex::new(book)), metrics: metrics::Metrics::default() }
+        let ledger = Ledger::new(region, objectives, Duration::from_millis(started_ms));
+        Self { ledger: Arc::new(Mutex::new(ledger)), metrics: metrics::Metrics::default() }
     }
 
-    fn book(&self) -> MutexGuard<'_, Book> {
-        self.book.lock()
+    fn ledger(&self) -> MutexGuard<'_, Ledger> {
+        self.ledger.lock()
     }
 }
 
@@ -82,8 +82,8 @@ pub(crate) struct Sources {
 }
 
 /// Moves the counts into the ledger, and publishes it to the other nodes.
-pub(crate) struct Keeper {
-    pub(crate) levels: Levels,
+pub(crate) struct Recorder {
+    pub(crate) levels: ServiceLevels,
     pub(crate) sources: Sources,
     pub(crate) handle: Handle,
     pub(crate) service: ServingState,
@@ -93,7 +93,7 @@ pub(crate) struct Keeper {
 
 /// The state at the previous sample.
 #[derive(Default)]
-struct Before {
+struct PreviousSample {
     served: bool,
     without_room: u64,
     age: Duration,
@@ -102,25 +102,25 @@ struct Before {
     propagation: Propagation,
 }
 
-impl Keeper {
+impl Recorder {
     pub(crate) async fn run(self, stopping: CancellationToken) -> Result<(), Infallible> {
-        let objectives = *self.levels.book().objectives();
-        self.sources.tallies.iter().for_each(|tally| tally.promise(objectives.latency));
-        let (began, mut before) = (Instant::now(), Before::default());
-        let mut ticks = tokio::time::interval(LOOK_INTERVAL);
+        let objectives = *self.levels.ledger().objectives();
+        self.sources.tallies.iter().for_each(|tally| tally.set_latency_threshold(objectives.latency));
+        let (began, mut before) = (Instant::now(), PreviousSample::default());
+        let mut ticks = tokio::time::interval(SAMPLE_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while stopping.run_until_cancelled(ticks.tick()).await.is_some() {
-            self.look(began.elapsed(), &mut before);
+            self.sample(began.elapsed(), &mut before);
         }
         Ok(())
     }
 
-    fn look(&self, age: Duration, before: &mut Before) {
+    fn sample(&self, age: Duration, before: &mut PreviousSample) {
         let status = self.handle.status();
         let serves = self.service.ready().is_ok() && status.ready;
         let counts = std::mem::replace(&mut before.served, serves) && serves;
-        if age.saturating_sub(std::mem::replace(&mut before.age, age)) >= LEAP {
-            self.levels.metrics.leaps.inc();
+        if age.saturating_sub(std::mem::replace(&mut before.age, age)) >= STALL_THRESHOLD {
+            self.levels.metrics.clock_jumps.inc();
         }
         if before.tick.0 != status.state_index {
             before.tick = (status.state_index, age);
@@ -130,28 +130,28 @@ impl Keeper {
         // Taken even while the node is out of service, so that they are not counted later.
         let taken = self.sources.tallies.each_ref().map(Tally::take);
         let arrivals = self.handle.catalog().take_arrivals();
-        let judged = before.propagation.look(arrivals, self.handle.leader_clock());
-        if judged.jumped {
-            self.levels.metrics.leaps.inc();
+        let measured = before.propagation.sample(arrivals, self.handle.leader_clock());
+        if measured.jumped {
+            self.levels.metrics.clock_jumps.inc();
         }
-        let mut book = self.levels.book();
-        book.turn_to(age);
+        let mut ledger = self.levels.ledger();
+        ledger.set_uptime(age);
         if counts {
             for (taken, refused) in taken.into_iter().zip([refused, 0]) {
-                book.add(Slo::Changes, taken.operators);
-                book.add_reads(taken, refused);
+                ledger.add(Slo::Changes, taken.operators);
+                ledger.add_reads(taken, refused);
             }
             let is_fresh = self.handle.staleness().is_some_and(|staleness| staleness <= self.stale_after);
-            book.add(Slo::Freshness, Counts::one(is_fresh));
-            book.add(Slo::Changes, Counts::one(age.saturating_sub(before.tick.1) <= COMMITTED_WITHIN));
-            let promised = book.objectives().propagation;
-            for took in judged.took {
+            ledger.add(Slo::Freshness, Counts::one(is_fresh));
+            ledger.add(Slo::Changes, Counts::one(age.saturating_sub(before.tick.1) <= MAX_COMMIT_GAP));
+            let promised = ledger.objectives().propagation;
+            for took in measured.took {
                 self.levels.metrics.propagation.observe(took.as_secs_f64());
-                book.add(Slo::Propagation, Counts::one(took <= promised));
+                ledger.add(Slo::Propagation, Counts::one(took <= promised));
             }
         }
-        let (reads, window) = book.reads();
+        let (reads, window) = ledger.reads();
         self.handle.report_answers(reads.good, reads.bad, window);
-        self.handle.report_service_levels(book.told());
+        self.handle.report_service_levels(ledger.report());
     }
 }

@@ -34,9 +34,9 @@ mod sampler;
 pub(crate) use export::Export;
 pub use metrics::Metrics;
 pub use requests::Requests;
-pub(crate) use requests::{Answering, let_in};
+pub(crate) use requests::{RequestTrace, set_project};
 pub(crate) use resource::on_the_wire as resource;
-pub(crate) use sample_gossip::keep as share;
+pub(crate) use sample_gossip::gossip;
 
 /// The instrumentation scope of all spans.
 const SCOPE: &str = "meridian";
@@ -51,7 +51,7 @@ pub fn start(log: &Log) {
     };
     // Log lines within a sampled request become events of its span.
     let spans = tracing_opentelemetry::layer()
-        .with_tracer(Late)
+        .with_tracer(GlobalTracer)
         .with_location(false)
         .with_threads(false)
         .with_tracked_inactivity(false)
@@ -63,9 +63,9 @@ pub fn start(log: &Log) {
 
 /// Looks up the global tracer for each span, because logging starts before the exporter does.
 #[derive(Debug)]
-struct Late;
+struct GlobalTracer;
 
-impl Tracer for Late {
+impl Tracer for GlobalTracer {
     type Span = BoxedSpan;
 
     fn build_with_context(&self, span: SpanBuilder, parent: &opentelemetry::Context) -> BoxedSpan {

@@ -84,7 +84,7 @@ impl Access {
         from: Option<SocketAddr>,
     ) -> Result<StreamPermit, LimitError> {
         let open = self.streams.open(reader.holder);
-        open.inspect_err(|refused| self.events.turned_away(&reader.environment, from, refused))
+        open.inspect_err(|refused| self.events.rejected(&reader.environment, from, refused))
     }
 
     /// Charges a request to the quotas of its project and credential.
@@ -95,7 +95,7 @@ impl Access {
         from: Option<SocketAddr>,
     ) -> Result<(), LimitError> {
         let admitted = self.admission.admit(&environment.project, credential);
-        admitted.inspect_err(|refused| self.events.turned_away(environment, from, refused))
+        admitted.inspect_err(|refused| self.events.rejected(environment, from, refused))
     }
 
     pub(crate) fn reauthorize(&self, reader: &Reader, directory: &Directory) -> Result<(), AccessError> {
@@ -103,7 +103,7 @@ impl Access {
             return Ok(());
         }
         self.auth.denials().note(Reason::Revoked, None, None);
-        self.events.turned_away(&reader.environment, None, &AccessError::Revoked);
+        self.events.rejected(&reader.environment, None, &AccessError::Revoked);
         Err(AccessError::Revoked)
     }
 }

@@ -127,7 +127,7 @@ impl Frontend {
         let hashes = config.operator_token_hashes.iter().copied();
         let auth = Auth::new(hashes, replica.catalog().clone(), self.denials.clone());
         Arc::new(Access {
-            auth: if config.console_is_open { auth.with_onlookers() } else { auth },
+            auth: if config.console_is_open { auth.with_anonymous_console() } else { auth },
             health: self.health.clone(),
             checker: ConsistencyChecker::new(
                 replica.clone(),

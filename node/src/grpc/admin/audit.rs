@@ -12,24 +12,24 @@ use super::caller::Caller;
 use crate::grpc::{lookup, status, wire};
 
 impl Caller {
-    pub(super) fn list_audit(&self, asked: &ListAuditRequest) -> Result<ListAuditResponse, Status> {
-        let project = Some(&asked.project).filter(|project| !project.is_empty());
+    pub(super) fn list_audit(&self, request: &ListAuditRequest) -> Result<ListAuditResponse, Status> {
+        let project = Some(&request.project).filter(|project| !project.is_empty());
         let project = project.map(|project| lookup::name("project", project)).transpose()?;
-        let limit = super::page_size(asked.limit);
+        let limit = super::page_size(request.limit);
         let view = self.view()?;
         let is_shown = |link: &Link| match link.project().ok().and_then(|name| name.parse::<Name>().ok()) {
             Some(name) => project.as_ref().is_none_or(|wanted| *wanted == name) && self.sees(&name),
             None => project.is_none() && self.operator().may(Role::Admin, None),
         };
-        let records = page(&view.directory, asked.after_sequence, limit, is_shown);
+        let records = page(&view.directory, request.after_sequence, limit, is_shown);
         Ok(ListAuditResponse { records, last_sequence: view.directory.audit_head().sequence })
     }
 
     pub(super) async fn verify_audit(
         &self,
-        asked: &VerifyAuditRequest,
+        request: &VerifyAuditRequest,
     ) -> Result<VerifyAuditResponse, Status> {
-        let verified = self.handle().verify_audit(asked.at_sequence).await;
+        let verified = self.handle().verify_audit(request.at_sequence).await;
         let verdict = verified.map_err(|error| status::read(&error))?;
         Ok(VerifyAuditResponse {
             node: self.handle().node_id(),

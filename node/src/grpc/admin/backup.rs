@@ -16,11 +16,11 @@ use super::caller::Caller;
 use crate::grpc::{reason, status};
 
 /// Only a few chunks are in memory at once, whatever the backup's size.
-const PIECE_BYTES: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 
 impl Caller {
     pub(super) async fn backup(self) -> Result<BoxStream<'static, Result<BackupPart, Status>>, Status> {
-        let Ok(turn) = self.shared().backups.clone().try_acquire_owned() else {
+        let Ok(permit) = self.shared().backups.clone().try_acquire_owned() else {
             return Err(status::because(
                 Code::ResourceExhausted,
                 reason::BACKUP_UNDER_WAY,
@@ -37,8 +37,8 @@ impl Caller {
             software_version: env!("CARGO_PKG_VERSION").to_owned(),
         };
         let header = BackupPart { part: Some(Part::Header(header)) };
-        let pieces = pieces(export.file, export.size_bytes, turn, move || self.must_be_known());
-        Ok(stream::once(async { Ok(header) }).chain(pieces).boxed())
+        let chunks = chunks(export.file, export.size_bytes, permit, move || self.check_token());
+        Ok(stream::once(async { Ok(header) }).chain(chunks).boxed())
     }
 }
 
@@ -47,32 +47,32 @@ struct Reading<F> {
     file: Arc<File>,
     left_bytes: u64,
     may_go_on: F,
-    _turn: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
-fn pieces(
+fn chunks(
     file: File,
     size_bytes: u64,
-    turn: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
     may_go_on: impl Fn() -> Result<(), Status> + Send,
 ) -> impl stream::Stream<Item = Result<BackupPart, Status>> + Send {
-    let reading = Reading { file: Arc::new(file), left_bytes: size_bytes, may_go_on, _turn: turn };
+    let reading = Reading { file: Arc::new(file), left_bytes: size_bytes, may_go_on, _permit: permit };
     stream::try_unfold(reading, |mut reading| async {
-        let length = reading.left_bytes.min(PIECE_BYTES as u64);
+        let length = reading.left_bytes.min(CHUNK_BYTES as u64);
         if length == 0 {
             return Ok(None);
         }
         (reading.may_go_on)()?;
         let file = reading.file.clone();
         let read = tokio::task::spawn_blocking(move || {
-            let mut piece = vec![0; length as usize];
-            (&*file).read_exact(&mut piece).map(|()| piece)
+            let mut chunk = vec![0; length as usize];
+            (&*file).read_exact(&mut chunk).map(|()| chunk)
         });
-        let piece = read.await.map_err(|_| Status::internal("reading the copy was interrupted"))?;
-        let piece =
-            piece.map_err(|error| Status::unavailable(format!("the copy cannot be read: {error}")))?;
+        let chunk = read.await.map_err(|_| Status::internal("reading the copy was interrupted"))?;
+        let chunk =
+            chunk.map_err(|error| Status::unavailable(format!("the copy cannot be read: {error}")))?;
         reading.left_bytes -= length;
-        Ok(Some((BackupPart { part: Some(Part::Chunk(Bytes::from(piece))) }, reading)))
+        Ok(Some((BackupPart { part: Some(Part::Chunk(Bytes::from(chunk))) }, reading)))
     })
 }
 
@@ -89,17 +89,17 @@ mod tests {
 
     #[tokio::test]
     async fn backup_stream_is_complete_or_fails() {
-        let turns = Arc::new(Semaphore::new(1));
-        for (written, announced) in [(0, 0), (1, 1), (PIECE_BYTES, PIECE_BYTES), (3 << 20, (3 << 20) + 1)] {
+        let permits = Arc::new(Semaphore::new(1));
+        for (written, announced) in [(0, 0), (1, 1), (CHUNK_BYTES, CHUNK_BYTES), (3 << 20, (3 << 20) + 1)] {
             let content: Vec<u8> = (0..written).map(|n| (n % 251) as u8).collect();
             let mut file = tempfile::tempfile().unwrap();
             file.write_all(&content).unwrap();
             file.rewind().unwrap();
-            let turn = turns.clone().try_acquire_owned().unwrap();
-            let pieces: Result<Vec<BackupPart>, Status> =
-                pieces(file, announced as u64, turn, || Ok(())).try_collect().await;
-            let read = pieces.map(|pieces| {
-                let bytes = pieces.into_iter().flat_map(|piece| match piece.part {
+            let permit = permits.clone().try_acquire_owned().unwrap();
+            let chunks: Result<Vec<BackupPart>, Status> =
+                chunks(file, announced as u64, permit, || Ok(())).try_collect().await;
+            let read = chunks.map(|chunks| {
+                let bytes = chunks.into_iter().flat_map(|chunk| match chunk.part {
                     Some(Part::Chunk(bytes)) => bytes,
                     other => panic!("{other:?}"),
                 });
@@ -115,17 +115,17 @@ mod tests {
     #[tokio::test]
     async fn backup_stream_ends_when_token_is_revoked() {
         let file = tempfile::tempfile().unwrap();
-        file.set_len(3 * PIECE_BYTES as u64).unwrap();
-        let (turns, asked) = (Arc::new(Semaphore::new(1)), AtomicUsize::new(0));
-        let may_go_on = || match asked.fetch_add(1, Ordering::Relaxed) {
+        file.set_len(3 * CHUNK_BYTES as u64).unwrap();
+        let (permits, request) = (Arc::new(Semaphore::new(1)), AtomicUsize::new(0));
+        let may_go_on = || match request.fetch_add(1, Ordering::Relaxed) {
             0 => Ok(()),
             _ => Err(Status::permission_denied("revoked")),
         };
-        let turn = turns.clone().try_acquire_owned().unwrap();
-        let pieces: Vec<_> = pieces(file, 3 * PIECE_BYTES as u64, turn, may_go_on).collect().await;
+        let permit = permits.clone().try_acquire_owned().unwrap();
+        let chunks: Vec<_> = chunks(file, 3 * CHUNK_BYTES as u64, permit, may_go_on).collect().await;
         let codes: Vec<_> =
-            pieces.into_iter().map(|piece| piece.map(drop).map_err(|end| end.code())).collect();
+            chunks.into_iter().map(|chunk| chunk.map(drop).map_err(|end| end.code())).collect();
         assert_eq!(codes, [Ok(()), Err(Code::PermissionDenied)]);
-        assert_eq!(turns.available_permits(), 1, "the next one may have its turn");
+        assert_eq!(permits.available_permits(), 1, "the next one may have its turn");
     }
 }

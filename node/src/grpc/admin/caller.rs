@@ -16,9 +16,9 @@ use tonic::metadata::MetadataMap;
 use tonic::{Request, Status};
 
 use super::change;
-use super::permission::{Asks, Need};
+use super::permission::{AdminRequest, Permission};
 use super::{Admin, Shared, publish};
-use crate::auth::{self, Lack, Operator, Reason};
+use crate::auth::{self, Operator, PermissionError, Reason};
 use crate::grpc::{call, lookup, status};
 use crate::observability::telemetry;
 
@@ -26,14 +26,14 @@ use crate::observability::telemetry;
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Bounded because a pending change holds memory.
-const LONGEST_TIMEOUT: Duration = Duration::from_secs(60);
+const MAX_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An operator who is authorized for the current request.
 #[derive(Clone)]
 pub(super) struct Caller {
     operator: Operator,
     origin: Option<SocketAddr>,
-    until: Instant,
+    deadline: Instant,
     /// Whether a publish may change the format of its environment.
     pub(super) accepts_format: bool,
     shared: Arc<Shared>,
@@ -41,7 +41,7 @@ pub(super) struct Caller {
 
 impl Admin {
     /// Checks that the sender has the role and scope that the request needs.
-    pub(super) async fn admit<T: Asks>(&self, request: Request<T>) -> Result<(Caller, T), Status> {
+    pub(super) async fn admit<T: AdminRequest>(&self, request: Request<T>) -> Result<(Caller, T), Status> {
         let (metadata, extensions, asked) = request.into_parts();
         // The interceptor ran before the body arrived, so the token is checked again below.
         let shown = extensions.get::<Operator>();
@@ -49,13 +49,13 @@ impl Admin {
         let caller = Caller {
             operator: shown.clone(),
             origin: auth::origin(&extensions),
-            until: Instant::now() + timeout(&metadata)?,
+            deadline: Instant::now() + timeout(&metadata)?,
             accepts_format: publish::accepts_format(&metadata),
             shared: self.shared.clone(),
         };
-        caller.must_be_known()?;
-        caller.must(asked.needs()).await?;
-        telemetry::let_in(&extensions, asked.needs().project().as_ref()).await;
+        caller.check_token()?;
+        caller.must(asked.permission()).await?;
+        telemetry::set_project(&extensions, asked.permission().project().as_ref()).await;
         Ok((caller, asked))
     }
 }
@@ -70,8 +70,8 @@ impl Caller {
         self.origin.map(|address| address.ip().to_canonical().to_string()).unwrap_or_default()
     }
 
-    pub(super) fn patience(&self) -> Duration {
-        self.until.saturating_duration_since(Instant::now())
+    pub(super) fn time_left(&self) -> Duration {
+        self.deadline.saturating_duration_since(Instant::now())
     }
 
     /// Whether the caller may read the project.
@@ -94,7 +94,7 @@ impl Caller {
     }
 
     /// Refuses on a follower, whose state may be too old to check a request against.
-    pub(super) fn must_lead(&self) -> Result<(), Status> {
+    pub(super) fn check_leader(&self) -> Result<(), Status> {
         let leader = self.handle().leader();
         if leader == Some(self.handle().node_id()) {
             return Ok(());
@@ -106,7 +106,7 @@ impl Caller {
     }
 
     /// Checks that the token is still valid. Long calls repeat this check.
-    pub(super) fn must_be_known(&self) -> Result<(), Status> {
+    pub(super) fn check_token(&self) -> Result<(), Status> {
         let auth = &self.shared.access.auth;
         if auth.operator(self.operator.hash()).is_some() {
             return Ok(());
@@ -115,22 +115,22 @@ impl Caller {
         Err(Status::permission_denied("this operator token was revoked, or it expired"))
     }
 
-    async fn must(&self, need: Need<'_>) -> Result<(), Status> {
-        match need {
-            Need::Cluster(role) => self.has(role, None),
-            Need::Project(role, project) => self.has(role, Some(&lookup::name("project", project)?)),
-            Need::Somewhere(role) => self.has_somewhere(role),
-            Need::Projects(role, []) => self.has(role, None),
-            Need::Projects(role, projects) => projects
+    async fn must(&self, permission: Permission<'_>) -> Result<(), Status> {
+        match permission {
+            Permission::Cluster(role) => self.has(role, None),
+            Permission::Project(role, project) => self.has(role, Some(&lookup::name("project", project)?)),
+            Permission::Somewhere(role) => self.has_somewhere(role),
+            Permission::Projects(role, []) => self.has(role, None),
+            Permission::Projects(role, projects) => projects
                 .iter()
                 .try_for_each(|project| self.has(role, Some(&lookup::name("project", project)?))),
-            Need::OfKey(role, id) => {
+            Permission::OfKey(role, id) => {
                 let id = lookup::id(id)?;
                 let owner =
                     |view: &View| Some(vec![view.directory.key_by_id(id)?.environment.project.clone()]);
                 self.has_with_owner(role, owner).await
             }
-            Need::OfOperator(role, id) => {
+            Permission::OfOperator(role, id) => {
                 let id = self.own_or(id)?;
                 if id == self.operator.id() {
                     // Excludes edges, because they share one token and one edge must not revoke it for all.
@@ -168,9 +168,9 @@ impl Caller {
             return has(&projects);
         }
         self.has_somewhere(role)?;
-        self.must_lead()?;
+        self.check_leader()?;
         // Boxed, so that this rare path does not enlarge every call's future.
-        let barrier = Box::pin(self.handle().barrier(self.patience()));
+        let barrier = Box::pin(self.handle().barrier(self.time_left()));
         barrier.await.map_err(|error| status::barrier(&error))?;
         match owner(&self.handle().catalog().view()) {
             Some(projects) => has(&projects),
@@ -186,7 +186,7 @@ impl Caller {
         self.operator.must(role, project).map_err(|lack| self.refused(&lack))
     }
 
-    fn refused(&self, lack: &Lack) -> Status {
+    fn refused(&self, lack: &PermissionError) -> Status {
         self.shared.access.auth.denials().note(lack.reason(), self.origin, Some(&self.operator));
         status::lack(lack)
     }
@@ -223,7 +223,7 @@ fn timeout(metadata: &MetadataMap) -> Result<Duration, Status> {
     let Some(header) = metadata.as_ref().get(&call::TIMEOUT_HEADER) else { return Ok(DEFAULT_TIMEOUT) };
     let given = header.to_str().ok().and_then(call::parse_timeout);
     let given = given.ok_or_else(|| Status::invalid_argument("grpc-timeout is malformed"))?;
-    Ok((given - given / 10).min(LONGEST_TIMEOUT))
+    Ok((given - given / 10).min(MAX_TIMEOUT))
 }
 
 #[cfg(test)]

@@ -42,9 +42,10 @@ impl Change<'_> {
     pub(super) async fn decide(self, mutation: Mutation) -> Result<Committed, Status> {
         let Self { id, caller } = self;
         // A large document may have waited long for its turn to be checked.
-        caller.must_be_known()?;
+        caller.check_token()?;
         let actor = caller.operator().to_string();
-        let proposed = caller.handle().propose(id, actor, caller.origin(), mutation, caller.patience()).await;
+        let proposed =
+            caller.handle().propose(id, actor, caller.origin(), mutation, caller.time_left()).await;
         proposed.map_err(|error: ProposeError| status::propose(&error, id))
     }
 }
@@ -75,26 +76,26 @@ pub(super) fn text(what: &str, given: String) -> Result<String, Status> {
 }
 
 /// Validates the lifetime of a key or token.
-pub(super) fn validity(asked_ms: Option<u64>) -> Result<Option<u64>, Status> {
-    match asked_ms {
-        Some(asked_ms) if !VALIDITY_MS.contains(&asked_ms) => Err(Status::invalid_argument(format!(
-            "valid_for_ms is {asked_ms}: give {} to {}, or leave it out to be valid until it is revoked",
+pub(super) fn validity(requested_ms: Option<u64>) -> Result<Option<u64>, Status> {
+    match requested_ms {
+        Some(requested_ms) if !VALIDITY_MS.contains(&requested_ms) => Err(Status::invalid_argument(format!(
+            "valid_for_ms is {requested_ms}: give {} to {}, or leave it out to be valid until it is revoked",
             VALIDITY_MS.start(),
             VALIDITY_MS.end()
         ))),
-        asked_ms => Ok(asked_ms),
+        requested_ms => Ok(requested_ms),
     }
 }
 
 /// Validates how long a rotated key or token stays valid beside its successor.
-pub(super) fn overlap(asked_ms: u64) -> Result<u64, Status> {
-    if asked_ms > MAX_OVERLAP_MS {
+pub(super) fn overlap(requested_ms: u64) -> Result<u64, Status> {
+    if requested_ms > MAX_OVERLAP_MS {
         return Err(Status::invalid_argument(format!(
-            "overlap_ms is {asked_ms}: give at most {MAX_OVERLAP_MS}, which is 90 days; what should be valid for longer is \
+            "overlap_ms is {requested_ms}: give at most {MAX_OVERLAP_MS}, which is 90 days; what should be valid for longer is \
              not being replaced"
         )));
     }
-    Ok(asked_ms)
+    Ok(requested_ms)
 }
 
 #[cfg(test)]
@@ -131,7 +132,7 @@ mod tests {
     #[test]
     fn validity_and_overlap_are_bounded() {
         let refused = |answer: Result<Option<u64>, Status>| answer.map_err(|status| status.code());
-        for (asked_ms, kept) in [
+        for (requested_ms, kept) in [
             (None, true),
             (Some(1_000), true),
             (Some(VALIDITY_MS.end() - 1), true),
@@ -141,13 +142,13 @@ mod tests {
             (Some(VALIDITY_MS.end() + 1), false),
             (Some(u64::MAX), false),
         ] {
-            let expected = if kept { Ok(asked_ms) } else { Err(Code::InvalidArgument) };
-            assert_eq!(refused(validity(asked_ms)), expected, "{asked_ms:?}");
+            let expected = if kept { Ok(requested_ms) } else { Err(Code::InvalidArgument) };
+            assert_eq!(refused(validity(requested_ms)), expected, "{requested_ms:?}");
         }
-        for (asked_ms, kept) in
+        for (requested_ms, kept) in
             [(0, true), (MAX_OVERLAP_MS, true), (MAX_OVERLAP_MS + 1, false), (u64::MAX, false)]
         {
-            assert_eq!(overlap(asked_ms).is_ok(), kept, "{asked_ms}");
+            assert_eq!(overlap(requested_ms).is_ok(), kept, "{requested_ms}");
         }
     }
 }

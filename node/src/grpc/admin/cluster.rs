@@ -6,13 +6,13 @@ use meridian_replication::{ListedMember, NodeReport, NodeStatus};
 
 use super::caller::Caller;
 use super::{drill, fleet, members};
-use crate::observability::diagnosis::by_urgency;
+use crate::observability::diagnosis::sort_by_severity;
 use crate::observability::slo;
 
 mod cluster_checks;
 mod member_checks;
 
-use cluster_checks::Seen;
+use cluster_checks::ClusterFacts;
 
 impl Caller {
     /// Works on a node that is not ready too, because operators need it most then.
@@ -20,12 +20,13 @@ impl Caller {
         let reports = self.handle().cluster().await;
         let view = self.handle().catalog().view();
         let fleet = view.directory.fleet();
-        let seen = Seen { reports: &reports, leader: leader(&reports), drained: fleet.drained().collect() };
+        let seen =
+            ClusterFacts { reports: &reports, leader: leader(&reports), drained: fleet.drained().collect() };
         let mut diagnoses = cluster_checks::diagnoses(&seen);
-        let ill = diagnoses.iter().filter(|it| it.severity() != Severity::Ok);
-        let problems = ill.map(|it| it.seen.clone()).collect();
+        let findings = diagnoses.iter().filter(|it| it.severity() != Severity::Ok);
+        let problems = findings.map(|it| it.seen.clone()).collect();
         diagnoses.extend(member_checks::diagnoses(&reports, crate::now_ms()));
-        by_urgency(&mut diagnoses);
+        sort_by_severity(&mut diagnoses);
         ClusterStatusResponse {
             cluster_id: self.handle().cluster_id().to_owned(),
             answered_by: self.handle().node_id(),
@@ -100,7 +101,7 @@ fn node(report: &NodeReport, leader: Option<u64>, longest_log: u64) -> Node {
             failed: status.answers_failed,
             window_ms: status.answers_window_ms,
         }),
-        drill: status.drill.as_ref().map(drill::shown),
+        drill: status.drill.as_ref().map(drill::to_proto),
         vitals: status.vitals.clone(),
         clock_ahead_ms: report.clock_ahead_ms,
         ..known

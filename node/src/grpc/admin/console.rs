@@ -22,7 +22,7 @@ use tonic::service::Interceptor as _;
 use tonic::{Code, Request, Status};
 
 use super::caller::Caller;
-use super::events::{Beside, Tail};
+use super::events::{Extra, Tail};
 use super::{Admin, OperatorsOnly};
 use crate::auth;
 use crate::grpc::{reason, status};
@@ -31,24 +31,24 @@ use crate::reads::access::Access;
 mod messages;
 
 /// Each page holds a connection of the admin listener, and health probes need some too.
-const PAGES: usize = 16;
+const MAX_PAGES: usize = 16;
 
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// After a change, a page polls at this interval for [`HURRY`].
-const HURRIED_INTERVAL: Duration = Duration::from_millis(250);
+/// After a change, a page polls at this interval for [`FAST_POLL_PERIOD`].
+const FAST_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-const HURRY: Duration = Duration::from_secs(2);
+const FAST_POLL_PERIOD: Duration = Duration::from_secs(2);
 
 /// The interval of the cheap local check for changes.
-const NOTICE_INTERVAL: Duration = Duration::from_millis(50);
+const CHANGE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Clone)]
 pub struct Console(Arc<Inner>);
 
 struct Inner {
     admin: Admin,
-    door: OperatorsOnly,
+    interceptor: OperatorsOnly,
     pages: Arc<Semaphore>,
     /// The last poll of the cluster, shared by all pages. Locked during a poll.
     cluster: Mutex<Option<Arc<Cluster>>>,
@@ -65,9 +65,9 @@ struct Cluster {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Message {
     /// `cluster`, `projects`, `project` or `events`.
-    pub about: &'static str,
+    pub topic: &'static str,
     /// Has the form of `--output json` where a matching command exists.
-    pub told: Value,
+    pub data: Value,
 }
 
 /// A page that is open. Dropping it closes it.
@@ -77,23 +77,23 @@ pub struct Page {
     /// The requested project, or else the first visible one.
     project: Option<(Name, Tail)>,
     /// The last message of each topic that is sent only when it changes.
-    told: BTreeMap<&'static str, Value>,
+    sent: BTreeMap<&'static str, Value>,
     /// `None` before the first poll.
-    looked: Option<Instant>,
-    hurries_until: Instant,
-    signs: Signs,
-    _place: OwnedSemaphorePermit,
+    polled_at: Option<Instant>,
+    fast_until: Instant,
+    marker: ChangeMarker,
+    _permit: OwnedSemaphorePermit,
 }
 
 /// Local state that shows an election or an operator's change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Signs {
+struct ChangeMarker {
     leader: u64,
     term: u64,
     changes: u64,
 }
 
-impl Signs {
+impl ChangeMarker {
     fn of(caller: &Caller) -> Self {
         let status = caller.handle().status();
         let changes = caller.handle().catalog().view().directory.audit_head().sequence;
@@ -105,8 +105,8 @@ impl Console {
     pub(in crate::grpc) fn new(handle: Handle, access: Arc<Access>, stopping: CancellationToken) -> Self {
         Self(Arc::new(Inner {
             admin: Admin::new(handle, access.clone()),
-            door: OperatorsOnly::new(access),
-            pages: Arc::new(Semaphore::new(PAGES)),
+            interceptor: OperatorsOnly::new(access),
+            pages: Arc::new(Semaphore::new(MAX_PAGES)),
             cluster: Mutex::default(),
             stopping,
         }))
@@ -119,7 +119,7 @@ impl Console {
         extensions: Extensions,
         project: Option<String>,
     ) -> Result<Page, Status> {
-        let request = self.let_in(headers, extensions)?;
+        let request = self.authenticate(headers, extensions)?;
         let admin = &self.0.admin;
         let (caller, project) = match project {
             None => (admin.admit(request.map(|()| ClusterStatusRequest {})).await?.0, None),
@@ -141,33 +141,33 @@ impl Console {
             console: self.clone(),
             project: project.map(|name| follow(&caller, name)),
             caller,
-            told: BTreeMap::new(),
-            looked: None,
-            hurries_until: Instant::now(),
-            signs: Signs::default(),
-            _place: place,
+            sent: BTreeMap::new(),
+            polled_at: None,
+            fast_until: Instant::now(),
+            marker: ChangeMarker::default(),
+            _permit: place,
         })
     }
 
     /// Needs an operator token unless the configuration opens the console.
-    fn let_in(&self, headers: HeaderMap, extensions: Extensions) -> Result<Request<()>, Status> {
-        let Inner { admin, door, .. } = &*self.0;
-        let onlooker = admin.shared.access.auth.onlooker().filter(|_| auth::bearer(&headers).is_none());
+    fn authenticate(&self, headers: HeaderMap, extensions: Extensions) -> Result<Request<()>, Status> {
+        let Inner { admin, interceptor, .. } = &*self.0;
+        let anonymous = admin.shared.access.auth.anonymous().filter(|_| auth::bearer(&headers).is_none());
         let mut request = Request::from_parts(MetadataMap::from_headers(headers), extensions, ());
-        let Some(onlooker) = onlooker else {
+        let Some(anonymous) = anonymous else {
             // HTTP has 401 for an unknown token, and 403 for a missing role.
-            let known = door.clone().call(request);
+            let known = interceptor.clone().call(request);
             return known.map_err(|status| match status.code() {
                 Code::PermissionDenied => Status::unauthenticated(status.message()),
                 _ => status,
             });
         };
-        request.extensions_mut().insert(onlooker.clone());
+        request.extensions_mut().insert(anonymous.clone());
         Ok(request)
     }
 
     /// Polls the cluster unless the last poll is recent enough.
-    async fn look(&self, caller: &Caller, age_max: Duration) -> Arc<Cluster> {
+    async fn poll(&self, caller: &Caller, age_max: Duration) -> Arc<Cluster> {
         let mut last = self.0.cluster.lock().await;
         if let Some(last) = last.as_ref().filter(|last| last.asked.elapsed() <= age_max) {
             return last.clone();
@@ -193,30 +193,30 @@ impl Page {
     /// an error, such as a revoked token.
     pub async fn next(&mut self) -> Option<Result<Vec<Message>, Status>> {
         let stopping = self.console.0.stopping.clone();
-        stopping.run_until_cancelled(self.look()).await
+        stopping.run_until_cancelled(self.poll()).await
     }
 
-    async fn look(&mut self) -> Result<Vec<Message>, Status> {
+    async fn poll(&mut self) -> Result<Vec<Message>, Status> {
         let interval = self.until_due().await;
-        self.caller.must_be_known()?;
+        self.caller.check_token()?;
         if self.project.is_none() {
             self.project = self.caller.first_project().map(|name| follow(&self.caller, name));
         }
         let in_project = async {
             match &mut self.project {
-                Some((_, tail)) => Some(tail.look(Beside::Served).await),
+                Some((_, tail)) => Some(tail.poll(Extra::Served).await),
                 None => None,
             }
         };
         // Reuses the result of another page that polled just now.
-        let (cluster, in_project) = tokio::join!(self.console.look(&self.caller, interval / 2), in_project);
+        let (cluster, in_project) = tokio::join!(self.console.poll(&self.caller, interval / 2), in_project);
         let mut messages = vec![
-            Message { about: "cluster", told: self.caller.cluster_told(&cluster) },
-            Message { about: "projects", told: self.caller.projects_told() },
+            Message { topic: "cluster", data: self.caller.cluster_json(&cluster) },
+            Message { topic: "projects", data: self.caller.projects_json() },
         ];
-        if let (Some((name, _)), Some(look)) = (&self.project, in_project) {
-            messages.push(Message { about: "project", told: self.caller.project_told(name, look.served) });
-            messages.extend(messages::events(look.message));
+        if let (Some((name, _)), Some(poll)) = (&self.project, in_project) {
+            messages.push(Message { topic: "project", data: self.caller.project_json(name, poll.served) });
+            messages.extend(messages::events(poll.message));
         }
         messages.retain(|message| self.is_news(message));
         Ok(messages)
@@ -225,24 +225,24 @@ impl Page {
     /// Waits until a poll is due, and returns the current interval.
     async fn until_due(&mut self) -> Duration {
         loop {
-            let signs = Signs::of(&self.caller);
-            if signs != self.signs && self.looked.is_some() {
-                self.hurries_until = Instant::now() + HURRY;
+            let marker = ChangeMarker::of(&self.caller);
+            if marker != self.marker && self.polled_at.is_some() {
+                self.fast_until = Instant::now() + FAST_POLL_PERIOD;
             }
-            self.signs = signs;
-            let hurries = Instant::now() < self.hurries_until;
-            let interval = if hurries { HURRIED_INTERVAL } else { LOOK_INTERVAL };
-            if self.looked.is_none_or(|looked| looked.elapsed() >= interval) {
-                self.looked = Some(Instant::now());
+            self.marker = marker;
+            let is_fast = Instant::now() < self.fast_until;
+            let interval = if is_fast { FAST_POLL_INTERVAL } else { POLL_INTERVAL };
+            if self.polled_at.is_none_or(|polled_at| polled_at.elapsed() >= interval) {
+                self.polled_at = Some(Instant::now());
                 return interval;
             }
-            tokio::time::sleep(NOTICE_INTERVAL).await;
+            tokio::time::sleep(CHANGE_CHECK_INTERVAL).await;
         }
     }
 
     /// Whether the message differs from the last one of its topic.
     fn is_news(&mut self, message: &Message) -> bool {
-        let Message { about, told } = message;
-        matches!(*about, "cluster" | "events") || self.told.insert(about, told.clone()).as_ref() != Some(told)
+        let Message { topic, data } = message;
+        matches!(*topic, "cluster" | "events") || self.sent.insert(topic, data.clone()).as_ref() != Some(data)
     }
 }

@@ -17,8 +17,8 @@ use crate::grpc::{reason, status};
 const LEASE_MS: RangeInclusive<u64> = 1_000..=10_000;
 
 impl Caller {
-    pub(super) async fn hold_drill(&self, asked: HoldDrillRequest) -> Result<HoldDrillResponse, Status> {
-        let HoldDrillRequest { node, drill, purpose, lease_ms, cut_from, undrain } = asked;
+    pub(super) async fn hold_drill(&self, request: HoldDrillRequest) -> Result<HoldDrillResponse, Status> {
+        let HoldDrillRequest { node, drill, purpose, lease_ms, cut_from, undrain } = request;
         let here = self.handle().node_id();
         if node != here {
             let text = format!("this is node {here}, not node {node}: see where its `grpc` address leads");
@@ -29,7 +29,7 @@ impl Caller {
         let purpose = change::text("purpose", purpose)?;
         if lease_ms == 0 {
             if self.handle().end_drill(id) {
-                self.write_down(format!("drill over: {purpose}")).await?;
+                self.record_note(format!("drill over: {purpose}")).await?;
             }
             return Ok(HoldDrillResponse {});
         }
@@ -47,7 +47,7 @@ impl Caller {
         };
         let begins = self.handle().hold_drill(drill, Duration::from_millis(lease_ms)).await;
         if begins.map_err(|error| status::drill(&error))?
-            && let Err(unwritten) = self.write_down(format!("drill: {purpose}")).await
+            && let Err(unwritten) = self.record_note(format!("drill: {purpose}")).await
         {
             self.handle().forget_drill(id);
             return Err(unwritten);
@@ -56,15 +56,15 @@ impl Caller {
     }
 
     /// Only the leader writes the record, because every node gets the request.
-    async fn write_down(&self, text: String) -> Result<(), Status> {
-        if self.must_lead().is_ok() {
+    async fn record_note(&self, text: String) -> Result<(), Status> {
+        if self.check_leader().is_ok() {
             self.change("")?.commit(Mutation::Note { text }).await?;
         }
         Ok(())
     }
 }
 
-pub(super) fn shown(drill: &meridian_proto::raft::Drill) -> admin::Drill {
+pub(super) fn to_proto(drill: &meridian_proto::raft::Drill) -> admin::Drill {
     admin::Drill {
         id: Uuid::from_slice(&drill.id).unwrap_or_default().to_string(),
         purpose: drill.purpose.clone(),

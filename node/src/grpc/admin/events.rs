@@ -17,13 +17,13 @@ use meridian_proto::raft::{ActivityRequest, ActivityResponse, ServedVersion};
 use tonic::{Code, Status};
 
 use super::caller::Caller;
-use crate::events::{KEPT, merge};
+use crate::events::{MAX_EVENTS, merge};
 use crate::grpc::{reason, status};
 
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Only every nth poll fetches counts, because they are larger than events.
-const COUNTED_EACH: u64 = 5;
+const POLLS_PER_COUNT: u64 = 5;
 
 /// The audit log's id among the positions. No node has this id.
 const CHANGES: u64 = 0;
@@ -34,17 +34,17 @@ pub(super) struct Tail {
     /// The id of the numbering and the next number, by node.
     positions: BTreeMap<u64, (u64, u64)>,
     counts: Option<EventCounts>,
-    looks: u64,
+    polls: u64,
 }
 
 /// The data that a poll fetches beside events.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Beside {
+pub(super) enum Extra {
     Counts,
     Served,
 }
 
-pub(super) struct Look {
+pub(super) struct Polled {
     pub(super) message: TailEventsResponse,
     /// The versions that each responding node serves, if requested.
     pub(super) served: BTreeMap<u64, Vec<ServedVersion>>,
@@ -53,21 +53,23 @@ pub(super) struct Look {
 impl Caller {
     pub(super) async fn tail_events(
         self,
-        asked: TailEventsRequest,
+        request: TailEventsRequest,
     ) -> Result<BoxStream<'static, Result<TailEventsResponse, Status>>, Status> {
-        let Ok(turn) = self.shared().tails.clone().try_acquire_owned() else {
+        let Ok(permit) = self.shared().tails.clone().try_acquire_owned() else {
             return Err(status::because(
                 Code::ResourceExhausted,
                 reason::EVENTS_WATCHED,
                 "this node has too many open event streams: end one, or ask another node",
             ));
         };
-        let project = self.project(&asked.project)?;
-        let messages =
-            stream::try_unfold((Tail::new(self, project, asked.after), turn), |(mut tail, turn)| async {
+        let project = self.project(&request.project)?;
+        let messages = stream::try_unfold(
+            (Tail::new(self, project, request.after), permit),
+            |(mut tail, permit)| async {
                 let message = tail.next().await?;
-                Ok(Some((message, (tail, turn))))
-            });
+                Ok(Some((message, (tail, permit))))
+            },
+        );
         Ok(messages.boxed())
     }
 
@@ -85,18 +87,18 @@ impl Tail {
     /// Resumes after the positions, or begins with the last events if there are none.
     pub(super) fn new(caller: Caller, project: Name, after: Vec<EventPosition>) -> Self {
         let positions = after.into_iter().map(|after| (after.node, (after.memory, after.next))).collect();
-        Self { caller, project, positions, counts: None, looks: 0 }
+        Self { caller, project, positions, counts: None, polls: 0 }
     }
 
     /// Polls until there is news. The first message comes at once.
     async fn next(&mut self) -> Result<TailEventsResponse, Status> {
         loop {
-            let is_first = self.looks == 0;
+            let is_first = self.polls == 0;
             if !is_first {
-                tokio::time::sleep(LOOK_INTERVAL).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
-            self.caller.must_be_known()?;
-            let Look { message, .. } = self.look(Beside::Counts).await;
+            self.caller.check_token()?;
+            let Polled { message, .. } = self.poll(Extra::Counts).await;
             if is_first || !message.events.is_empty() || message.skipped > 0 || message.counts.is_some() {
                 return Ok(message);
             }
@@ -104,11 +106,11 @@ impl Tail {
     }
 
     /// Fetches the new events of every member.
-    pub(super) async fn look(&mut self, beside: Beside) -> Look {
-        let (is_first, begins) = (self.looks == 0, self.positions.is_empty());
-        let with_counts = beside == Beside::Counts && self.looks.is_multiple_of(COUNTED_EACH);
-        let with_served = beside == Beside::Served;
-        self.looks += 1;
+    pub(super) async fn poll(&mut self, extra: Extra) -> Polled {
+        let (is_first, begins) = (self.polls == 0, self.positions.is_empty());
+        let with_counts = extra == Extra::Counts && self.polls.is_multiple_of(POLLS_PER_COUNT);
+        let with_served = extra == Extra::Served;
+        self.polls += 1;
         let ask = |node| {
             let (memory, next) = self.positions.get(&node).copied().unwrap_or_default();
             let project = self.project.to_string();
@@ -132,7 +134,7 @@ impl Tail {
         }
         message.events.sort_by_key(|event| event.time_ms);
         if begins {
-            message.events.drain(..message.events.len().saturating_sub(KEPT));
+            message.events.drain(..message.events.len().saturating_sub(MAX_EVENTS));
         }
         if with_counts {
             let answers = answers.into_iter();
@@ -146,7 +148,7 @@ impl Tail {
         }
         let next = self.positions.iter();
         message.next = next.map(|(&node, &(memory, next))| EventPosition { node, memory, next }).collect();
-        Look { message, served: all_served }
+        Polled { message, served: all_served }
     }
 
     /// Returns the newest changes that this stream has not sent yet.
@@ -163,11 +165,11 @@ impl Tail {
 fn changes(directory: &Directory, project: &Name, after: u64) -> VecDeque<LiveEvent> {
     let mut found = VecDeque::new();
     // Decodes only the project first, because few of 50,000 records may match.
-    let meant = directory
+    let selected = directory
         .audit(after)
         .rev()
         .filter(|(_, link)| link.project().is_ok_and(|of| of == project.as_str()));
-    for record in meant.filter_map(|(_, link)| link.record().ok()).take(KEPT) {
+    for record in selected.filter_map(|(_, link)| link.record().ok()).take(MAX_EVENTS) {
         found.push_front(change(record));
     }
     found
@@ -230,8 +232,8 @@ mod tests {
     fn tail_bounds_listed_changes() {
         let mut shop = Shop::default();
         shop.project("shop");
-        (0..2 * KEPT).for_each(|n| shop.environment("shop", &format!("e{n}")));
+        (0..2 * MAX_EVENTS).for_each(|n| shop.environment("shop", &format!("e{n}")));
         let found = changes(&shop.directory(), &"shop".parse().unwrap(), 0);
-        assert_eq!((found.len(), found[KEPT - 1].environment.as_str()), (KEPT, "e99"));
+        assert_eq!((found.len(), found[MAX_EVENTS - 1].environment.as_str()), (MAX_EVENTS, "e99"));
     }
 }

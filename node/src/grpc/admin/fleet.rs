@@ -20,17 +20,17 @@ use crate::grpc::{lookup, reason, status};
 const REPAIR_AFTER_MS: RangeInclusive<u64> = 5_000..=2_678_400_000;
 
 impl Caller {
-    pub(super) async fn drain(&self, asked: DrainRequest) -> Result<DrainResponse, Status> {
-        let change = self.change(&asked.request_id)?;
-        self.must_lead()?;
+    pub(super) async fn drain(&self, request: DrainRequest) -> Result<DrainResponse, Status> {
+        let change = self.change(&request.request_id)?;
+        self.check_leader()?;
         let members = self.handle().members();
-        let nodes = meant(&members, &asked)?;
-        if !asked.undrain && !asked.force {
+        let nodes = selected(&members, &request)?;
+        if !request.undrain && !request.force {
             let view = self.handle().catalog().view();
             let drained: BTreeSet<u64> = view.directory.fleet().drained().collect();
             must_leave_some(&members, &drained, &nodes)?;
         }
-        let mutation = Mutation::Drain { nodes: nodes.clone(), undrain: asked.undrain };
+        let mutation = Mutation::Drain { nodes: nodes.clone(), undrain: request.undrain };
         change.commit(mutation).await?;
         Ok(DrainResponse { nodes })
     }
@@ -41,10 +41,10 @@ impl Caller {
 
     pub(super) async fn set_placement(
         &self,
-        asked: SetPlacementRequest,
+        request: SetPlacementRequest,
     ) -> Result<SetPlacementResponse, Status> {
-        let change = self.change(&asked.request_id)?;
-        let SetPlacementRequest { regions, repair_after_ms, expect_version, .. } = asked;
+        let change = self.change(&request.request_id)?;
+        let SetPlacementRequest { regions, repair_after_ms, expect_version, .. } = request;
         let regions = order(&regions)?;
         if let Some(after_ms) = repair_after_ms.filter(|after_ms| !REPAIR_AFTER_MS.contains(after_ms)) {
             return Err(Status::invalid_argument(format!(
@@ -53,7 +53,7 @@ impl Caller {
                 REPAIR_AFTER_MS.end()
             )));
         }
-        self.must_lead()?;
+        self.check_leader()?;
         let members = self.handle().members();
         for region in &regions {
             must_be_populated(&members, region.as_str())?;
@@ -64,8 +64,8 @@ impl Caller {
         Ok(SetPlacementResponse { placement: Some(placement(view.directory.fleet().placement())) })
     }
 
-    pub(super) fn list_events(&self, asked: &ListEventsRequest) -> Result<ListEventsResponse, Status> {
-        let limit = super::page_size(asked.limit);
+    pub(super) fn list_events(&self, request: &ListEventsRequest) -> Result<ListEventsResponse, Status> {
+        let limit = super::page_size(request.limit);
         let view = self.view()?;
         let newest_first = view.directory.fleet().events().rev().take(limit);
         let events = newest_first.map(|(sequence, event)| admin::Event {
@@ -87,8 +87,8 @@ pub(super) fn placement(placement: &meridian_model::Placement) -> admin::Placeme
 }
 
 /// Resolves a request to distinct node ids.
-fn meant(members: &[ListedMember], asked: &DrainRequest) -> Result<Vec<u64>, Status> {
-    match (asked.nodes.as_slice(), asked.region.as_str()) {
+fn selected(members: &[ListedMember], request: &DrainRequest) -> Result<Vec<u64>, Status> {
+    match (request.nodes.as_slice(), request.region.as_str()) {
         ([], "") => Err(Status::invalid_argument("name nodes or a region")),
         ([], region) => {
             must_be_populated(members, region)?;
@@ -120,9 +120,9 @@ fn must_be_populated(members: &[ListedMember], region: &str) -> Result<(), Statu
     Err(status::because(Code::FailedPrecondition, reason::UNKNOWN_REGION, text))
 }
 
-fn must_leave_some(members: &[ListedMember], drained: &BTreeSet<u64>, asked: &[u64]) -> Result<(), Status> {
+fn must_leave_some(members: &[ListedMember], drained: &BTreeSet<u64>, request: &[u64]) -> Result<(), Status> {
     let serves =
-        |listed: &&ListedMember| !drained.contains(&listed.node_id) && !asked.contains(&listed.node_id);
+        |listed: &&ListedMember| !drained.contains(&listed.node_id) && !request.contains(&listed.node_id);
     if members.iter().any(|listed| serves(&listed)) {
         return Ok(());
     }
@@ -165,13 +165,13 @@ mod tests {
     #[test]
     fn drain_selects_members_by_id_or_region() {
         let check = |nodes: &[u64], region: &str, expected: Result<&[u64], (Code, &str)>| {
-            let asked =
+            let request =
                 DrainRequest { nodes: nodes.to_vec(), region: region.to_owned(), ..Default::default() };
-            let meant = meant(&members(), &asked);
+            let selected = selected(&members(), &request);
             match expected {
-                Ok(nodes) => assert_eq!(meant.unwrap(), nodes),
+                Ok(nodes) => assert_eq!(selected.unwrap(), nodes),
                 Err((code, says)) => {
-                    let refused = meant.unwrap_err();
+                    let refused = selected.unwrap_err();
                     assert_eq!(refused.code(), code);
                     assert!(refused.message().contains(says), "{refused}");
                 }
@@ -187,9 +187,9 @@ mod tests {
 
     #[test]
     fn drain_must_leave_one_serving_node() {
-        let check = |drained: &[u64], asked: &[u64], allowed: bool| {
-            let left = must_leave_some(&members(), &drained.iter().copied().collect(), asked);
-            assert_eq!(left.is_ok(), allowed, "{drained:?} {asked:?}");
+        let check = |drained: &[u64], request: &[u64], allowed: bool| {
+            let left = must_leave_some(&members(), &drained.iter().copied().collect(), request);
+            assert_eq!(left.is_ok(), allowed, "{drained:?} {request:?}");
         };
         check(&[], &[1, 2], true);
         check(&[], &[1, 2, 3], false);

@@ -13,24 +13,24 @@ use super::change::{overlap, text, validity};
 use crate::grpc::{MAX_RESPONSE_BYTES, lookup, status, wire};
 
 impl Caller {
-    pub(super) async fn create_key(&self, asked: CreateKeyRequest) -> Result<CreateKeyResponse, Status> {
-        let change = self.change(&asked.request_id)?;
-        let environment = lookup::environment_name(&asked.project, &asked.environment)?;
-        let label = text("label", asked.label)?;
-        let valid_for_ms = validity(asked.valid_for_ms)?;
-        let (hash, prefix) = self.new_secret(&asked.secret)?;
+    pub(super) async fn create_key(&self, request: CreateKeyRequest) -> Result<CreateKeyResponse, Status> {
+        let change = self.change(&request.request_id)?;
+        let environment = lookup::environment_name(&request.project, &request.environment)?;
+        let label = text("label", request.label)?;
+        let valid_for_ms = validity(request.valid_for_ms)?;
+        let (hash, prefix) = self.new_secret(&request.secret)?;
         change.commit(Mutation::CreateKey { environment, hash, prefix, label, valid_for_ms }).await?;
         // The key is missing only for a retry after its revocation.
         let key = self.sdk_key(&hash).unwrap_or_else(|| only_id(hash.id()));
         Ok(CreateKeyResponse { key: Some(key) })
     }
 
-    pub(super) fn list_keys(&self, asked: &ListKeysRequest) -> Result<ListKeysResponse, Status> {
+    pub(super) fn list_keys(&self, request: &ListKeysRequest) -> Result<ListKeysResponse, Status> {
         let view = self.view()?;
-        let mut keys: Vec<&SdkKey> = if asked.project.is_empty() && asked.environment.is_empty() {
+        let mut keys: Vec<&SdkKey> = if request.project.is_empty() && request.environment.is_empty() {
             view.directory.keys().filter(|key| self.sees(&key.environment.project)).collect()
         } else {
-            let at = lookup::environment_name(&asked.project, &asked.environment)?;
+            let at = lookup::environment_name(&request.project, &request.environment)?;
             lookup::environment(&view.directory, &at).map_err(|unknown| status::refusal(&unknown))?;
             view.directory.keys().filter(|key| key.environment == at).collect()
         };
@@ -45,20 +45,20 @@ impl Caller {
         Ok(answer)
     }
 
-    pub(super) async fn revoke_key(&self, asked: RevokeKeyRequest) -> Result<RevokeKeyResponse, Status> {
-        let change = self.change(&asked.request_id)?;
-        let id = lookup::id(&asked.id)?;
+    pub(super) async fn revoke_key(&self, request: RevokeKeyRequest) -> Result<RevokeKeyResponse, Status> {
+        let change = self.change(&request.request_id)?;
+        let id = lookup::id(&request.id)?;
         // Looked up before the revocation. A retry gets only the id.
         let key = self.sdk_key_by_id(id);
         change.commit(Mutation::RevokeKey { id }).await?;
         Ok(RevokeKeyResponse { key: Some(key) })
     }
 
-    pub(super) async fn rotate_key(&self, asked: RotateKeyRequest) -> Result<RotateKeyResponse, Status> {
-        let change = self.change(&asked.request_id)?;
-        let id = lookup::id(&asked.id)?;
-        let (overlap_ms, valid_for_ms) = (overlap(asked.overlap_ms)?, validity(asked.valid_for_ms)?);
-        let (hash, prefix) = self.new_secret(&asked.secret)?;
+    pub(super) async fn rotate_key(&self, request: RotateKeyRequest) -> Result<RotateKeyResponse, Status> {
+        let change = self.change(&request.request_id)?;
+        let id = lookup::id(&request.id)?;
+        let (overlap_ms, valid_for_ms) = (overlap(request.overlap_ms)?, validity(request.valid_for_ms)?);
+        let (hash, prefix) = self.new_secret(&request.secret)?;
         let old = self.sdk_key_by_id(id);
         change.commit(Mutation::RotateKey { id, hash, prefix, overlap_ms, valid_for_ms }).await?;
         let key = self.sdk_key(&hash).unwrap_or_else(|| only_id(hash.id()));

@@ -11,8 +11,12 @@ use super::caller::Caller;
 use crate::grpc::lookup;
 
 impl Caller {
-    pub(super) async fn get_last_use(&self, asked: GetLastUseRequest) -> Result<GetLastUseResponse, Status> {
-        let mut ids: BTreeSet<KeyId> = asked.ids.iter().map(|id| lookup::id(id)).collect::<Result<_, _>>()?;
+    pub(super) async fn get_last_use(
+        &self,
+        request: GetLastUseRequest,
+    ) -> Result<GetLastUseResponse, Status> {
+        let mut ids: BTreeSet<KeyId> =
+            request.ids.iter().map(|id| lookup::id(id)).collect::<Result<_, _>>()?;
         let directory = &self.view()?.directory;
         ids.retain(|id| match directory.key_by_id(*id) {
             Some(key) => self.sees(&key.environment.project),

@@ -16,13 +16,13 @@ use crate::grpc::status;
 impl Caller {
     pub(super) async fn change_members(
         &self,
-        asked: ChangeMembersRequest,
+        request: ChangeMembersRequest,
     ) -> Result<ChangeMembersResponse, Status> {
-        let ChangeMembersRequest { change, force, validate_only } = asked;
+        let ChangeMembersRequest { change, force, validate_only } = request;
         let change = parse(change)?;
         let (actor, origin) = (self.operator().to_string(), self.origin());
         let changed =
-            self.handle().change_members(change, force, validate_only, actor, origin, self.patience()).await;
+            self.handle().change_members(change, force, validate_only, actor, origin, self.time_left()).await;
         let changed = changed.map_err(|error| status::members(&error))?;
         let members = changed.members.iter().map(node).collect();
         Ok(ChangeMembersResponse { members, overridden: changed.overridden })
@@ -30,27 +30,27 @@ impl Caller {
 
     pub(super) async fn transfer_leader(
         &self,
-        asked: &TransferLeaderRequest,
+        request: &TransferLeaderRequest,
     ) -> Result<TransferLeaderResponse, Status> {
-        let to = Some(asked.to).filter(|to| *to > 0);
-        self.must_lead()?;
+        let to = Some(request.to).filter(|to| *to > 0);
+        self.check_leader()?;
         // Recorded before the transfer, while this node can still write to the log.
         let whom =
             to.map_or_else(|| "a voter in a preferred region".to_owned(), |node| format!("node {node}"));
         let text = format!("leadership: {whom} was asked to take over");
         self.change("")?.commit(Mutation::Note { text }).await?;
-        let transferred = self.handle().transfer_leader(to, self.patience()).await;
+        let transferred = self.handle().transfer_leader(to, self.time_left()).await;
         let leader = transferred.map_err(|error| status::transfer(&error))?;
         Ok(TransferLeaderResponse { leader })
     }
 }
 
-fn parse(asked: Option<Asked>) -> Result<MembershipChange, Status> {
+fn parse(request: Option<Asked>) -> Result<MembershipChange, Status> {
     let nodes = |NodeSet { nodes }: NodeSet| match nodes.is_empty() {
         true => Err(Status::invalid_argument("no node is named")),
         false => Ok(nodes),
     };
-    Ok(match asked {
+    Ok(match request {
         None => return Err(Status::invalid_argument("no change is named")),
         Some(Asked::Add(AddMember { peer_address })) => {
             let address = peer_address.parse::<Address>();
@@ -90,7 +90,7 @@ mod tests {
     fn membership_change_needs_nodes_or_address() {
         let set = |nodes: &[u64]| NodeSet { nodes: nodes.to_vec() };
         let add = |address: &str| Asked::Add(AddMember { peer_address: address.to_owned() });
-        for (asked, expected) in [
+        for (request, expected) in [
             (Some(Asked::Promote(set(&[4, 5]))), Some(MembershipChange::Promote(vec![4, 5]))),
             (Some(Asked::Demote(set(&[4]))), Some(MembershipChange::Demote(vec![4]))),
             (Some(Asked::Remove(set(&[4]))), Some(MembershipChange::Remove(vec![4]))),
@@ -107,8 +107,8 @@ mod tests {
             (Some(add("http://a:1")), None),
             (Some(add("a")), None),
         ] {
-            let parsed = parse(asked.clone()).map_err(|status| status.code());
-            assert_eq!(parsed, expected.ok_or(Code::InvalidArgument), "{asked:?}");
+            let parsed = parse(request.clone()).map_err(|status| status.code());
+            assert_eq!(parsed, expected.ok_or(Code::InvalidArgument), "{request:?}");
         }
     }
 }

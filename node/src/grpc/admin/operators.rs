@@ -25,17 +25,17 @@ impl Caller {
 
     pub(super) async fn create_operator(
         &self,
-        asked: CreateOperatorRequest,
+        request: CreateOperatorRequest,
     ) -> Result<CreateOperatorResponse, Status> {
-        let change = self.change(&asked.request_id)?;
-        let name =
-            parse_operator_name(&asked.name).map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let role = wire::parse_role(asked.role).ok_or_else(|| {
+        let change = self.change(&request.request_id)?;
+        let name = parse_operator_name(&request.name)
+            .map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let role = wire::parse_role(request.role).ok_or_else(|| {
             Status::invalid_argument("role is unknown to this node: use reader, publisher, admin or edge")
         })?;
-        let projects = projects(&asked.projects)?;
-        let (hash, prefix) = self.new_secret(&asked.token)?;
-        let valid_for_ms = self.validity_to_give(&hash, asked.valid_for_ms)?;
+        let projects = projects(&request.projects)?;
+        let (hash, prefix) = self.new_secret(&request.token)?;
+        let valid_for_ms = self.validity_to_give(&hash, request.valid_for_ms)?;
         let mutation = Mutation::CreateOperator { hash, prefix, name, role, projects, valid_for_ms };
         change.commit(mutation).await?;
         // A retry after the token's revocation gets only the id.
@@ -56,10 +56,10 @@ impl Caller {
 
     pub(super) async fn revoke_operator(
         &self,
-        asked: RevokeOperatorRequest,
+        request: RevokeOperatorRequest,
     ) -> Result<RevokeOperatorResponse, Status> {
-        let change = self.change(&asked.request_id)?;
-        let id = lookup::id(&asked.id)?;
+        let change = self.change(&request.request_id)?;
+        let id = lookup::id(&request.id)?;
         self.must_be_of_table(id)?;
         // Looked up before the revocation. A retry gets only the id.
         let operator = self.operator_by_id(id);
@@ -69,14 +69,14 @@ impl Caller {
 
     pub(super) async fn rotate_operator(
         &self,
-        asked: RotateOperatorRequest,
+        request: RotateOperatorRequest,
     ) -> Result<RotateOperatorResponse, Status> {
-        let change = self.change(&asked.request_id)?;
-        let id = self.own_or(&asked.id)?;
+        let change = self.change(&request.request_id)?;
+        let id = self.own_or(&request.id)?;
         self.must_be_of_table(id)?;
-        let overlap_ms = overlap(asked.overlap_ms)?;
-        let (hash, prefix) = self.new_secret(&asked.token)?;
-        let valid_for_ms = self.validity_to_give(&hash, asked.valid_for_ms)?;
+        let overlap_ms = overlap(request.overlap_ms)?;
+        let (hash, prefix) = self.new_secret(&request.token)?;
+        let valid_for_ms = self.validity_to_give(&hash, request.valid_for_ms)?;
         let old = self.operator_by_id(id);
         change.commit(Mutation::RotateOperator { id, hash, prefix, overlap_ms, valid_for_ms }).await?;
         let operator = self.operator_by_id(hash.id());

@@ -9,25 +9,28 @@ use super::caller::Caller;
 use crate::grpc::status;
 
 impl Caller {
-    pub(super) async fn get_outcome(&self, asked: &GetOutcomeRequest) -> Result<GetOutcomeResponse, Status> {
-        if asked.request_id.is_empty() {
+    pub(super) async fn get_outcome(
+        &self,
+        request: &GetOutcomeRequest,
+    ) -> Result<GetOutcomeResponse, Status> {
+        if request.request_id.is_empty() {
             return Err(Status::invalid_argument(
                 "request_id is empty: name the request that is asked about",
             ));
         }
-        let change = self.change(&asked.request_id)?;
-        if asked.settle {
+        let change = self.change(&request.request_id)?;
+        if request.settle {
             // The log decides: the change or this entry, whichever commits first.
             let settled = change.decide(Mutation::Settle).await?;
-            return Ok(shown(Some(&settled.outcome), settled.revision));
+            return Ok(to_proto(Some(&settled.outcome), settled.revision));
         }
-        let known = self.handle().outcome(change.id, self.patience()).await;
+        let known = self.handle().outcome(change.id, self.time_left()).await;
         let (outcome, revision) = known.map_err(|error| status::barrier(&error))?;
-        Ok(shown(outcome.as_ref(), revision))
+        Ok(to_proto(outcome.as_ref(), revision))
     }
 }
 
-fn shown(outcome: Option<&Outcome>, revision: u64) -> GetOutcomeResponse {
+fn to_proto(outcome: Option<&Outcome>, revision: u64) -> GetOutcomeResponse {
     let mut answer = GetOutcomeResponse { revision, ..Default::default() };
     let state = match outcome {
         None => State::Undecided,
@@ -61,7 +64,7 @@ mod tests {
             (Some(exists), State::Refused, 0, "exists"),
             (Some(Outcome::Refused(Refusal::Abandoned)), State::Abandoned, 0, ""),
         ] {
-            let answer = shown(outcome.as_ref(), 5);
+            let answer = to_proto(outcome.as_ref(), 5);
             assert_eq!((answer.state(), answer.version, answer.reason.as_str()), (state, version, reason));
             assert_eq!((answer.revision, answer.message.is_empty()), (5, reason.is_empty()));
         }

@@ -9,7 +9,7 @@ use meridian_proto::admin::*;
 
 /// A role and its scope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Need<'a> {
+pub(super) enum Permission<'a> {
     /// In the token's own scope. The handler filters its response by that scope.
     Somewhere(Role),
     Project(Role, &'a str),
@@ -22,9 +22,9 @@ pub(super) enum Need<'a> {
     Cluster(Role),
 }
 
-use Need::{Cluster, OfKey, OfOperator, Project, Projects, Somewhere};
+use Permission::{Cluster, OfKey, OfOperator, Project, Projects, Somewhere};
 
-impl Need<'_> {
+impl Permission<'_> {
     /// The one project that the request is about, if it is about one.
     pub(super) fn project(&self) -> Option<Name> {
         match self {
@@ -39,16 +39,16 @@ impl Need<'_> {
 }
 
 /// A request of this service.
-pub(super) trait Asks {
-    fn needs(&self) -> Need<'_>;
+pub(super) trait AdminRequest {
+    fn permission(&self) -> Permission<'_>;
 }
 
 macro_rules! table {
-    ($($request:ty => |$asked:pat_param| $need:expr;)*) => {
-        $(impl Asks for $request {
-            fn needs(&self) -> Need<'_> {
-                let $asked = self;
-                $need
+    ($($request:ty => |$pattern:pat_param| $permission:expr;)*) => {
+        $(impl AdminRequest for $request {
+            fn permission(&self) -> Permission<'_> {
+                let $pattern = self;
+                $permission
             }
         })*
     };
@@ -57,36 +57,36 @@ macro_rules! table {
 table! {
     CreateProjectRequest => |_| Cluster(Admin);
     ListProjectsRequest => |_| Somewhere(Reader);
-    CreateEnvironmentRequest => |asked| Project(Admin, &asked.project);
+    CreateEnvironmentRequest => |request| Project(Admin, &request.project);
 
-    CreateKeyRequest => |asked| Project(Admin, &asked.project);
-    ListKeysRequest => |asked| in_project_or_somewhere(Reader, &asked.project, &asked.environment);
-    RevokeKeyRequest => |asked| OfKey(Admin, &asked.id);
-    RotateKeyRequest => |asked| OfKey(Admin, &asked.id);
+    CreateKeyRequest => |request| Project(Admin, &request.project);
+    ListKeysRequest => |request| in_project_or_somewhere(Reader, &request.project, &request.environment);
+    RevokeKeyRequest => |request| OfKey(Admin, &request.id);
+    RotateKeyRequest => |request| OfKey(Admin, &request.id);
 
     WhoAmIRequest => |_| Somewhere(Reader);
-    CreateOperatorRequest => |asked| Projects(Admin, &asked.projects);
+    CreateOperatorRequest => |request| Projects(Admin, &request.projects);
     ListOperatorsRequest => |_| Somewhere(Reader);
     GetLastUseRequest => |_| Somewhere(Reader);
-    RevokeOperatorRequest => |asked| OfOperator(Admin, &asked.id);
-    RotateOperatorRequest => |asked| OfOperator(Admin, &asked.id);
+    RevokeOperatorRequest => |request| OfOperator(Admin, &request.id);
+    RotateOperatorRequest => |request| OfOperator(Admin, &request.id);
 
     // A project's quota protects the other projects, so only a cluster admin sets it. A project's admin may
     // divide it among the keys.
-    SetLimitRequest => |asked| match &asked.target {
+    SetLimitRequest => |request| match &request.target {
         Some(set_limit_request::Target::Key(id)) => OfKey(Admin, id),
         Some(set_limit_request::Target::Project(_)) | None => Cluster(Admin),
     };
     ListLimitsRequest => |_| Somewhere(Reader);
 
     // A dry run changes no state, and reviewers need it.
-    PublishRequest => |asked| Project(if asked.validate_only { Reader } else { Publisher }, &asked.project);
-    RollbackRequest => |asked| Project(Publisher, &asked.project);
-    ListReleasesRequest => |asked| Project(Reader, &asked.project);
-    GetReleaseRequest => |asked| Project(Reader, &asked.project);
+    PublishRequest => |request| Project(if request.validate_only { Reader } else { Publisher }, &request.project);
+    RollbackRequest => |request| Project(Publisher, &request.project);
+    ListReleasesRequest => |request| Project(Reader, &request.project);
+    GetReleaseRequest => |request| Project(Reader, &request.project);
 
     // Knowing the request id is proof enough, because only its sender has it.
-    GetOutcomeRequest => |asked| Somewhere(if asked.settle { Publisher } else { Reader });
+    GetOutcomeRequest => |request| Somewhere(if request.settle { Publisher } else { Reader });
 
     ClusterStatusRequest => |_| Somewhere(Reader);
     GetServiceLevelsRequest => |_| Somewhere(Reader);
@@ -97,14 +97,14 @@ table! {
     SetPlacementRequest => |_| Cluster(Admin);
     ListEventsRequest => |_| Cluster(Admin);
     HoldDrillRequest => |_| Cluster(Admin);
-    TailEventsRequest => |asked| Project(Reader, &asked.project);
+    TailEventsRequest => |request| Project(Reader, &request.project);
 
-    ListAuditRequest => |asked| in_project_or_somewhere(Reader, &asked.project, "");
+    ListAuditRequest => |request| in_project_or_somewhere(Reader, &request.project, "");
     VerifyAuditRequest => |_| Cluster(Admin);
     BackupRequest => |_| Cluster(Admin);
 }
 
-fn in_project_or_somewhere<'a>(role: Role, project: &'a str, environment: &str) -> Need<'a> {
+fn in_project_or_somewhere<'a>(role: Role, project: &'a str, environment: &str) -> Permission<'a> {
     match project.is_empty() && environment.is_empty() {
         true => Somewhere(role),
         false => Project(role, project),

@@ -14,10 +14,10 @@ use crate::grpc::lookup;
 impl Caller {
     pub(super) async fn create_project(
         &self,
-        asked: CreateProjectRequest,
+        request: CreateProjectRequest,
     ) -> Result<CreateProjectResponse, Status> {
-        let change = self.change(&asked.request_id)?;
-        let project = lookup::name("project", &asked.project)?;
+        let change = self.change(&request.request_id)?;
+        let project = lookup::name("project", &request.project)?;
         change.commit(Mutation::CreateProject { project: project.clone() }).await?;
         let view = self.handle().catalog().view();
         let created_at_ms = view.directory.project(&project).map_or(0, |created| created.created_at_ms);
@@ -27,10 +27,10 @@ impl Caller {
 
     pub(super) async fn create_environment(
         &self,
-        asked: CreateEnvironmentRequest,
+        request: CreateEnvironmentRequest,
     ) -> Result<CreateEnvironmentResponse, Status> {
-        let change = self.change(&asked.request_id)?;
-        let at = lookup::environment_name(&asked.project, &asked.environment)?;
+        let change = self.change(&request.request_id)?;
+        let at = lookup::environment_name(&request.project, &request.environment)?;
         change.commit(Mutation::CreateEnvironment { environment: at.clone() }).await?;
         let created = environment(&self.handle().catalog().view().directory, &at);
         Ok(CreateEnvironmentResponse { environment: Some(created) })

@@ -16,7 +16,7 @@ use super::change::text;
 use crate::grpc::{lookup, status, wire};
 
 /// Documents up to this size are validated on the request's task, which takes less than a millisecond.
-const INLINE_BYTES: usize = 16 << 10;
+const MAX_INLINE_BYTES: usize = 16 << 10;
 
 /// Metadata by which a client overrides checks of a publish. It is not a request field, because a new field
 /// would break the struct literals of applications.
@@ -29,15 +29,15 @@ pub(super) fn accepts_format(metadata: &MetadataMap) -> bool {
 }
 
 impl Caller {
-    pub(super) async fn publish(&self, asked: PublishRequest) -> Result<PublishResponse, Status> {
-        let change = self.change(&asked.request_id)?;
-        let environment = lookup::environment_name(&asked.project, &asked.environment)?;
-        let format = Format::from_proto(asked.format).ok_or_else(|| {
+    pub(super) async fn publish(&self, request: PublishRequest) -> Result<PublishResponse, Status> {
+        let change = self.change(&request.request_id)?;
+        let environment = lookup::environment_name(&request.project, &request.environment)?;
+        let format = Format::from_proto(request.format).ok_or_else(|| {
             let known = Format::ALL.map(Format::as_str).join(", ");
             Status::invalid_argument(format!("format is unknown to this node: use one of {known}"))
         })?;
-        let message = text("message", asked.message)?;
-        let Admitted { document, warnings } = self.check_and_seal(format, asked.document).await?;
+        let message = text("message", request.message)?;
+        let Admitted { document, warnings } = self.check_and_seal(format, request.document).await?;
         let mut release = Release {
             version: 0,
             digest: document.digest,
@@ -48,8 +48,8 @@ impl Caller {
             time_ms: 0,
             rollback_of: None,
         };
-        let expect_version = asked.expect_version;
-        if asked.validate_only {
+        let expect_version = request.expect_version;
+        if request.validate_only {
             release.version = self.next_version(&environment, expect_version)?;
             if !self.accepts_format {
                 self.must_have_format(&environment, format)?;
@@ -76,12 +76,12 @@ impl Caller {
         Ok(PublishResponse { release: Some(wire::release(&release)), warnings, revision: committed.revision })
     }
 
-    pub(super) async fn rollback(&self, asked: RollbackRequest) -> Result<RollbackResponse, Status> {
-        let change = self.change(&asked.request_id)?;
-        let at = lookup::environment_name(&asked.project, &asked.environment)?;
-        let message = text("message", asked.message)?;
+    pub(super) async fn rollback(&self, request: RollbackRequest) -> Result<RollbackResponse, Status> {
+        let change = self.change(&request.request_id)?;
+        let at = lookup::environment_name(&request.project, &request.environment)?;
+        let message = text("message", request.message)?;
         // A retry would resolve version 0 differently, so it gets the recorded outcome.
-        let decided = match asked.to_version {
+        let decided = match request.to_version {
             0 => self.decided(change.id).await?,
             _ => None,
         };
@@ -91,11 +91,11 @@ impl Caller {
             None => {
                 let mutation = Mutation::Rollback {
                     environment: at.clone(),
-                    to_version: match asked.to_version {
+                    to_version: match request.to_version {
                         0 => self.earlier_version(&at)?,
                         named => named,
                     },
-                    expect_version: asked.expect_version,
+                    expect_version: request.expect_version,
                     message: message.clone(),
                 };
                 change.commit(mutation).await?
@@ -132,9 +132,9 @@ impl Caller {
 
     /// Looks up a request's outcome on the leader, after all earlier commits. A refusal is an error.
     async fn decided(&self, id: RequestId) -> Result<Option<Committed>, Status> {
-        self.must_lead()?;
+        self.check_leader()?;
         // Boxed, so that this rare path does not enlarge every call's future.
-        let decided = Box::pin(self.handle().outcome(id, self.patience())).await;
+        let decided = Box::pin(self.handle().outcome(id, self.time_left())).await;
         match decided.map_err(|error| status::barrier(&error))? {
             (Some(Outcome::Refused(refusal)), _) => Err(status::refusal(&refusal)),
             (outcome, revision) => Ok(outcome.map(|outcome| Committed { revision, outcome })),
@@ -143,17 +143,18 @@ impl Caller {
 
     /// Validates and seals a document. A large one goes to a blocking thread.
     async fn check_and_seal(&self, format: Format, plain: Bytes) -> Result<Admitted, Status> {
-        if plain.len() <= INLINE_BYTES {
+        if plain.len() <= MAX_INLINE_BYTES {
             return admit(format, plain);
         }
-        let turn = tokio::time::timeout(self.patience(), self.shared().checks.clone().acquire_owned()).await;
-        let Ok(Ok(turn)) = turn else {
+        let permit =
+            tokio::time::timeout(self.time_left(), self.shared().checks.clone().acquire_owned()).await;
+        let Ok(Ok(permit)) = permit else {
             return Err(status::busy("too many large documents are being checked: try again soon"));
         };
         // The work holds the permit, because it goes on if the caller disconnects.
         let work = offload(move || {
             let admitted = admit(format, plain);
-            drop(turn);
+            drop(permit);
             admitted
         });
         work.await.unwrap_or_else(|_| Err(Status::internal("checking the document was interrupted")))
@@ -176,9 +177,9 @@ impl Caller {
 
     /// The stored release, which differs from the requested one when another operator sent the request first.
     /// It is gone after a thousand newer releases.
-    fn as_kept(&self, at: &EnvironmentRef, asked: Release) -> Release {
-        let kept = self.handle().catalog().view().directory.release(at, asked.version).cloned();
-        kept.map_or(asked, |kept| Release::clone(&kept))
+    fn as_kept(&self, at: &EnvironmentRef, request: Release) -> Release {
+        let kept = self.handle().catalog().view().directory.release(at, request.version).cloned();
+        kept.map_or(request, |kept| Release::clone(&kept))
     }
 }
 

@@ -13,19 +13,19 @@ use super::caller::Caller;
 use crate::grpc::lookup;
 
 impl Caller {
-    pub(super) async fn set_limit(&self, asked: SetLimitRequest) -> Result<SetLimitResponse, Status> {
-        let change = self.change(&asked.request_id)?;
-        let target = match &asked.target {
+    pub(super) async fn set_limit(&self, request: SetLimitRequest) -> Result<SetLimitResponse, Status> {
+        let change = self.change(&request.request_id)?;
+        let target = match &request.target {
             Some(set_limit_request::Target::Project(name)) => {
                 QuotaTarget::Project(lookup::name("project", name)?)
             }
             Some(set_limit_request::Target::Key(id)) => QuotaTarget::Key(lookup::id(id)?),
             None => return Err(Status::invalid_argument("no target is named: name a project or a key")),
         };
-        let quota = asked.quota.map(parse).transpose()?;
+        let quota = request.quota.map(parse).transpose()?;
         change.commit(Mutation::SetQuota { target: target.clone(), quota }).await?;
         let view = self.handle().catalog().view();
-        Ok(SetLimitResponse { limit: Some(shown(&view.directory, &target, quota)) })
+        Ok(SetLimitResponse { limit: Some(to_proto(&view.directory, &target, quota)) })
     }
 
     pub(super) fn list_limits(&self) -> Result<ListLimitsResponse, Status> {
@@ -36,7 +36,7 @@ impl Caller {
                 view.directory.key_by_id(*id).is_some_and(|key| self.sees(&key.environment.project))
             }
         });
-        let limits = limits.map(|(target, quota)| shown(&view.directory, target, Some(quota))).collect();
+        let limits = limits.map(|(target, quota)| to_proto(&view.directory, target, Some(quota))).collect();
         let common = self.shared().access.admission.common();
         let [total, peer, project, key] =
             [common.total, common.peer, common.project, common.key].map(|quota| quota.map(common_quota));
@@ -45,14 +45,14 @@ impl Caller {
 }
 
 /// Validates a quota for the limiter, and converts it to the state's thousandths.
-fn parse(asked: admin::Quota) -> Result<QuotaOverride, Status> {
+fn parse(request: admin::Quota) -> Result<QuotaOverride, Status> {
     let refused = |error: &dyn std::fmt::Display| Status::invalid_argument(format!("quota: {error}"));
-    let sensible = Quota::new(asked.requests_per_second, asked.burst.into());
+    let sensible = Quota::new(request.requests_per_second, request.burst.into());
     sensible.map_err(|error| refused(&error))?;
-    QuotaOverride::new(asked.requests_per_second, asked.burst).map_err(|error| refused(&error))
+    QuotaOverride::new(request.requests_per_second, request.burst).map_err(|error| refused(&error))
 }
 
-fn shown(directory: &Directory, target: &QuotaTarget, quota: Option<QuotaOverride>) -> admin::Limit {
+fn to_proto(directory: &Directory, target: &QuotaTarget, quota: Option<QuotaOverride>) -> admin::Limit {
     let environment = |id: &KeyId| Some(directory.key_by_id(*id)?.environment.to_string());
     let (target, environment) = match target {
         QuotaTarget::Project(name) => (limit::Target::Project(name.to_string()), None),

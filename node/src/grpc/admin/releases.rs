@@ -14,18 +14,21 @@ use crate::grpc::{lookup, status, wire};
 use crate::render::cache;
 
 impl Caller {
-    pub(super) fn list_releases(&self, asked: &ListReleasesRequest) -> Result<ListReleasesResponse, Status> {
+    pub(super) fn list_releases(
+        &self,
+        request: &ListReleasesRequest,
+    ) -> Result<ListReleasesResponse, Status> {
         let view = self.view()?;
-        let at = lookup::environment_name(&asked.project, &asked.environment)?;
+        let at = lookup::environment_name(&request.project, &request.environment)?;
         lookup::environment(&view.directory, &at).map_err(|unknown| status::refusal(&unknown))?;
-        let (page, next_before_version) = page(&view.directory, &at, asked.before_version, asked.limit);
+        let (page, next_before_version) = page(&view.directory, &at, request.before_version, request.limit);
         let releases = page.iter().map(|release| wire::release(release)).collect();
         Ok(ListReleasesResponse { releases, next_before_version })
     }
 
-    pub(super) async fn get_release(&self, asked: GetReleaseRequest) -> Result<GetReleaseResponse, Status> {
-        let at = lookup::environment_name(&asked.project, &asked.environment)?;
-        let release = self.find_release(&at, asked.version)?;
+    pub(super) async fn get_release(&self, request: GetReleaseRequest) -> Result<GetReleaseResponse, Status> {
+        let at = lookup::environment_name(&request.project, &request.environment)?;
+        let release = self.find_release(&at, request.version)?;
         let kept = self.handle().document(&release).await.map_err(|error| status::read(&error))?;
         let document = kept.ok_or_else(|| {
             status::refusal(&Refusal::UnknownVersion {

@@ -14,7 +14,7 @@ fn sdk_key_reads_only_its_environment() {
         ("blog", "live", false),
         ("blog", "", false),
     ] {
-        let expected = if may { Ok(()) } else { Err(Denied::OtherEnvironment) };
+        let expected = if may { Ok(()) } else { Err(DeniedError::OtherEnvironment) };
         assert_eq!(check_environment(&own, project, environment), expected, "{project}/{environment}");
     }
 }

@@ -32,13 +32,13 @@ use super::{Format, Metrics};
 use crate::config::{Collector, MetricsPush, Protocol};
 use crate::observability::telemetry::with_causes;
 
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Shorter, because a stopping node waits for the last push.
-const LAST_ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+const LAST_PUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Variables with headers for the collector. The first one that is set applies.
-const HEADERS: [&str; 2] = ["OTEL_EXPORTER_OTLP_METRICS_HEADERS", "OTEL_EXPORTER_OTLP_HEADERS"];
+const HEADER_VARIABLES: [&str; 2] = ["OTEL_EXPORTER_OTLP_METRICS_HEADERS", "OTEL_EXPORTER_OTLP_HEADERS"];
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pushes {
@@ -58,20 +58,20 @@ impl Pushes {
     }
 }
 
-enum Way {
+enum Transport {
     Grpc(MetricsServiceClient<Channel>),
     Http(reqwest::Client, String),
 }
 
 pub(crate) struct Pusher {
-    way: Way,
+    transport: Transport,
     headers: HeaderMap,
     interval: Duration,
     metrics: Arc<Metrics>,
     resource: Resource,
     pushes: Pushes,
     /// Suppresses repeats of the warning.
-    is_refused: bool,
+    is_failing: bool,
 }
 
 impl Pusher {
@@ -83,22 +83,22 @@ impl Pusher {
         pushes: Pushes,
     ) -> anyhow::Result<Self> {
         let MetricsPush { collector: Collector { url, protocol }, interval } = push.clone();
-        let way = match protocol {
-            Protocol::Grpc => Way::Grpc(MetricsServiceClient::new(
+        let transport = match protocol {
+            Protocol::Grpc => Transport::Grpc(MetricsServiceClient::new(
                 Endpoint::from_shared(url).context("cannot send metrics to metrics.otlp_url")?.connect_lazy(),
             )),
             // The headers may hold credentials, which must not follow a redirect.
             Protocol::Http => {
                 let client = reqwest::Client::builder().redirect(reqwest::redirect::Policy::none());
-                Way::Http(
+                Transport::Http(
                     client.build().context("cannot create an HTTP client for the collector of metrics")?,
                     url,
                 )
             }
         };
-        let given = HEADERS.iter().find_map(|name| std::env::var(name).ok()).unwrap_or_default();
+        let given = HEADER_VARIABLES.iter().find_map(|name| std::env::var(name).ok()).unwrap_or_default();
         let headers = headers(&given).collect();
-        Ok(Self { way, headers, interval, metrics, resource, pushes, is_refused: false })
+        Ok(Self { transport, headers, interval, metrics, resource, pushes, is_failing: false })
     }
 
     pub(crate) async fn run(mut self, stopping: CancellationToken) -> Result<(), Infallible> {
@@ -109,24 +109,24 @@ impl Pusher {
         ticks.tick().await;
         while stopping.run_until_cancelled(ticks.tick()).await.is_some() {
             // A stop cancels this push, because the last push supersedes it.
-            let sent = timeout(ANSWER_TIMEOUT, self.send(began_ns));
+            let sent = timeout(RESPONSE_TIMEOUT, self.send(began_ns));
             if let Some(sent) = stopping.run_until_cancelled(sent).await {
-                self.note(sent.unwrap_or_else(|late| Err(late.into())));
+                self.record(sent.unwrap_or_else(|late| Err(late.into())));
             }
         }
-        let last = timeout(LAST_ANSWER_TIMEOUT, self.send(began_ns)).await;
-        self.note(last.unwrap_or_else(|late| Err(late.into())));
+        let last = timeout(LAST_PUSH_TIMEOUT, self.send(began_ns)).await;
+        self.record(last.unwrap_or_else(|late| Err(late.into())));
         Ok(())
     }
 
-    fn note(&mut self, sent: Result<(), Box<dyn Error + Send + Sync>>) {
+    fn record(&mut self, sent: Result<(), Box<dyn Error + Send + Sync>>) {
         let Err(error) = sent else {
             self.pushes.taken.inc();
-            self.is_refused = false;
+            self.is_failing = false;
             return;
         };
         self.pushes.lost.inc();
-        if !std::mem::replace(&mut self.is_refused, true) {
+        if !std::mem::replace(&mut self.is_failing, true) {
             let error = with_causes(&*error);
             tracing::warn!(error, "the collector takes no metrics: it misses them until it does");
         }
@@ -146,13 +146,13 @@ impl Pusher {
             schema_url: String::new(),
         }];
         let message = ExportMetricsServiceRequest { resource_metrics };
-        let answer = match &self.way {
-            Way::Grpc(client) => {
+        let answer = match &self.transport {
+            Transport::Grpc(client) => {
                 let shown = MetadataMap::from_headers(self.headers.clone());
                 let request = tonic::Request::from_parts(shown, Default::default(), message);
                 client.clone().export(request).await?.into_inner()
             }
-            Way::Http(client, url) => {
+            Transport::Http(client, url) => {
                 let request = client.post(url).headers(self.headers.clone());
                 let request = request.header(CONTENT_TYPE, "application/x-protobuf");
                 let answer = request.body(message.encode_to_vec()).send().await?.error_for_status()?;

@@ -7,21 +7,21 @@ use meridian_model::state::Directory;
 use meridian_proto::admin::Objective;
 use meridian_proto::raft::{ServiceCounts, ServiceLevelsResponse};
 
-use super::series::{Counts, LONGEST, Series, WINDOWS};
-use super::tally::Taken;
-use super::top_projects::Projects;
+use super::series::{Counts, SLO_PERIOD, Series, WINDOWS};
+use super::tally::TallyCounts;
+use super::top_projects::TopProjects;
 use crate::config::{Objectives, Slo};
 use crate::counters::Table;
 use crate::millis;
 
 /// The label of all projects without their own series. It is not a valid project name.
-pub(super) const OTHERS: &str = "_other";
+pub(super) const OTHER_PROJECTS: &str = "_other";
 
 /// As many as a placement may name. Each probed region takes 8 KB.
-pub(super) const REGIONS: usize = 64;
+pub(super) const MAX_REGIONS: usize = 64;
 
 #[derive(Debug)]
-pub(super) struct Book {
+pub(super) struct Ledger {
     region: String,
     objectives: Objectives,
     /// The Unix time of the start. Slots are numbered from 1970, so that they keep their meaning on disk.
@@ -33,17 +33,17 @@ pub(super) struct Book {
     own: [Series; Slo::ALL.len()],
     /// Probe results by region.
     reached: BTreeMap<String, Series>,
-    projects: Projects,
+    projects: TopProjects,
 }
 
-impl Book {
+impl Ledger {
     pub(super) fn new(region: String, objectives: Objectives, started: Duration) -> Self {
         let (uptime, earlier, own, reached, projects) = Default::default();
         Self { region, objectives, started, uptime, earlier, own, reached, projects }
     }
 
     /// Sets the process's uptime, at which further events are counted.
-    pub(super) fn turn_to(&mut self, uptime: Duration) {
+    pub(super) fn set_uptime(&mut self, uptime: Duration) {
         self.uptime = uptime;
     }
 
@@ -53,7 +53,7 @@ impl Book {
     }
 
     /// Adds responses to readers. Requests rejected for overload count as failed.
-    pub(super) fn add_reads(&mut self, taken: Taken, without_room: u64) {
+    pub(super) fn add_reads(&mut self, taken: TallyCounts, without_room: u64) {
         let mut others = taken.others;
         others.answers += Counts { good: 0, bad: without_room };
         let mut sum = others;
@@ -63,7 +63,7 @@ impl Book {
         self.projects.add(self.now(), taken.projects, others);
     }
 
-    /// Adds a probe result, unless the region would exceed [`REGIONS`].
+    /// Adds a probe result, unless the region would exceed [`MAX_REGIONS`].
     pub(super) fn reached(&mut self, region: String, counts: Counts) {
         let now = self.now();
         if let Some(series) = self.probed(region) {
@@ -71,7 +71,7 @@ impl Book {
         }
     }
 
-    pub(super) fn keep_regions(&mut self, is_there: impl Fn(&str) -> bool) {
+    pub(super) fn retain_regions(&mut self, is_there: impl Fn(&str) -> bool) {
         self.reached.retain(|region, _| is_there(region));
     }
 
@@ -88,7 +88,7 @@ impl Book {
         own.chain(self.reached.iter().map(|(region, series)| (Slo::Reachability, region.as_str(), series)))
     }
 
-    pub(super) fn projects(&self) -> &Projects {
+    pub(super) fn projects(&self) -> &TopProjects {
         &self.projects
     }
 
@@ -101,13 +101,13 @@ impl Book {
     }
 
     fn counted(&self) -> Duration {
-        (self.earlier + self.uptime).min(LONGEST)
+        (self.earlier + self.uptime).min(SLO_PERIOD)
     }
 
     /// All series by their keys on disk: `objective/region/` or `objective/region/project`.
     fn rows(&self) -> impl Iterator<Item = (String, &Series)> {
-        let of_projects = self.projects.apart().flat_map(|(project, apart)| {
-            [(Slo::Reads, &apart.reads), (Slo::Latency, &apart.latency)]
+        let of_projects = self.projects.top().flat_map(|(project, top)| {
+            [(Slo::Reads, &top.reads), (Slo::Latency, &top.latency)]
                 .map(|(slo, series)| (format!("{}/{}/{project}", slo.name(), self.region), series))
         });
         self.series()
@@ -116,26 +116,26 @@ impl Book {
     }
 
     fn probed(&mut self, region: String) -> Option<&mut Series> {
-        let has_room = self.reached.len() < REGIONS || self.reached.contains_key(&region);
+        let has_room = self.reached.len() < MAX_REGIONS || self.reached.contains_key(&region);
         has_room.then(|| self.reached.entry(region).or_default())
     }
 
     /// The counts that this node reports to the others.
-    pub(super) fn told(&self) -> ServiceLevelsResponse {
+    pub(super) fn report(&self) -> ServiceLevelsResponse {
         let mut counts: Vec<ServiceCounts> = self
             .series()
-            .map(|(slo, region, series)| told(slo, region, "", series.windows(self.now())))
+            .map(|(slo, region, series)| report(slo, region, "", series.windows(self.now())))
             .collect();
         for slo in [Slo::Reads, Slo::Latency] {
             let mut others = self.own[slo as usize].windows(self.now());
-            for (project, apart) in self.projects.apart() {
-                let series = if slo == Slo::Reads { &apart.reads } else { &apart.latency };
+            for (project, top) in self.projects.top() {
+                let series = if slo == Slo::Reads { &top.reads } else { &top.latency };
                 let windows = series.windows(self.now());
                 others.iter_mut().zip(windows).for_each(|(others, own)| *others = *others - own);
-                counts.push(told(slo, &self.region, project.as_str(), windows));
+                counts.push(report(slo, &self.region, project.as_str(), windows));
             }
             if others.iter().any(|counts| counts.all() > 0) {
-                counts.push(told(slo, &self.region, OTHERS, others));
+                counts.push(report(slo, &self.region, OTHER_PROJECTS, others));
             }
         }
         ServiceLevelsResponse {
@@ -146,38 +146,38 @@ impl Book {
     }
 }
 
-impl Table for super::Levels {
+impl Table for super::ServiceLevels {
     fn name(&self) -> &'static str {
         "slo"
     }
 
     fn revisions(&self) -> Vec<(String, u64)> {
-        self.book().rows().map(|(key, series)| (key, series.total().all())).collect()
+        self.ledger().rows().map(|(key, series)| (key, series.total().all())).collect()
     }
 
     fn encode(&self, key: &str) -> Option<Vec<u8>> {
-        self.book().rows().find(|(row, _)| row == key).map(|(_, series)| series.encode())
+        self.ledger().rows().find(|(row, _)| row == key).map(|(_, series)| series.encode())
     }
 
     fn restore(&self, key: &str, value: &[u8]) -> Option<()> {
         let (name, scope) = key.split_once('/')?;
         let (region, project) = scope.rsplit_once('/')?;
         let slo = Slo::ALL.into_iter().find(|slo| slo.name() == name)?;
-        let mut book = self.book();
-        let now = book.now();
+        let mut ledger = self.ledger();
+        let now = ledger.now();
         let series = match (slo, project) {
-            (Slo::Reachability, _) => book.probed(region.to_owned())?,
-            (_, "") => &mut book.own[slo as usize],
+            (Slo::Reachability, _) => ledger.probed(region.to_owned())?,
+            (_, "") => &mut ledger.own[slo as usize],
             _ => {
-                let apart = book.projects.entry(&project.parse().ok()?)?;
-                if slo == Slo::Reads { &mut apart.reads } else { &mut apart.latency }
+                let top = ledger.projects.entry(&project.parse().ok()?)?;
+                if slo == Slo::Reads { &mut top.reads } else { &mut top.latency }
             }
         };
         series.restore(now, value)?;
         if slo == Slo::Freshness {
             // This series has one event for each second in service.
             let [.., month] = series.windows(now);
-            book.earlier = Duration::from_secs((month - series.total()).all());
+            ledger.earlier = Duration::from_secs((month - series.total()).all());
         }
         Some(())
     }
@@ -185,11 +185,11 @@ impl Table for super::Levels {
     fn prune(&self, key: &str, directory: &Directory) -> bool {
         let project = key.rsplit('/').next().and_then(|project| project.parse().ok());
         let gone = project.filter(|project| directory.project(project).is_none());
-        gone.inspect(|project| self.book().projects.remove(project)).is_some()
+        gone.inspect(|project| self.ledger().projects.remove(project)).is_some()
     }
 }
 
-fn told(slo: Slo, region: &str, project: &str, windows: [Counts; WINDOWS.len()]) -> ServiceCounts {
+fn report(slo: Slo, region: &str, project: &str, windows: [Counts; WINDOWS.len()]) -> ServiceCounts {
     ServiceCounts {
         slo: slo.name().to_owned(),
         region: region.to_owned(),
@@ -235,15 +235,15 @@ mod tests {
 
     #[test]
     fn ledger_region_sums_projects_and_rejections() {
-        let mut book = Book::new("here".to_owned(), Objectives::default(), Duration::ZERO);
-        book.turn_to(Duration::from_secs(100));
+        let mut ledger = Ledger::new("here".to_owned(), Objectives::default(), Duration::ZERO);
+        ledger.set_uptime(Duration::from_secs(100));
         let projects = vec![("blog".parse().unwrap(), reads(3, 0)), ("shop".parse().unwrap(), reads(10, 1))];
-        book.add_reads(Taken { projects, others: reads(2, 0), operators: Counts::default() }, 4);
-        book.reached("there".to_owned(), Counts { good: 9, bad: 1 });
-        assert_eq!(book.reads(), (Counts { good: 15, bad: 5 }, Duration::from_secs(100)));
-        let told = book.told();
+        ledger.add_reads(TallyCounts { projects, others: reads(2, 0), operators: Counts::default() }, 4);
+        ledger.reached("there".to_owned(), Counts { good: 9, bad: 1 });
+        assert_eq!(ledger.reads(), (Counts { good: 15, bad: 5 }, Duration::from_secs(100)));
+        let report = ledger.report();
         let of = |slo: &str, region: &str, project: &str| {
-            let found = told.counts.iter().find(|counts| {
+            let found = report.counts.iter().find(|counts| {
                 (counts.slo.as_str(), counts.region.as_str(), counts.project.as_str())
                     == (slo, region, project)
             });
@@ -253,7 +253,7 @@ mod tests {
             ("reads", "here", "", Some((15, 5))),
             ("reads", "here", "shop", Some((10, 1))),
             ("reads", "here", "blog", Some((3, 0))),
-            ("reads", "here", OTHERS, Some((2, 4))),
+            ("reads", "here", OTHER_PROJECTS, Some((2, 4))),
             ("latency", "here", "shop", Some((10, 0))),
             ("reachability", "there", "", Some((9, 1))),
             ("reachability", "here", "", None),
@@ -261,23 +261,26 @@ mod tests {
         ] {
             assert_eq!(of(slo, region, project), expected, "{slo} {region} {project}");
         }
-        book.keep_regions(|region| region == "here");
-        assert_eq!(book.series().count(), 5, "regions that went are forgotten");
+        ledger.retain_regions(|region| region == "here");
+        assert_eq!(ledger.series().count(), 5, "regions that went are forgotten");
     }
 
     #[test]
     fn restored_ledger_expires_downtime_and_restarts_totals() {
         let run = |hour: u64| {
-            let mut book =
-                Book::new("here".to_owned(), Objectives::default(), Duration::from_secs(hour * 3_600));
-            book.add_reads(
-                Taken { projects: vec![("shop".parse().unwrap(), reads(9, 1))], ..Taken::default() },
+            let mut ledger =
+                Ledger::new("here".to_owned(), Objectives::default(), Duration::from_secs(hour * 3_600));
+            ledger.add_reads(
+                TallyCounts {
+                    projects: vec![("shop".parse().unwrap(), reads(9, 1))],
+                    ..TallyCounts::default()
+                },
                 0,
             );
-            book.add(Slo::Freshness, Counts { good: 60, bad: 0 });
-            book.reached("there".to_owned(), Counts::one(false));
-            let levels = super::super::Levels::new(String::new(), Objectives::default());
-            *levels.book() = book;
+            ledger.add(Slo::Freshness, Counts { good: 60, bad: 0 });
+            ledger.reached("there".to_owned(), Counts::one(false));
+            let levels = super::super::ServiceLevels::new(String::new(), Objectives::default());
+            *levels.ledger() = ledger;
             levels
         };
         let before = run(100);
@@ -290,9 +293,9 @@ mod tests {
                 after.restore(&key, &before.encode(&key).unwrap()).unwrap();
             }
             assert_eq!(after.revisions(), before.revisions());
-            let told = after.book().told();
-            let failing = told.counts.iter().filter(|counts| counts.bad == bad).count();
-            assert_eq!((failing, told.counted_ms), (3, counted_s * 1_000), "hour {hour}");
+            let report = after.ledger().report();
+            let failing = report.counts.iter().filter(|counts| counts.bad == bad).count();
+            assert_eq!((failing, report.counted_ms), (3, counted_s * 1_000), "hour {hour}");
         }
         let pruned = ["reads/here/", "reads/here/shop"].map(|key| before.prune(key, &Directory::default()));
         assert_eq!((pruned, before.encode("latency/here/shop")), ([false, true], None));
@@ -300,8 +303,8 @@ mod tests {
 
     #[test]
     fn ledger_bounds_probed_regions() {
-        let mut book = Book::new("here".to_owned(), Objectives::default(), Duration::ZERO);
-        (0..1_000).for_each(|region| book.reached(region.to_string(), Counts::one(true)));
-        assert_eq!(book.reached.len(), REGIONS);
+        let mut ledger = Ledger::new("here".to_owned(), Objectives::default(), Duration::ZERO);
+        (0..1_000).for_each(|region| ledger.reached(region.to_string(), Counts::one(true)));
+        assert_eq!(ledger.reached.len(), MAX_REGIONS);
     }
 }

@@ -10,14 +10,14 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
 
-use super::Levels;
-use super::ledger::OTHERS;
+use super::ServiceLevels;
+use super::ledger::OTHER_PROJECTS;
 use super::series::{Counts, WINDOWS};
 use crate::config::Slo;
 
 #[derive(Clone, Debug)]
 pub(super) struct Metrics {
-    pub(super) leaps: Counter,
+    pub(super) clock_jumps: Counter,
     pub(super) propagation: Histogram,
 }
 
@@ -25,16 +25,16 @@ impl Default for Metrics {
     fn default() -> Self {
         /// From a neighbouring rack to a node that catches up.
         const BUCKETS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 60.0];
-        Self { leaps: Counter::default(), propagation: Histogram::new(BUCKETS) }
+        Self { clock_jumps: Counter::default(), propagation: Histogram::new(BUCKETS) }
     }
 }
 
-impl Levels {
+impl ServiceLevels {
     pub(crate) fn register(&self, registry: &mut Registry) {
         registry.register(
             "meridian_clock_jumps",
             "Jumps of the leader's clock, and stalls of this process for 30 s or more",
-            self.metrics.leaps.clone(),
+            self.metrics.clock_jumps.clone(),
         );
         registry.register_with_unit(
             "meridian_propagation",
@@ -46,12 +46,12 @@ impl Levels {
     }
 }
 
-impl Collector for Levels {
+impl Collector for ServiceLevels {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let book = self.book();
+        let ledger = self.ledger();
         let help = "Good and bad events, by objective and region";
         let mut events = encoder.encode_descriptor("meridian_slo_events", help, None, MetricType::Counter)?;
-        for (slo, region, series) in book.series() {
+        for (slo, region, series) in ledger.series() {
             for (outcome, count) in outcomes(series.total()) {
                 let labels = [("slo", slo.name()), ("region", region), ("outcome", outcome)];
                 ConstCounter::new(count).encode(events.encode_family(&labels)?)?;
@@ -60,13 +60,14 @@ impl Collector for Levels {
         let help = "Good and bad events of the busiest projects; the rest is summed as _other";
         let mut events =
             encoder.encode_descriptor("meridian_slo_project_events", help, None, MetricType::Counter)?;
-        let others = book.projects().others();
-        let apart = book.projects().apart().flat_map(|(project, apart)| {
-            [(Slo::Reads, apart.reads.total()), (Slo::Latency, apart.latency.total())]
+        let others = ledger.projects().others();
+        let top = ledger.projects().top().flat_map(|(project, top)| {
+            [(Slo::Reads, top.reads.total()), (Slo::Latency, top.latency.total())]
                 .map(|(slo, total)| (slo, project.as_str(), total))
         });
-        let others = [(Slo::Reads, OTHERS, others.answers), (Slo::Latency, OTHERS, others.latency)];
-        for (slo, project, total) in apart.chain(others) {
+        let others =
+            [(Slo::Reads, OTHER_PROJECTS, others.answers), (Slo::Latency, OTHER_PROJECTS, others.latency)];
+        for (slo, project, total) in top.chain(others) {
             for (outcome, count) in outcomes(total) {
                 let labels = [("slo", slo.name()), ("project", project), ("outcome", outcome)];
                 ConstCounter::new(count).encode(events.encode_family(&labels)?)?;
@@ -75,15 +76,15 @@ impl Collector for Levels {
         let help = "Share of the events that may be bad";
         let mut allowed =
             encoder.encode_descriptor("meridian_slo_allowed_ratio", help, None, MetricType::Gauge)?;
-        let share = |slo| f64::from(book.objectives().allowed_per_million(slo)) / 1e6;
+        let share = |slo| f64::from(ledger.objectives().allowed_per_million(slo)) / 1e6;
         for slo in Slo::ALL {
             ConstGauge::new(share(slo)).encode(allowed.encode_family(&[("slo", slo.name())])?)?;
         }
         let help = "Share of bad events on this node, divided by the allowed share";
         let mut burn_rates =
             encoder.encode_descriptor("meridian_slo_burn_rate", help, None, MetricType::Gauge)?;
-        for (slo, region, series) in book.series() {
-            for (window, counts) in WINDOWS.iter().zip(series.windows(book.now())) {
+        for (slo, region, series) in ledger.series() {
+            for (window, counts) in WINDOWS.iter().zip(series.windows(ledger.now())) {
                 let labels = [("slo", slo.name()), ("region", region), ("window", window.name)];
                 let rate = counts.bad as f64 / counts.all().max(1) as f64 / share(slo);
                 ConstGauge::new(rate).encode(burn_rates.encode_family(&labels)?)?;

@@ -17,27 +17,27 @@ use meridian_replication::{Handle, ListedMember};
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
-use super::Levels;
-use super::ledger::REGIONS;
-use super::probe_key::{self, Canaries};
+use super::ServiceLevels;
+use super::ledger::MAX_REGIONS;
+use super::probe_key::{self, ProbeKeys};
 use super::series::Counts;
 use crate::config::{Config, PeerTls};
 
 /// Probes start at this interval even while earlier ones are pending.
-const INTERVAL: Duration = Duration::from_secs(1);
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// An application would have failed over by then.
-const DEADLINE: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Delays the first probe, because the other nodes learn of a new member a little later.
-const KNOWN_AFTER: Duration = Duration::from_secs(3);
+const FIRST_PROBE_DELAY: Duration = Duration::from_secs(3);
 
 /// A client is recreated at this age, because it reads renewed certificates only at creation.
-const REMADE_AFTER: Duration = Duration::from_secs(3_600);
+const MAX_CLIENT_AGE: Duration = Duration::from_secs(3_600);
 
 pub(crate) struct Prober {
     handle: Handle,
-    levels: Levels,
+    levels: ServiceLevels,
     region: String,
     trust: Trust,
 }
@@ -58,37 +58,41 @@ struct Target {
     since: Instant,
     /// Trusts the system's roots instead of the peers' CA. A failed handshake flips it, because either may
     /// have signed the public certificate.
-    by_system: bool,
+    uses_system_roots: bool,
     /// Suppresses repeats of the warning.
-    untold: bool,
+    is_inconclusive: bool,
 }
 
-enum Verdict {
+enum ProbeResult {
     Counts(Counts),
-    Untold(Error),
+    Inconclusive(Error),
 }
 
 impl Prober {
-    pub(crate) fn new(handle: Handle, levels: Levels, config: &Config) -> Self {
+    pub(crate) fn new(handle: Handle, levels: ServiceLevels, config: &Config) -> Self {
         let trust = Trust { is_encrypted: config.tls.is_some(), peers: config.peer_tls.clone() };
         Self { handle, levels, region: config.region.to_string(), trust }
     }
 
     /// Probes until cancelled, and keeps the keys that this node accepts in step with the membership.
-    pub(crate) async fn run(self, canaries: Canaries, stopping: CancellationToken) -> Result<(), Infallible> {
+    pub(crate) async fn run(
+        self,
+        probe_keys: ProbeKeys,
+        stopping: CancellationToken,
+    ) -> Result<(), Infallible> {
         let mut targets = BTreeMap::<String, Target>::new();
         let mut reads = FuturesUnordered::new();
-        let mut ticks = tokio::time::interval(INTERVAL);
+        let mut ticks = tokio::time::interval(PROBE_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 () = stopping.cancelled() => return Ok(()),
-                Some((region, verdict)) = reads.next() => self.note(&mut targets, region, verdict),
+                Some((region, result)) = reads.next() => self.record(&mut targets, region, result),
                 _ = ticks.tick() => {
                     let members = self.handle.members();
-                    canaries.follow(&members);
-                    self.aim(&mut targets, &members).await;
-                    let known = targets.iter().filter(|(_, target)| target.since.elapsed() >= KNOWN_AFTER);
+                    probe_keys.set_members(&members);
+                    self.update_targets(&mut targets, &members).await;
+                    let known = targets.iter().filter(|(_, target)| target.since.elapsed() >= FIRST_PROBE_DELAY);
                     for (region, target) in known {
                         reads.push(read(region.clone(), target.client.clone()));
                     }
@@ -98,24 +102,27 @@ impl Prober {
     }
 
     /// Creates and removes targets to match the membership.
-    async fn aim(&self, targets: &mut BTreeMap<String, Target>, members: &[ListedMember]) {
+    async fn update_targets(&self, targets: &mut BTreeMap<String, Target>, members: &[ListedMember]) {
         let Some(own) = members.iter().find(|listed| listed.node_id == self.handle.node_id()) else { return };
         let key = probe_key::key(&own.member.incarnation);
         let regions = self.others(members);
-        self.levels.book().keep_regions(|region| members.iter().any(|listed| listed.member.region == region));
+        self.levels
+            .ledger()
+            .retain_regions(|region| members.iter().any(|listed| listed.member.region == region));
         targets.retain(|region, _| regions.contains_key(region));
         for (region, endpoints) in regions {
             let known = targets.get(&region);
-            let by_system = known.is_some_and(|target| target.by_system);
-            if known.is_some_and(|it| it.endpoints == endpoints && it.made_at.elapsed() < REMADE_AFTER) {
+            let uses_system_roots = known.is_some_and(|target| target.uses_system_roots);
+            if known.is_some_and(|it| it.endpoints == endpoints && it.made_at.elapsed() < MAX_CLIENT_AGE) {
                 continue;
             }
-            let untold = known.is_some_and(|target| target.untold);
+            let is_inconclusive = known.is_some_and(|target| target.is_inconclusive);
             let made_at = Instant::now();
             let since = known.map_or(made_at, |target| target.since);
-            match self.trust.client(endpoints.clone(), key.clone(), by_system).await {
+            match self.trust.client(endpoints.clone(), key.clone(), uses_system_roots).await {
                 Ok(client) => {
-                    let target = Target { endpoints, client, made_at, since, by_system, untold };
+                    let target =
+                        Target { endpoints, client, made_at, since, uses_system_roots, is_inconclusive };
                     targets.insert(region, target);
                 }
                 Err(error) => tracing::debug!(region, %error, "cannot look at this region"),
@@ -133,26 +140,26 @@ impl Prober {
                 regions.entry(member.region.clone()).or_default().push(member.grpc_address.clone());
             }
         }
-        while regions.len() > REGIONS {
+        while regions.len() > MAX_REGIONS {
             regions.pop_last();
         }
         regions
     }
 
-    fn note(&self, targets: &mut BTreeMap<String, Target>, region: String, verdict: Verdict) {
+    fn record(&self, targets: &mut BTreeMap<String, Target>, region: String, result: ProbeResult) {
         let Some(target) = targets.get_mut(&region) else { return };
-        match verdict {
-            Verdict::Counts(counts) => {
-                target.untold = false;
-                self.levels.book().reached(region, counts);
+        match result {
+            ProbeResult::Counts(counts) => {
+                target.is_inconclusive = false;
+                self.levels.ledger().reached(region, counts);
             }
-            Verdict::Untold(error) => {
+            ProbeResult::Inconclusive(error) => {
                 // Clearing the endpoints recreates the client, and keeps pending probes from flipping back.
                 if matches!(error, Error::Handshake { .. }) && !target.endpoints.is_empty() {
-                    target.by_system = !target.by_system;
+                    target.uses_system_roots = !target.uses_system_roots;
                     target.endpoints.clear();
                 }
-                if !std::mem::replace(&mut target.untold, true) {
+                if !std::mem::replace(&mut target.is_inconclusive, true) {
                     tracing::warn!(region, %error, "cannot tell whether this region answers readers");
                 }
             }
@@ -160,16 +167,16 @@ impl Prober {
     }
 }
 
-async fn read(region: String, client: Client) -> (String, Verdict) {
-    let verdict = match client.get_config(GetConfigRequest::default()).await {
-        Ok(_) => Verdict::Counts(Counts::one(true)),
+async fn read(region: String, client: Client) -> (String, ProbeResult) {
+    let result = match client.get_config(GetConfigRequest::default()).await {
+        Ok(_) => ProbeResult::Counts(Counts::one(true)),
         Err(error) => match error {
             Error::Unavailable { .. }
             | Error::Busy { .. }
             | Error::Stale { .. }
             | Error::CutShort { .. }
             | Error::Unknown { .. }
-            | Error::MaybeDone { .. } => Verdict::Counts(Counts::one(false)),
+            | Error::MaybeDone { .. } => ProbeResult::Counts(Counts::one(false)),
             // A node of an older release has no canary.
             Error::Refused { .. }
             | Error::NotFound { .. }
@@ -179,14 +186,19 @@ async fn read(region: String, client: Client) -> (String, Verdict) {
             | Error::Malformed { .. }
             | Error::Handshake { .. }
             | Error::Options(_)
-            | Error::Tls(_) => Verdict::Untold(error),
+            | Error::Tls(_) => ProbeResult::Inconclusive(error),
         },
     };
-    (region, verdict)
+    (region, result)
 }
 
 impl Trust {
-    async fn client(&self, addresses: Vec<String>, key: String, by_system: bool) -> Result<Client, Error> {
+    async fn client(
+        &self,
+        addresses: Vec<String>,
+        key: String,
+        uses_system_roots: bool,
+    ) -> Result<Client, Error> {
         let trust = self.clone();
         // Offloaded because it reads files.
         let made = offload(move || {
@@ -195,8 +207,8 @@ impl Trust {
                 addresses.iter().filter_map(|it| format!("{scheme}{it}").parse::<Endpoint>().ok());
             Client::new(Options {
                 token: Some(Secret::from(key)),
-                deadline: DEADLINE,
-                tls: trust.is_encrypted.then(|| trust.tls(by_system)),
+                deadline: PROBE_TIMEOUT,
+                tls: trust.is_encrypted.then(|| trust.tls(uses_system_roots)),
                 ..Options::new(endpoints)
             })
         });
@@ -204,13 +216,13 @@ impl Trust {
     }
 
     /// Uses the peer certificate as the client certificate. An unreadable file makes probes inconclusive.
-    fn tls(&self, by_system: bool) -> Tls {
+    fn tls(&self, uses_system_roots: bool) -> Tls {
         let Some(PeerTls { certificate_file, key_file, ca_file }) = &self.peers else {
             return Tls::default();
         };
         let read = |path| std::fs::read(path).ok();
         let identity = read(certificate_file).zip(read(key_file));
         let identity = identity.map(|(certificate_pem, key_pem)| Identity { certificate_pem, key_pem });
-        Tls { ca_pem: read(ca_file).filter(|_| !by_system), identity, server_name: None }
+        Tls { ca_pem: read(ca_file).filter(|_| !uses_system_roots), identity, server_name: None }
     }
 }

@@ -16,17 +16,17 @@ const PREFIX: &str = "canary-";
 
 /// The hashes of all members' keys. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct Canaries(Arc<ArcSwap<BTreeSet<KeyHash>>>);
+pub struct ProbeKeys(Arc<ArcSwap<BTreeSet<KeyHash>>>);
 
-impl Canaries {
-    pub(crate) fn follow(&self, members: &[ListedMember]) {
+impl ProbeKeys {
+    pub(crate) fn set_members(&self, members: &[ListedMember]) {
         let known = members.iter().map(|listed| KeyHash::of(&key(&listed.member.incarnation))).collect();
         if **self.0.load() != known {
             self.0.store(Arc::new(known));
         }
     }
 
-    pub(crate) fn know(&self, credential: &str) -> bool {
+    pub(crate) fn contains(&self, credential: &str) -> bool {
         credential.starts_with(PREFIX) && self.0.load().contains(&KeyHash::of(credential))
     }
 }
@@ -49,13 +49,13 @@ mod tests {
             member: Member { incarnation: [node; 16], ..Member::default() },
             voter: true,
         };
-        let canaries = Canaries::default();
-        assert!(!canaries.know(&key(&[1; 16])));
-        canaries.follow(&[listed(1), listed(2)]);
-        let known = [1, 2, 3].map(|node| canaries.know(&key(&[node; 16])));
+        let probe_keys = ProbeKeys::default();
+        assert!(!probe_keys.contains(&key(&[1; 16])));
+        probe_keys.set_members(&[listed(1), listed(2)]);
+        let known = [1, 2, 3].map(|node| probe_keys.contains(&key(&[node; 16])));
         assert_eq!(known, [true, true, false]);
-        canaries.follow(&[listed(3)]);
-        assert!(!canaries.know(&key(&[1; 16])) && canaries.know(&key(&[3; 16])));
-        assert!(!canaries.know("canary-") && !canaries.know(""));
+        probe_keys.set_members(&[listed(3)]);
+        assert!(!probe_keys.contains(&key(&[1; 16])) && probe_keys.contains(&key(&[3; 16])));
+        assert!(!probe_keys.contains("canary-") && !probe_keys.contains(""));
     }
 }

@@ -10,7 +10,7 @@ use meridian_replication::LeaderClockReading;
 use meridian_replication::reads::catalog::{Arrival, Arrivals};
 
 /// Some seconds of the fastest publishing. Beyond it, the oldest releases are not measured.
-const WAITING: usize = 1_024;
+const MAX_PENDING: usize = 1_024;
 
 /// Releases that wait for the next reading of the leader's clock.
 #[derive(Debug, Default)]
@@ -20,7 +20,7 @@ pub(super) struct Propagation {
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Judged {
+pub(super) struct Measured {
     pub(super) took: Vec<Duration>,
     /// The leader's clock jumped, or another leader's is not in step with it.
     pub(super) jumped: bool,
@@ -28,21 +28,21 @@ pub(super) struct Judged {
 
 impl Propagation {
     /// Takes the arrivals since the last call, and the newest reading.
-    pub(super) fn look(&mut self, arrivals: Arrivals, reading: Option<LeaderClockReading>) -> Judged {
-        let mut judged = Judged::default();
+    pub(super) fn sample(&mut self, arrivals: Arrivals, reading: Option<LeaderClockReading>) -> Measured {
+        let mut measured = Measured::default();
         if let Some(reading) = reading.filter(|reading| Some(*reading) != self.last) {
             let before = self.last.replace(reading);
-            judged.jumped = before.is_some_and(|before| !before.foretold(&reading));
-            let known = self.waiting.drain(..).filter(|_| before.is_some() && !judged.jumped);
-            judged.took = known.filter_map(|it| reading.since(it.published_ms, it.seen_at)).collect();
+            measured.jumped = before.is_some_and(|before| !before.foretold(&reading));
+            let known = self.waiting.drain(..).filter(|_| before.is_some() && !measured.jumped);
+            measured.took = known.filter_map(|it| reading.since(it.published_ms, it.seen_at)).collect();
         }
         // These releases may have arrived on either side of the jump.
-        if !judged.jumped {
+        if !measured.jumped {
             self.waiting.extend(arrivals.last);
-            let excess = self.waiting.len().saturating_sub(WAITING);
+            let excess = self.waiting.len().saturating_sub(MAX_PENDING);
             self.waiting.drain(..excess);
         }
-        judged
+        measured
     }
 }
 
@@ -63,9 +63,10 @@ mod tests {
             let clock_ms = 10 * HOUR_MS + ahead_ms + second * 1_000;
             let reading = LeaderClockReading::exact(now, clock_ms);
             let arrival = Arrival { published_ms: clock_ms - 40, seen_at: now - Duration::from_millis(10) };
-            let judged = propagation.look(Arrivals { last: [arrival].into(), forgotten: 0 }, Some(reading));
-            assert_eq!((judged.took.len(), judged.jumped), *expected, "second {second} of {ahead_ms}");
-            assert!(judged.took.iter().all(|took| *took == Duration::from_millis(30)), "{judged:?}");
+            let measured =
+                propagation.sample(Arrivals { last: [arrival].into(), forgotten: 0 }, Some(reading));
+            assert_eq!((measured.took.len(), measured.jumped), *expected, "second {second} of {ahead_ms}");
+            assert!(measured.took.iter().all(|took| *took == Duration::from_millis(30)), "{measured:?}");
         }
     }
 
@@ -78,8 +79,8 @@ mod tests {
     fn propagation_skips_releases_around_clock_jump() {
         let ahead = [HOUR_MS, HOUR_MS, 0, 0, 0, HOUR_MS, HOUR_MS, HOUR_MS];
         let jumps = [false, false, true, false, false, true, false, false];
-        let judged = [0, 1, 0, 0, 1, 0, 0, 1];
-        check(&ahead, &judged.into_iter().zip(jumps).collect::<Vec<_>>());
+        let measured = [0, 1, 0, 0, 1, 0, 0, 1];
+        check(&ahead, &measured.into_iter().zip(jumps).collect::<Vec<_>>());
     }
 
     #[test]
@@ -87,9 +88,9 @@ mod tests {
         let mut propagation = Propagation::default();
         let arrival = Arrival { published_ms: 1, seen_at: Instant::now() };
         for _ in 0..10 {
-            let arrivals = Arrivals { last: vec![arrival; WAITING].into(), forgotten: 3 };
-            assert_eq!(propagation.look(arrivals, None), Judged::default());
-            assert_eq!(propagation.waiting.len(), WAITING);
+            let arrivals = Arrivals { last: vec![arrival; MAX_PENDING].into(), forgotten: 3 };
+            assert_eq!(propagation.sample(arrivals, None), Measured::default());
+            assert_eq!(propagation.waiting.len(), MAX_PENDING);
         }
     }
 }

@@ -6,7 +6,7 @@ use meridian_proto::admin::{BurnRate, GetServiceLevelsResponse, Objective, Servi
 use meridian_proto::raft::{ServiceCounts, ServiceLevelsResponse};
 use meridian_replication::Handle;
 
-use super::series::{Counts, LONGEST, WINDOWS};
+use super::series::{Counts, SLO_PERIOD, WINDOWS};
 use crate::millis;
 
 /// Multiwindow alerts: burn rate, long and short window as indexes of [`WINDOWS`], and severity. Both windows
@@ -17,7 +17,7 @@ const PAGE: &str = "page";
 const TICKET: &str = "ticket";
 
 /// Fewer errors raise no alert, because one error is a large share of little traffic.
-const FEWEST_ERRORS: u64 = 10;
+const MIN_ALERT_ERRORS: u64 = 10;
 
 /// Queries all members.
 pub(crate) async fn of_cluster(handle: &Handle) -> GetServiceLevelsResponse {
@@ -54,7 +54,7 @@ fn levels<'a>(
         sums.entry((place, "", "")).or_default();
     }
     for answer in answers {
-        let share = millis(LONGEST) as f64 / answer.counted_ms.max(1_000) as f64;
+        let share = millis(SLO_PERIOD) as f64 / answer.counted_ms.max(1_000) as f64;
         for counts in &answer.counts {
             // A newer node may have objectives that this one does not know.
             let Some(place) = place(&counts.slo) else { continue };
@@ -98,9 +98,9 @@ impl Sum {
 
     fn alert(&self, rates: &[f64; WINDOWS.len()]) -> Option<&'static str> {
         let is_on = |(factor, long, short, _): &&(f64, usize, usize, _)| {
-            self.windows[*long].bad >= FEWEST_ERRORS && rates[*long] >= *factor && rates[*short] >= *factor
+            self.windows[*long].bad >= MIN_ALERT_ERRORS && rates[*long] >= *factor && rates[*short] >= *factor
         };
-        ALERTS.iter().find(is_on).map(|(.., whom)| *whom)
+        ALERTS.iter().find(is_on).map(|(.., severity)| *severity)
     }
 }
 
@@ -139,14 +139,14 @@ mod tests {
         let steady = [(999, 1); 6];
         let unknown = ServiceCounts { slo: "of-tomorrow".to_owned(), ..ServiceCounts::default() };
         let newer = ServiceLevelsResponse { counts: vec![unknown], ..ServiceLevelsResponse::default() };
-        let told = check(&[
+        let report = check(&[
             answer("a", "", 30, steady),
             answer("a", "", 30, steady),
             answer("b", "", 30, [(1_000, 0); 6]),
             answer("b", "shop", 30, [(1_000, 0); 6]),
             newer,
         ]);
-        let shown: Vec<_> = told
+        let shown: Vec<_> = report
             .iter()
             .map(|level| {
                 let rate = (level.burn_rates[0].rate * 1_000.0).round();
@@ -162,7 +162,7 @@ mod tests {
                 ("b", "shop", 1_000, 0, 0.0),
             ]
         );
-        assert!(told[1].budget_left.abs() < 1e-9, "exactly what is allowed: {}", told[1].budget_left);
+        assert!(report[1].budget_left.abs() < 1e-9, "exactly what is allowed: {}", report[1].budget_left);
         assert_eq!(check(&[]).len(), 1, "a promise is shown before anything was counted");
     }
 

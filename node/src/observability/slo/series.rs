@@ -41,32 +41,32 @@ impl Sub for Counts {
 
 /// The windows of the alerts, and the period of the objectives.
 pub(crate) const WINDOWS: [Window; 6] = [
-    Window { name: "5m", seconds: 300, grain: 0 },
-    Window { name: "30m", seconds: 1_800, grain: 0 },
-    Window { name: "1h", seconds: 3_600, grain: 0 },
-    Window { name: "6h", seconds: 21_600, grain: 1 },
-    Window { name: "3d", seconds: 259_200, grain: 2 },
-    Window { name: "30d", seconds: LONGEST.as_secs(), grain: 3 },
+    Window { name: "5m", seconds: 300, resolution: 0 },
+    Window { name: "30m", seconds: 1_800, resolution: 0 },
+    Window { name: "1h", seconds: 3_600, resolution: 0 },
+    Window { name: "6h", seconds: 21_600, resolution: 1 },
+    Window { name: "3d", seconds: 259_200, resolution: 2 },
+    Window { name: "30d", seconds: SLO_PERIOD.as_secs(), resolution: 3 },
 ];
 
 /// The period of the objectives.
-pub(crate) const LONGEST: Duration = Duration::from_secs(30 * 86_400);
+pub(crate) const SLO_PERIOD: Duration = Duration::from_secs(30 * 86_400);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Window {
     pub(crate) name: &'static str,
     pub(crate) seconds: u64,
-    /// An index of [`GRAINS`].
-    grain: usize,
+    /// An index of [`RESOLUTIONS`].
+    resolution: usize,
 }
 
 /// Seconds per slot, and the number of past slots. A slot is at most a tenth of its window.
-const GRAINS: [(u64, u64); 4] = [(30, 120), (300, 72), (3_600, 72), (43_200, 60)];
+const RESOLUTIONS: [(u64, u64); 4] = [(30, 120), (300, 72), (3_600, 72), (43_200, 60)];
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Series {
     total: Counts,
-    slots: [VecDeque<Slot>; GRAINS.len()],
+    slots: [VecDeque<Slot>; RESOLUTIONS.len()],
 }
 
 /// Slots without events are left out.
@@ -76,7 +76,7 @@ struct Slot {
     counts: Counts,
 }
 
-/// The stored form of a series. A change of [`GRAINS`] needs a new tag.
+/// The stored form of a series. A change of [`RESOLUTIONS`] needs a new tag.
 #[derive(prost::Message)]
 struct StoredSeries {
     /// Four numbers for each slot: the index of its resolution, its number, good and bad events.
@@ -86,8 +86,8 @@ struct StoredSeries {
 
 impl Series {
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let slots = (0..).zip(&self.slots).flat_map(|(grain, slots)| {
-            slots.iter().flat_map(move |slot| [grain, slot.number, slot.counts.good, slot.counts.bad])
+        let slots = (0..).zip(&self.slots).flat_map(|(resolution, slots)| {
+            slots.iter().flat_map(move |slot| [resolution, slot.number, slot.counts.good, slot.counts.bad])
         });
         StoredSeries { slots: slots.collect() }.encode_to_vec()
     }
@@ -95,9 +95,9 @@ impl Series {
     /// Adds the slots of an earlier run, but for expired ones and those of a clock that was ahead. The total
     /// stays, because Prometheus expects counters to restart at zero.
     pub(crate) fn restore(&mut self, now: Duration, encoded: &[u8]) -> Option<()> {
-        for &[grain, number, good, bad] in StoredSeries::decode(encoded).ok()?.slots.as_chunks().0 {
-            let (seconds, kept) = *GRAINS.get(grain as usize)?;
-            let (slots, counts) = (&mut self.slots[grain as usize], Counts { good, bad });
+        for &[resolution, number, good, bad] in StoredSeries::decode(encoded).ok()?.slots.as_chunks().0 {
+            let (seconds, kept) = *RESOLUTIONS.get(resolution as usize)?;
+            let (slots, counts) = (&mut self.slots[resolution as usize], Counts { good, bad });
             if (now.as_secs() / seconds).checked_sub(number).is_some_and(|past| past <= kept) {
                 match slots.binary_search_by_key(&number, |slot| slot.number) {
                     Ok(index) => slots[index].counts += counts,
@@ -113,7 +113,7 @@ impl Series {
             return;
         }
         self.total += more;
-        for ((seconds, kept), slots) in GRAINS.into_iter().zip(&mut self.slots) {
+        for ((seconds, kept), slots) in RESOLUTIONS.into_iter().zip(&mut self.slots) {
             let present = now.as_secs() / seconds;
             while slots.front().is_some_and(|first| first.number + kept < present) {
                 slots.pop_front();
@@ -134,11 +134,11 @@ impl Series {
     /// The events in each of [`WINDOWS`].
     pub(crate) fn windows(&self, now: Duration) -> [Counts; WINDOWS.len()] {
         WINDOWS.map(|window| {
-            let (seconds, _) = GRAINS[window.grain];
+            let (seconds, _) = RESOLUTIONS[window.resolution];
             let (present, slots) = (now.as_secs() / seconds, window.seconds / seconds);
             let mut sum = Counts::default();
             let within =
-                self.slots[window.grain].iter().rev().take_while(|slot| slot.number + slots >= present);
+                self.slots[window.resolution].iter().rev().take_while(|slot| slot.number + slots >= present);
             within.for_each(|slot| sum += slot.counts);
             sum
         })
@@ -181,8 +181,8 @@ mod tests {
     fn series_stays_within_8_kb() {
         let mut series = Series::default();
         let steady = (0..31 * DAY).step_by(10);
-        let leaps = [u64::MAX, 0, 1, u64::MAX / 2, 40 * DAY, 3, u64::MAX];
-        for (event, seconds) in (0..).zip(steady.chain(leaps)) {
+        let clock_jumps = [u64::MAX, 0, 1, u64::MAX / 2, 40 * DAY, 3, u64::MAX];
+        for (event, seconds) in (0..).zip(steady.chain(clock_jumps)) {
             series.add(Duration::from_secs(seconds), Counts::one(event % 10 > 0));
             let slots: usize = series.slots.iter().map(VecDeque::len).sum();
             assert!(slots * size_of::<Slot>() <= 8_000, "{slots} slots");

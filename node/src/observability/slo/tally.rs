@@ -54,7 +54,7 @@ impl Reads {
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Taken {
+pub(crate) struct TallyCounts {
     /// Only the projects that were read, in any order.
     pub(crate) projects: Vec<(Name, Reads)>,
     pub(crate) others: Reads,
@@ -63,32 +63,32 @@ pub(crate) struct Taken {
 
 /// The sender of a request. The handler sets it, and the code that counts the response reads it.
 #[derive(Debug, Default)]
-pub(crate) struct Asker(OnceLock<Who>);
+pub(crate) struct Requester(OnceLock<RequesterKind>);
 
 #[derive(Debug)]
-enum Who {
+enum RequesterKind {
     Reader(Name),
     /// Another node's probe, which is not counted.
     Prober,
 }
 
-impl Asker {
+impl Requester {
     pub(crate) fn reads(&self, project: &Name) {
-        self.0.get_or_init(|| Who::Reader(project.clone()));
+        self.0.get_or_init(|| RequesterKind::Reader(project.clone()));
     }
 
     pub(crate) fn probes(&self) {
-        self.0.get_or_init(|| Who::Prober);
+        self.0.get_or_init(|| RequesterKind::Prober);
     }
 
     pub(crate) fn is_prober(&self) -> bool {
-        matches!(self.0.get(), Some(Who::Prober))
+        matches!(self.0.get(), Some(RequesterKind::Prober))
     }
 
     fn project(&self) -> Option<&Name> {
         match self.0.get() {
-            Some(Who::Reader(project)) => Some(project),
-            Some(Who::Prober) | None => None,
+            Some(RequesterKind::Reader(project)) => Some(project),
+            Some(RequesterKind::Prober) | None => None,
         }
     }
 }
@@ -101,26 +101,26 @@ impl Default for Tally {
             others: Answers::default(),
             operators: Default::default(),
         }));
-        tally.promise(Objectives::default().latency);
+        tally.set_latency_threshold(Objectives::default().latency);
         tally
     }
 }
 
 impl Tally {
     /// Single reads that take longer are slow from now on.
-    pub(crate) fn promise(&self, latency: Duration) {
+    pub(crate) fn set_latency_threshold(&self, latency: Duration) {
         self.0.latency_us.store(latency.as_micros().try_into().unwrap_or(u64::MAX), Relaxed);
     }
 
     /// Counts the response to a read or to the opening of a stream. Only a single read has a duration.
-    pub(crate) fn answered(&self, asker: &Asker, code: Code, took: Option<Duration>) {
+    pub(crate) fn answered(&self, requester: &Requester, code: Code, took: Option<Duration>) {
         match is_good(code) {
-            Some(is_good) if !asker.is_prober() => self.read(asker, is_good, took),
+            Some(is_good) if !requester.is_prober() => self.read(requester, is_good, took),
             _ => {}
         }
     }
 
-    pub(crate) fn read(&self, asker: &Asker, is_good: bool, took: Option<Duration>) {
+    pub(crate) fn read(&self, requester: &Requester, is_good: bool, took: Option<Duration>) {
         let is_fast = |took: Duration| took.as_micros() <= u128::from(self.0.latency_us.load(Relaxed));
         let add = |answers: &Answers| {
             let answer = if is_good { &answers.good } else { &answers.failed };
@@ -130,7 +130,7 @@ impl Tally {
                 latency.fetch_add(1, Relaxed);
             }
         };
-        let Some(project) = asker.project() else { return add(&self.0.others) };
+        let Some(project) = requester.project() else { return add(&self.0.others) };
         if let Some(answers) = self.0.projects.read().get(project) {
             return add(answers);
         }
@@ -150,13 +150,13 @@ impl Tally {
     }
 
     /// Returns the counts and resets them.
-    pub(crate) fn take(&self) -> Taken {
+    pub(crate) fn take(&self) -> TallyCounts {
         let projects = self.0.projects.read();
         let read = projects.iter().map(|(project, answers)| (project, answers.take()));
         let read = read.filter(|(_, reads)| *reads != Reads::default());
         let projects = read.map(|(project, reads)| (project.clone(), reads)).collect();
         let [bad, good] = &self.0.operators;
-        Taken { projects, others: self.0.others.take(), operators: counts(good, bad) }
+        TallyCounts { projects, others: self.0.others.take(), operators: counts(good, bad) }
     }
 }
 
@@ -205,32 +205,32 @@ mod tests {
 
     #[test]
     fn tally_counts_only_service_errors_as_bad() {
-        let (tally, asker) = (Tally::default(), Asker::default());
+        let (tally, requester) = (Tally::default(), Requester::default());
         for code in (0..=16).map(Code::from_i32) {
-            tally.answered(&asker, code, None);
+            tally.answered(&requester, code, None);
             tally.operated(code);
         }
         let others = Reads { answers: counts(1, 5), latency: counts(0, 0) };
-        assert_eq!(tally.take(), Taken { others, operators: counts(1, 4), ..Taken::default() });
-        assert_eq!(tally.take(), Taken::default(), "it was taken");
+        assert_eq!(tally.take(), TallyCounts { others, operators: counts(1, 4), ..TallyCounts::default() });
+        assert_eq!(tally.take(), TallyCounts::default(), "it was taken");
     }
 
     #[test]
     fn tally_counts_reads_by_project_and_skips_probes() {
         let tally = Tally::default();
-        tally.promise(Duration::from_millis(10));
+        tally.set_latency_threshold(Duration::from_millis(10));
         let (shop, blog): (Name, Name) = ("shop".parse().unwrap(), "blog".parse().unwrap());
         let read = |project: &Name, code, took_ms: Option<u64>| {
-            let asker = Asker::default();
-            asker.reads(project);
-            tally.answered(&asker, code, took_ms.map(Duration::from_millis));
+            let requester = Requester::default();
+            requester.reads(project);
+            tally.answered(&requester, code, took_ms.map(Duration::from_millis));
         };
         read(&shop, Code::Ok, Some(10));
         read(&shop, Code::Ok, Some(11));
         read(&shop, Code::Internal, Some(500));
         read(&blog, Code::Ok, None);
         read(&blog, Code::NotFound, Some(1));
-        let prober = Asker::default();
+        let prober = Requester::default();
         prober.probes();
         tally.answered(&prober, Code::Ok, Some(Duration::ZERO));
         tally.answered(&prober, Code::Unavailable, None);
@@ -240,6 +240,6 @@ mod tests {
             (blog, Reads { answers: counts(1, 0), latency: counts(0, 0) }),
             (shop, Reads { answers: counts(2, 1), latency: counts(1, 1) }),
         ];
-        assert_eq!(taken, Taken { projects: expected.into(), ..Taken::default() });
+        assert_eq!(taken, TallyCounts { projects: expected.into(), ..TallyCounts::default() });
     }
 }

@@ -25,16 +25,16 @@ use super::resource;
 use crate::config::{Collector, Config, Protocol};
 
 /// Includes spans in flight. About 8 MB, or a minute of a busy node.
-const QUEUED: usize = 8_192;
+const MAX_QUEUED_SPANS: usize = 8_192;
 
-const BATCH: usize = 512;
+const MAX_BATCH_SPANS: usize = 512;
 
-const GATHERED_FOR: Duration = Duration::from_secs(1);
+const BATCH_DELAY: Duration = Duration::from_secs(1);
 
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a stopping node waits for the export of its last spans.
-const LAST_SPANS: Duration = Duration::from_secs(1);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct Export(SdkTracerProvider);
@@ -45,30 +45,34 @@ impl Export {
         let exporter = SpanExporter::builder();
         let exporter = match collector.protocol {
             Protocol::Grpc => {
-                exporter.with_tonic().with_endpoint(&collector.url).with_timeout(ANSWER_TIMEOUT).build()
+                exporter.with_tonic().with_endpoint(&collector.url).with_timeout(RESPONSE_TIMEOUT).build()
             }
             Protocol::Http => {
                 // The headers may hold credentials, which must not follow a redirect.
                 let client = reqwest::Client::builder().redirect(reqwest::redirect::Policy::none());
                 let client = client
-                    .timeout(ANSWER_TIMEOUT)
+                    .timeout(RESPONSE_TIMEOUT)
                     .build()
                     .context("cannot create an HTTP client for the collector of spans")?;
                 let exporter = exporter.with_http().with_http_client(client).with_endpoint(&collector.url);
                 exporter
                     .with_protocol(opentelemetry_otlp::Protocol::HttpBinary)
-                    .with_timeout(ANSWER_TIMEOUT)
+                    .with_timeout(RESPONSE_TIMEOUT)
                     .build()
             }
         };
         let exporter = exporter.context("cannot send spans to telemetry.otlp_url")?;
         let runtime = Handle::current();
-        let delivery =
-            Delivery { exporter, runtime, metrics: metrics.clone(), is_refused: AtomicBool::new(false) };
+        let delivery = CountingExporter {
+            exporter,
+            runtime,
+            metrics: metrics.clone(),
+            is_failing: AtomicBool::new(false),
+        };
         let provider = SdkTracerProvider::builder()
-            .with_sampler(AsDecided)
+            .with_sampler(RequestSampler)
             .with_resource(resource::of_node(config))
-            .with_span_processor(Bounded::new(delivery, metrics))
+            .with_span_processor(BoundedProcessor::new(delivery, metrics))
             .build();
         global::set_tracer_provider(provider.clone());
         Ok(Self(provider))
@@ -76,7 +80,7 @@ impl Export {
 
     /// Flushes the queued spans, within a timeout.
     pub(crate) async fn finish(self) {
-        let finished = tokio::task::spawn_blocking(move || self.0.shutdown_with_timeout(LAST_SPANS));
+        let finished = tokio::task::spawn_blocking(move || self.0.shutdown_with_timeout(SHUTDOWN_TIMEOUT));
         if let Ok(Err(error)) = finished.await {
             tracing::warn!(%error, "the last spans did not get to their collector");
         }
@@ -84,15 +88,15 @@ impl Export {
 }
 
 /// Propagates traces by W3C Trace Context.
-pub(super) fn speak_w3c() {
+pub(super) fn use_w3c_propagation() {
     global::set_text_map_propagator(TraceContextPropagator::new());
 }
 
 /// Keeps every server span, because only sampled requests get one. Other spans follow their parent.
 #[derive(Clone, Debug)]
-struct AsDecided;
+struct RequestSampler;
 
-impl ShouldSample for AsDecided {
+impl ShouldSample for RequestSampler {
     fn should_sample(
         &self,
         parent: Option<&Context>,
@@ -103,8 +107,8 @@ impl ShouldSample for AsDecided {
         _: &[Link],
     ) -> SamplingResult {
         let parent = parent.map(|parent| parent.span().span_context().clone());
-        let is_followed = parent.as_ref().is_some_and(|parent| parent.is_sampled());
-        let decision = match *kind == SpanKind::Server || is_followed {
+        let is_sampled = parent.as_ref().is_some_and(|parent| parent.is_sampled());
+        let decision = match *kind == SpanKind::Server || is_sampled {
             true => SamplingDecision::RecordAndSample,
             false => SamplingDecision::Drop,
         };
@@ -115,27 +119,27 @@ impl ShouldSample for AsDecided {
 
 /// Bounds the queue. The SDK's own bound neither reports drops nor counts spans in flight.
 #[derive(Debug)]
-struct Bounded {
+struct BoundedProcessor {
     batches: BatchSpanProcessor,
     metrics: Metrics,
 }
 
-impl Bounded {
+impl BoundedProcessor {
     fn new(exporter: impl sdk::SpanExporter + 'static, metrics: Metrics) -> Self {
         let config = BatchConfigBuilder::default()
-            .with_max_queue_size(QUEUED)
-            .with_max_export_batch_size(BATCH)
-            .with_scheduled_delay(GATHERED_FOR)
+            .with_max_queue_size(MAX_QUEUED_SPANS)
+            .with_max_export_batch_size(MAX_BATCH_SPANS)
+            .with_scheduled_delay(BATCH_DELAY)
             .build();
         Self { batches: BatchSpanProcessor::builder(exporter).with_batch_config(config).build(), metrics }
     }
 }
 
-impl SpanProcessor for Bounded {
+impl SpanProcessor for BoundedProcessor {
     fn on_start(&self, _: &mut sdk::Span, _: &Context) {}
 
     fn on_end(&self, span: SpanData) {
-        if self.metrics.queued.inc() >= QUEUED as i64 {
+        if self.metrics.queued.inc() >= MAX_QUEUED_SPANS as i64 {
             self.metrics.queued.dec();
             self.metrics.dropped(Reason::Queue, 1);
         } else {
@@ -158,30 +162,30 @@ impl SpanProcessor for Bounded {
 
 /// Sends batches to the collector, and counts the results.
 #[derive(Debug)]
-struct Delivery<E> {
+struct CountingExporter<E> {
     exporter: E,
     runtime: Handle,
     metrics: Metrics,
     /// Suppresses repeats of the warning.
-    is_refused: AtomicBool,
+    is_failing: AtomicBool,
 }
 
-impl<E: sdk::SpanExporter> sdk::SpanExporter for Delivery<E> {
+impl<E: sdk::SpanExporter> sdk::SpanExporter for CountingExporter<E> {
     async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
         let spans = batch.len();
         // Connections need a runtime, and the SDK's thread has none.
         let taken =
-            self.runtime.block_on(async { timeout(ANSWER_TIMEOUT, self.exporter.export(batch)).await });
-        let taken = taken.unwrap_or(Err(OTelSdkError::Timeout(ANSWER_TIMEOUT)));
+            self.runtime.block_on(async { timeout(RESPONSE_TIMEOUT, self.exporter.export(batch)).await });
+        let taken = taken.unwrap_or(Err(OTelSdkError::Timeout(RESPONSE_TIMEOUT)));
         self.metrics.queued.dec_by(spans as i64);
         match &taken {
             Ok(()) => {
                 self.metrics.exported.inc_by(spans as u64);
-                self.is_refused.store(false, Ordering::Relaxed);
+                self.is_failing.store(false, Ordering::Relaxed);
             }
             Err(error) => {
                 self.metrics.dropped(Reason::Collector, spans as u64);
-                if !self.is_refused.swap(true, Ordering::Relaxed) {
+                if !self.is_failing.swap(true, Ordering::Relaxed) {
                     tracing::warn!(%error, "the collector takes no spans: they are dropped until it does");
                 }
             }

@@ -10,7 +10,7 @@ use crate::observability::metrics::show;
 
 #[derive(Clone, Debug, Default)]
 pub struct Metrics {
-    followed: Family<Followed, Counter>,
+    sampled: Family<Sampled, Counter>,
     pub(super) withheld: Counter,
     pub(super) exported: Counter,
     dropped: Family<Dropped, Counter>,
@@ -19,13 +19,13 @@ pub struct Metrics {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Followed {
-    why: Why,
+struct Sampled {
+    why: SamplingReason,
 }
 
 /// The reason to sample a request. Variant names are metric labels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelValue)]
-pub(super) enum Why {
+pub(super) enum SamplingReason {
     /// It is one of the first of its kind in this quarter hour.
     First,
     /// Chosen at random.
@@ -50,7 +50,7 @@ pub(super) enum Reason {
     Collector,
 }
 
-impl Why {
+impl SamplingReason {
     const ALL: [Self; 5] = [Self::First, Self::Chance, Self::Asked, Self::Failed, Self::Slow];
 
     pub(super) fn name(self) -> &'static str {
@@ -67,10 +67,10 @@ impl Why {
 impl Metrics {
     pub fn register(registry: &mut Registry) -> Self {
         let metrics = Self::default();
-        show(&metrics.followed, Why::ALL.map(|why| Followed { why }));
+        show(&metrics.sampled, SamplingReason::ALL.map(|why| Sampled { why }));
         show(&metrics.dropped, [Reason::Queue, Reason::Collector].map(|reason| Dropped { reason }));
         let registry = registry.sub_registry_with_prefix("meridian_telemetry");
-        registry.register("requests", "Sampled requests, by reason", metrics.followed.clone());
+        registry.register("requests", "Sampled requests, by reason", metrics.sampled.clone());
         registry.register(
             "requests_withheld",
             "Requests that the rate limit kept from being sampled",
@@ -82,8 +82,8 @@ impl Metrics {
         metrics
     }
 
-    pub(super) fn followed(&self, why: Why) {
-        self.followed.get_or_create(&Followed { why }).inc();
+    pub(super) fn sampled(&self, why: SamplingReason) {
+        self.sampled.get_or_create(&Sampled { why }).inc();
     }
 
     pub(super) fn dropped(&self, reason: Reason, spans: u64) {

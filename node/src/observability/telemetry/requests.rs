@@ -20,14 +20,14 @@ use tonic::Code;
 use tracing::Span;
 
 use super::SCOPE;
-use super::export::speak_w3c;
-use super::metrics::{Metrics, Why};
+use super::export::use_w3c_propagation;
+use super::metrics::{Metrics, SamplingReason};
 use super::sampler::{self, Sampler};
 use crate::config;
 
 /// Bounds the requests that are sampled because they fail, are slow, or have a sampled caller. The rest are
 /// only counted.
-const TOLD_PER_S: u64 = 1_000;
+const MAX_REPORTS_PER_S: u64 = 1_000;
 
 const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 
@@ -46,7 +46,7 @@ struct Inner {
     log: bool,
     began: Instant,
     /// The current second in the high 32 bits, and its reported requests in the low ones.
-    told: AtomicU64,
+    reported: AtomicU64,
     metrics: Metrics,
 }
 
@@ -55,17 +55,17 @@ impl Requests {
     pub fn new(config: &config::Telemetry, metrics: Metrics) -> Self {
         let config::Telemetry { collector, log_requests: log, sampling } = config;
         let config::Sampling { first, one_in, slow_after } = *sampling;
-        let is_told = *log || collector.is_some();
-        if is_told {
-            speak_w3c();
+        let is_enabled = *log || collector.is_some();
+        if is_enabled {
+            use_w3c_propagation();
         }
-        let inner = is_told.then(|| Inner {
+        let inner = is_enabled.then(|| Inner {
             sampler: Sampler::new(first),
             one_in,
             slow_after,
             log: *log,
             began: Instant::now(),
-            told: AtomicU64::new(0),
+            reported: AtomicU64::new(0),
             metrics,
         });
         Self(inner.map(Arc::new))
@@ -83,7 +83,7 @@ impl Requests {
         headers: &HeaderMap,
         from: Option<SocketAddr>,
         began: Instant,
-    ) -> Answering {
+    ) -> RequestTrace {
         let request = self.0.as_ref().map(|inner| {
             let caller = headers.contains_key(&TRACEPARENT).then(|| {
                 let headers = HeaderExtractor(headers);
@@ -91,34 +91,35 @@ impl Requests {
             });
             let (inner, method) = (inner.clone(), method.clone());
             let (waits, decided) = (AtomicBool::new(false), OnceLock::new());
-            Request(Arc::new(Course { inner, method, from, began, waits, caller, decided }))
+            Request(Arc::new(RequestState { inner, method, from, began, waits, caller, decided }))
         });
-        Answering(request)
+        RequestTrace(request)
     }
 }
 
 impl Inner {
-    fn choose(&self, kind: sampler::Kind, caller: Option<&Context>) -> Option<Why> {
+    fn choose(&self, kind: sampler::Kind, caller: Option<&Context>) -> Option<SamplingReason> {
         if self.sampler.is_first(kind) {
-            return Some(Why::First);
+            return Some(SamplingReason::First);
         }
         if self.one_in > 0 && fastrand::u32(..self.one_in) == 0 {
-            return Some(Why::Chance);
+            return Some(SamplingReason::Chance);
         }
         let is_asked = caller.is_some_and(|caller| caller.span().span_context().is_sampled());
-        (is_asked && self.may_tell()).then_some(Why::Asked)
+        (is_asked && self.may_report()).then_some(SamplingReason::Asked)
     }
 
     /// Whether there is room in this second for one more.
-    fn may_tell(&self) -> bool {
+    fn may_report(&self) -> bool {
         const COUNT_BITS: u32 = 32;
         let second = self.began.elapsed().as_secs();
-        let count = |told: u64| if told >> COUNT_BITS == second { told & u64::from(u32::MAX) } else { 0 };
-        let one_more = |told: u64| {
-            let told = count(told);
-            (told < TOLD_PER_S).then_some((second << COUNT_BITS) | (told + 1))
+        let count =
+            |reported: u64| if reported >> COUNT_BITS == second { reported & u64::from(u32::MAX) } else { 0 };
+        let one_more = |reported: u64| {
+            let reported = count(reported);
+            (reported < MAX_REPORTS_PER_S).then_some((second << COUNT_BITS) | (reported + 1))
         };
-        let may = self.told.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).is_ok();
+        let may = self.reported.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).is_ok();
         if !may {
             self.metrics.withheld.inc();
         }
@@ -128,9 +129,9 @@ impl Inner {
 
 /// A request extension by which a handler reports the project.
 #[derive(Clone)]
-pub(crate) struct Request(Arc<Course>);
+pub(crate) struct Request(Arc<RequestState>);
 
-struct Course {
+struct RequestState {
     inner: Arc<Inner>,
     method: Arc<str>,
     from: Option<SocketAddr>,
@@ -144,11 +145,11 @@ struct Course {
 
 struct Decided {
     project: Option<Name>,
-    followed: Option<Followed>,
+    sampled: Option<Sampled>,
 }
 
-struct Followed {
-    why: Why,
+struct Sampled {
+    why: SamplingReason,
     /// Holds the span of the whole request.
     context: Context,
     /// A child span for the work after admission, and for its log lines.
@@ -157,40 +158,40 @@ struct Followed {
 
 impl Request {
     /// Makes the sampling decision for an admitted request.
-    pub(crate) async fn is_about(&self, project: Option<&Name>) {
+    pub(crate) async fn set_project(&self, project: Option<&Name>) {
         let decided = self.0.decided.get_or_init(|| self.0.decide(project));
-        if decided.followed.is_some() {
-            // Yields so that [`Answering::work`] enters the new span at the next poll.
+        if decided.sampled.is_some() {
+            // Yields so that [`RequestTrace::work`] enters the new span at the next poll.
             tokio::task::yield_now().await;
         }
     }
 }
 
-/// Calls [`Request::is_about`] for the request with these extensions.
-pub(crate) async fn let_in(extensions: &Extensions, project: Option<&Name>) {
+/// Calls [`Request::set_project`] for the request with these extensions.
+pub(crate) async fn set_project(extensions: &Extensions, project: Option<&Name>) {
     if let Some(request) = extensions.get::<Request>() {
-        request.is_about(project).await;
+        request.set_project(project).await;
     }
 }
 
-impl Course {
+impl RequestState {
     fn decide(&self, project: Option<&Name>) -> Decided {
         let kind = sampler::kind(project.map_or("", Name::as_str), &self.method);
         let why = self.inner.choose(kind, self.caller.as_ref());
-        let followed = why.map(|why| {
+        let sampled = why.map(|why| {
             let context = self.span(project, why);
             let admission = SpanBuilder::from_name("admission").with_start_time(self.began_at());
             admission.start_with_context(&global::tracer(SCOPE), &context).end();
             let attached = context.clone().attach();
             let work = tracing::info_span!("work");
             drop(attached);
-            Followed { why, context, work }
+            Sampled { why, context, work }
         });
-        Decided { project: project.cloned(), followed }
+        Decided { project: project.cloned(), sampled }
     }
 
     /// Creates the request's span, backdated to its arrival.
-    fn span(&self, project: Option<&Name>, why: Why) -> Context {
+    fn span(&self, project: Option<&Name>, why: SamplingReason) -> Context {
         let mut attributes = vec![KeyValue::new("meridian.followed", why.name())];
         attributes.extend(project.map(|project| KeyValue::new("meridian.project", project.to_string())));
         attributes.extend(self.from.map(|from| KeyValue::new("client.address", from.ip().to_string())));
@@ -206,24 +207,24 @@ impl Course {
         SystemTime::now() - self.began.elapsed()
     }
 
-    fn followed(&self) -> Option<&Followed> {
-        self.decided.get()?.followed.as_ref()
+    fn sampled(&self) -> Option<&Sampled> {
+        self.decided.get()?.sampled.as_ref()
     }
 
     fn end(&self, code: &str, has_failed: bool) {
         let took = self.began.elapsed();
         let project = self.decided.get().and_then(|decided| decided.project.as_ref());
-        let (why, context) = match self.followed() {
-            Some(Followed { why, context, .. }) => (*why, context.clone()),
+        let (why, context) = match self.sampled() {
+            Some(Sampled { why, context, .. }) => (*why, context.clone()),
             None => {
                 let why = match has_failed {
-                    true => Why::Failed,
+                    true => SamplingReason::Failed,
                     false if took >= self.inner.slow_after && !self.waits.load(Ordering::Relaxed) => {
-                        Why::Slow
+                        SamplingReason::Slow
                     }
                     false => return,
                 };
-                if !self.inner.may_tell() {
+                if !self.inner.may_report() {
                     return;
                 }
                 (why, self.span(project, why))
@@ -235,7 +236,7 @@ impl Course {
             span.set_status(Status::error(code.to_owned()));
         }
         span.end();
-        self.inner.metrics.followed(why);
+        self.inner.metrics.sampled(why);
         if self.inner.log {
             let _attached = context.clone().attach();
             tracing::info!(
@@ -247,7 +248,7 @@ impl Course {
                 from = self.from.map(|from| tracing::field::display(from.ip())),
                 why = why.name(),
                 // The number of requests that this line represents.
-                stands_for = if why == Why::Chance { self.inner.one_in } else { 1 },
+                stands_for = if why == SamplingReason::Chance { self.inner.one_in } else { 1 },
                 "answered"
             );
         }
@@ -255,38 +256,38 @@ impl Course {
 }
 
 /// The trace of a request in progress. Dropping it before its end records a cancellation.
-pub(crate) struct Answering(Option<Request>);
+pub(crate) struct RequestTrace(Option<Request>);
 
-impl Answering {
+impl RequestTrace {
     /// Lets a tonic handler find the trace.
-    pub(crate) fn note_on(&self, extensions: &mut Extensions) {
+    pub(crate) fn attach_to(&self, extensions: &mut Extensions) {
         if let Some(request) = &self.0 {
             extensions.insert(request.clone());
         }
     }
 
-    /// See [`Request::is_about`].
-    pub(crate) async fn is_about(&self, project: &Name) {
+    /// See [`Request::set_project`].
+    pub(crate) async fn set_project(&self, project: &Name) {
         if let Some(request) = &self.0 {
-            request.is_about(Some(project)).await;
+            request.set_project(Some(project)).await;
         }
     }
 
     /// Marks a long poll, which never counts as slow.
     pub(crate) fn waits(&self) {
-        if let Some(Request(course)) = &self.0 {
-            course.waits.store(true, Ordering::Relaxed);
+        if let Some(Request(state)) = &self.0 {
+            state.waits.store(true, Ordering::Relaxed);
         }
     }
 
     /// Polls the handler, inside the request's span once it is sampled.
     pub(crate) async fn work<F: Future>(&self, answer: F) -> F::Output {
-        let Some(Request(course)) = &self.0 else { return answer.await };
+        let Some(Request(state)) = &self.0 else { return answer.await };
         let mut answer = pin!(answer);
         poll_fn(|task| {
-            let followed = course.followed();
-            let _attached = followed.map(|followed| followed.context.clone().attach());
-            let _entered = followed.map(|followed| followed.work.enter());
+            let sampled = state.sampled();
+            let _attached = sampled.map(|sampled| sampled.context.clone().attach());
+            let _entered = sampled.map(|sampled| sampled.work.enter());
             answer.as_mut().poll(task)
         })
         .await
@@ -299,9 +300,9 @@ impl Answering {
 
     /// Ends the trace when the response begins, and sends the client its id.
     pub(crate) fn end(mut self, code: &str, has_failed: bool, headers: &mut HeaderMap) {
-        let Some(Request(course)) = self.0.take() else { return };
-        if let Some(followed) = course.followed() {
-            let span = followed.context.span();
+        let Some(Request(state)) = self.0.take() else { return };
+        if let Some(sampled) = state.sampled() {
+            let span = sampled.context.span();
             let ids = span.span_context();
             // Without a collector, only the caller's ids exist.
             if ids.is_valid() {
@@ -310,14 +311,14 @@ impl Answering {
                     .extend(HeaderValue::try_from(response).ok().map(|response| (TRACERESPONSE, response)));
             }
         }
-        course.end(code, has_failed);
+        state.end(code, has_failed);
     }
 }
 
-impl Drop for Answering {
+impl Drop for RequestTrace {
     fn drop(&mut self) {
-        if let Some(Request(course)) = self.0.take() {
-            course.end("CANCELLED", false);
+        if let Some(Request(state)) = self.0.take() {
+            state.end("CANCELLED", false);
         }
     }
 }
@@ -331,7 +332,7 @@ mod tests {
     use super::*;
     use crate::config::{Sampling, Telemetry};
 
-    const FOLLOWED_BY_CALLER: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
+    const SAMPLED_BY_CALLER: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 
     /// Samples the first request of each kind, and none at random.
     struct Node {
@@ -347,7 +348,7 @@ mod tests {
             Self { requests: Requests::new(&config, Metrics::register(&mut registry)), registry }
         }
 
-        fn begin(&self, traceparent: Option<&str>, took: Duration) -> Answering {
+        fn begin(&self, traceparent: Option<&str>, took: Duration) -> RequestTrace {
             let mut headers = HeaderMap::new();
             headers.extend(traceparent.map(|text| (TRACEPARENT, text.parse().unwrap())));
             self.requests.begin(&"Get".into(), &headers, None, Instant::now() - took)
@@ -360,7 +361,7 @@ mod tests {
             line.map_or(0, |count| count.parse().unwrap())
         }
 
-        fn followed(&self, why: &str) -> u64 {
+        fn sampled(&self, why: &str) -> u64 {
             self.count(&format!("meridian_telemetry_requests_total{{why=\"{why}\"}}"))
         }
     }
@@ -374,34 +375,34 @@ mod tests {
             (Some(&shop), None, soon, Code::Ok, Some("First")),
             (Some(&shop), None, soon, Code::Ok, None),
             (Some(&shop), None, soon, Code::PermissionDenied, None),
-            (Some(&shop), Some(FOLLOWED_BY_CALLER), soon, Code::Ok, Some("Asked")),
-            (Some(&shop), Some(FOLLOWED_BY_CALLER), late, Code::Internal, Some("Asked")),
+            (Some(&shop), Some(SAMPLED_BY_CALLER), soon, Code::Ok, Some("Asked")),
+            (Some(&shop), Some(SAMPLED_BY_CALLER), late, Code::Internal, Some("Asked")),
             (Some(&shop), Some("nonsense"), soon, Code::Ok, None),
             (Some(&shop), None, soon, Code::Unavailable, Some("Failed")),
             (Some(&shop), None, late, Code::Ok, Some("Slow")),
             // These requests end before their project is known.
-            (None, Some(FOLLOWED_BY_CALLER), soon, Code::Unauthenticated, None),
+            (None, Some(SAMPLED_BY_CALLER), soon, Code::Unauthenticated, None),
             (None, None, soon, Code::Internal, Some("Failed")),
         ] {
-            let before = ["First", "Asked", "Failed", "Slow"].map(|why| (why, node.followed(why)));
-            let (answering, mut answer) = (node.begin(traceparent, took), HeaderMap::new());
+            let before = ["First", "Asked", "Failed", "Slow"].map(|why| (why, node.sampled(why)));
+            let (trace, mut answer) = (node.begin(traceparent, took), HeaderMap::new());
             if let Some(project) = project {
-                answering.is_about(project).await;
+                trace.set_project(project).await;
             }
-            answering.end_grpc(code, "…", &mut answer);
+            trace.end_grpc(code, "…", &mut answer);
             for (reason, before) in before {
                 let expected = before + u64::from(why == Some(reason));
-                assert_eq!(node.followed(reason), expected, "{code:?} after {took:?}: {reason}");
+                assert_eq!(node.sampled(reason), expected, "{code:?} after {took:?}: {reason}");
             }
         }
         // The client has given up.
         drop(node.begin(None, late));
-        assert_eq!(node.followed("Slow"), 2);
+        assert_eq!(node.sampled("Slow"), 2);
         // A long poll.
-        let answering = node.begin(None, late);
-        answering.waits();
-        drop(answering);
-        assert_eq!(node.followed("Slow"), 2);
+        let trace = node.begin(None, late);
+        trace.waits();
+        drop(trace);
+        assert_eq!(node.sampled("Slow"), 2);
     }
 
     #[test]
@@ -415,8 +416,11 @@ mod tests {
                 &mut HeaderMap::new(),
             );
         }
-        let told = node.followed("Failed");
-        assert!((TOLD_PER_S..=TOLD_PER_S * (began.elapsed().as_secs() + 2)).contains(&told), "{told}");
-        assert_eq!(node.count("meridian_telemetry_requests_withheld_total"), REQUESTS - told);
+        let reported = node.sampled("Failed");
+        assert!(
+            (MAX_REPORTS_PER_S..=MAX_REPORTS_PER_S * (began.elapsed().as_secs() + 2)).contains(&reported),
+            "{reported}"
+        );
+        assert_eq!(node.count("meridian_telemetry_requests_withheld_total"), REQUESTS - reported);
     }
 }

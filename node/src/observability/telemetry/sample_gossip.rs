@@ -13,10 +13,10 @@ use super::requests::Requests;
 use super::sampler::{Clock, Counts};
 
 /// Until a node hears the counts of the others, it samples more requests than configured.
-const INTERVAL: Duration = Duration::from_secs(2);
+const GOSSIP_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Advances the sampler's window and exchanges its counts, until cancelled.
-pub(crate) async fn keep(
+pub(crate) async fn gossip(
     requests: Requests,
     handle: Handle,
     stopping: CancellationToken,
@@ -26,21 +26,21 @@ pub(crate) async fn keep(
         return Ok(());
     };
     let hearing = requests.clone();
-    handle.on_sampled(Box::new(move |told| {
-        let SampledRequest { window, kinds, counts } = told;
+    handle.on_sampled(Box::new(move |reported| {
+        let SampledRequest { window, kinds, counts } = reported;
         if let Some(sampler) = hearing.sampler() {
-            sampler.hear(&Counts { window, kinds, counts: counts.into() });
+            sampler.merge(&Counts { window, kinds, counts: counts.into() });
         }
     }));
     let mut clock = Clock::new(Instant::now());
-    let mut ticks = tokio::time::interval(INTERVAL);
+    let mut ticks = tokio::time::interval(GOSSIP_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     while stopping.run_until_cancelled(ticks.tick()).await.is_some() {
-        sampler.turn(clock.window(handle.catalog().view().fresh_as_of_ms(), Instant::now()));
-        let Counts { window, kinds, counts } = sampler.tell();
+        sampler.set_window(clock.window(handle.catalog().view().fresh_as_of_ms(), Instant::now()));
+        let Counts { window, kinds, counts } = sampler.take_changes();
         if !kinds.is_empty() {
-            let told = SampledRequest { window, kinds, counts: Bytes::from(counts) };
-            stopping.run_until_cancelled(handle.broadcast_sampled(&told)).await;
+            let reported = SampledRequest { window, kinds, counts: Bytes::from(counts) };
+            stopping.run_until_cancelled(handle.broadcast_sampled(&reported)).await;
         }
     }
     Ok(())

@@ -13,12 +13,12 @@ use parking_lot::{Mutex, MutexGuard};
 const WINDOW_MS: u64 = 15 * 60 * 1_000;
 
 /// Three methods of 20,000 projects, in about 2 MB. Requests of further kinds never count as first.
-const KINDS: usize = 65_536;
+const MAX_KINDS: usize = 65_536;
 
 const SHARDS: usize = 16;
 
 /// Further kinds wait for the next message.
-const TOLD: usize = 4_096;
+const MAX_GOSSIP_KINDS: usize = 4_096;
 
 /// A hash of project and method. It may differ between versions, whose nodes then count separately.
 pub(super) type Kind = u64;
@@ -42,7 +42,7 @@ struct Shard {
     window: u64,
     counts: HashMap<Kind, Count>,
     /// Kinds whose counts changed since the last message.
-    untold: Vec<Kind>,
+    unsent: Vec<Kind>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -50,7 +50,7 @@ struct Count {
     own: u8,
     /// The highest count of another node. A sum would count repeated messages twice.
     others: u8,
-    is_untold: bool,
+    is_unsent: bool,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -69,8 +69,8 @@ impl Sampler {
     /// Whether this request is one of the first of its kind. Counts it if it is.
     pub(super) fn is_first(&self, kind: Kind) -> bool {
         let mut shard = self.shard(kind);
-        let Shard { counts, untold, .. } = &mut *shard;
-        if counts.len() >= KINDS / SHARDS && !counts.contains_key(&kind) {
+        let Shard { counts, unsent, .. } = &mut *shard;
+        if counts.len() >= MAX_KINDS / SHARDS && !counts.contains_key(&kind) {
             return false;
         }
         let count = counts.entry(kind).or_default();
@@ -78,45 +78,45 @@ impl Sampler {
             return false;
         }
         count.own += 1;
-        if !std::mem::replace(&mut count.is_untold, true) {
-            untold.push(kind);
+        if !std::mem::replace(&mut count.is_unsent, true) {
+            unsent.push(kind);
         }
         true
     }
 
     /// Sets the quarter hour. A change discards all counts.
-    pub(super) fn turn(&self, window: u64) {
+    pub(super) fn set_window(&self, window: u64) {
         self.window.store(window, Ordering::Relaxed);
     }
 
     /// Returns the counts that changed since the last call.
-    pub(super) fn tell(&self) -> Counts {
-        let mut told = Counts { window: self.window.load(Ordering::Relaxed), ..Counts::default() };
+    pub(super) fn take_changes(&self) -> Counts {
+        let mut reported = Counts { window: self.window.load(Ordering::Relaxed), ..Counts::default() };
         for shard in &self.shards {
             let mut shard = self.open(shard);
-            let Shard { counts, untold, .. } = &mut *shard;
-            let fitting = untold.len().min(TOLD - told.kinds.len());
-            for kind in untold.drain(..fitting) {
+            let Shard { counts, unsent, .. } = &mut *shard;
+            let fitting = unsent.len().min(MAX_GOSSIP_KINDS - reported.kinds.len());
+            for kind in unsent.drain(..fitting) {
                 if let Some(count) = counts.get_mut(&kind) {
-                    count.is_untold = false;
-                    told.kinds.push(kind);
-                    told.counts.push(count.own);
+                    count.is_unsent = false;
+                    reported.kinds.push(kind);
+                    reported.counts.push(count.own);
                 }
             }
         }
-        told
+        reported
     }
 
     /// Merges another node's counts, if they are of the same quarter hour.
-    pub(super) fn hear(&self, told: &Counts) {
-        if told.window != self.window.load(Ordering::Relaxed) {
+    pub(super) fn merge(&self, reported: &Counts) {
+        if reported.window != self.window.load(Ordering::Relaxed) {
             return;
         }
-        for (&kind, &told) in told.kinds.iter().zip(&told.counts).take(TOLD) {
+        for (&kind, &reported) in reported.kinds.iter().zip(&reported.counts).take(MAX_GOSSIP_KINDS) {
             let mut shard = self.shard(kind);
-            if shard.counts.len() < KINDS / SHARDS || shard.counts.contains_key(&kind) {
+            if shard.counts.len() < MAX_KINDS / SHARDS || shard.counts.contains_key(&kind) {
                 let count = shard.counts.entry(kind).or_default();
-                count.others = count.others.max(told);
+                count.others = count.others.max(reported);
             }
         }
     }
@@ -131,7 +131,7 @@ impl Sampler {
         if shard.window != window {
             shard.window = window;
             shard.counts.clear();
-            shard.untold.clear();
+            shard.unsent.clear();
         }
         shard
     }
@@ -177,7 +177,7 @@ mod tests {
         assert_eq!((first(&sampler, shop, 100), first(&sampler, blog, 2)), (3, 2));
         assert_eq!((first(&sampler, shop, 100), first(&sampler, blog, 2)), (0, 1));
         assert_eq!(first(&sampler, kind("shop", "WatchConfig"), 9), 3);
-        sampler.turn(1);
+        sampler.set_window(1);
         assert_eq!(first(&sampler, shop, 100), 3);
         assert_eq!(first(&Sampler::new(0), shop, 100), 0);
     }
@@ -187,44 +187,44 @@ mod tests {
         let (one, two) = (Sampler::new(10), Sampler::new(10));
         let shop = kind("shop", "GetConfig");
         assert_eq!(first(&one, shop, 7), 7);
-        let told = one.tell();
-        assert_eq!((&*told.kinds, &*told.counts), (&[shop][..], &[7][..]));
-        assert!(one.tell().kinds.is_empty());
-        two.hear(&told);
-        two.hear(&told);
+        let reported = one.take_changes();
+        assert_eq!((&*reported.kinds, &*reported.counts), (&[shop][..], &[7][..]));
+        assert!(one.take_changes().kinds.is_empty());
+        two.merge(&reported);
+        two.merge(&reported);
         assert_eq!(first(&two, shop, 100), 3);
-        one.hear(&two.tell());
+        one.merge(&two.take_changes());
         assert_eq!(first(&one, shop, 100), 0);
         // A node in another quarter hour counts alone.
-        two.turn(1);
-        two.hear(&told);
+        two.set_window(1);
+        two.merge(&reported);
         assert_eq!(first(&two, shop, 100), 10);
     }
 
     #[test]
     fn sampler_bounds_tracked_kinds() {
         let (sampler, other) = (Sampler::new(1), Sampler::new(1));
-        let mut followed = 0;
+        let mut sampled = 0;
         for project in 0..200_000 {
-            followed += usize::from(sampler.is_first(kind(&project.to_string(), "GetConfig")));
+            sampled += usize::from(sampler.is_first(kind(&project.to_string(), "GetConfig")));
         }
-        assert_eq!(followed, KINDS);
-        let mut told = 0;
+        assert_eq!(sampled, MAX_KINDS);
+        let mut reported = 0;
         loop {
-            let counts = sampler.tell();
-            assert!(counts.kinds.len() <= TOLD);
+            let counts = sampler.take_changes();
+            assert!(counts.kinds.len() <= MAX_GOSSIP_KINDS);
             if counts.kinds.is_empty() {
                 break;
             }
-            told += counts.kinds.len();
-            other.hear(&counts);
+            reported += counts.kinds.len();
+            other.merge(&counts);
         }
-        assert_eq!(told, KINDS);
+        assert_eq!(reported, MAX_KINDS);
         let held = |sampler: &Sampler| -> usize {
             sampler.shards.iter().map(|shard| sampler.open(shard).counts.len()).sum()
         };
-        assert_eq!((held(&sampler), held(&other)), (KINDS, KINDS));
-        sampler.turn(1);
+        assert_eq!((held(&sampler), held(&other)), (MAX_KINDS, MAX_KINDS));
+        sampler.set_window(1);
         assert_eq!(held(&sampler), 0);
     }
 
@@ -252,19 +252,19 @@ mod tests {
         let (sampler, mut random) = (Sampler::new(first), fastrand::Rng::with_seed(7));
         let kinds: Vec<Kind> =
             (0..=SMALL).map(|project| kind(&format!("project-{project}"), "GetConfig")).collect();
-        let mut followed = vec![0_usize; SMALL + 1];
+        let mut sampled = vec![0_usize; SMALL + 1];
         // The lowest ratio that would sample each request.
         let mut ratios = vec![Vec::new(); SMALL + 1];
         for request in 0..REQUESTS {
             let project = if request % 101 == 0 { 1 + request / 101 % SMALL } else { 0 };
-            let is_followed = sampler.is_first(kinds[project]) || random.u32(..one_in) == 0;
-            followed[project] += usize::from(is_followed);
+            let is_sampled = sampler.is_first(kinds[project]) || random.u32(..one_in) == 0;
+            sampled[project] += usize::from(is_sampled);
             ratios[project].push(random.f64());
         }
-        assert!(followed.iter().all(|lines| *lines >= usize::from(first)), "{followed:?}");
+        assert!(sampled.iter().all(|lines| *lines >= usize::from(first)), "{sampled:?}");
         ratios.iter_mut().for_each(|ratios| ratios.sort_by(f64::total_cmp));
         let needed = ratios[1..].iter().map(|ratios| ratios[usize::from(first) - 1]).fold(0.0, f64::max);
-        let lines: usize = followed.iter().sum();
+        let lines: usize = sampled.iter().sum();
         let by_ratio = ratios.iter().flatten().filter(|ratio| **ratio <= needed).count();
         println!("{lines} lines; {by_ratio} by a ratio of {needed:.2}");
         assert!(by_ratio >= 100 * lines, "{by_ratio} lines by ratio, {lines} here");

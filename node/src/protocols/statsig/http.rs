@@ -25,7 +25,7 @@ use serde::Deserialize;
 use super::bytes_due;
 use super::render::{self, EMPTY, EMPTY_TIME_MS, NO_UPDATES};
 use crate::admission::MeteredBody;
-use crate::auth::{self, Holder, Known};
+use crate::auth::{self, Credential, Holder};
 use crate::http::negotiation::Accepted;
 use crate::http::{Call, Context, Refusal};
 use crate::protocols::served_as;
@@ -98,7 +98,7 @@ async fn admit(call: &Call<'_>, file: File) -> Result<Reader, Refusal> {
     let key = key.filter(|key| !key.is_empty()).ok_or_else(no_key)?;
     // Checked before the key, because a lagging node does not know every key.
     health.answers_reads()?;
-    let Some(Known::Key(hash, environment)) = auth.know(key) else { return Err(unknown_key()) };
+    let Some(Credential::Key(hash, environment)) = auth.authenticate(key) else { return Err(unknown_key()) };
     let reader = Reader { environment, holder: Holder::Key(hash) };
     call.charge(&reader).await?;
     Ok(reader)

@@ -6,20 +6,20 @@ use std::time::Duration;
 use meridian_proto::admin::Diagnosis;
 use meridian_replication::{NodeReport, NodeStatus};
 
-use crate::observability::diagnosis::{Subject, ill_or, list};
+use crate::observability::diagnosis::{Subject, list, problems_or};
 
 /// A leader that has not heard from a majority for this long cannot commit. It exceeds any sensible election
 /// timeout.
-const QUORUM_AGE_MAX: Duration = Duration::from_secs(2);
+const MAX_QUORUM_AGE: Duration = Duration::from_secs(2);
 
 /// Time synchronization keeps clocks within milliseconds. This also exceeds the measurement error, which is
 /// half of the status timeout.
-const CLOCK_DIFFERENCE_MAX_MS: u64 = 1_000;
+const MAX_CLOCK_SKEW_MS: u64 = 1_000;
 
 /// From this skew on, credentials and certificates expire at noticeably wrong times.
-const CLOCK_DIFFERENCE_HARMS_MS: u64 = 60_000;
+const HARMFUL_CLOCK_SKEW_MS: u64 = 60_000;
 
-pub(super) struct Seen<'a> {
+pub(super) struct ClusterFacts<'a> {
     pub(super) reports: &'a [NodeReport],
     /// The leader of the newest term, if any node leads.
     pub(super) leader: Option<&'a NodeStatus>,
@@ -28,12 +28,12 @@ pub(super) struct Seen<'a> {
 }
 
 /// Returns the problems of each subject, or one line that it is fine. The most urgent subjects come first.
-pub(super) fn diagnoses(seen: &Seen<'_>) -> Vec<Diagnosis> {
+pub(super) fn diagnoses(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
     [differences(seen), quorum(seen), drills(seen), leadership(seen), clocks(seen), votes(seen)].concat()
 }
 
 /// Equal index means equal state (invariant I3).
-fn differences(seen: &Seen<'_>) -> Vec<Diagnosis> {
+fn differences(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
     let mut states: BTreeMap<u64, BTreeMap<&[u8], Vec<u64>>> = BTreeMap::new();
     for status in seen.reports.iter().filter_map(|report| report.status.as_ref().ok()) {
         let at_index = states.entry(status.state_index).or_default();
@@ -51,10 +51,10 @@ fn differences(seen: &Seen<'_>) -> Vec<Diagnosis> {
             "take a backup first, from a node of the majority",
         )
     });
-    ill_or(described.collect(), || Some(Subject::State.well("no two nodes differ in what they hold")))
+    problems_or(described.collect(), || Some(Subject::State.ok("no two nodes differ in what they hold")))
 }
 
-fn quorum(seen: &Seen<'_>) -> Vec<Diagnosis> {
+fn quorum(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
     let voters = seen.reports.iter().filter(|report| report.voter);
     let (answering, silent): (Vec<&NodeReport>, Vec<&NodeReport>) =
         voters.partition(|report| report.status.is_ok());
@@ -76,13 +76,12 @@ fn quorum(seen: &Seen<'_>) -> Vec<Diagnosis> {
             "start it again, or give its vote to another node: `meridian member replace OLD NEW`",
         )
     } else {
-        Subject::Quorum
-            .well(format!("{answering} of {voters} voters answer, {majority} are needed to publish"))
+        Subject::Quorum.ok(format!("{answering} of {voters} voters answer, {majority} are needed to publish"))
     }]
 }
 
 /// Reports drills, so that operators do not take them for faults.
-fn drills(seen: &Seen<'_>) -> Vec<Diagnosis> {
+fn drills(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
     let answers = seen.reports.iter().filter_map(|report| report.status.as_ref().ok());
     let cuts = answers.filter_map(|status| {
         let drill = status.drill.as_ref()?;
@@ -100,7 +99,7 @@ fn drills(seen: &Seen<'_>) -> Vec<Diagnosis> {
     cuts.collect()
 }
 
-fn leadership(seen: &Seen<'_>) -> Vec<Diagnosis> {
+fn leadership(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
     const LOOK: &str =
         "see whether a majority of the voters runs, and whether they reach each other's peer listeners";
     let Some(leader) = seen.leader else {
@@ -109,7 +108,7 @@ fn leadership(seen: &Seen<'_>) -> Vec<Diagnosis> {
     };
     let id = leader.node_id;
     vec![if let Some(age) =
-        leader.quorum_age_ms.map(Duration::from_millis).filter(|age| *age > QUORUM_AGE_MAX)
+        leader.quorum_age_ms.map(Duration::from_millis).filter(|age| *age > MAX_QUORUM_AGE)
     {
         let seen = format!(
             "node {id} calls itself the leader, but no majority has answered it for {} s: nothing can be published",
@@ -122,12 +121,12 @@ fn leadership(seen: &Seen<'_>) -> Vec<Diagnosis> {
             "put a voter back into service, `meridian undrain`, before this node is stopped",
         )
     } else {
-        Subject::Leader.well(format!("node {id} leads in term {}", leader.term))
+        Subject::Leader.ok(format!("node {id} leads in term {}", leader.term))
     }]
 }
 
 /// Compares each clock with the leader's, which stamps all changes.
-fn clocks(seen: &Seen<'_>) -> Vec<Diagnosis> {
+fn clocks(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
     let clock_of = |node_id| {
         let report = seen.reports.iter().find(|report| report.node_id == node_id);
         report.and_then(|report| report.clock_ahead_ms)
@@ -140,8 +139,8 @@ fn clocks(seen: &Seen<'_>) -> Vec<Diagnosis> {
         Some((report.node_id, ahead_ms))
     });
     let ahead: Vec<(u64, i64)> = ahead.collect();
-    let ill = ahead.iter().filter(|(_, ahead_ms)| ahead_ms.unsigned_abs() > CLOCK_DIFFERENCE_MAX_MS);
-    let ill = ill.map(|(node_id, ahead_ms)| {
+    let findings = ahead.iter().filter(|(_, ahead_ms)| ahead_ms.unsigned_abs() > MAX_CLOCK_SKEW_MS);
+    let findings = findings.map(|(node_id, ahead_ms)| {
         let apart_ms = ahead_ms.unsigned_abs();
         let seen = format!(
             "the clock of node {node_id} is {} s {} the clock of node {leader}, which leads: times are wrong by that, \
@@ -151,26 +150,26 @@ fn clocks(seen: &Seen<'_>) -> Vec<Diagnosis> {
         );
         let advice = "see whether chrony, ntpd or systemd-timesyncd runs on both machines, and reaches its servers";
         match apart_ms {
-            CLOCK_DIFFERENCE_HARMS_MS.. => Subject::Clocks.needs_human(seen, advice),
+            HARMFUL_CLOCK_SKEW_MS.. => Subject::Clocks.needs_human(seen, advice),
             _ => Subject::Clocks.warning(seen, advice),
         }
     });
-    ill_or(ill.collect(), || {
+    problems_or(findings.collect(), || {
         let most = ahead.iter().map(|(_, ahead_ms)| ahead_ms.unsigned_abs()).max()?;
-        Some(Subject::Clocks.well(format!("at most {most} ms from the leader's")))
+        Some(Subject::Clocks.ok(format!("at most {most} ms from the leader's")))
     })
 }
 
 /// How the votes are spread.
-fn votes(seen: &Seen<'_>) -> Vec<Diagnosis> {
+fn votes(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
     let mut regions: BTreeMap<&str, usize> = BTreeMap::new();
     for report in seen.reports.iter().filter(|report| report.voter) {
         *regions.entry(&report.member.region).or_default() += 1;
     }
     let voters: usize = regions.values().sum();
-    let mut ill = Vec::new();
+    let mut findings = Vec::new();
     if voters > 0 && voters.is_multiple_of(2) {
-        ill.push(Subject::Votes.warning(
+        findings.push(Subject::Votes.warning(
             format!(
                 "{voters} voters are an even number: they tolerate no more failures than {} do",
                 voters - 1
@@ -179,7 +178,7 @@ fn votes(seen: &Seen<'_>) -> Vec<Diagnosis> {
         ));
     }
     let majorities = regions.iter().filter(|(_, votes)| voters > 2 && 2 * **votes > voters);
-    ill.extend(majorities.map(|(region, votes)| {
+    findings.extend(majorities.map(|(region, votes)| {
         let told =
             format!("region {region} holds {votes} of {voters} votes: without it nothing can be published");
         // A single region is a choice. With nodes in other regions, the votes are misplaced.
@@ -191,9 +190,9 @@ fn votes(seen: &Seen<'_>) -> Vec<Diagnosis> {
             false => Subject::Votes.warning(told, "add nodes in two more regions if its loss is to be survived"),
         }
     }));
-    ill_or(ill, || {
+    problems_or(findings, || {
         let spread = regions.iter().map(|(region, votes)| format!("{region} {votes}"));
-        Some(Subject::Votes.well(spread.collect::<Vec<_>>().join(", ")))
+        Some(Subject::Votes.ok(spread.collect::<Vec<_>>().join(", ")))
     })
 }
 
@@ -233,7 +232,7 @@ mod tests {
         let leads = |status: &&NodeStatus| status.leader == status.node_id;
         let leader = reports.iter().filter_map(|report| report.status.as_ref().ok()).find(leads);
         let drained = drained.iter().copied().collect();
-        let mut found = diagnoses(&Seen { reports: &reports, leader, drained });
+        let mut found = diagnoses(&ClusterFacts { reports: &reports, leader, drained });
         found.retain(|found| found.severity() != Severity::Ok);
         assert_eq!(found.len(), expected.len(), "{found:#?} instead of {expected:#?}");
         for (found, expected) in found.iter().zip(expected) {
@@ -320,7 +319,7 @@ mod tests {
     fn cluster_checks_list_healthy_subjects() {
         let reports = healthy();
         let leader = reports[0].status.as_ref().ok();
-        let found = diagnoses(&Seen { reports: &reports, leader, drained: BTreeSet::new() });
+        let found = diagnoses(&ClusterFacts { reports: &reports, leader, drained: BTreeSet::new() });
         let found: Vec<_> = found.iter().map(|it| (it.subject.as_str(), it.seen.as_str())).collect();
         assert_eq!(
             found,

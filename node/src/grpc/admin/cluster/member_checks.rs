@@ -5,21 +5,21 @@ use std::collections::BTreeMap;
 use meridian_proto::admin::Diagnosis;
 use meridian_replication::{NodeReport, NodeStatus, ServiceState};
 
-use crate::observability::diagnosis::{Subject, ill_or, list};
-use crate::observability::host_checks::{Told, judge};
+use crate::observability::diagnosis::{Subject, list, problems_or};
+use crate::observability::host_checks::{NodeFacts, diagnose};
 
 /// Returns the problems of each subject, or one line that it is fine.
 pub(super) fn diagnoses(reports: &[NodeReport], now_ms: u64) -> Vec<Diagnosis> {
     let answers: Vec<&NodeStatus> = reports.iter().filter_map(|report| report.status.as_ref().ok()).collect();
     let told = reports.iter().filter_map(|report| {
         let vitals = report.status.as_ref().ok()?.vitals.as_ref()?;
-        Some(Told { who: format!("node {}", report.node_id), votes: report.voter, vitals })
+        Some(NodeFacts { who: format!("node {}", report.node_id), votes: report.voter, vitals })
     });
-    [members(reports), versions(&answers), judge(&told.collect::<Vec<_>>(), now_ms)].concat()
+    [members(reports), versions(&answers), diagnose(&told.collect::<Vec<_>>(), now_ms)].concat()
 }
 
 fn members(reports: &[NodeReport]) -> Vec<Diagnosis> {
-    let ill = reports.iter().filter_map(|report| {
+    let findings = reports.iter().filter_map(|report| {
         let id = report.node_id;
         Some(match &report.status {
             Err(problem) => Subject::Members.needs_human(
@@ -40,8 +40,8 @@ fn members(reports: &[NodeReport]) -> Vec<Diagnosis> {
             Ok(_) => return None,
         })
     });
-    ill_or(ill.collect(), || {
-        Some(Subject::Members.well(format!("all {} answer, and are ready", reports.len())))
+    problems_or(findings.collect(), || {
+        Some(Subject::Members.ok(format!("all {} answer, and are ready", reports.len())))
     })
 }
 
@@ -51,7 +51,7 @@ fn versions(answers: &[&NodeStatus]) -> Vec<Diagnosis> {
         versions.entry(&status.software_version).or_default().push(status.node_id);
     }
     if let [(version, _)] = versions.iter().collect::<Vec<_>>()[..] {
-        return vec![Subject::Versions.well(format!("{version} everywhere"))];
+        return vec![Subject::Versions.ok(format!("{version} everywhere"))];
     }
     let groups = versions.iter().map(|(version, nodes)| format!("{version} on node {}", list(nodes)));
     let seen = format!("the nodes run different versions: {}", groups.collect::<Vec<_>>().join("; "));

@@ -12,11 +12,11 @@ use meridian_ratelimit::Quota;
 use serde_json::{Value, json};
 
 use super::{Caller, Cluster, Message};
-use crate::events::peer_activity::ENVIRONMENTS;
+use crate::events::peer_activity::MAX_ENVIRONMENTS;
 use crate::now_ms;
 
 /// Further projects are not listed, but open by name.
-const PROJECTS: usize = 500;
+const MAX_LISTED_PROJECTS: usize = 500;
 
 impl Caller {
     /// The first project by name that the caller may read.
@@ -25,23 +25,24 @@ impl Caller {
         view.directory.projects().map(|(name, _)| name).find(|name| self.sees(name)).cloned()
     }
 
-    pub(super) fn projects_told(&self) -> Value {
+    pub(super) fn projects_json(&self) -> Value {
         let view = self.handle().catalog().view();
         let seen = view.directory.projects().map(|(name, _)| name).filter(|name| self.sees(name));
-        let names: Vec<&str> = seen.take(PROJECTS + 1).map(Name::as_str).collect();
-        json!({ "names": names[..names.len().min(PROJECTS)], "are_more": names.len() > PROJECTS })
+        let names: Vec<&str> = seen.take(MAX_LISTED_PROJECTS + 1).map(Name::as_str).collect();
+        json!({ "names": names[..names.len().min(MAX_LISTED_PROJECTS)], "are_more": names.len() > MAX_LISTED_PROJECTS })
     }
 
     /// Environments with their newest releases, and the version of each that a node serves.
-    pub(super) fn project_told(&self, project: &Name, served: BTreeMap<u64, Vec<ServedVersion>>) -> Value {
+    pub(super) fn project_json(&self, project: &Name, served: BTreeMap<u64, Vec<ServedVersion>>) -> Value {
         let view = self.handle().catalog().view();
-        let environments = view.directory.environments_of(project).take(ENVIRONMENTS).map(|(at, head)| {
-            let newest = view.directory.release(at, head.head);
-            let newest = newest.map(|release| {
+        let environments =
+            view.directory.environments_of(project).take(MAX_ENVIRONMENTS).map(|(at, head)| {
+                let newest = view.directory.release(at, head.head);
+                let newest = newest.map(|release| {
                 json!({ "author": release.author, "message": release.message, "time_ms": release.time_ms })
             });
-            json!({ "name": at.environment.as_str(), "version": head.head, "newest": newest })
-        });
+                json!({ "name": at.environment.as_str(), "version": head.head, "newest": newest })
+            });
         let environments: Vec<Value> = environments.collect();
         let by_environment = |served: Vec<ServedVersion>| {
             served.into_iter().map(|served| (served.environment, served.version)).collect()
@@ -51,18 +52,18 @@ impl Caller {
         json!({ "name": project.as_str(), "environments": environments, "served": served })
     }
 
-    pub(super) fn cluster_told(&self, cluster: &Cluster) -> Value {
+    pub(super) fn cluster_json(&self, cluster: &Cluster) -> Value {
         let diagnoses = cluster.status.diagnoses.iter().filter(|it| it.severity() != Severity::Ok);
         json!({
             "now_ms": now_ms(),
             "status": json::status(cluster.status.clone()),
             "diagnoses": json::diagnoses(diagnoses.cloned().collect())["diagnoses"],
-            "refused": self.refused_told(&cluster.refused),
+            "refused": self.rejections_json(&cluster.refused),
         })
     }
 
     /// The most rejected clients, summed over all nodes.
-    fn refused_told(&self, refused: &[(u64, RefusedOften)]) -> Vec<Value> {
+    fn rejections_json(&self, refused: &[(u64, RefusedOften)]) -> Vec<Value> {
         let mut together: Vec<(&Who, f64, BTreeSet<u64>)> = Vec::new();
         for (node, refused) in refused {
             let Some(who) = &refused.who else { continue };
@@ -75,14 +76,14 @@ impl Caller {
             }
         }
         together.sort_by(|(_, a, _), (_, b, _)| b.total_cmp(a));
-        let told = together.into_iter().filter_map(|(who, per_second, nodes)| {
+        let data = together.into_iter().filter_map(|(who, per_second, nodes)| {
             let (kind, name, allowed) = self.limited(who)?;
             Some(json!({
                 "kind": kind, "name": name, "nodes": nodes,
                 "refused_per_second": per_second, "allowed_per_second": allowed,
             }))
         });
-        told.collect()
+        data.collect()
     }
 
     /// Returns a client's kind, name and quota per node, or `None` if the operator may not see it.
@@ -93,8 +94,8 @@ impl Caller {
         let own = |target| view.directory.quota(&target).map(|quota| quota.requests_per_second());
         match who {
             Who::Peer(address) => {
-                let told = ("address", address.clone(), rate(common.peer));
-                self.operator().of_whole_cluster().then_some(told)
+                let data = ("address", address.clone(), rate(common.peer));
+                self.operator().of_whole_cluster().then_some(data)
             }
             Who::Project(name) => {
                 let project: Name = name.parse().ok()?;
@@ -118,5 +119,5 @@ pub(super) fn events(message: TailEventsResponse) -> Option<Message> {
         return None;
     }
     let events: Vec<Value> = events.into_iter().map(json::event).collect();
-    Some(Message { about: "events", told: json!({ "events": events, "skipped": skipped }) })
+    Some(Message { topic: "events", data: json!({ "events": events, "skipped": skipped }) })
 }

@@ -1,7 +1,7 @@
 //! Rows in sled. No other file of this crate names sled.
 //!
-//! On damaged files sled often panics, so each call is guarded. A stored value is a version byte, the payload,
-//! and a checksum of key, version and payload.
+//! On damaged files sled often panics, so each call is guarded. A stored value is a version byte, the
+//! payload, and a checksum of key, version and payload.
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
@@ -28,6 +28,9 @@ const MIN_FREE_BYTES: u64 = 256 << 20;
 
 /// Exists while the store is being read, so that files which hang or abort sled are not read a second time.
 pub(super) const OPENING_MARKER: &str = "opening";
+
+/// The number of times that the store was opened, both as a row and as a file beside sled's files.
+const OPEN_COUNT: &str = "open-count";
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum StoreError {
@@ -73,7 +76,22 @@ impl Store {
         let rows = guard(|| store.db().iter().collect::<sled::Result<Vec<_>>>())?;
         let rows = rows.iter().map(|(key, value)| unseal(key, value)).collect::<Option<Rows>>();
         let damaged = || StoreError::Damaged("a row has a wrong checksum or version".to_owned());
-        Ok((store, rows.ok_or_else(damaged)?))
+        let mut rows = rows.ok_or_else(damaged)?;
+        store.check_rollback(rows.remove(OPEN_COUNT))?;
+        Ok((store, rows))
+    }
+
+    /// With a damaged segment header, sled reports no error and returns to the same old rows at each start.
+    fn check_rollback(&self, row: Option<Vec<u8>>) -> Result<(), StoreError> {
+        let parse = |bytes: Vec<u8>| bytes.try_into().map_or(0, u64::from_be_bytes);
+        let (file, count) = (self.path.join(OPEN_COUNT), row.map_or(0, parse));
+        if count < fs::read(&file).map_or(0, parse) {
+            return Err(StoreError::Damaged("the writes of the last run are missing".to_owned()));
+        }
+        let next = (count + 1).to_be_bytes();
+        // The row comes first, so that a crash in between does not look like a rollback.
+        self.write(&[(OPEN_COUNT.to_owned(), Some(next.into()))])?;
+        Ok(fs::write(file, next)?)
     }
 
     /// Writes rows durably; `None` removes a row. Not atomic, because rows do not depend on each other.

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 use std::fs::{self, File};
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -66,7 +66,8 @@ fn counters_survive_restart_in_private_directory() {
 
 #[test]
 fn damaged_store_starts_empty_and_saves_again() {
-    let damages: [fn(&Path) -> io::Result<()>; 4] = [
+    let damages: [fn(&Path) -> io::Result<()>; 5] = [
+        |path| File::options().write(true).open(path.join("db"))?.write_all_at(&[0xa5; 4], 0),
         |path| fs::write(path.join("db"), [0xa5; 4_096]),
         |path| fs::write(path.join("conf"), [0xa5; 64]),
         |path| fs::write(path.join(store::OPENING_MARKER), ""),

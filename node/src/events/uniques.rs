@@ -5,7 +5,7 @@ use std::fmt;
 use datasketches::error::Error;
 use datasketches::hll::{HllSketch, HllType, HllUnion};
 
-/// 2^14 registers of six bits: 12 KiB, and a standard error of 0.8 % when sketches of several nodes are merged.
+/// 2^14 registers of six bits: 12 KiB, and a standard error of 0.8 % for merged sketches.
 const LG_REGISTERS: u8 = 14;
 
 const IN_RANGE: &str = "4 to 21 are allowed";

@@ -53,7 +53,8 @@ impl Caller {
     }
 }
 
-/// Releases below a version, newest first, and where the next page begins. 0 stands for the default, and for none.
+/// Releases below a version, newest first, and where the next page begins. 0 stands for the default,
+/// and for none.
 fn page(
     directory: &Directory,
     at: &EnvironmentRef,

@@ -86,7 +86,9 @@ def spike(args: argparse.Namespace, results: Results) -> None:
         broken = sum(bool(watch.problems()) or max(watch.versions(), default=0) < newest[name] for name, watch in watches)
 
     def slowdown(laps: list[Any]) -> float:
-        return float(max(now["served"]["p99_ms"] / then["served"]["p99_ms"] for now, then in zip(laps, before, strict=True)))
+        p99s = [(now["served"]["p99_ms"], then["served"]["p99_ms"]) for now, then in zip(laps, before, strict=True)]
+        # A phase without a served read has a p99 of zero.
+        return max(float(now / then) if now and then else math.inf for now, then in p99s)
 
     served, lost = sum(one["served"]["count"] for one in during), sum(map(unserved, during))
     late_ms, strength = max(one["late"]["p99_ms"] for one in before + during), hot["sent_per_s"] / args.hot_quota

@@ -50,6 +50,8 @@ def rate(args: argparse.Namespace, results: Results) -> None:
         flags = [f"--in-flight={in_flight}", f"--seconds={args.seconds}", *(["--etcd"] if name == "etcd" else [])]
         seen = report(spawn(Path(args.binary).with_name("meridian-baseline"), "write", *flags, leaders[name](), *NAMES))
         served = seen["served"]
+        if unserved(seen):
+            print(f"{name} refused {list(seen['refusals'])}, failed {seen['failed']}", file=sys.stderr)
         assert served["count"], f"{name} accepted no write: {seen}"
         return {
             "rate": served["count"] / seen["seconds"],

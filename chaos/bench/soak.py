@@ -84,7 +84,7 @@ class Churn:
         with server.watch(random.choice(PROJECTS)) as watch:
             self.over.wait(random.uniform(0.5, 10))
             versions, problems = watch.versions(), watch.problems()
-        assert not problems and versions == sorted(set(versions)), (problems, versions)
+        assert not problems and versions == sorted(set(versions)), (problems[:1], versions)
         self.counts["pushes"] += len(versions)
 
     def poll(self, server: Node, waiting: list[tuple[float, socket.socket]]) -> None:

@@ -48,7 +48,7 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     let requests = (0..).zip(args.names.into_iter().cycle()).map(move |(number, name)| {
         let document = template.numbered(number);
         if args.etcd {
-            return Request::new(&args.token, &PutRequest { key: name, value: document });
+            return Ok(Request::anonymous(&PutRequest { key: name, value: document }));
         }
         let publish = PublishRequest {
             project: name,

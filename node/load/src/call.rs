@@ -46,13 +46,17 @@ pub enum Outcome {
 /// An encoded message with its credential. Cheap to clone.
 #[derive(Clone)]
 pub struct Request {
-    authorization: HeaderValue,
+    authorization: Option<HeaderValue>,
     message: Bytes,
 }
 
 impl Request {
     pub fn new(token: &str, message: &impl Message) -> Result<Self, InvalidHeaderValue> {
-        Ok(Self { authorization: format!("Bearer {token}").try_into()?, message: framed(message) })
+        Ok(Self { authorization: Some(format!("Bearer {token}").try_into()?), message: framed(message) })
+    }
+
+    pub fn anonymous(message: &impl Message) -> Self {
+        Self { authorization: None, message: framed(message) }
     }
 
     /// A fetch or a watch of the key's environment. Both methods use the same field numbers.
@@ -63,8 +67,9 @@ impl Request {
     /// Appends 64 random bits to the key, which makes it unique and unknown to the node.
     pub fn with_invented_key(self) -> Self {
         let suffix = format!("-{:016x}", fastrand::u64(..));
-        let value = [self.authorization.as_bytes(), suffix.as_bytes()].concat();
-        Self { authorization: value.try_into().expect("hex digits are valid in a header"), ..self }
+        let value = self.authorization.map(|key| [key.as_bytes(), suffix.as_bytes()].concat());
+        let authorization = value.map(|value| value.try_into().expect("hex digits are valid in a header"));
+        Self { authorization, message: self.message }
     }
 }
 
@@ -94,7 +99,9 @@ impl Caller {
         *head.version_mut() = Version::HTTP_2;
         *head.uri_mut() = self.uri.clone();
         *head.headers_mut() = self.headers.clone();
-        head.headers_mut().insert(AUTHORIZATION, request.authorization.clone());
+        if let Some(value) = &request.authorization {
+            head.headers_mut().insert(AUTHORIZATION, value.clone());
+        }
         let (response, mut body) = sender.send_request(head, false)?;
         body.send_data(request.message.clone(), true)?;
         Ok(response)

@@ -23,6 +23,12 @@ TOKEN = "operator-of-the-bench"
 REGIONS = ("us-east", "eu-west", "ap-south")
 # The caller's variables would override the configuration files.
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("MERIDIAN_")}
+# The node checks every rate limit, and the load reaches none.
+HIGH_LIMITS = {
+    f"MERIDIAN_LIMITS__{level}_{limit}": "1000000"
+    for level in ("TOTAL", "PEER", "PROJECT", "KEY")
+    for limit in ("PER_S", "BURST")
+}
 # Refusals are cheaper than responses and would hide their cost.
 UNLIMITED = {
     f"MERIDIAN_LIMITS__{key}": "0"

@@ -1,6 +1,7 @@
-"""Measures publishing beside etcd: three durable processes each, with their defaults, on loopback.
+"""Measures publishing beside etcd: three durable processes each, on loopback.
 
 Both leaders take turns under the same closed loop of `meridian-baseline write`, which must be in the directory of `meridian`.
+All settings are defaults except the rate limits of Meridian, because the whole load comes from one address.
 """
 
 import argparse
@@ -14,7 +15,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
-from nodes import REGIONS, cluster, free_ports, report, request, running, spawn, unserved, until
+from nodes import HIGH_LIMITS, REGIONS, cluster, free_ports, report, request, running, spawn, unserved, until
 from results import Figures, Results, in_turns, main, ratios
 
 NAMES = [f"written-{number}" for number in range(64)]
@@ -60,7 +61,7 @@ def rate(args: argparse.Namespace, results: Results) -> None:
             "errors": unserved(seen),
         }
 
-    with cluster(args.binary, {}) as node, ExitStack() as stack:
+    with cluster(args.binary, HIGH_LIMITS) as node, ExitStack() as stack:
         node.create(NAMES, keys=0)
         leaders: dict[str, Callable[[], str]] = {"Meridian": lambda: node.endpoint}
         if args.etcd:
@@ -79,7 +80,7 @@ def rate(args: argparse.Namespace, results: Results) -> None:
 
 
 def mix(args: argparse.Namespace, results: Results) -> None:
-    with cluster(args.binary, {}) as node:
+    with cluster(args.binary, HIGH_LIMITS) as node:
         pushed = report(node.bench("publish", seconds=args.seconds, clients=1, watch=",".join(REGIONS)))["pushed"]
         small = report(node.bench("publish", seconds=max(args.seconds, 5), clients=16, large_clients=1))
     loads = {"16 small publishes beside a large one": small, "one publish of 4 MB beside 16 small ones": small["large"]}

@@ -15,15 +15,9 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
-from nodes import Node, Process, Server, cluster, key, lap, next_line, report, running, spawn, unserved, until
+from nodes import HIGH_LIMITS, Node, Process, Server, cluster, key, lap, next_line, report, running, spawn, unserved, until
 from results import Figures, Results, in_turns, main, ratios
 
-# The node checks every rate limit, and the load reaches none.
-HIGH_LIMITS = {
-    f"MERIDIAN_LIMITS__{level}_{limit}": "1000000"
-    for level in ("TOTAL", "PEER", "PROJECT", "KEY")
-    for limit in ("PER_S", "BURST")
-}
 # Streams arrive all at once here; shedding them is the subject of overload.py.
 STREAM_LIMITS = HIGH_LIMITS | {"MERIDIAN_LIMITS__SHED_STREAMS_AFTER_MS": "0"}
 SIZES = {"1 KB": 1_000, "100 KB": 100_000, "1 MB": 1_000_000}

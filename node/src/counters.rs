@@ -26,7 +26,8 @@ use store::{Store, StoreError};
 /// A crash loses the counts of one interval, or of several while more changes than one save may write.
 const SAVE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Bounds a periodic save, because the Raft log shares the disk. Rows that waited longest go first.
+/// Bounds a periodic save, because the Raft log shares the disk. Earlier tables go first, and within a table
+/// the rows that waited longest.
 const MAX_SAVE_BYTES: usize = 2 << 20;
 
 /// The delay after an error doubles from the minimum to the maximum.
@@ -49,6 +50,9 @@ pub(crate) trait Table: Send {
 
     /// Adds a row of an earlier run to the counts of this run. `None` if the row is of no use.
     fn restore(&self, key: &str, value: &[u8]) -> Option<()>;
+
+    /// Follows the last call of [`Table::restore`].
+    fn finish_restore(&self) {}
 
     /// Removes the row if its project or credential is not in the directory, and returns whether it did.
     fn prune(&self, key: &str, directory: &Directory) -> bool;
@@ -146,6 +150,7 @@ impl Saver {
                 // The next save removes the rows that no table takes.
                 self.table_of(key).and_then(|(table, key)| table.restore(key, value));
             }
+            self.tables.iter().for_each(|table| table.finish_restore());
         }
         Ok(store)
     }
@@ -160,7 +165,8 @@ impl Saver {
         let saved = |key: &str| self.saved.get(key).copied().unwrap_or_default();
         let mut changed: Vec<_> =
             live.into_iter().filter(|(key, revision)| saved(key).revision != Some(*revision)).collect();
-        changed.sort_by_cached_key(|(key, _)| saved(key).round);
+        let rank = |key: &str| self.tables.iter().position(|table| key.starts_with(table.name()));
+        changed.sort_by_cached_key(|(key, _)| (rank(key), saved(key).round));
         for (key, revision) in changed {
             let Some(value) = self.table_of(&key).and_then(|(table, key)| table.encode(key)) else {
                 continue;

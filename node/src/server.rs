@@ -184,7 +184,7 @@ pub async fn run(
     let replica = access.replica.clone();
     let saver = counters::Saver::new(
         &config.data_dir,
-        vec![Box::new(events), Box::new(last_use), Box::new(levels.clone())],
+        vec![Box::new(levels.clone()), Box::new(last_use), Box::new(events)],
         move || replica.readiness().is_ready().then(|| replica.catalog().view().directory.clone()),
     );
     let (health, streams, admission) =

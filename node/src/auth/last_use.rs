@@ -1,6 +1,7 @@
 //! Records when each SDK key and operator token was last presented to this node.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use meridian_model::KeyId;
 use meridian_model::state::Directory;
@@ -20,11 +21,17 @@ pub(crate) struct LastUse {
     times: Arc<Cache<KeyId, u64>>,
     /// Tokens of the node's configuration, which the directory does not list.
     configured: Arc<[KeyId]>,
+    is_restored: Arc<AtomicBool>,
 }
 
 impl LastUse {
     pub(super) fn new(configured: Arc<[KeyId]>) -> Self {
-        Self { times: Arc::new(Cache::new(MAX_CREDENTIALS)), configured }
+        Self { times: Arc::new(Cache::new(MAX_CREDENTIALS)), configured, is_restored: Arc::default() }
+    }
+
+    /// Until the times of earlier runs are read, a credential without a time may still be in use.
+    pub(crate) fn is_restored(&self) -> bool {
+        self.is_restored.load(Ordering::Acquire)
     }
 
     pub(super) fn record(&self, id: KeyId, now_ms: u64) {
@@ -55,6 +62,10 @@ impl Table for LastUse {
     fn restore(&self, key: &str, value: &[u8]) -> Option<()> {
         let id: KeyId = key.parse().ok()?;
         self.times.get_or_insert_with(&id, || value.try_into().map(u64::from_be_bytes)).ok().map(drop)
+    }
+
+    fn finish_restore(&self) {
+        self.is_restored.store(true, Ordering::Release);
     }
 
     fn prune(&self, key: &str, directory: &Directory) -> bool {

@@ -48,7 +48,12 @@ impl Counts {
     pub(super) fn restore(&mut self, saved: &ActivityCounts) {
         self.since_ms = self.since_ms.min(saved.since_ms);
         self.others += saved.others;
-        saved.names.iter().for_each(|named| self.add_named(&named.name, named.count));
+        // Only the most frequent names return, so that a restart makes room for new ones.
+        let mut names: Vec<_> = saved.names.iter().collect();
+        names.sort_by_key(|named| std::cmp::Reverse(named.count));
+        let (frequent, rare) = names.split_at(names.len().min(MAX_NAMES / 2));
+        frequent.iter().for_each(|named| self.add_named(&named.name, named.count));
+        self.others += rare.iter().map(|named| named.count).sum::<u64>();
         self.sdk_instances.restore(&saved.sdk_instances);
         self.users.restore(&saved.users);
     }

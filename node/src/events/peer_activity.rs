@@ -43,8 +43,10 @@ impl ActivityResponder {
         let served = project.map(|project| served(&self.catalog.view(), &project));
         let refused = request.with_refused.then(|| self.admission.refused_most());
         let last_used = |id: &u64| self.last_use.get(KeyId(id.to_be_bytes())).unwrap_or(0);
+        // An empty list tells the caller that this node's times are missing.
+        let known = request.last_use_of.iter().filter(|_| self.last_use.is_restored());
         ActivityResponse {
-            last_used_at_ms: request.last_use_of.iter().map(last_used).collect(),
+            last_used_at_ms: known.map(last_used).collect(),
             served: served.unwrap_or_default(),
             refused: refused.unwrap_or_default(),
             ..self.events.answer(request)

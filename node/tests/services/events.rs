@@ -77,7 +77,9 @@ async fn events_service_levels_and_last_use_survive_restart() {
     assert_eq!(last_use(node).await, None);
     assert_eq!(send(node, "identity", &sent("ada")).await.status, 202);
     daemon::until("a read is counted", async || {
-        node.fetch(&[]).await.status == 200 && good_reads(node).await > Some(0)
+        node.fetch(&[]).await.status == 200
+            && good_reads(node).await > Some(0)
+            && last_use(node).await.is_some()
     })
     .await;
     let (reads, used) = (good_reads(node).await, last_use(node).await.unwrap());

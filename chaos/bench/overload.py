@@ -70,7 +70,7 @@ def spike(args: argparse.Namespace, results: Results) -> None:
         set_quota(node, "hot", args.hot_quota)
         watches = [(project, stack.enter_context(node.watch(project))) for project in CALM * 5]
         readers = [
-            stack.enter_context(running(node.flood(project, network, rate=250, in_flight=1_000, interactive=True)))
+            stack.enter_context(running(node.flood(project, network, rate=args.calm_rate, in_flight=1_000, interactive=True)))
             for network, project in enumerate(CALM, 1)
         ]
         with repeating(publish, 0.2):
@@ -189,6 +189,7 @@ if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--hot-quota", type=int, default=1_000, help="requests per second that the flooding project may send")
     parser.add_argument("--hot-rate", type=int, default=10_000, help="requests per second that it sends")
+    parser.add_argument("--calm-rate", type=int, default=250, help="requests per second of each other project")
     parser.add_argument("--flood-seconds", type=int, default=30)
     parser.add_argument("--calm-seconds", type=int, default=20, help="measured time before and after the flood")
     parser.add_argument("--cost-seconds", type=int, default=8)

@@ -84,10 +84,13 @@ pub(super) async fn run(global: &Global, args: PublishArgs) -> anyhow::Result<()
     let first_term = highest_term(&project.client).await?;
     let watchers = push_latency::connect(&project, &args.watch, &options).await?;
 
+    // Generating megabytes takes time, so it comes before the clock starts.
+    let small = Document::new(args.size as usize);
+    let large = Document::new(if args.large_clients > 0 { args.large_size as usize } else { 0 });
     let start = Instant::now();
     let measured = start + WARM_UP..start + WARM_UP + Duration::from_secs(args.seconds);
-    let small = Workload::new(args.size, Duration::ZERO, &measured);
-    let large = Workload::new(args.large_size, Duration::from_millis(args.large_every), &measured);
+    let small = Workload::new(small, Duration::ZERO, &measured);
+    let large = Workload::new(large, Duration::from_millis(args.large_every), &measured);
     let mut publishers = JoinSet::new();
     let pairs = environments.iter().cycle().zip(clients.iter().cycle());
     for (index, (environment, client)) in (0..args.clients).zip(pairs) {
@@ -142,8 +145,8 @@ struct Schedule {
 }
 
 impl Workload {
-    fn new(size_bytes: u32, pause: Duration, measured: &Range<Instant>) -> Arc<Self> {
-        let (document, measured) = (Document::new(size_bytes as usize), measured.clone());
+    fn new(document: Document, pause: Duration, measured: &Range<Instant>) -> Arc<Self> {
+        let measured = measured.clone();
         Arc::new(Self { document, pause, measured, latencies: Mutex::default(), errors: Mutex::default() })
     }
 

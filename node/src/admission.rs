@@ -53,8 +53,8 @@ struct Inner {
     limits: limiter::Limiter<Name, KeyId>,
     common: Quotas,
     deliveries: ByteBudget<Name>,
-    pressure: LoadShedder,
-    comeback: RetryAfter,
+    shedder: LoadShedder,
+    retry_after: RetryAfter,
     stream_age: Duration,
     connection_age: Duration,
     stream_limits: StreamLimits,
@@ -128,7 +128,7 @@ impl Admission {
     pub fn new(config: &Limits) -> Self {
         let common =
             Quotas { total: config.total, peer: config.peer, project: config.project, key: config.key };
-        let comeback = RetryAfter::default();
+        let retry_after = RetryAfter::default();
         let options = limiter::Options {
             total: common.total,
             peer: common.peer,
@@ -142,11 +142,11 @@ impl Admission {
             assumed_bytes_per_s: ASSUMED_BYTES_PER_S,
         };
         Self(Arc::new(Inner {
-            limits: limiter::Limiter::new(options, comeback.clone()),
+            limits: limiter::Limiter::new(options, retry_after.clone()),
             common,
-            deliveries: ByteBudget::new(budget, comeback.clone()),
-            pressure: LoadShedder::new(config.shed_fetches_after, config.shed_streams_after),
-            comeback,
+            deliveries: ByteBudget::new(budget, retry_after.clone()),
+            shedder: LoadShedder::new(config.shed_fetches_after, config.shed_streams_after),
+            retry_after,
             stream_age: config.stream_age,
             connection_age: config.stream_age.mul_f64(1.0 - age::JITTER),
             stream_limits: StreamLimits { on_node: config.streams, with_credential: config.streams_per_key },
@@ -157,13 +157,13 @@ impl Admission {
     /// Admits a request before authentication. Operators, edges and health checks are never shed and do not
     /// count towards the total.
     pub fn enter(&self, peer: impl Into<Peer>, class: Class) -> Result<(), LimitError> {
-        let Inner { limits, pressure, comeback, refused, .. } = &*self.0;
+        let Inner { limits, shedder, retry_after, refused, .. } = &*self.0;
         let peer = peer.into();
         let entered = match class {
             Class::Operators | Class::Health | Class::Edge => limits.enter_reserved(peer),
             Class::Stream | Class::Fetch => {
                 // A shed request is not charged.
-                pressure.check(class, comeback)?;
+                shedder.check(class, retry_after)?;
                 limits.enter(peer)
             }
         };
@@ -180,12 +180,12 @@ impl Admission {
             return Ok(());
         }
         self.0.limits.admit(project, &key.id()).inspect_err(|why| {
-            let who = if why.limit == Limit::Key {
+            let subject = if why.limit == Limit::Key {
                 Subject::Key(key.id())
             } else {
                 Subject::Project(project.clone())
             };
-            self.0.refused.note(who, Instant::now());
+            self.0.refused.note(subject, Instant::now());
         })
     }
 
@@ -246,7 +246,7 @@ impl Admission {
 
     /// Records how late a timer of the serving runtime fired.
     pub fn note_lateness(&self, late: Duration) {
-        self.0.pressure.record_lag(late);
+        self.0.shedder.record_lag(late);
     }
 
     pub(crate) fn stream_limits(&self) -> StreamLimits {
@@ -256,7 +256,7 @@ impl Admission {
     /// The refusal of a stream beyond a limit.
     pub(crate) fn refuse_stream(&self, limit: Limit) -> LimitError {
         let (shortest, longest) = STREAM_RETRY_AFTER;
-        LimitError::new(limit, self.0.comeback.between(shortest, longest), None)
+        LimitError::new(limit, self.0.retry_after.between(shortest, longest), None)
     }
 
     pub fn common(&self) -> Quotas {
@@ -327,7 +327,7 @@ impl LoadShedder {
         Duration::from_micros(self.lag_us.load(Relaxed))
     }
 
-    fn check(&self, class: Class, comeback: &RetryAfter) -> Result<(), LimitError> {
+    fn check(&self, class: Class, retry_after: &RetryAfter) -> Result<(), LimitError> {
         let shed = match class {
             Class::Fetch => &self.fetches,
             Class::Stream => &self.streams,
@@ -338,7 +338,7 @@ impl LoadShedder {
         }
         shed.refused.fetch_add(1, Relaxed);
         let (shortest, longest) = SHED_RETRY_AFTER;
-        Err(LimitError::new(Limit::Pressure, comeback.between(shortest, longest), None))
+        Err(LimitError::new(Limit::Pressure, retry_after.between(shortest, longest), None))
     }
 }
 

@@ -346,10 +346,10 @@ mod tests {
     fn bind_error_names_listener() {
         let holder = TcpListener::bind("127.0.0.1:0").unwrap();
         let (taken, free) = (holder.local_addr().unwrap(), "127.0.0.1:0".parse().unwrap());
-        for place in 0..4 {
-            let address = |own| if place == own { taken } else { free };
+        for index in 0..4 {
+            let address = |own| if index == own { taken } else { free };
             let listen = Listen { grpc: address(0), peer: address(1), http: address(2), admin: address(3) };
-            let key = listen.by_key()[place].0;
+            let key = listen.by_key()[index].0;
             let error = format!("{:#}", Listeners::bind(&listen).unwrap_err());
             assert!(error.starts_with(&format!("listen.{key}: cannot listen on {taken}")), "{error}");
             assert!(error.contains("choose another port"), "{error}");

@@ -2,148 +2,23 @@
 
 use std::fmt;
 
-use meridian_ratelimit::budget::Usage;
 use meridian_ratelimit::{Counts, Limit};
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
+use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetric, MetricEncoder};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
-use prometheus_client::registry::{Registry, Unit};
+use prometheus_client::registry::Registry;
 
 use super::Admission;
-use super::{LoadShedder, Shed};
-
-struct Number {
-    name: &'static str,
-    unit: Option<Unit>,
-    meaning: &'static str,
-    read: Read,
-}
-
-/// Values by labels.
-type Values<T> = Vec<(Vec<(&'static str, &'static str)>, T)>;
-
-enum Read {
-    /// A gauge without labels.
-    Plain(fn(&Seen<'_>) -> f64),
-    Counter(fn(&Seen<'_>) -> Values<u64>),
-    Gauge(fn(&Seen<'_>) -> Values<f64>),
-}
-
-struct Seen<'a> {
-    limits: [(Limit, Counts); 4],
-    deliveries: Usage,
-    pressure: &'a LoadShedder,
-}
-
-const NUMBERS: [Number; 13] = [
-    Number {
-        name: "meridian_admission_decisions",
-        unit: None,
-        meaning: "Requests by limit and outcome, in the order in which they meet the limits: total, peer, project, key",
-        read: Read::Counter(|seen| {
-            let mut outcomes = by_limit(seen, |counts| counts.admitted, Some("admitted"));
-            outcomes.extend(by_limit(seen, |counts| counts.refused, Some("refused")));
-            outcomes
-        }),
-    },
-    Number {
-        name: "meridian_admission_given_back",
-        unit: None,
-        meaning: "Admitted requests that a narrower limit refused, so that they were not charged here, by limit",
-        read: Read::Counter(|seen| by_limit(seen, |counts| counts.given_back, None)),
-    },
-    Number {
-        name: "meridian_admission_overflowed",
-        unit: None,
-        meaning: "Decisions for keys that did not fit into the table and share one quota, by limit; raise limits.remembered",
-        read: Read::Counter(|seen| by_limit(seen, |counts| counts.overflowed, None)),
-    },
-    Number {
-        name: "meridian_admission_remembered",
-        unit: None,
-        meaning: "Tracked peers, projects and keys, by limit",
-        read: Read::Gauge(|seen| by_limit(seen, |counts| counts.keys as f64, None)),
-    },
-    Number {
-        name: "meridian_admission_deliveries",
-        unit: None,
-        meaning: "Whole documents by outcome",
-        read: Read::Counter(|Seen { deliveries, .. }| {
-            vec![
-                (vec![("outcome", "admitted")], deliveries.admitted),
-                (vec![("outcome", "refused")], deliveries.refused),
-            ]
-        }),
-    },
-    Number {
-        name: "meridian_admission_delivery_held",
-        unit: Some(Unit::Bytes),
-        meaning: "Document bytes in flight",
-        read: Read::Plain(|seen| seen.deliveries.held_bytes as f64),
-    },
-    Number {
-        name: "meridian_admission_delivery_budget",
-        unit: Some(Unit::Bytes),
-        meaning: "Limit of document bytes in flight",
-        read: Read::Plain(|seen| seen.deliveries.budget_bytes as f64),
-    },
-    Number {
-        name: "meridian_admission_delivery_waiting",
-        unit: None,
-        meaning: "Responses queued for the byte budget",
-        read: Read::Plain(|seen| seen.deliveries.waiting as f64),
-    },
-    Number {
-        name: "meridian_admission_delivery_awaited",
-        unit: Some(Unit::Bytes),
-        meaning: "Bytes that the queued responses need",
-        read: Read::Plain(|seen| seen.deliveries.waiting_bytes as f64),
-    },
-    Number {
-        name: "meridian_admission_delivery_drained_per_second",
-        unit: Some(Unit::Bytes),
-        meaning: "Last measured drain rate of the delivery queue",
-        read: Read::Plain(|seen| seen.deliveries.drain_bytes_per_s as f64),
-    },
-    Number {
-        name: "meridian_admission_timer_lateness",
-        unit: Some(Unit::Seconds),
-        meaning: "Smoothed timer lag, which drives load shedding",
-        read: Read::Plain(|seen| seen.pressure.late().as_secs_f64()),
-    },
-    Number {
-        name: "meridian_admission_shedding",
-        unit: None,
-        meaning: "1 while requests of this class are refused because this node falls behind, else 0",
-        read: Read::Gauge(|seen| by_class(seen, |shed| f64::from(u8::from(shed.is_on())))),
-    },
-    Number {
-        name: "meridian_admission_shed",
-        unit: None,
-        meaning: "Requests refused because this node fell behind, by class",
-        read: Read::Counter(|seen| by_class(seen, |shed| shed.refused())),
-    },
-];
-
-fn by_limit<T>(seen: &Seen<'_>, read: fn(&Counts) -> T, outcome: Option<&'static str>) -> Values<T> {
-    let labels =
-        |limit: Limit| [("limit", limit.as_str())].into_iter().chain(outcome.map(|it| ("outcome", it)));
-    seen.limits.iter().map(|(limit, counts)| (labels(*limit).collect(), read(counts))).collect()
-}
-
-fn by_class<T>(seen: &Seen<'_>, read: fn(&Shed) -> T) -> Values<T> {
-    let LoadShedder { fetches, streams, .. } = seen.pressure;
-    vec![(vec![("class", "fetch")], read(fetches)), (vec![("class", "stream")], read(streams))]
-}
+use crate::observability::metrics::Scrape;
 
 impl Admission {
     /// Reads that were refused because of the node's load, not because of a client's quota.
     pub(crate) fn refused_by_node(&self) -> u64 {
         let inner = &*self.0;
         let total = inner.limits.counts().into_iter().find(|(limit, _)| *limit == Limit::Total);
-        let shed = inner.pressure.fetches.refused() + inner.pressure.streams.refused();
+        let shed = inner.shedder.fetches.refused() + inner.shedder.streams.refused();
         total.map_or(0, |(_, counts)| counts.refused) + shed + inner.deliveries.usage().refused
     }
 
@@ -153,36 +28,66 @@ impl Admission {
 }
 
 impl Collector for Admission {
-    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let inner = &*self.0;
-        let seen = Seen {
-            limits: inner.limits.counts(),
-            deliveries: inner.deliveries.usage(),
-            pressure: &inner.pressure,
+    fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let (mut out, limits) = (Scrape(encoder), self.0.limits.counts());
+        let outcome = |outcome, read: fn(&Counts) -> u64| {
+            limits.iter().map(move |(limit, counts)| {
+                ([("limit", limit.as_str()), ("outcome", outcome)], ConstCounter::new(read(counts)))
+            })
         };
-        for Number { name, unit, meaning, read } in &NUMBERS {
-            let unit = unit.as_ref();
-            match read {
-                Read::Plain(read) => {
-                    let metric = encoder.encode_descriptor(name, meaning, unit, MetricType::Gauge)?;
-                    ConstGauge::new(read(&seen)).encode(metric)?;
-                }
-                Read::Counter(read) => {
-                    let mut metric = encoder.encode_descriptor(name, meaning, unit, MetricType::Counter)?;
-                    for (labels, value) in read(&seen) {
-                        ConstCounter::new(value).encode(metric.encode_family(&labels)?)?;
-                    }
-                }
-                Read::Gauge(read) => {
-                    let mut metric = encoder.encode_descriptor(name, meaning, unit, MetricType::Gauge)?;
-                    for (labels, value) in read(&seen) {
-                        ConstGauge::new(value).encode(metric.encode_family(&labels)?)?;
-                    }
-                }
-            }
-        }
-        Ok(())
+        let values =
+            outcome("admitted", |counts| counts.admitted).chain(outcome("refused", |counts| counts.refused));
+        let help = "Requests by outcome and limit; the limits apply in the order total, peer, project, key";
+        samples(out.family("meridian_admission_decisions", help, MetricType::Counter)?, values)?;
+        let limits = limits.each_ref().map(|(limit, counts)| ([("limit", limit.as_str())], counts));
+        let values = limits.map(|(labels, counts)| (labels, ConstCounter::new(counts.given_back)));
+        let help = "Admitted requests that were refunded because a later limit refused them, by limit";
+        samples(out.family("meridian_admission_given_back", help, MetricType::Counter)?, values)?;
+        let values = limits.map(|(labels, counts)| (labels, ConstCounter::new(counts.overflowed)));
+        let help = "Decisions for untracked keys, which share one quota, by limit; raise limits.tracked_keys";
+        samples(out.family("meridian_admission_overflowed", help, MetricType::Counter)?, values)?;
+        let values = limits.map(|(labels, counts)| (labels, ConstGauge::new(counts.keys as f64)));
+        let help = "Tracked peers, projects and keys, by limit";
+        samples(out.family("meridian_admission_remembered", help, MetricType::Gauge)?, values)?;
+
+        let usage = self.0.deliveries.usage();
+        let values = [("admitted", usage.admitted), ("refused", usage.refused)]
+            .map(|(outcome, count)| ([("outcome", outcome)], ConstCounter::new(count)));
+        let help = "Whole documents by outcome";
+        samples(out.family("meridian_admission_deliveries", help, MetricType::Counter)?, values)?;
+        let help = "Document bytes in flight";
+        out.gauge("meridian_admission_delivery_held_bytes", help, usage.held_bytes as f64)?;
+        let help = "Limit of document bytes in flight";
+        out.gauge("meridian_admission_delivery_budget_bytes", help, usage.budget_bytes as f64)?;
+        let help = "Responses queued for the byte budget";
+        out.gauge("meridian_admission_delivery_waiting", help, usage.waiting as f64)?;
+        let help = "Bytes that the queued responses need";
+        out.gauge("meridian_admission_delivery_awaited_bytes", help, usage.waiting_bytes as f64)?;
+        let help = "Last measured drain rate of the delivery queue";
+        out.gauge(
+            "meridian_admission_delivery_drained_per_second_bytes",
+            help,
+            usage.drain_bytes_per_s as f64,
+        )?;
+
+        let shedder = &self.0.shedder;
+        let help = "Smoothed timer lag, which drives load shedding";
+        out.gauge("meridian_admission_timer_lateness_seconds", help, shedder.late().as_secs_f64())?;
+        let classes = [([("class", "fetch")], &shedder.fetches), ([("class", "stream")], &shedder.streams)];
+        let values = classes.map(|(labels, shed)| (labels, ConstGauge::new(f64::from(shed.is_on()))));
+        let help = "1 while requests of this class are refused because this node falls behind, else 0";
+        samples(out.family("meridian_admission_shedding", help, MetricType::Gauge)?, values)?;
+        let values = classes.map(|(labels, shed)| (labels, ConstCounter::new(shed.refused())));
+        let help = "Requests refused because this node fell behind, by class";
+        samples(out.family("meridian_admission_shed", help, MetricType::Counter)?, values)
     }
+}
+
+fn samples(
+    mut family: MetricEncoder<'_>,
+    values: impl IntoIterator<Item = (impl EncodeLabelSet, impl EncodeMetric)>,
+) -> fmt::Result {
+    values.into_iter().try_for_each(|(labels, value)| value.encode(family.encode_family(&labels)?))
 }
 
 #[cfg(test)]

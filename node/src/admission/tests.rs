@@ -72,18 +72,18 @@ fn tracked_keys_stay_bounded_under_flood() {
     }
 }
 
-fn refused(pressure: &LoadShedder) -> [bool; 4] {
+fn refused(shedder: &LoadShedder) -> [bool; 4] {
     [Class::Operators, Class::Health, Class::Stream, Class::Fetch]
-        .map(|class| pressure.check(class, &RetryAfter::default()).is_err())
+        .map(|class| shedder.check(class, &RetryAfter::default()).is_err())
 }
 
 #[test]
 fn shedding_grows_with_lag_and_spares_operators() {
     let ms = Duration::from_millis;
-    let pressure = LoadShedder::new(Some(ms(100)), Some(ms(250)));
+    let shedder = LoadShedder::new(Some(ms(100)), Some(ms(250)));
     let check = |readings: usize, late_ms: u64, expected: [bool; 4]| {
-        (0..readings).for_each(|_| pressure.record_lag(ms(late_ms)));
-        assert_eq!(refused(&pressure), expected, "{late_ms} ms: {pressure:?}");
+        (0..readings).for_each(|_| shedder.record_lag(ms(late_ms)));
+        assert_eq!(refused(&shedder), expected, "{late_ms} ms: {shedder:?}");
     };
     check(100, 90, [false, false, false, false]);
     check(100, 110, [false, false, false, true]);
@@ -96,14 +96,14 @@ fn shedding_grows_with_lag_and_spares_operators() {
     // One stall of a minute.
     check(1, 60_000, [false, false, false, false]);
     check(2, 60_000, [false, false, false, true]);
-    let shed = [&pressure.streams, &pressure.fetches].map(Shed::refused);
+    let shed = [&shedder.streams, &shedder.fetches].map(Shed::refused);
     assert_eq!(shed, [2, 6]);
 }
 
 #[test]
 fn shedding_when_off_refuses_nothing() {
-    let pressure = LoadShedder::new(None, None);
-    (0..100).for_each(|_| pressure.record_lag(Duration::from_secs(10)));
-    assert_eq!(refused(&pressure), [false; 4]);
-    assert!(pressure.late() > Duration::from_millis(400));
+    let shedder = LoadShedder::new(None, None);
+    (0..100).for_each(|_| shedder.record_lag(Duration::from_secs(10)));
+    assert_eq!(refused(&shedder), [false; 4]);
+    assert!(shedder.late() > Duration::from_millis(400));
 }

@@ -40,8 +40,8 @@ impl TopRejected {
         Self(Mutex::new(Windows { began: now, now: sketch(), before: sketch() }))
     }
 
-    pub(super) fn note(&self, who: Subject, now: Instant) {
-        self.at(now).now.update(who);
+    pub(super) fn note(&self, subject: Subject, now: Instant) {
+        self.at(now).now.update(subject);
     }
 
     /// In descending order.

@@ -18,7 +18,7 @@ use super::{
     wait_for_streams,
 };
 use crate::config::Edge;
-use crate::server::edge_upstream::{self, Place};
+use crate::server::edge_upstream::{self, Location};
 use crate::server::supervisor::{Policy, Supervisor};
 use crate::server::systemd;
 use crate::{grpc, http};
@@ -76,13 +76,13 @@ pub async fn run(
 
     let upstream = Client::new(upstream).context("cannot follow the upstream")?.upstream();
     let followed = upstream.witness();
-    let place = Place {
+    let location = Location {
         data_dir: config.data_dir.clone(),
         cluster_id: config.cluster_id.clone(),
         region: config.region.clone(),
     };
     let stale_after = config.freshness.degraded_after;
-    let (replica, follower) = edge_upstream::open(place, upstream, stale_after, edge_metrics).await?;
+    let (replica, follower) = edge_upstream::open(location, upstream, stale_after, edge_metrics).await?;
     let state = grpc::Backend::Edge(replica.clone(), followed);
     let health = frontend.health.clone();
     let access = frontend.access(&config, &state);

@@ -53,7 +53,7 @@ impl Metrics {
     }
 }
 
-pub(crate) struct Place {
+pub(crate) struct Location {
     pub(crate) data_dir: PathBuf,
     pub(crate) cluster_id: Name,
     pub(crate) region: Name,
@@ -75,13 +75,14 @@ pub(crate) struct UpstreamSync {
 
 /// Opens the copy on disk off the runtime, because that may take seconds.
 pub(crate) async fn open(
-    place: Place,
+    location: Location,
     upstream: Upstream,
     stale_after: Duration,
     metrics: Metrics,
 ) -> Result<(EdgeReplica, UpstreamSync), StartError> {
     let ask = ask(upstream.witness());
-    let opened = offload(move || edge::open(&place.data_dir, &place.cluster_id, &place.region, ask)).await;
+    let opened =
+        offload(move || edge::open(&location.data_dir, &location.cluster_id, &location.region, ask)).await;
     let (replica, receiver) =
         opened.unwrap_or_else(|panicked| std::panic::resume_unwind(panicked.into_panic()))?;
     let follower = UpstreamSync {

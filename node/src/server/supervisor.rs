@@ -72,8 +72,8 @@ impl Supervisor {
         self.tasks.spawn(async move {
             let ended = AssertUnwindSafe(task).catch_unwind().await;
             let mut names = running.lock();
-            if let Some(place) = names.iter().position(|other| *other == name) {
-                names.swap_remove(place);
+            if let Some(index) = names.iter().position(|other| *other == name) {
+                names.swap_remove(index);
             }
             drop(names);
             let cause = match ended {

@@ -134,11 +134,11 @@ impl Admission {
             peer: common.peer,
             project: common.project,
             key: common.key,
-            keys: config.remembered,
+            keys: config.tracked_keys,
         };
         let budget = budget::Options {
             bytes: config.delivery_bytes,
-            waiting: config.delivery_waiting,
+            waiting: config.delivery_queue,
             assumed_bytes_per_s: ASSUMED_BYTES_PER_S,
         };
         Self(Arc::new(Inner {

@@ -1,4 +1,4 @@
-//! The subcommands of `meridian` that need the code of a node. Those that only call a cluster are in `meridian-ctl`.
+//! The subcommands that need the code of a node. `meridian-ctl` has the ones that only call a cluster.
 
 pub mod audit;
 pub mod backup;

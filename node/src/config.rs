@@ -39,7 +39,7 @@ pub use joining::{Advertise, Join, Role};
 use joining::{GivenAdvertise, Identity};
 pub use limits::Limits;
 pub use meridian_client::Secret;
-pub use network::{Door, Network};
+pub use network::{IpFilter, Network};
 use parse::TokenHash;
 pub use reader::{Origin, Setting};
 use reader::{Reader, Table};
@@ -318,7 +318,7 @@ impl Config {
 
     /// The replication options without certificates, which [`crate::tls::Tls::peers`] supplies.
     pub fn replication(&self) -> Options {
-        let door = self.network.peer.clone();
+        let ip_filter = self.network.peer.clone();
         let founder = |founder: &Founder| meridian_replication::Founder {
             region: founder.region.to_string(),
             zone: founder.zone.to_string(),
@@ -346,7 +346,7 @@ impl Config {
             timing: self.timing,
             software_version: env!("CARGO_PKG_VERSION").to_owned(),
             tls: None,
-            admits: Some(AddressFilter::new(move |address| door.admits(address))),
+            admits: Some(AddressFilter::new(move |address| ip_filter.admits(address))),
         }
     }
 }

@@ -31,7 +31,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tower::{BoxError, ServiceExt as _};
 
-use crate::config::Door;
+use crate::config::IpFilter;
 use crate::lifecycle::ServingState;
 
 mod connection;
@@ -51,7 +51,7 @@ pub type TlsSource = Arc<dyn Fn() -> Arc<rustls::ServerConfig> + Send + Sync>;
 #[derive(Clone)]
 pub struct Options {
     pub protocol: Protocol,
-    pub door: Door,
+    pub ip_filter: IpFilter,
     /// Listeners that share these limits are limited together.
     pub places: ConnectionLimits,
     /// `None` for plaintext.
@@ -162,7 +162,7 @@ async fn accept<S: Handler>(
     context: &Arc<connection::ConnectionContext<S>>,
     connections: &TaskTracker,
 ) {
-    let Options { door, places, counts, .. } = &context.options;
+    let Options { ip_filter, places, counts, .. } = &context.options;
     loop {
         let (socket, address) = match listener.accept().await {
             Ok((socket, address)) => (socket, canonical(address)),
@@ -173,7 +173,7 @@ async fn accept<S: Handler>(
             }
         };
         // These checks precede any wait, so that rejected clients do not delay others.
-        if !door.admits(address.ip()) {
+        if !ip_filter.admits(address.ip()) {
             counts.rejected(Reason::Denied);
             continue;
         }

@@ -26,7 +26,7 @@ pub(crate) mod testing;
 mod tests;
 pub(crate) mod validity;
 
-pub use files::Wrong;
+pub use files::FileError;
 use material::{CertificateInfo, Peers, Server};
 pub use metrics::Metrics;
 use reload::{FileSet, Fingerprint, Watched};
@@ -95,7 +95,7 @@ fn configs(server: &Server) -> Result<[ServerConfig; 3], rustls::Error> {
 }
 
 /// Reads the files that the configuration names.
-pub fn open(config: &Settings) -> Result<Tls, Wrong> {
+pub fn open(config: &Settings) -> Result<Tls, FileError> {
     let now = UnixTime::now();
     let admin_uses_tls = !config.admin_is_loopback;
     let mut tls = Tls { listeners: None, peers: None, admin_uses_tls, watched: Vec::new() };
@@ -109,7 +109,7 @@ pub fn open(config: &Settings) -> Result<Tls, Wrong> {
 }
 
 impl Tls {
-    fn open_listeners(&mut self, files: &settings::Tls, now: UnixTime) -> Result<(), Wrong> {
+    fn open_listeners(&mut self, files: &settings::Tls, now: UnixTime) -> Result<(), FileError> {
         // Fingerprint first, so that a file replaced during the read counts as changed.
         let seen = Fingerprint::of(&Server::files(files));
         let server = Server::read(files, now)?;
@@ -119,7 +119,12 @@ impl Tls {
         Ok(())
     }
 
-    fn open_peers(&mut self, files: &settings::PeerTls, name: String, now: UnixTime) -> Result<(), Wrong> {
+    fn open_peers(
+        &mut self,
+        files: &settings::PeerTls,
+        name: String,
+        now: UnixTime,
+    ) -> Result<(), FileError> {
         let seen = Fingerprint::of(&Peers::files(files));
         let Peers { chain, key, authorities, info: _ } = Peers::read(files, &name, now)?;
         let peers = PeerTls::new(chain, key, authorities);
@@ -149,7 +154,7 @@ impl Tls {
 }
 
 /// Checks the certificate files of a configuration, and returns errors and warnings.
-pub(crate) fn examine(config: &Settings) -> (Vec<Wrong>, Vec<String>) {
+pub(crate) fn examine(config: &Settings) -> (Vec<FileError>, Vec<String>) {
     let now = UnixTime::now();
     let (mut wrong, mut warnings) = (Vec::new(), Vec::new());
     for read in read_info(config, now) {
@@ -167,7 +172,7 @@ pub(crate) fn certificates(config: &Settings) -> Vec<Certificate> {
     validities.map(|(setting, validity)| metrics::certificate(setting, validity.until.as_secs())).collect()
 }
 
-fn read_info(config: &Settings, now: UnixTime) -> impl Iterator<Item = Result<CertificateInfo, Wrong>> {
+fn read_info(config: &Settings, now: UnixTime) -> impl Iterator<Item = Result<CertificateInfo, FileError>> {
     let server = config.tls.iter().map(move |files| Ok(Server::read(files, now)?.info));
     server.chain(config.peer_tls.iter().map(move |files| Ok(Peers::read(files, &config.own_name, now)?.info)))
 }
@@ -184,6 +189,6 @@ fn warnings_of(info: CertificateInfo, now: UnixTime) -> Vec<String> {
 }
 
 /// The error for files that pass our checks and that rustls still refuses.
-fn unusable(files: &[files::File], error: &dyn fmt::Display) -> Wrong {
+fn unusable(files: &[files::File], error: &dyn fmt::Display) -> FileError {
     files[0].wrong(format!("cannot be used: {error}"))
 }

@@ -56,7 +56,7 @@ fn total_limit_exempts_operators_health_and_edges() {
 
 #[test]
 fn tracked_keys_stay_bounded_under_flood() {
-    let limits = Limits { remembered: 1_024, total: None, ..Limits::default() };
+    let limits = Limits { tracked_keys: 1_024, total: None, ..Limits::default() };
     let admission = Admission::new(&limits);
     let project: Name = "shop".parse().unwrap();
     for client in 0..100_000 {

@@ -43,24 +43,23 @@ pub struct Tail {
 
 #[derive(Debug, Args)]
 pub struct Verify {
-    /// Check the data directory of a stopped node instead: its catalog and its newest snapshot. Needs room for a copy of
-    /// the catalog
+    /// Check the snapshot and log in the data directory of a stopped node instead
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
 }
 
-enum End {
+enum AuditError {
     Cluster(Error),
     Output(io::Error),
 }
 
-impl From<Error> for End {
+impl From<Error> for AuditError {
     fn from(error: Error) -> Self {
         Self::Cluster(error)
     }
 }
 
-impl From<io::Error> for End {
+impl From<io::Error> for AuditError {
     fn from(error: io::Error) -> Self {
         Self::Output(error)
     }
@@ -80,10 +79,10 @@ async fn execute(global: Global, command: Command) -> io::Result<ExitCode> {
     };
     match ended {
         Ok(code) => Ok(code.into()),
-        Err(End::Cluster(error)) => Ok(meridian_ctl::tell(error, format)),
+        Err(AuditError::Cluster(error)) => Ok(meridian_ctl::tell(error, format)),
         // A consumer such as `head` has read enough.
-        Err(End::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(ExitCode::SUCCESS),
-        Err(End::Output(error)) => Err(error),
+        Err(AuditError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(ExitCode::SUCCESS),
+        Err(AuditError::Output(error)) => Err(error),
     }
 }
 

@@ -20,11 +20,11 @@ pub struct Limits {
     pub project: Option<Quota>,
     pub key: Option<Quota>,
     /// Capacity of each rate limiter table: addresses, projects and keys.
-    pub remembered: usize,
+    pub tracked_keys: usize,
     /// Bytes of whole documents in flight.
     pub delivery_bytes: u64,
     /// Responses that may wait for `delivery_bytes`.
-    pub delivery_waiting: usize,
+    pub delivery_queue: usize,
     pub streams: usize,
     pub streams_per_key: usize,
     /// Each stream ends between three quarters of this age and all of it.
@@ -78,9 +78,9 @@ impl Limits {
             peer: quota(limits, ["peer_per_s", "peer_burst"], [5_000, 10_000]),
             project: quota(limits, ["project_per_s", "project_burst"], [10_000, 20_000]),
             key: quota(limits, ["key_per_s", "key_burst"], [5_000, 10_000]),
-            remembered: limits.count("tracked_keys", 114_688, TRACKED_KEYS, "of each kind"),
+            tracked_keys: limits.count("tracked_keys", 114_688, TRACKED_KEYS, "of each kind"),
             delivery_bytes: limits.number("delivery_bytes", 128 << 20, DELIVERY_BYTES, "bytes"),
-            delivery_waiting: limits.count("delivery_queue", 50_000, COUNT, "responses"),
+            delivery_queue: limits.count("delivery_queue", 50_000, COUNT, "responses"),
             streams: limits.count("streams", 50_000, COUNT, "streams"),
             streams_per_key: limits.count("streams_per_key", 10_000, COUNT, "streams"),
             stream_age: limits.ms("stream_age_ms", 2 * 3_600_000, STREAM_AGE_MS),

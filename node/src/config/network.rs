@@ -11,10 +11,10 @@ use super::reader::Table;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Network {
-    pub grpc: Door,
-    pub peer: Door,
-    pub http: Door,
-    pub admin: Door,
+    pub grpc: IpFilter,
+    pub peer: IpFilter,
+    pub http: IpFilter,
+    pub admin: IpFilter,
     /// From connecting to the end of the first TLS handshake.
     pub handshake_timeout: Duration,
     /// From the handshake or the last response to the end of the next header. Also the grace for a request
@@ -24,14 +24,14 @@ pub struct Network {
 
 /// The addresses that may connect to a listener. The default allows all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Door {
+pub struct IpFilter {
     /// An empty list allows all addresses.
     pub allow: Vec<IpNet>,
     /// Overrides `allow`.
     pub deny: Vec<IpNet>,
 }
 
-impl Door {
+impl IpFilter {
     /// Treats an IPv4-mapped IPv6 address as IPv4.
     pub fn admits(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
@@ -46,11 +46,12 @@ const TIMEOUT_MS: RangeInclusive<u64> = 100..=600_000;
 impl Network {
     pub(super) fn read(root: &mut Table<'_>) -> Self {
         let mut table = root.table("network");
-        let mut door = |key| {
+        let mut ip_filter = |key| {
             let mut table = table.table(key);
-            Door { allow: table.or("allow", Vec::new()), deny: table.or("deny", Vec::new()) }
+            IpFilter { allow: table.or("allow", Vec::new()), deny: table.or("deny", Vec::new()) }
         };
-        let (grpc, peer, http, admin) = (door("grpc"), door("peer"), door("http"), door("admin"));
+        let (grpc, peer, http, admin) =
+            (ip_filter("grpc"), ip_filter("peer"), ip_filter("http"), ip_filter("admin"));
         Self {
             grpc,
             peer,
@@ -93,18 +94,22 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    fn door(allow: &[&str], deny: &[&str]) -> Door {
+    fn ip_filter(allow: &[&str], deny: &[&str]) -> IpFilter {
         let networks = |texts: &[&str]| texts.iter().map(|text| IpNet::parse(text).unwrap()).collect();
-        Door { allow: networks(allow), deny: networks(deny) }
+        IpFilter { allow: networks(allow), deny: networks(deny) }
     }
 
     #[test]
     fn ip_filter_deny_overrides_allow() {
         let check = |allow: &[&str], deny: &[&str], admitted: &[&str], refused: &[&str]| {
-            let door = door(allow, deny);
+            let ip_filter = ip_filter(allow, deny);
             for (addresses, expected) in [(admitted, true), (refused, false)] {
                 for address in addresses {
-                    assert_eq!(door.admits(address.parse().unwrap()), expected, "{address} at {door:?}");
+                    assert_eq!(
+                        ip_filter.admits(address.parse().unwrap()),
+                        expected,
+                        "{address} at {ip_filter:?}"
+                    );
                 }
             }
         };

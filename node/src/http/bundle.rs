@@ -25,7 +25,7 @@ use crate::admission::MeteredBody;
 use crate::grpc::wire;
 use crate::listener::Origin;
 use crate::reads::access::Access;
-use crate::tls::Wrong;
+use crate::tls::FileError;
 use crate::tls::signing::Signing;
 
 #[derive(Clone)]
@@ -128,8 +128,8 @@ fn broke_off() -> Refusal {
     Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "the config broke off", "ask again")
 }
 
-impl From<Wrong> for Refusal {
-    fn from(wrong: Wrong) -> Self {
+impl From<FileError> for Refusal {
+    fn from(wrong: FileError) -> Self {
         tracing::error!(error = &wrong as &dyn std::error::Error, "no bundle can be signed");
         let hint = "ask another node; the log of this one says what is wrong";
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "the key of this node cannot be used", hint)

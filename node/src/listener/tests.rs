@@ -32,7 +32,7 @@ pub(super) const ORIGIN: Origin =
 pub(super) fn options() -> Options {
     Options {
         protocol: crate::http::PROTOCOL,
-        door: Door::default(),
+        ip_filter: IpFilter::default(),
         places: ConnectionLimits::new(8, 8),
         tls: None,
         handshake_timeout: Duration::from_secs(10),
@@ -52,14 +52,14 @@ async fn start(change: impl FnOnce(&mut Options)) -> Served {
     let mut options = Options { counts: Metrics::register(&mut registry).of("test"), ..options() };
     change(&mut options);
     let (counted, doors) = (Arc::new(AtomicU64::new(0)), Arc::new(Notify::new()));
-    let (door, opened) = (doors.clone(), doors);
+    let (gate, opened) = (doors.clone(), doors);
     let count = counted.clone();
     let router = Router::new()
         .route("/", get(|| async { "here" }))
         .route("/who", get(|Extension(origin): Extension<Origin>| async move { format!("{origin:?}") }))
         .route("/count", get(async move || count.fetch_add(1, Ordering::Relaxed).to_string()))
         .route("/counted", get(async move || counted.load(Ordering::Relaxed).to_string()))
-        .route("/wait", get(async move || door.notified().await))
+        .route("/wait", get(async move || gate.notified().await))
         .route("/open", get(async move || opened.notify_waiters()))
         .route("/panic", get(panics));
     let ended = tokio::spawn(serve(listener, router, options, stopping.clone()));
@@ -251,7 +251,7 @@ async fn trickling_header_times_out() {
 
 #[tokio::test]
 async fn denied_network_is_closed() {
-    let served = start(|options| options.door.deny.push("127.0.0.0/8".parse().unwrap())).await;
+    let served = start(|options| options.ip_filter.deny.push("127.0.0.0/8".parse().unwrap())).await;
     assert_eq!(served.exchange(GET).await, b"");
     assert_eq!(served.refused("Denied"), 1);
 }

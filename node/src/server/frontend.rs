@@ -10,7 +10,7 @@ use tonic_health::server::HealthReporter;
 use super::adopted;
 use crate::admission::{self, Admission, quotas};
 use crate::auth::{Auth, Denials};
-use crate::config::{Config, Door};
+use crate::config::{Config, IpFilter};
 use crate::events::{self, Events};
 use crate::grpc::{self, Backend};
 use crate::lifecycle::Health;
@@ -96,11 +96,11 @@ impl Frontend {
         stopping: CancellationToken,
     ) -> anyhow::Result<impl Future<Output = Result<(), http::admin::Error>> + Send + 'static> {
         let places = ConnectionLimits::new(http::admin::CONNECTIONS, http::admin::CONNECTIONS);
-        let (door, tls) = (&config.network.admin, self.tls.admin());
+        let (ip_filter, tls) = (&config.network.admin, self.tls.admin());
         let options = listener::Options {
             // Probes and operators are served while the node drains.
             service: ServingState::default(),
-            ..self.options(config, "admin", http::PROTOCOL, door, places, tls)
+            ..self.options(config, "admin", http::PROTOCOL, ip_filter, places, tls)
         };
         http::admin::spawn(listener, self.health.clone(), metrics, console, options, stopping)
             .context("cannot start the admin thread")
@@ -166,8 +166,8 @@ impl Frontend {
         if let Some(answering) = services.console() {
             console.open(answering);
         }
-        let (door, tls) = (&config.network.grpc, self.tls.grpc());
-        let options = self.options(config, "grpc", grpc::PROTOCOL, door, self.places.clone(), tls);
+        let (ip_filter, tls) = (&config.network.grpc, self.tls.grpc());
+        let options = self.options(config, "grpc", grpc::PROTOCOL, ip_filter, self.places.clone(), tls);
         let service = grpc::service(services.clone()).context("cannot serve grpc")?;
         let serving = listener::serve(adopted(grpc_listener)?, service, options, stopping.clone());
         tasks.spawn("grpc listener", Policy::Essential, serving);
@@ -203,8 +203,8 @@ impl Frontend {
             .merge(protocols::http_routes().with_state(context))
             .merge(http::events::router(sent))
             .layer(admission.http_layer());
-        let (door, tls) = (&config.network.http, self.tls.http());
-        let options = self.options(config, "http", http::PROTOCOL, door, self.places.clone(), tls);
+        let (ip_filter, tls) = (&config.network.http, self.tls.http());
+        let options = self.options(config, "http", http::PROTOCOL, ip_filter, self.places.clone(), tls);
         let serving = listener::serve(adopted(http_listener)?, router, options, stopping.clone());
         tasks.spawn("http listener", Policy::Essential, serving);
 
@@ -223,13 +223,13 @@ impl Frontend {
         config: &Config,
         name: &'static str,
         protocol: Protocol,
-        door: &Door,
+        ip_filter: &IpFilter,
         places: ConnectionLimits,
         tls: Option<ServerTls>,
     ) -> listener::Options {
         listener::Options {
             protocol,
-            door: door.clone(),
+            ip_filter: ip_filter.clone(),
             places,
             tls: tls.map(|tls| Arc::new(move || tls.current()) as listener::TlsSource),
             handshake_timeout: config.network.handshake_timeout,

@@ -15,7 +15,7 @@ const MAX_FILE_BYTES: u64 = 1 << 20;
 /// A file that is named in the configuration and cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{key} = {}: {problem}", .path.display())]
-pub struct Wrong {
+pub struct FileError {
     /// The setting that names the file.
     pub key: &'static str,
     pub path: PathBuf,
@@ -34,11 +34,11 @@ impl File {
         Self { key, path: path.to_owned() }
     }
 
-    pub(super) fn wrong(&self, problem: impl Into<String>) -> Wrong {
-        Wrong { key: self.key, path: self.path.clone(), problem: problem.into() }
+    pub(super) fn wrong(&self, problem: impl Into<String>) -> FileError {
+        FileError { key: self.key, path: self.path.clone(), problem: problem.into() }
     }
 
-    pub(super) fn read(&self) -> Result<Vec<u8>, Wrong> {
+    pub(super) fn read(&self) -> Result<Vec<u8>, FileError> {
         let mut bytes = Vec::new();
         let read =
             fs::File::open(&self.path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes));
@@ -50,7 +50,7 @@ impl File {
     }
 
     /// Returns at least one certificate.
-    pub(super) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, Wrong> {
+    pub(super) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, FileError> {
         let parsed: Result<Vec<_>, PemError> = CertificateDer::pem_slice_iter(&self.read()?).collect();
         match parsed {
             Ok(found) if found.is_empty() => {
@@ -61,7 +61,7 @@ impl File {
         }
     }
 
-    pub(super) fn private_key(&self) -> Result<PrivateKeyDer<'static>, Wrong> {
+    pub(super) fn private_key(&self) -> Result<PrivateKeyDer<'static>, FileError> {
         let bytes = self.read()?;
         PrivateKeyDer::from_pem_slice(&bytes).map_err(|error| match error {
             PemError::NoItemsFound if contains(&bytes, b"ENCRYPTED PRIVATE KEY") => {
@@ -74,7 +74,7 @@ impl File {
         })
     }
 
-    pub(super) fn authorities(&self) -> Result<(RootCertStore, Vec<CertificateDer<'static>>), Wrong> {
+    pub(super) fn authorities(&self) -> Result<(RootCertStore, Vec<CertificateDer<'static>>), FileError> {
         let certificates = self.certificates()?;
         let mut authorities = RootCertStore::empty();
         for certificate in &certificates {

@@ -11,7 +11,7 @@ use rustls::server::{NoServerSessionStorage, ServerConfig, WebPkiClientVerifier}
 use rustls::sign::CertifiedKey;
 use rustls::{CertificateError, Error, InconsistentKeys, RootCertStore};
 
-use super::files::{File, Wrong};
+use super::files::{File, FileError};
 use super::settings::{Clients, PeerTls, Tls};
 use super::validity::Validity;
 
@@ -21,7 +21,7 @@ pub(super) struct CertificateInfo {
     /// By the setting that names the file.
     pub(super) validities: Vec<(&'static str, Validity)>,
     /// Certificates that are expired or not yet valid, and otherwise correct.
-    pub(super) validity_errors: Vec<Wrong>,
+    pub(super) validity_errors: Vec<FileError>,
     pub(super) warnings: Vec<String>,
 }
 
@@ -60,7 +60,7 @@ impl Identity {
         key: &File,
         info: &mut CertificateInfo,
         now: UnixTime,
-    ) -> Result<Self, Wrong> {
+    ) -> Result<Self, FileError> {
         let chain = certificate.certificates()?;
         let private = key.private_key()?;
         CertifiedKey::from_der(chain.clone(), private.clone_key(), &provider()).map_err(
@@ -99,7 +99,7 @@ impl Server {
         files
     }
 
-    pub(super) fn read(config: &Tls, now: UnixTime) -> Result<Self, Wrong> {
+    pub(super) fn read(config: &Tls, now: UnixTime) -> Result<Self, FileError> {
         let files = Self::files(config);
         let mut info = CertificateInfo::default();
         let identity = Identity::read(&files[0], &files[1], &mut info, now)?;
@@ -163,7 +163,7 @@ impl Peers {
     }
 
     /// `name` is this node's [`meridian_replication::peer_name`].
-    pub(super) fn read(config: &PeerTls, name: &str, now: UnixTime) -> Result<Self, Wrong> {
+    pub(super) fn read(config: &PeerTls, name: &str, now: UnixTime) -> Result<Self, FileError> {
         let files = Self::files(config);
         let mut info = CertificateInfo::default();
         let Identity { chain, key } = Identity::read(&files[0], &files[1], &mut info, now)?;
@@ -214,7 +214,7 @@ fn is_validity_error(error: &Error) -> bool {
 }
 
 /// Explains why peers would refuse this node's certificate.
-fn refused(files: &[File], name: &str, error: &Error) -> Wrong {
+fn refused(files: &[File], name: &str, error: &Error) -> FileError {
     use CertificateError as Is;
     let (certificate, authority) = (&files[0], &files[2]);
     certificate.wrong(match error {

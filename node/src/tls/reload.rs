@@ -9,7 +9,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::files::{File, Wrong};
+use super::files::{File, FileError};
 use super::material::{CertificateInfo, Peers, Server};
 use super::metrics::Metrics;
 use super::settings;
@@ -36,7 +36,7 @@ impl FileSet {
     }
 
     /// Describes the files on disk, which need not be the active ones.
-    fn info(&self, now: UnixTime) -> Result<CertificateInfo, Wrong> {
+    fn info(&self, now: UnixTime) -> Result<CertificateInfo, FileError> {
         match self {
             Self::Listeners(config, _) => Server::read(config, now).map(|server| server.info),
             Self::Peers(config, _, name) => Peers::read(config, name, now).map(|peers| peers.info),
@@ -44,7 +44,7 @@ impl FileSet {
     }
 
     /// Activates the files on disk. A failure changes nothing.
-    fn reload(&self, now: UnixTime) -> Result<CertificateInfo, Wrong> {
+    fn reload(&self, now: UnixTime) -> Result<CertificateInfo, FileError> {
         let timely = |info: &mut CertificateInfo| info.validity_errors.pop().map_or(Ok(()), Err);
         let refused = |error: &dyn std::fmt::Display| unusable(&self.files(), error);
         match self {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use meridian_client::bundle::Signer;
 use meridian_replication::platform::offload;
 
-use crate::tls::Wrong;
+use crate::tls::FileError;
 
 const SETTING: &str = "bundle.key_file";
 
@@ -24,21 +24,21 @@ impl Signing {
     }
 
     /// Checks the key at startup, so that a bad key does not go unnoticed until the first bundle. Blocks.
-    pub(crate) fn problem(&self) -> Option<Wrong> {
+    pub(crate) fn problem(&self) -> Option<FileError> {
         read(SETTING, self.0.as_deref()?).err()
     }
 
     /// Reads the key on each call, so that a rotation needs no restart. Bundle requests are rare.
-    pub async fn signer(&self) -> Option<Result<Signer, Wrong>> {
+    pub async fn signer(&self) -> Option<Result<Signer, FileError>> {
         let path = self.0.clone()?;
         let wrong =
-            Wrong { key: SETTING, path: path.clone(), problem: "reading it was interrupted".to_owned() };
+            FileError { key: SETTING, path: path.clone(), problem: "reading it was interrupted".to_owned() };
         Some(offload(move || read(SETTING, &path)).await.unwrap_or(Err(wrong)))
     }
 }
 
-pub(crate) fn read(setting: &'static str, path: &Path) -> Result<Signer, Wrong> {
-    let wrong = |problem| Wrong { key: setting, path: path.to_owned(), problem };
+pub(crate) fn read(setting: &'static str, path: &Path) -> Result<Signer, FileError> {
+    let wrong = |problem| FileError { key: setting, path: path.to_owned(), problem };
     let mut pem = Vec::new();
     let read = File::open(path).and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut pem));
     read.map_err(|error| wrong(format!("cannot be read: {error}")))?;

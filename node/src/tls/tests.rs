@@ -29,7 +29,7 @@ use tower::service_fn;
 use super::material::provider;
 use super::testing::{Authority, ClientAuth, ServerAuth, Signed, Template, write, year};
 use super::*;
-use crate::config::{Clients, Door};
+use crate::config::{Clients, IpFilter};
 use crate::lifecycle::ServingState;
 use crate::listener::{self, ConnectionLimits};
 
@@ -246,7 +246,7 @@ async fn serve(
     let address = listener.local_addr().unwrap();
     let options = listener::Options {
         protocol,
-        door: Door::default(),
+        ip_filter: IpFilter::default(),
         places: ConnectionLimits::new(64, 64),
         tls: Some(Arc::new(move || tls.current())),
         handshake_timeout: DEADLINE,

@@ -1,24 +1,24 @@
-//! `meridian audit`: who did what, as operators and their scripts see it, and a byte that was changed on one node's disk.
+//! `meridian audit`: the records in text and JSON, and the detection of a changed byte.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
 
 use serde_json::{Value, json};
 
-use super::support::{Handmade, Node, OPERATOR_TOKEN, Process, Ran, file, meridian, meridian_with};
+use super::support::{CommandOutput, ManualCluster, Node, OPERATOR_TOKEN, file, meridian, meridian_with};
 
-/// Said with a publish that is refused: the catalog has it in the audit's record and nowhere else.
+/// The message of a refused publish, which a snapshot holds only in the audit record.
 const REFUSED_MESSAGE: &str = "a message that only the audit keeps";
 
 /// Publishes to `shop/live` with this token.
-fn publish(cluster: &Handmade, token: &str, message: &str, more: &[&str]) -> Ran {
+fn publish(cluster: &ManualCluster, token: &str, message: &str, more: &[&str]) -> CommandOutput {
     let document = file("1");
     let path = document.path().to_str().unwrap();
     let line = ["publish", "shop/live", path, "--format", "json", "--message", message];
     run_as(cluster, token, &[&line, more].concat())
 }
 
-fn run_as(cluster: &Handmade, token: &str, line: &[&str]) -> Ran {
+fn run_as(cluster: &ManualCluster, token: &str, line: &[&str]) -> CommandOutput {
     let endpoint = cluster.nodes[0].listen.grpc.to_string();
     meridian_with(&[("MERIDIAN_ENDPOINTS", &endpoint), ("MERIDIAN_TOKEN", token)], line)
 }
@@ -28,8 +28,8 @@ fn records(tail: &str) -> Vec<Value> {
 }
 
 #[test]
-fn each_change_is_shown_with_who_did_it_and_how_it_ended() {
-    let cluster = Handmade::new(1).start();
+fn audit_tail_shows_actor_and_outcome_of_each_change() {
+    let cluster = ManualCluster::new(1).start();
     cluster.meridian(&["project", "create", "shop"]).ok();
     cluster.meridian(&["env", "create", "shop/live"]).ok();
     let ann = ["operator", "create", "ann", "--role", "publisher", "--project", "shop"];
@@ -41,7 +41,7 @@ fn each_change_is_shown_with_who_did_it_and_how_it_ended() {
 
     let conflict = "shop/live is at version 1, not 7: somebody else published; look at it and try again";
     let digest = "sha256 6b86b273ff34fce19d6b804eff5a3f5747ada4eaa22f1d49c01e52ddb7875b4b";
-    // Who, what, in which project, the version before and after, how it ended; and how a line for people goes on after who.
+    // Actor, action, project, versions before and after, and outcome; then the text that follows the actor.
     let expected = [
         (json!(["operator", "create-project", "shop", null, null, "done"]), "create-project shop - done"),
         (
@@ -72,7 +72,7 @@ fn each_change_is_shown_with_who_did_it_and_how_it_ended() {
     assert_eq!((text.lines().count(), shown.len()), (1 + expected.len(), expected.len()), "{text}");
     for ((line, record), (fields, deed)) in text.lines().skip(1).zip(&shown).zip(&expected) {
         let actor = record["actor"].as_str().unwrap();
-        // Names go before ids: `operator-1f2e3d4c`, `ann (9f86d081884c7d65)`.
+        // An actor is a name followed by an id: `operator-1f2e3d4c`, `ann (9f86d081884c7d65)`.
         let name = actor.split(['-', ' ']).next();
         let rest =
             ["action", "project", "before_version", "after_version", "outcome"].map(|name| &record[name]);
@@ -86,12 +86,12 @@ fn each_change_is_shown_with_who_did_it_and_how_it_ended() {
         assert!(line.contains(&format!(" UTC {actor} from {origin} {deed}")), "{deed:?} is not told: {line}");
     }
 
-    // Ann sees what is hers, and may not look at disks.
+    // A publisher sees only the records of its projects, and may not verify.
     let hers = records(&run_as(&cluster, &ann, &["audit", "tail", "--output", "json"]).ok());
     assert!(hers.iter().all(|record| record["project"] == "shop"), "{hers:?}");
     assert_eq!(hers.last(), shown.last());
     run_as(&cluster, &ann, &["audit", "verify"]).fails(6, &["ann"]);
-    // The hash in a line is the one that the chain on the disk has there.
+    // The printed hash equals the hash of the chain on disk.
     let verified = cluster.meridian(&["audit", "verify", "--output", "json"]).json();
     assert_eq!((&verified["holds"], &verified["nodes"][0]["hash"]), (&json!(true), &shown[6]["hash"]));
 }
@@ -109,8 +109,8 @@ fn tamper(node: &Node) {
 
 #[test]
 fn audit_verify_finds_a_changed_byte_and_restart_heals_it() {
-    let mut cluster = Handmade::new(3).start();
-    cluster.with_a_release("1");
+    let mut cluster = ManualCluster::new(3).start();
+    cluster.seed_release("1");
     let refused = publish(&cluster, OPERATOR_TOKEN, REFUSED_MESSAGE, &["--expect-version", "7"]);
     refused.fails(4, &["version 1, not 7"]);
     cluster.publish("2").ok();
@@ -119,7 +119,7 @@ fn audit_verify_finds_a_changed_byte_and_restart_heals_it() {
     let changed = records(&written).into_iter().find(|record| record["outcome"] != "done").unwrap();
     let changed = &changed["sequence"];
 
-    let check = |cluster: &Handmade, code: i32, parts: &[&str]| {
+    let check = |cluster: &ManualCluster, code: i32, parts: &[&str]| {
         let ran = cluster.meridian(&["audit", "verify"]);
         assert_eq!(ran.code, code, "{ran:#?}");
         for part in parts {
@@ -151,8 +151,7 @@ fn audit_verify_finds_a_changed_byte_and_restart_heals_it() {
     );
 
     // The start sets the snapshot aside and replays the log.
-    cluster.nodes[1].start();
-    cluster.nodes[1].wait_ready();
+    cluster.nodes[1].start_ready();
     check(&cluster, 0, &["the same on all 3 nodes"]);
     assert_eq!(
         cluster.nodes[1].meridian(&["audit", "tail", "--output", "json"]).ok()[..written.len()],
@@ -163,14 +162,10 @@ fn audit_verify_finds_a_changed_byte_and_restart_heals_it() {
 }
 
 #[test]
-fn who_follows_misses_nothing_when_the_node_restarts() {
-    let mut cluster = Handmade::new(1).start();
+fn audit_follow_misses_no_record_across_restart() {
+    let mut cluster = ManualCluster::new(1).start();
     cluster.meridian(&["project", "create", "before"]).ok();
-    let endpoint = cluster.nodes[0].listen.grpc.to_string();
-    let mut follower = Process::start_with(
-        &[("MERIDIAN_ENDPOINTS", &endpoint), ("MERIDIAN_TOKEN", OPERATOR_TOKEN)],
-        ["audit", "tail", "--follow", "--output", "json"],
-    );
+    let mut follower = cluster.spawn(&["audit", "tail", "--follow", "--output", "json"]);
     let mut followed = Vec::new();
     let mut follow_until = |project: &str| {
         while followed.last().is_none_or(|record: &Value| record["project"] != project) {
@@ -179,8 +174,7 @@ fn who_follows_misses_nothing_when_the_node_restarts() {
     };
     follow_until("before");
     assert!(cluster.nodes[0].stop().success());
-    cluster.nodes[0].start();
-    cluster.nodes[0].wait_ready();
+    cluster.nodes[0].start_ready();
     cluster.meridian(&["project", "create", "after"]).ok();
     follow_until("after");
     assert_eq!(followed, records(&cluster.meridian(&["audit", "tail", "--output", "json"]).ok()));

@@ -11,7 +11,8 @@ use serde_json::json;
 use tonic::{Code, Status};
 
 use super::support::{
-    Cluster, Handmade, SOON, admin, bearer, eventually, file, gates, http_get, meridian, send_garbage, shared,
+    Cluster, ManualCluster, SOON, admin, bearer, eventually, file, gates, http_get, meridian, send_garbage,
+    shared,
 };
 
 const DOCUMENT_BYTES: usize = 4_190_000;
@@ -181,7 +182,7 @@ async fn create_with_invalid_name_is_refused() {
 
 #[test]
 fn start_with_unknown_config_key_fails() {
-    let node = &Handmade::new(1).nodes[0];
+    let node = &ManualCluster::new(1).nodes[0];
     let text = fs::read_to_string(&node.config).unwrap();
     fs::write(&node.config, format!("heartbeet_ms = 5\n{text}")).unwrap();
     node.refuses_start(&["heartbeet_ms", node.config.to_str().unwrap()]);
@@ -191,7 +192,7 @@ fn start_with_unknown_config_key_fails() {
 
 #[test]
 fn start_with_port_in_use_fails() {
-    let node = &Handmade::new(1).nodes[0];
+    let node = &ManualCluster::new(1).nodes[0];
     for (key, address) in node.listen.by_key() {
         let _held = TcpListener::bind(address).unwrap();
         node.refuses_start(&[&address.to_string(), key]);
@@ -200,7 +201,7 @@ fn start_with_port_in_use_fails() {
 
 #[test]
 fn start_with_unusable_data_directory_fails() {
-    let node = &Handmade::new(1).nodes[0];
+    let node = &ManualCluster::new(1).nodes[0];
     fs::write(&node.data_dir, "not a directory").unwrap();
     node.refuses_start(&[node.data_dir.to_str().unwrap(), "not a directory"]);
 
@@ -215,15 +216,12 @@ fn start_with_unusable_data_directory_fails() {
 }
 
 #[test]
-fn a_damaged_log_is_refused_and_left_as_it_is() {
+fn start_with_damaged_log_fails_and_keeps_log() {
     let (cluster, _) = stopped_with_data();
     let node = &cluster.nodes[0];
     let log = largest_file(&node.data_dir.join("group-1/log"));
     let damaged = damage(&log);
-    let (code, said) = node.start_in_vain();
-    assert_ne!(code, 0);
-    assert!(said.contains("damaged") && said.contains("group-1/log"), "{said}");
-    assert!(said.contains("new node id"), "the way out is missing: {said}");
+    node.refuses_start(&["damaged", "group-1/log", "new node id"]);
     assert_eq!(fs::read(&log).unwrap(), damaged, "the log was changed");
 }
 
@@ -232,26 +230,22 @@ fn damaged_snapshot_is_set_aside_at_start() {
     let (mut cluster, document) = stopped_with_data();
     let node = &mut cluster.nodes[0];
     let (backups, snapshots) = (tempfile::tempdir().unwrap(), node.data_dir.join("group-1/snapshots"));
-    node.start();
-    node.wait_ready();
+    node.start_ready();
     node.meridian(&["backup", backups.path().join("backup").to_str().unwrap()]).ok();
     assert_eq!(node.stop().code(), Some(0));
     damage(&largest_file(&snapshots));
-    node.start();
-    node.wait_ready();
+    node.start_ready();
     assert_eq!(node.meridian(&["get", "shop/live"]).ok(), document);
     assert_eq!(node.meridian(&["get", "shop/live", "--version", "1"]).ok(), numbered(1));
     assert_eq!(largest_file(&snapshots).extension().unwrap(), "damaged");
 }
 
 /// A node that was stopped after some releases, and the newest document.
-fn stopped_with_data() -> (Handmade, String) {
-    let mut cluster = Handmade::new(1).start();
-    cluster.meridian(&["project", "create", "shop"]).ok();
-    cluster.meridian(&["env", "create", "shop/live"]).ok();
-    for release in 1..=5 {
-        let file = file(numbered(release));
-        cluster.meridian(&["publish", "shop/live", file.path().to_str().unwrap(), "--format", "json"]).ok();
+fn stopped_with_data() -> (ManualCluster, String) {
+    let mut cluster = ManualCluster::new(1).start();
+    cluster.seed_release(&numbered(1));
+    for release in 2..=5 {
+        cluster.publish(&numbered(release)).ok();
     }
     assert_eq!(cluster.nodes[0].stop().code(), Some(0));
     (cluster, numbered(5))
@@ -270,8 +264,7 @@ fn largest_file(directory: &Path) -> PathBuf {
     files(directory).into_iter().max_by_key(|path| path.metadata().unwrap().len()).expect("there are files")
 }
 
-/// Changes a byte here and there, and gives what the file holds then. One place alone may hold nothing that is still
-/// in use: these files are written from front to back, and the newest counts.
+/// Flips many bytes, because a single position may hold only superseded data. Returns the new content.
 fn damage(path: &Path) -> Vec<u8> {
     let mut bytes = fs::read(path).unwrap();
     let written = bytes.iter().rposition(|byte| *byte != 0).expect("something was written");
@@ -284,9 +277,9 @@ fn damage(path: &Path) -> Vec<u8> {
 
 #[test]
 fn peer_of_other_cluster_is_refused() {
-    let home = Handmade::new(1).start();
+    let home = ManualCluster::new(1).start();
     home.meridian(&["project", "create", "shop"]).ok();
-    let mut stranger = Handmade::of_cluster("other", 1, &[home.nodes[0].listen]);
+    let mut stranger = ManualCluster::of_cluster("other", 1, &[home.nodes[0].listen]);
     let node = &mut stranger.nodes[0];
     node.start();
     eventually("the stranger says that it belongs nowhere", SOON, || {

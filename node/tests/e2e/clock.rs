@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::{env, fs};
 
-use super::support::{Handmade, Node, SOON, eventually};
+use super::support::{ManualCluster, Node, SOON, eventually};
 
 const LIBRARIES: [&str; 3] = [
     "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1",
@@ -31,12 +31,12 @@ fn clock_jump_affects_neither_freshness_nor_order() {
         ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
     ];
 
-    let mut cluster = Handmade::new(3);
+    let mut cluster = ManualCluster::new(3);
     let (jumping, others) = cluster.nodes.split_first_mut().unwrap();
     jumping.start_with(&variables);
     others.iter_mut().for_each(Node::start);
     cluster.nodes.iter().for_each(Node::wait_ready);
-    cluster.with_a_release("0");
+    cluster.seed_release("0");
 
     // Followers measure propagation against the leader's clock, which they sample once a second.
     cluster.meridian(&["leader", "transfer", "--to", "1"]).ok();

@@ -3,15 +3,15 @@
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::metrics::v1::metric::Data;
 
-use super::support::{Behavior, Collector, Handmade, SOON, eventually, http_post_with, texts};
+use super::support::{Behavior, Collector, ManualCluster, SOON, eventually, http_post_with, texts};
 
 const METRICS_URL: &str = "MERIDIAN_METRICS__OTLP_URL";
 const EVERY_SECOND: (&str, &str) = ("MERIDIAN_METRICS__INTERVAL_MS", "1000");
 
 /// One node with these settings, and `shop/live` with a release.
-fn node(variables: &[(&str, &str)]) -> Handmade {
-    let cluster = Handmade::new(1).start_with(variables);
-    cluster.with_a_release("1");
+fn node(variables: &[(&str, &str)]) -> ManualCluster {
+    let cluster = ManualCluster::new(1).start_with(variables);
+    cluster.seed_release("1");
     cluster
 }
 

@@ -3,13 +3,13 @@
 use serde_json::Value;
 
 use super::init::{CA, InitCluster};
-use super::support::{Handmade, Ran, SOON, eventually, meridian};
+use super::support::{CommandOutput, ManualCluster, SOON, eventually, meridian};
 
 /// Subject, severity, and part of the observation.
 type Expected<'a> = (&'a str, &'a str, &'a str);
 
 /// Returns the diagnoses if the command exited with `code`, and none otherwise.
-fn found(ran: &Ran, code: i32) -> Vec<Value> {
+fn found(ran: &CommandOutput, code: i32) -> Vec<Value> {
     let output: Value = serde_json::from_str(&ran.stdout).unwrap_or_else(|_| panic!("{ran:#?}"));
     let found = output["diagnoses"].as_array().unwrap().clone();
     let needs_human = found.iter().filter(|it| it["severity"] == "needs_human").count();
@@ -32,7 +32,7 @@ fn missing<'a>(found: &[Value], expected: &[Expected<'a>]) -> Vec<Expected<'a>> 
 }
 
 /// Polls until all expected diagnoses appear, because nodes sample their hosts periodically.
-fn wait_for(code: i32, expected: &[Expected<'_>], ask: impl Fn() -> Ran) -> Vec<Value> {
+fn wait_for(code: i32, expected: &[Expected<'_>], ask: impl Fn() -> CommandOutput) -> Vec<Value> {
     eventually("everything is found", SOON, || {
         let found = found(&ask(), code);
         let missing = missing(&found, expected);
@@ -45,7 +45,7 @@ fn wait_for(code: i32, expected: &[Expected<'_>], ask: impl Fn() -> Ran) -> Vec<
 
 #[test]
 fn doctor_healthy_cluster_exits_with_0() {
-    let mut cluster = Handmade::new(3).start();
+    let mut cluster = ManualCluster::new(3).start();
     let expected = [
         ("state", "ok", "no two nodes differ"),
         ("quorum", "ok", "3 of 3 voters answer"),

@@ -2,12 +2,12 @@
 
 use serde_json::Value;
 
-use super::support::{Handmade, SOON, eventually, http_get};
+use super::support::{ManualCluster, SOON, eventually, http_get};
 
 /// Three nodes in three regions, with a release, and an environment for drills.
-fn cluster() -> Handmade {
-    let cluster = Handmade::new(3).start();
-    cluster.with_a_release("1");
+fn cluster() -> ManualCluster {
+    let cluster = ManualCluster::new(3).start();
+    cluster.seed_release("1");
     cluster.meridian(&["env", "create", "shop/drill"]).ok();
     cluster.meridian(&["status", "--wait", "healthy"]).ok();
     cluster
@@ -15,7 +15,7 @@ fn cluster() -> Handmade {
 
 /// Runs a drill and asserts that it ends as planned. Ignores the write gap, because debug builds share few
 /// cores.
-fn drill(cluster: &Handmade, line: &[&str]) -> Value {
+fn drill(cluster: &ManualCluster, line: &[&str]) -> Value {
     let common = ["--yes", "--publish", "shop/drill", "--output", "json"];
     let ran = cluster.meridian(&[&["drill"], line, &common].concat());
     let report: Value = serde_json::from_str(&ran.stdout).unwrap_or_else(|error| panic!("{error}: {ran:#?}"));
@@ -89,10 +89,10 @@ fn drill_fault_expires_when_command_is_killed() {
 #[test]
 fn drill_in_unsafe_state_is_refused() {
     let full = [("MERIDIAN_LIMITS__TOTAL_PER_S", "1"), ("MERIDIAN_LIMITS__TOTAL_BURST", "1")];
-    let mut cluster = Handmade::new(3).start_with(&full);
+    let mut cluster = ManualCluster::new(3).start_with(&full);
     cluster.meridian(&["status", "--wait", "healthy"]).ok();
     cluster.meridian(&["drill", "leader-transfer"]).fails(1, &["nothing is published"]);
-    cluster.with_a_release("1");
+    cluster.seed_release("1");
     cluster.meridian(&["drill", "leader-transfer"]).fails(1, &["no terminal", "--yes"]);
     let line = ["drill", "leader-transfer", "--yes", "--publish", "shop/live"];
     cluster.meridian(&line).fails(1, &["a release that no drill published", "env create"]);

@@ -4,10 +4,10 @@ use std::fs;
 
 use serde_json::Value;
 
-use super::support::{Handmade, Node, Process, Ran, SOON, eventually, meridian_with};
+use super::support::{CommandOutput, ManualCluster, Node, Process, SOON, eventually, meridian_with};
 
 /// Reads `shop/live` from this edge alone, with an SDK key.
-fn read(edge: &Node, key: &str, demands: &[&str]) -> Ran {
+fn read(edge: &Node, key: &str, demands: &[&str]) -> CommandOutput {
     let endpoint = edge.listen.grpc.to_string();
     let line = [&["get", "shop/live", "--output", "json", "--deadline", "5s"], demands].concat();
     meridian_with(&[("MERIDIAN_ENDPOINTS", &endpoint), ("MERIDIAN_TOKEN", key)], &line)
@@ -32,14 +32,14 @@ fn watch_from(edges: &[&Node], key: &str, since: u64) -> Process {
     )
 }
 
-fn token(cluster: &Handmade, role: &str) -> String {
+fn token(cluster: &ManualCluster, role: &str) -> String {
     cluster.meridian(&["operator", "create", role, "--role", role]).ok().trim().to_owned()
 }
 
 #[test]
 fn edge_serves_without_upstream_and_catches_up() {
-    let mut cluster = Handmade::new(3).start();
-    cluster.with_a_release("1");
+    let mut cluster = ManualCluster::new(3).start();
+    cluster.seed_release("1");
     let key = cluster.meridian(&["key", "create", "shop/live"]).ok().trim().to_owned();
     let token = token(&cluster, "edge");
     let regions: Vec<_> =
@@ -107,8 +107,8 @@ fn edge_serves_without_upstream_and_catches_up() {
 
 #[test]
 fn edge_with_unusable_upstream_reports_reason() {
-    let cluster = Handmade::new(1).start();
-    cluster.with_a_release("1");
+    let cluster = ManualCluster::new(1).start();
+    cluster.seed_release("1");
     let [edge, reader] = ["edge", "reader"].map(|role| token(&cluster, role));
     let Node { listen, .. } = &cluster.nodes[0];
     let upstream = listen.grpc.to_string();
@@ -138,7 +138,7 @@ fn edge_with_unusable_upstream_reports_reason() {
         ("http://10.0.0.1:7400", &edge, "write https://"),
         (&upstream, "too-short", "upstream.token"),
     ] {
-        let (code, said) = cluster.edge(0, upstream, token).start_in_vain();
+        let (code, said) = cluster.edge(0, upstream, token).run_to_exit();
         assert_eq!(code, 2, "{said}");
         assert!(said.contains(says) && !said.contains(&edge), "{said}");
     }

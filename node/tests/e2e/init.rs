@@ -3,7 +3,9 @@
 use meridian::commands::dev::Ports;
 use serde_json::Value;
 
-use crate::support::{Process, Ran, SOON, TLS_FILES, eventually, http_get, meridian, meridian_with};
+use crate::support::{
+    CommandOutput, Process, SOON, TLS_FILES, eventually, http_get, meridian, meridian_with,
+};
 
 /// A running cluster that `init` configured.
 pub(crate) struct InitCluster {
@@ -55,7 +57,7 @@ impl InitCluster {
     }
 
     /// Runs a command with the operator token and these of [`TLS_FILES`].
-    pub(crate) fn meridian(&self, files: &[(&str, &str)], line: &[&str]) -> Ran {
+    pub(crate) fn meridian(&self, files: &[(&str, &str)], line: &[&str]) -> CommandOutput {
         let endpoints: Vec<_> =
             self.output["endpoints"].as_array().unwrap().iter().map(|it| it.as_str().unwrap()).collect();
         let endpoints = endpoints.join(",");

@@ -4,23 +4,23 @@ use std::fs;
 
 use serde_json::Value;
 
-use super::support::{Handmade, JOIN_TOKEN, Node, SOON, eventually};
+use super::support::{JOIN_TOKEN, ManualCluster, Node, SOON, eventually};
 
-fn role(cluster: &Handmade, id: usize) -> Option<String> {
+fn role(cluster: &ManualCluster, id: usize) -> Option<String> {
     let members = cluster.meridian(&["member", "list", "--output", "json"]).json();
     let members = members["members"].as_array().unwrap().clone();
     let member = members.into_iter().find(|member| member["id"] == id)?;
     member["role"].as_str().map(str::to_owned)
 }
 
-fn wait_for_role(cluster: &Handmade, node: &Node, wanted: &str) {
+fn wait_for_role(cluster: &ManualCluster, node: &Node, wanted: &str) {
     eventually("the node has its role", SOON, || (role(cluster, node.id)? == wanted).then_some(()));
 }
 
 #[test]
 fn member_joins_is_promoted_and_is_removed() {
-    let mut cluster = Handmade::new(3).start();
-    cluster.with_a_release("1");
+    let mut cluster = ManualCluster::new(3).start();
+    cluster.seed_release("1");
     let (mut fourth, mut fifth) =
         (cluster.joiner(0, "r4", "learner", JOIN_TOKEN), cluster.joiner(1, "r5", "learner", JOIN_TOKEN));
     for node in [&mut fourth, &mut fifth] {
@@ -72,8 +72,8 @@ fn member_joins_is_promoted_and_is_removed() {
 
 #[test]
 fn joining_voter_waits_for_odd_voter_count() {
-    let cluster = Handmade::new(3).start();
-    cluster.with_a_release("1");
+    let cluster = ManualCluster::new(3).start();
+    cluster.seed_release("1");
     let mut fourth = cluster.joiner(0, "r4", "voter", JOIN_TOKEN);
     fourth.start_ready();
     let waits = || {
@@ -87,8 +87,8 @@ fn joining_voter_waits_for_odd_voter_count() {
     wait_for_role(&cluster, &fifth, "voter");
 
     // A learner replaces a lost voter in one step.
-    let mut cluster = Handmade::new(3).start();
-    cluster.with_a_release("1");
+    let mut cluster = ManualCluster::new(3).start();
+    cluster.seed_release("1");
     let mut fourth = cluster.joiner(0, "r4", "learner", JOIN_TOKEN);
     fourth.start_ready();
     wait_for_role(&cluster, &fourth, "learner");
@@ -105,8 +105,8 @@ fn joining_voter_waits_for_odd_voter_count() {
 
 #[test]
 fn join_with_wrong_token_exits_with_2() {
-    let cluster = Handmade::new(1).start();
-    let (code, said) = cluster.joiner(0, "r2", "learner", "join-with-a-wrong-one").start_in_vain();
+    let cluster = ManualCluster::new(1).start();
+    let (code, said) = cluster.joiner(0, "r2", "learner", "join-with-a-wrong-one").run_to_exit();
     assert_eq!(code, 2, "{said}");
     assert!(said.contains("token"), "{said}");
     assert!(!said.contains("the-cluster-of-the-tests"), "a token is shown: {said}");
@@ -115,8 +115,8 @@ fn join_with_wrong_token_exits_with_2() {
 
 #[test]
 fn join_without_token_waits_for_member_add() {
-    let cluster = Handmade::new(1).start();
-    cluster.with_a_release("1");
+    let cluster = ManualCluster::new(1).start();
+    cluster.seed_release("1");
     let mut second = cluster.joiner(0, "r2", "learner", JOIN_TOKEN);
     let text = fs::read_to_string(&second.config).unwrap();
     let without = text.replace(&format!("token = \"{JOIN_TOKEN}\"\n"), "");
@@ -136,7 +136,7 @@ fn join_without_token_waits_for_member_add() {
 
 #[test]
 fn member_change_impossible_is_refused_even_if_forced() {
-    let cluster = Handmade::new(1).start();
+    let cluster = ManualCluster::new(1).start();
     let check = |line: &[&str], part: &str| {
         cluster.meridian(line).fails(1, &[part]);
         let status: Vec<Value> = cluster.status();
@@ -150,8 +150,8 @@ fn member_change_impossible_is_refused_even_if_forced() {
 
 #[test]
 fn outcome_reports_and_settles_requests() {
-    let cluster = Handmade::new(1).start();
-    cluster.with_a_release("1");
+    let cluster = ManualCluster::new(1).start();
+    cluster.seed_release("1");
     let done = "00000000-0000-4000-8000-000000000001";
     cluster.meridian(&["rollback", "shop/live", "--to", "1", "--request-id", done]).ok();
     let answer = cluster.meridian(&["outcome", done, "--output", "json"]).json();

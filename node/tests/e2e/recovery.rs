@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::support::{Handmade, JOIN_TOKEN, meridian};
+use super::support::{JOIN_TOKEN, ManualCluster, meridian};
 
 /// Writes a stopped node's inspection to a file for `--survivor`.
 fn inspect(data_dir: &Path, into: &Path) -> PathBuf {
@@ -16,8 +16,8 @@ fn inspect(data_dir: &Path, into: &Path) -> PathBuf {
 
 #[test]
 fn recover_continues_from_longest_log() {
-    let mut cluster = Handmade::new(5).start();
-    cluster.with_a_release("1");
+    let mut cluster = ManualCluster::new(5).start();
+    cluster.seed_release("1");
     cluster.wait_equal();
     // Node 2 misses the second release.
     cluster.nodes[1].kill();
@@ -61,8 +61,8 @@ fn recover_continues_from_longest_log() {
 
 #[test]
 fn recover_with_surviving_majority_is_refused() {
-    let mut cluster = Handmade::new(3).start();
-    cluster.with_a_release("1");
+    let mut cluster = ManualCluster::new(3).start();
+    cluster.seed_release("1");
     cluster.wait_equal();
     cluster.nodes.iter_mut().for_each(|node| node.kill());
     let files = tempfile::tempdir().unwrap();
@@ -78,8 +78,8 @@ fn recover_with_surviving_majority_is_refused() {
 
 #[test]
 fn backup_restores_unless_damaged_or_foreign() {
-    let source = Handmade::new(1).start();
-    source.with_a_release("1");
+    let source = ManualCluster::new(1).start();
+    source.seed_release("1");
     source.publish("2").ok();
     let files = tempfile::tempdir().unwrap();
     let [whole, bad] = ["whole", "bad"].map(|name| files.path().join(name).to_str().unwrap().to_owned());
@@ -93,14 +93,14 @@ fn backup_restores_unless_damaged_or_foreign() {
     let bytes = fs::read(&whole).unwrap();
     let mut flipped = bytes.clone();
     flipped[bytes.len() / 2] ^= 1;
-    let mut empty = Handmade::new(1);
+    let mut empty = ManualCluster::new(1);
     let config = empty.nodes[0].config.to_str().unwrap().to_owned();
     for damaged in [&bytes[..bytes.len() - 1], &bytes[..100], &flipped] {
         fs::write(&bad, damaged).unwrap();
         meridian(&["backup", "verify", &bad]).fails(1, &["damaged"]);
         meridian(&["restore", &bad, "--config", &config]).fails(1, &["damaged", "use another one"]);
     }
-    let foreign = Handmade::of_cluster("other", 1, &[]);
+    let foreign = ManualCluster::of_cluster("other", 1, &[]);
     let other = foreign.nodes[0].config.to_str().unwrap();
     meridian(&["restore", &whole, "--config", other]).fails(1, &["is of cluster \"acme\"", "--from-cluster"]);
     assert!(!foreign.nodes[0].data_dir.exists() && !empty.nodes[0].data_dir.exists());

@@ -6,7 +6,7 @@ use std::{env, fs};
 
 use meridian::config::schema::{self, SettingSchema, Unset};
 
-use crate::support::{Behavior, Cluster, Collector, Handmade, http_get, meridian, meridian_with};
+use crate::support::{Behavior, Cluster, Collector, ManualCluster, http_get, meridian, meridian_with};
 
 const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs");
 
@@ -118,13 +118,13 @@ fn commands_page_is_current() {
 static METRICS: LazyLock<String> = LazyLock::new(|| {
     let (collector, backups) = (Collector::start(Behavior::Accepts), tempfile::tempdir().unwrap());
     let url = format!("http://{}", collector.address);
-    let cluster = Handmade::new(3).start_with(&[
+    let cluster = ManualCluster::new(3).start_with(&[
         ("MERIDIAN_TELEMETRY__OTLP_URL", &url),
         ("MERIDIAN_METRICS__OTLP_URL", &url),
         ("MERIDIAN_EVENTS__SINK_URL", &url),
         ("MERIDIAN_BACKUP__URL", &format!("file://{}", backups.path().display())),
     ]);
-    cluster.with_a_release("1");
+    cluster.seed_release("1");
     let token = cluster.meridian(&["operator", "create", "edge", "--role", "edge"]).ok();
     let mut edge = cluster.edge(0, &cluster.endpoints(), token.trim());
     edge.start_ready();

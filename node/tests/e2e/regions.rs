@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::support::{Cluster, Handmade, Process, SOON, eventually};
+use super::support::{Cluster, ManualCluster, Process, SOON, eventually};
 
 /// Five debug builds share few cores with other tests.
 const GENEROUS: &str = "60s";
@@ -71,8 +71,8 @@ fn drain_of_unknown_or_last_node_is_refused() {
 
 #[test]
 fn reads_survive_quorum_loss_and_cluster_heals() {
-    let mut cluster = Handmade::new(5).start();
-    cluster.with_a_release("1");
+    let mut cluster = ManualCluster::new(5).start();
+    cluster.seed_release("1");
     cluster.wait_equal();
 
     // Two nodes fail, including the leader. Reads and publishes continue.
@@ -151,8 +151,8 @@ fn reads_survive_quorum_loss_and_cluster_heals() {
 
 #[test]
 fn leadership_follows_transfer_and_placement() {
-    let cluster = Handmade::new(3).start();
-    cluster.with_a_release("1");
+    let cluster = ManualCluster::new(3).start();
+    cluster.seed_release("1");
     let to = (cluster.leader() + 1) % 3;
     let moved =
         cluster.meridian(&["leader", "transfer", "--to", &(to + 1).to_string(), "--output", "json"]).json();

@@ -6,8 +6,8 @@ use std::fs;
 use serde_json::Value;
 
 use super::support::{
-    Cluster, Handmade, JOIN_TOKEN, Ran, SOON, eventually, http_exchange, http_get, http_get_with,
-    http_post_with, is_alive, meridian,
+    Cluster, CommandOutput, JOIN_TOKEN, ManualCluster, SOON, eventually, http_exchange, http_get,
+    http_get_with, http_post_with, is_alive, meridian,
 };
 
 const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/interface.txt");
@@ -157,7 +157,7 @@ impl Interface {
     }
 
     /// Records the JSON fields that a command printed, and returns its last line.
-    fn command(&mut self, line: &[&str], ran: &Ran) -> Value {
+    fn command(&mut self, line: &[&str], ran: &CommandOutput) -> Value {
         let mut name = "command".to_owned();
         for word in line {
             let longer = format!("{name} {word}");
@@ -241,7 +241,7 @@ impl Interface {
         let made = ["bundle", "key", &signing, "--new", "--output", "json"];
         let signer = self.command(&made, &meridian(&made));
 
-        let cluster = Handmade::new(3).start_with(&[("MERIDIAN_BUNDLE__KEY_FILE", &signing)]);
+        let cluster = ManualCluster::new(3).start_with(&[("MERIDIAN_BUNDLE__KEY_FILE", &signing)]);
         let mut learner = cluster.joiner(0, "r4", "learner", JOIN_TOKEN);
         learner.start_ready();
         cluster.meridian(&["status", "--wait", "healthy"]).ok();

@@ -3,12 +3,12 @@
 use std::fs;
 use std::time::Duration;
 
-use super::support::Handmade;
+use super::support::ManualCluster;
 
 #[test]
 fn node_restarted_without_peers_serves_from_disk() {
-    let mut cluster = Handmade::new(3).start();
-    cluster.with_a_release(r#"{"kept": true}"#);
+    let mut cluster = ManualCluster::new(3).start();
+    cluster.seed_release(r#"{"kept": true}"#);
     cluster.wait_equal();
     for node in &mut cluster.nodes {
         assert_eq!(node.stop().code(), Some(0));
@@ -22,8 +22,8 @@ fn node_restarted_without_peers_serves_from_disk() {
 
 #[test]
 fn stopped_leader_catches_up_after_restart() {
-    let mut cluster = Handmade::new(3).start();
-    cluster.with_a_release("1");
+    let mut cluster = ManualCluster::new(3).start();
+    cluster.seed_release("1");
     let leader = cluster.leader();
     assert_eq!(cluster.nodes[leader].stop().code(), Some(0));
     cluster.publish("2").ok();
@@ -34,9 +34,9 @@ fn stopped_leader_catches_up_after_restart() {
 
 #[test]
 fn data_directory_in_use_is_refused() {
-    let cluster = Handmade::new(1).start();
-    cluster.with_a_release("{}");
-    let other = Handmade::new(1);
+    let cluster = ManualCluster::new(1).start();
+    cluster.seed_release("{}");
+    let other = ManualCluster::new(1);
     let text = fs::read_to_string(&other.nodes[0].config).unwrap();
     let (own, taken) = (other.nodes[0].data_dir.display(), cluster.nodes[0].data_dir.display());
     fs::write(&other.nodes[0].config, text.replace(&own.to_string(), &taken.to_string())).unwrap();
@@ -46,8 +46,8 @@ fn data_directory_in_use_is_refused() {
 
 #[test]
 fn wiped_node_cannot_return_with_old_id() {
-    let mut cluster = Handmade::new(3).start();
-    cluster.with_a_release("1");
+    let mut cluster = ManualCluster::new(3).start();
+    cluster.seed_release("1");
     cluster.wait_equal();
     let wiped = (cluster.leader() + 1) % 3;
     assert_eq!(cluster.nodes[wiped].stop().code(), Some(0));
@@ -58,8 +58,8 @@ fn wiped_node_cannot_return_with_old_id() {
 
 #[test]
 fn data_directory_of_other_node_is_refused() {
-    let mut cluster = Handmade::new(3).start();
-    cluster.with_a_release("1");
+    let mut cluster = ManualCluster::new(3).start();
+    cluster.seed_release("1");
     cluster.nodes.iter_mut().for_each(|node| assert!(node.stop().success()));
     let (first, second) = (cluster.nodes[0].data_dir.clone(), cluster.nodes[1].data_dir.clone());
     fs::rename(&first, second.with_extension("aside")).unwrap();
@@ -69,7 +69,7 @@ fn data_directory_of_other_node_is_refused() {
 
 #[test]
 fn node_stops_when_stdin_closes() {
-    let node = &Handmade::new(1).nodes[0];
+    let node = &ManualCluster::new(1).nodes[0];
     let mut process = node.spawn();
     node.wait_ready();
     process.close_stdin();

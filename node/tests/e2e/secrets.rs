@@ -17,7 +17,7 @@ use tonic::{Request, Status};
 use tower::ServiceExt as _;
 
 use crate::support::{
-    Handmade, JOIN_TOKEN, OPERATOR_TOKEN, admin, bearer, http_get_with, http_post_with, statsig,
+    JOIN_TOKEN, ManualCluster, OPERATOR_TOKEN, admin, bearer, http_get_with, http_post_with, statsig,
 };
 
 const TRACE: (&str, &str) = ("MERIDIAN_LOG__LEVEL", "trace");
@@ -60,7 +60,7 @@ async fn secrets_never_appear_in_output() {
     let sink = TcpListener::bind("127.0.0.1:0").unwrap();
     let sink_url = format!("http://{}/", sink.local_addr().unwrap());
     let events = [("MERIDIAN_EVENTS__SINK_URL", &*sink_url), ("MERIDIAN_EVENTS__SINK_TOKEN", SINK_TOKEN)];
-    let mut cluster = Handmade::new(1).start_with(&[&[TRACE], &events[..]].concat());
+    let mut cluster = ManualCluster::new(1).start_with(&[&[TRACE], &events[..]].concat());
     let mut said = every_secret_everywhere(&cluster).await;
     let mut shown = [0; 1_024];
     let length = sink.accept().unwrap().0.read(&mut shown).unwrap();
@@ -97,12 +97,12 @@ async fn secrets_never_appear_in_output() {
 }
 
 /// Sends each credential to each endpoint that takes one, and collects the responses.
-async fn every_secret_everywhere(cluster: &Handmade) -> Vec<(&'static str, String)> {
+async fn every_secret_everywhere(cluster: &ManualCluster) -> Vec<(&'static str, String)> {
     let listen = cluster.nodes[0].listen;
     let (grpc, http) = (listen.grpc.to_string(), listen.http.to_string());
     let mut said = Vec::new();
     let mut admin = admin(&grpc).await;
-    cluster.with_a_release("{}");
+    cluster.seed_release("{}");
 
     let new_key = |secret: &str| CreateKeyRequest {
         project: "shop".to_owned(),

@@ -4,7 +4,7 @@ use std::os::unix::net::UnixDatagram;
 
 use rustix::process::Signal;
 
-use crate::support::{Handmade, SOON, signal};
+use crate::support::{ManualCluster, SOON, signal};
 
 #[test]
 fn systemd_is_notified_before_cluster_forms() {
@@ -17,7 +17,7 @@ fn systemd_is_notified_before_cluster_forms() {
         let length = socket.recv(&mut message).expect("the node sends a notification");
         String::from_utf8_lossy(&message[..length]).lines().map(str::to_owned).collect()
     };
-    let mut cluster = Handmade::new(3);
+    let mut cluster = ManualCluster::new(3);
     // The watchdog interval is shorter than the status interval, so it sets the pace.
     cluster.nodes[0].start_with(&[("NOTIFY_SOCKET", path.to_str().unwrap()), ("WATCHDOG_USEC", "666000")]);
     assert_eq!(receive(), ["READY=1"]);

@@ -8,21 +8,21 @@ use serde_json::Value;
 use tonic::transport::Endpoint;
 
 use super::support::{
-    Behavior, Collector, Handmade, OPERATOR_TOKEN, Process, SOON, Span, bearer, eventually, file,
+    Behavior, Collector, ManualCluster, OPERATOR_TOKEN, Process, SOON, Span, bearer, eventually, file,
     http_get_with, meridian_with,
 };
 
 const URL: &str = "MERIDIAN_TELEMETRY__OTLP_URL";
 
 /// Starts nodes that export spans to `collector`, and publishes a first release to `shop/live`.
-fn cluster(nodes: usize, collector: &str, variables: &[(&str, &str)]) -> Handmade {
-    let cluster = Handmade::new(nodes).start_with(&[&[(URL, collector)], variables].concat());
-    cluster.with_a_release("1");
+fn cluster(nodes: usize, collector: &str, variables: &[(&str, &str)]) -> ManualCluster {
+    let cluster = ManualCluster::new(nodes).start_with(&[&[(URL, collector)], variables].concat());
+    cluster.seed_release("1");
     cluster
 }
 
 /// Publishes with these environment variables and returns the trace id.
-fn publish(cluster: &Handmade, variables: &[(&str, &str)]) -> String {
+fn publish(cluster: &ManualCluster, variables: &[(&str, &str)]) -> String {
     let (document, endpoints) = (file("2"), cluster.endpoints());
     let own = [("MERIDIAN_ENDPOINTS", &*endpoints), ("MERIDIAN_TOKEN", OPERATOR_TOKEN)];
     let path = document.path().to_str().unwrap();

@@ -110,7 +110,7 @@ async fn hot_key_is_rejected_without_affecting_others() {
 async fn unknown_keys_charge_peer_and_are_not_tracked() {
     let limits = Limits { peer: meridian_ratelimit::Quota::new(0.1, 300).ok(), ..Limits::default() };
     let node = Node::limited(&limits).await;
-    let remembered =
+    let tracked_keys =
         |limit: &str| scraped(&node, &format!("meridian_admission_remembered{{limit=\"{limit}\"}}"));
     let mut client = node.config();
     let (mut unknown, mut refused) = (0, None);
@@ -125,7 +125,7 @@ async fn unknown_keys_charge_peer_and_are_not_tracked() {
     assert_eq!(limit(&refused.unwrap()).0, "LIMIT_PEER");
     let operator = node.admin().list_projects(operator(ListProjectsRequest {})).await.unwrap_err();
     assert_eq!(limit(&operator).0, "LIMIT_PEER", "operators skip the total, not this");
-    assert_eq!(["peer", "project", "key"].map(remembered), [1.0, 0.0, 0.0]);
+    assert_eq!(["peer", "project", "key"].map(tracked_keys), [1.0, 0.0, 0.0]);
     node.stop().await;
 }
 
@@ -229,7 +229,7 @@ async fn unread(node: &Node, key: &str) -> Streaming<WatchConfigResponse> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn byte_budget_delays_only_full_documents() {
-    let limits = Limits { delivery_bytes: 4 << 20, delivery_waiting: 2, ..Limits::default() };
+    let limits = Limits { delivery_bytes: 4 << 20, delivery_queue: 2, ..Limits::default() };
     let node = two_tenants(&limits).await;
     node.add_key(new_key("revoked-abcdefghijklmnop", None)).await;
     let document = quoted(3 << 20);

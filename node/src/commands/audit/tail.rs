@@ -9,14 +9,14 @@ use meridian_proto::admin::{AuditRecord, ListAuditRequest};
 use meridian_replication::utc;
 use serde_json::json;
 
-use super::{End, Tail, show};
+use super::{AuditError, Tail, show};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The largest page that a node returns.
 const PAGE_SIZE: u32 = 1_000;
 
-pub(super) async fn run(global: &Global, command: Tail) -> Result<(), End> {
+pub(super) async fn run(global: &Global, command: Tail) -> Result<(), AuditError> {
     let client = global.client()?;
     let project = command.project.unwrap_or_default();
     if global.output == OutputFormat::Text {
@@ -34,7 +34,7 @@ pub(super) async fn run(global: &Global, command: Tail) -> Result<(), End> {
         match page(&client, next, after, global.output).await {
             Ok(seen) => after = seen,
             // Keeps following while nodes restart.
-            Err(End::Cluster(error)) if is_transient(&error) => {
+            Err(AuditError::Cluster(error)) if is_transient(&error) => {
                 let _ = writeln!(io::stderr(), "no records for now: {error}");
             }
             Err(end) => return Err(end),
@@ -52,7 +52,7 @@ async fn page(
     asked: ListAuditRequest,
     after: u64,
     format: OutputFormat,
-) -> Result<u64, End> {
+) -> Result<u64, AuditError> {
     let limit = asked.limit as usize;
     let answer = client.list_audit(asked).await?;
     for record in &answer.records {

@@ -1,4 +1,4 @@
-//! Whether the records are as they were written, on every node, and the same on all of them.
+//! `meridian audit verify`: checks each node's hash chain and compares the chains.
 
 use std::fmt::Write as _;
 
@@ -8,33 +8,31 @@ use meridian_proto::admin::{self, ListAuditRequest, VerifyAuditResponse};
 use meridian_replication::offline::audit::{Report, Verdict};
 use serde_json::{Value, json};
 
-use super::{End, show};
+use super::{AuditError, show};
 
-/// A node, and what it says of its own records.
-struct Asked {
+struct NodeResult {
     node: u64,
     answer: Result<VerifyAuditResponse, String>,
 }
 
-/// Asks every node, and shows what they say.
-pub(super) async fn run(global: &Global) -> Result<u8, End> {
+pub(super) async fn run(global: &Global) -> Result<u8, AuditError> {
     let client = global.client()?;
     let nodes = client.cluster_status().await?.nodes;
     let newest = ListAuditRequest { limit: 1, ..ListAuditRequest::default() };
     let wanted = client.list_audit(newest).await?.last_sequence;
     let mut asked = ask(&client, &nodes, wanted).await?;
-    // Some node is behind: what all of them have is compared.
+    // If a node lags, the chains are compared at the newest record that all nodes have.
     let sound = asked
         .iter()
         .filter_map(|asked| asked.answer.as_ref().ok())
         .filter(|answer| answer.problem.is_empty());
-    // One that has none has nothing to compare.
+    // A node without records does not lower that position.
     let common = sound.map(|answer| answer.last_sequence).filter(|last| *last > 0).min();
     let at_sequence = common.unwrap_or(wanted).min(wanted);
     if at_sequence < wanted {
         asked = ask(&client, &nodes, at_sequence).await?;
     }
-    let verdict = Compared { at_sequence, asked };
+    let verdict = Comparison { at_sequence, asked };
     match global.output {
         OutputFormat::Text => show(&verdict.text())?,
         OutputFormat::Json => show(&verdict.json().to_string())?,
@@ -42,9 +40,9 @@ pub(super) async fn run(global: &Global) -> Result<u8, End> {
     Ok(verdict.code())
 }
 
-/// One after the other: a check is work for a node's disk, which should not slow down a majority at once. Who may not ask
-/// is told so, and not that the nodes are away.
-async fn ask(client: &Client, nodes: &[admin::Node], at_sequence: u64) -> Result<Vec<Asked>, Error> {
+/// Asks one node at a time, because the check loads its disk and must not slow down a majority. An
+/// authorization error ends the command, so that it is not reported as unreachable nodes.
+async fn ask(client: &Client, nodes: &[admin::Node], at_sequence: u64) -> Result<Vec<NodeResult>, Error> {
     let mut asked = Vec::with_capacity(nodes.len());
     for node in nodes {
         let answer = match node.grpc_address.parse::<Endpoint>() {
@@ -56,24 +54,23 @@ async fn ask(client: &Client, nodes: &[admin::Node], at_sequence: u64) -> Result
             },
             Err(_) => Err("its address is not known".to_owned()),
         };
-        asked.push(Asked { node: node.id, answer });
+        asked.push(NodeResult { node: node.id, answer });
     }
     Ok(asked)
 }
 
-/// What all nodes said.
-struct Compared {
-    /// The record at which their hashes are compared.
+struct Comparison {
+    /// The record at which the hashes are compared.
     at_sequence: u64,
-    asked: Vec<Asked>,
+    asked: Vec<NodeResult>,
 }
 
-impl Compared {
+impl Comparison {
     fn answers(&self) -> impl Iterator<Item = &VerifyAuditResponse> {
         self.asked.iter().filter_map(|asked| asked.answer.as_ref().ok())
     }
 
-    /// The hash that most of those have whose records hold.
+    /// The most common hash among the nodes with an intact chain.
     fn most_common(&self) -> Option<&str> {
         let hashes =
             || self.answers().filter(|answer| answer.problem.is_empty()).map(|answer| answer.hash.as_str());
@@ -81,16 +78,15 @@ impl Compared {
         hashes().max_by_key(|hash| hashes().filter(|other| other == hash).count())
     }
 
-    /// It has none of the records that others have: a node that is new, or one from which all were taken.
-    fn keeps_nothing(&self, answer: &VerifyAuditResponse) -> bool {
+    /// Whether the node has no records although others do: it is new, or its records were removed.
+    fn lacks_records(&self, answer: &VerifyAuditResponse) -> bool {
         answer.last_sequence == 0 && self.at_sequence > 0
     }
 
-    /// What is wrong with a node's records; `None` if nothing is.
     fn problem(&self, answer: &VerifyAuditResponse) -> Option<String> {
         let common = self.most_common().unwrap_or_default();
         match (answer.problem.as_str(), answer.hash.as_str()) {
-            ("", hash) if hash == common || self.keeps_nothing(answer) || self.at_sequence == 0 => None,
+            ("", hash) if hash == common || self.lacks_records(answer) || self.at_sequence == 0 => None,
             ("", "") => Some(format!("record {} is not kept here", self.at_sequence)),
             ("", hash) => Some(format!(
                 "the chain is another one than on the other nodes: {hash} at record {}",
@@ -104,7 +100,7 @@ impl Compared {
         if self.answers().any(|answer| self.problem(answer).is_some()) {
             exit::UNHEALTHY
         } else if self.answers().count() < self.asked.len().max(1)
-            || self.answers().any(|answer| self.keeps_nothing(answer))
+            || self.answers().any(|answer| self.lacks_records(answer))
         {
             exit::UNAVAILABLE
         } else {
@@ -114,7 +110,7 @@ impl Compared {
 
     fn text(&self) -> String {
         let mut text = String::new();
-        for Asked { node, answer } in &self.asked {
+        for NodeResult { node, answer } in &self.asked {
             let said = match answer {
                 Err(why) => format!("could not be asked: {why}"),
                 Ok(answer) => match self.problem(answer) {
@@ -122,7 +118,6 @@ impl Compared {
                     None => holds(answer.first_sequence, answer.last_sequence),
                 },
             };
-            // Writing to a string does not fail.
             let _ = writeln!(text, "node {node}: {said}");
         }
         let hash = self.most_common().unwrap_or("-");
@@ -150,7 +145,7 @@ impl Compared {
     }
 
     fn json(&self) -> Value {
-        let node = |Asked { node, answer }: &Asked| match answer {
+        let node = |NodeResult { node, answer }: &NodeResult| match answer {
             Err(why) => json!({ "node": node, "error": why }),
             Ok(answer) => json!({
                 "node": node,
@@ -168,7 +163,7 @@ impl Compared {
     }
 }
 
-/// What was found in the data directory of a stopped node, and whether all of it holds.
+/// Renders the report on a stopped node, and returns whether its records are intact.
 pub(super) fn stopped(report: &Report, format: OutputFormat) -> (String, bool) {
     let catalog = ("catalog".to_owned(), &report.catalog);
     let snapshot = report.snapshot.as_ref();
@@ -219,8 +214,8 @@ fn holds(first: u64, last: u64) -> String {
 mod tests {
     use super::*;
 
-    fn compared(answers: &[Result<(&str, &str), &str>]) -> Compared {
-        let asked = (1..).zip(answers).map(|(node, answer)| Asked {
+    fn compared(answers: &[Result<(&str, &str), &str>]) -> Comparison {
+        let asked = (1..).zip(answers).map(|(node, answer)| NodeResult {
             node,
             answer: match answer {
                 Ok((hash, problem)) => Ok(VerifyAuditResponse {
@@ -233,11 +228,11 @@ mod tests {
                 Err(why) => Err((*why).to_owned()),
             },
         });
-        Compared { at_sequence: 9, asked: asked.collect() }
+        Comparison { at_sequence: 9, asked: asked.collect() }
     }
 
     #[test]
-    fn nodes_are_held_against_each_other() {
+    fn audit_verify_compares_chains_across_nodes() {
         let check = |answers: &[Result<(&str, &str), &str>], code: u8, expected: &str| {
             let compared = compared(answers);
             assert_eq!((compared.code(), compared.text().as_str()), (code, expected));

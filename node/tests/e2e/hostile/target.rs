@@ -11,7 +11,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Endpoint;
 
-use crate::support::{Handmade, SOON, bearer, eventually};
+use crate::support::{ManualCluster, SOON, bearer, eventually};
 
 /// A separate address, so that the per-address limits of the attack do not apply.
 const BYSTANDER: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2));
@@ -29,7 +29,7 @@ const SHORT_TIMEOUTS: [(&str, &str); 4] = [
 ];
 
 pub(super) struct Target {
-    cluster: Handmade,
+    cluster: ManualCluster,
     pub(super) key: String,
 }
 
@@ -37,14 +37,14 @@ impl Target {
     /// Starts a single node with short timeouts that serves this document.
     pub(super) fn start(settings: &[(&str, &str)], document: &str) -> Self {
         let Self { cluster, .. } = Self::start_bare(settings);
-        cluster.with_a_release(document);
+        cluster.seed_release(document);
         let key = cluster.meridian(&["key", "create", "shop/live"]).ok().trim().to_owned();
         Self { cluster, key }
     }
 
     pub(super) fn start_bare(settings: &[(&str, &str)]) -> Self {
         Self {
-            cluster: Handmade::new(1).start_with(&[&SHORT_TIMEOUTS, settings].concat()),
+            cluster: ManualCluster::new(1).start_with(&[&SHORT_TIMEOUTS, settings].concat()),
             key: String::new(),
         }
     }

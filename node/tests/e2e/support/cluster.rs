@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 use serde_json::Value;
 
 use super::SOON;
-use super::command::{Ran, meridian_with};
+use super::command::{CommandOutput, meridian_with};
 use super::process::Process;
 
 /// The TLS variables of a client, with the key of each file in the output of `dev` and `init`.
@@ -65,12 +65,12 @@ impl Cluster {
     }
 
     /// Runs a command as the operator; any node may answer.
-    pub(crate) fn meridian(&self, line: &[&str]) -> Ran {
+    pub(crate) fn meridian(&self, line: &[&str]) -> CommandOutput {
         let endpoints: Vec<_> = self.grpc.values().map(String::as_str).collect();
         self.meridian_at(&endpoints.join(","), line)
     }
 
-    pub(crate) fn meridian_at(&self, endpoints: &str, line: &[&str]) -> Ran {
+    pub(crate) fn meridian_at(&self, endpoints: &str, line: &[&str]) -> CommandOutput {
         let mut variables = vec![("MERIDIAN_ENDPOINTS", endpoints), ("MERIDIAN_TOKEN", &self.operator_token)];
         variables
             .extend(TLS_FILES.iter().filter_map(|(name, key)| Some((*name, self.banner[key].as_str()?))));
@@ -108,7 +108,7 @@ impl Cluster {
         format: &str,
         document: impl AsRef<[u8]>,
         options: &[&str],
-    ) -> Ran {
+    ) -> CommandOutput {
         let file = super::file(document);
         let line = ["publish", environment, file.path().to_str().unwrap(), "--format", format];
         self.meridian(&[&line, options].concat())

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::process::command;
 
 #[derive(Debug)]
-pub(crate) struct Ran {
+pub(crate) struct CommandOutput {
     #[expect(dead_code, reason = "shown by Debug when a test fails")]
     line: String,
     pub(crate) code: i32,
@@ -15,14 +15,14 @@ pub(crate) struct Ran {
     pub(crate) stderr: String,
 }
 
-pub(crate) fn meridian(line: &[&str]) -> Ran {
+pub(crate) fn meridian(line: &[&str]) -> CommandOutput {
     meridian_with(&[], line)
 }
 
-pub(crate) fn meridian_with(variables: &[(&str, &str)], line: &[&str]) -> Ran {
+pub(crate) fn meridian_with(variables: &[(&str, &str)], line: &[&str]) -> CommandOutput {
     let Output { status, stdout, stderr } =
         command().args(line).envs(variables.iter().copied()).output().unwrap();
-    Ran {
+    CommandOutput {
         line: line.join(" "),
         code: status.code().expect("no signal ended it"),
         stdout: String::from_utf8(stdout).unwrap(),
@@ -30,7 +30,7 @@ pub(crate) fn meridian_with(variables: &[(&str, &str)], line: &[&str]) -> Ran {
     }
 }
 
-impl Ran {
+impl CommandOutput {
     /// Asserts success and returns stdout.
     #[track_caller]
     pub(crate) fn ok(self) -> String {

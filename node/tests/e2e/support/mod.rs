@@ -7,7 +7,7 @@ mod collector;
 mod command;
 mod documents;
 mod grpc;
-mod handmade;
+mod manual_cluster;
 mod process;
 mod wire;
 
@@ -15,10 +15,10 @@ use std::time::{Duration, Instant};
 
 pub(crate) use cluster::{Cluster, TLS_FILES, shared};
 pub(crate) use collector::{Behavior, Collector, Span, texts};
-pub(crate) use command::{Ran, meridian, meridian_with};
+pub(crate) use command::{CommandOutput, meridian, meridian_with};
 pub(crate) use documents::{file, gates, without_time};
 pub(crate) use grpc::{admin, bearer, statsig};
-pub(crate) use handmade::{Handmade, JOIN_TOKEN, Node, OPERATOR_TOKEN};
+pub(crate) use manual_cluster::{JOIN_TOKEN, ManualCluster, Node, OPERATOR_TOKEN};
 pub(crate) use process::{Process, is_alive, signal};
 pub(crate) use wire::{http_exchange, http_get, http_get_with, http_post_with, send_garbage};
 

@@ -13,7 +13,7 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
 
-use super::command::{Ran, meridian_with};
+use super::command::{CommandOutput, meridian_with};
 use super::process::{Process, signal};
 use super::wire::http_get;
 use super::{SOON, eventually};
@@ -28,7 +28,7 @@ const SPARE: usize = 2;
 /// Short, to keep tests fast.
 const FRESHNESS: &str = "degraded_after_ms = 2000\nbound_ms = 4000\n";
 
-pub(crate) struct Handmade {
+pub(crate) struct ManualCluster {
     pub(crate) nodes: Vec<Node>,
     cluster_id: String,
     ports: Ports,
@@ -45,7 +45,7 @@ pub(crate) struct Node {
     process: Option<Process>,
 }
 
-impl Handmade {
+impl ManualCluster {
     /// Configures `count` founders of cluster `acme` without starting them.
     pub(crate) fn new(count: usize) -> Self {
         Self::of_cluster("acme", count, &[])
@@ -66,13 +66,14 @@ impl Handmade {
                 "[[founders]]\nnode_id = {id}\nregion = \"r{id}\"\nzone = \"a\"\npeer = \"{peer}\"\ngrpc = \"{grpc}\"\n"
             );
         }
-        let mut handmade = Self { nodes: Vec::new(), cluster_id: cluster_id.to_owned(), ports, directory };
+        let mut manual_cluster =
+            Self { nodes: Vec::new(), cluster_id: cluster_id.to_owned(), ports, directory };
         for (index, listen) in listens.into_iter().enumerate().skip(strangers.len()) {
             let id = index + 1;
-            let node = handmade.node(id, &format!("r{id}"), listen, "", &founders);
-            handmade.nodes.push(node);
+            let node = manual_cluster.node(id, &format!("r{id}"), listen, "", &founders);
+            manual_cluster.nodes.push(node);
         }
-        handmade
+        manual_cluster
     }
 
     /// Configures a node that joins through the founders, on the spare port block `spare`.
@@ -150,7 +151,7 @@ impl Handmade {
     }
 
     /// Runs a command as the operator; any node may answer.
-    pub(crate) fn meridian(&self, line: &[&str]) -> Ran {
+    pub(crate) fn meridian(&self, line: &[&str]) -> CommandOutput {
         run(&self.endpoints(), line)
     }
 
@@ -166,18 +167,18 @@ impl Handmade {
     }
 
     /// Creates `shop/live` and publishes this document.
-    pub(crate) fn with_a_release(&self, document: &str) {
+    pub(crate) fn seed_release(&self, document: &str) {
         self.meridian(&["project", "create", "shop"]).ok();
         self.meridian(&["env", "create", "shop/live"]).ok();
         self.publish(document).ok();
     }
 
     /// Publishes to `shop/live`.
-    pub(crate) fn publish(&self, document: &str) -> Ran {
+    pub(crate) fn publish(&self, document: &str) -> CommandOutput {
         self.publish_within(document, "20s")
     }
 
-    pub(crate) fn publish_within(&self, document: &str, deadline: &str) -> Ran {
+    pub(crate) fn publish_within(&self, document: &str, deadline: &str) -> CommandOutput {
         let file = super::file(document);
         let path = file.path().to_str().unwrap();
         self.meridian(&["publish", "shop/live", path, "--format", "json", "--deadline", deadline])
@@ -236,14 +237,14 @@ impl Node {
     }
 
     /// Starts a node that must exit by itself, and returns its exit code and output.
-    pub(crate) fn start_in_vain(&self) -> (i32, String) {
+    pub(crate) fn run_to_exit(&self) -> (i32, String) {
         self.spawn().finish()
     }
 
     /// Asserts that the node fails to start and prints each of `parts`. Returns its exit code.
     #[track_caller]
     pub(crate) fn refuses_start(&self, parts: &[&str]) -> i32 {
-        let (code, output) = self.start_in_vain();
+        let (code, output) = self.run_to_exit();
         assert!(code != 0 && parts.iter().all(|part| output.contains(part)), "{code}, {parts:?}: {output}");
         code
     }
@@ -282,7 +283,7 @@ impl Node {
     }
 
     /// Runs a command as the operator, at this node.
-    pub(crate) fn meridian(&self, line: &[&str]) -> Ran {
+    pub(crate) fn meridian(&self, line: &[&str]) -> CommandOutput {
         run(&self.listen.grpc.to_string(), line)
     }
 
@@ -316,6 +317,6 @@ impl Node {
     }
 }
 
-fn run(endpoints: &str, line: &[&str]) -> Ran {
+fn run(endpoints: &str, line: &[&str]) -> CommandOutput {
     meridian_with(&[("MERIDIAN_ENDPOINTS", endpoints), ("MERIDIAN_TOKEN", OPERATOR_TOKEN)], line)
 }

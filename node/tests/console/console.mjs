@@ -101,7 +101,7 @@ try {
     await told("bought in production: 12.5").waitFor();
   } else console.log("SKIPPED: Statsig's SDK is not there, node/tests/sdk/run.sh installs it");
 
-  step("it can be read, by everybody");
+  step("it is accessible");
   await everythingHasAName(page);
   for (const colorScheme of ["light", "dark"]) {
     await page.emulateMedia({ colorScheme });

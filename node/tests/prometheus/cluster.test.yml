@@ -11,7 +11,7 @@ tests:
       - {eval_time: 10m, alertname: MeridianNoLeader, exp_alerts: []}
       - eval_time: 15m
         alertname: MeridianNoLeader
-        exp_alerts: &nobody
+        exp_alerts: &no_leader
           - exp_labels: {severity: page}
             exp_annotations:
               summary: "no node reports that it leads: nothing can be published"
@@ -21,7 +21,7 @@ tests:
   - interval: 1m
     input_series: [{series: 'up{job="other"}', values: '1x10'}]
     alert_rule_test:
-      - {eval_time: 5m, alertname: MeridianNoLeader, exp_alerts: *nobody}
+      - {eval_time: 5m, alertname: MeridianNoLeader, exp_alerts: *no_leader}
 
   # One of five voters falls silent, and another after twenty minutes. Neither a former leader's samples nor a learner count.
   - interval: 1m

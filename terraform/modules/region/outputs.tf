@@ -1,5 +1,5 @@
 output "balancer" {
-  description = "Where clients of this region are served, and the alarm that says that nobody does: for the module global."
+  description = "Where clients of this region are served, and the alarm that fires when no node serves them: for the module global."
   value = {
     dns_name = aws_lb.this.dns_name
     zone_id  = aws_lb.this.zone_id

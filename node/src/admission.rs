@@ -18,9 +18,7 @@ use axum::http::request::Parts;
 use futures::FutureExt as _;
 use meridian_model::{KeyHash, KeyId, Name};
 use meridian_proto::raft::RefusedOften;
-use meridian_ratelimit::{
-    ByteBudget, GuardLayer, Limit, LimitError, Peer, Quota, RetryAfter, age, budget, limiter,
-};
+use meridian_ratelimit::{ByteBudget, GuardLayer, Limit, LimitError, Peer, RetryAfter, age, budget, limiter};
 use meridian_replication::failpoint::planted;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
@@ -51,21 +49,11 @@ pub struct Admission(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     limits: limiter::Limiter<Name, KeyId>,
-    common: Quotas,
+    config: Limits,
     deliveries: ByteBudget<Name>,
     shedder: LoadShedder,
     retry_after: RetryAfter,
-    stream_age: Duration,
-    connection_age: Duration,
-    stream_limits: StreamLimits,
     refused: TopRejected,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct StreamLimits {
-    pub(crate) on_node: usize,
-    /// Prevents a service with thousands of processes and one key from taking all streams.
-    pub(crate) with_credential: usize,
 }
 
 /// The admission class of a request.
@@ -99,16 +87,6 @@ impl Class {
     }
 }
 
-/// The node's total quota and the default quotas. `None` means unlimited.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Quotas {
-    pub total: Option<Quota>,
-    pub peer: Option<Quota>,
-    pub project: Option<Quota>,
-    /// Per SDK key, and per operator token that reads configs.
-    pub key: Option<Quota>,
-}
-
 /// A response's share of the byte budget, released on drop.
 #[derive(Debug, Default)]
 pub struct BytePermit {
@@ -126,16 +104,9 @@ impl BytePermit {
 
 impl Admission {
     pub fn new(config: &Limits) -> Self {
-        let common =
-            Quotas { total: config.total, peer: config.peer, project: config.project, key: config.key };
         let retry_after = RetryAfter::default();
-        let options = limiter::Options {
-            total: common.total,
-            peer: common.peer,
-            project: common.project,
-            key: common.key,
-            keys: config.tracked_keys,
-        };
+        let Limits { total, peer, project, key, .. } = *config;
+        let options = limiter::Options { total, peer, project, key, keys: config.tracked_keys };
         let budget = budget::Options {
             bytes: config.delivery_bytes,
             waiting: config.delivery_queue,
@@ -143,13 +114,10 @@ impl Admission {
         };
         Self(Arc::new(Inner {
             limits: limiter::Limiter::new(options, retry_after.clone()),
-            common,
+            config: config.clone(),
             deliveries: ByteBudget::new(budget, retry_after.clone()),
             shedder: LoadShedder::new(config.shed_fetches_after, config.shed_streams_after),
             retry_after,
-            stream_age: config.stream_age,
-            connection_age: config.stream_age.mul_f64(1.0 - age::JITTER),
-            stream_limits: StreamLimits { on_node: config.streams, with_credential: config.streams_per_key },
             refused: TopRejected::new(Instant::now()),
         }))
     }
@@ -180,10 +148,9 @@ impl Admission {
             return Ok(());
         }
         self.0.limits.admit(project, &key.id()).inspect_err(|why| {
-            let subject = if why.limit == Limit::Key {
-                Subject::Key(key.id())
-            } else {
-                Subject::Project(project.clone())
+            let subject = match why.limit {
+                Limit::Key => Subject::Key(key.id()),
+                _ => Subject::Project(project.clone()),
             };
             self.0.refused.note(subject, Instant::now());
         })
@@ -236,12 +203,17 @@ impl Admission {
 
     /// Draws the maximum age of a new stream.
     pub fn stream_age(&self) -> Duration {
-        age::draw(self.0.stream_age)
+        age::draw(self.0.config.stream_age)
     }
 
     /// Shorter than the stream age, so that an expired stream reopens on a new connection.
     pub fn connection_age(&self) -> Duration {
-        self.0.connection_age
+        self.0.config.stream_age.mul_f64(1.0 - age::JITTER)
+    }
+
+    /// The configured limits, without the overrides of projects and keys.
+    pub fn config(&self) -> &Limits {
+        &self.0.config
     }
 
     /// Records how late a timer of the serving runtime fired.
@@ -249,18 +221,10 @@ impl Admission {
         self.0.shedder.record_lag(late);
     }
 
-    pub(crate) fn stream_limits(&self) -> StreamLimits {
-        self.0.stream_limits
-    }
-
     /// The refusal of a stream beyond a limit.
     pub(crate) fn refuse_stream(&self, limit: Limit) -> LimitError {
         let (shortest, longest) = STREAM_RETRY_AFTER;
         LimitError::new(limit, self.0.retry_after.between(shortest, longest), None)
-    }
-
-    pub fn common(&self) -> Quotas {
-        self.0.common
     }
 
     /// The outermost layer of the HTTP routes.

@@ -35,8 +35,8 @@ pub use address::Address;
 pub use edge::Edge;
 pub use error::{ConfigError, Problem};
 pub use explain::explain;
+use joining::Identity;
 pub use joining::{Advertise, Join, Role};
-use joining::{GivenAdvertise, Identity};
 pub use limits::Limits;
 pub use meridian_client::Secret;
 pub use network::{IpFilter, Network};
@@ -177,7 +177,10 @@ fn read(reader: &mut Reader, directory: &Path) -> Option<Config> {
     let tls = Tls::read(&mut root, directory);
     let peer_tls = PeerTls::read(&mut root, directory);
     let listen = Listen::read(&mut root);
-    let given = GivenAdvertise::read(&mut root);
+    let given = {
+        let mut table = root.table("advertise");
+        [table.find("grpc"), table.find("peer")]
+    };
     let join = Join::read(&mut root);
     let operator_token_hashes = read_auth(&mut root);
     let console_is_open = root.table("console").or("open", false);
@@ -319,21 +322,18 @@ impl Config {
     /// The replication options without certificates, which [`crate::tls::Tls::peers`] supplies.
     pub fn replication(&self) -> Options {
         let ip_filter = self.network.peer.clone();
-        let founder = |founder: &Founder| meridian_replication::Founder {
-            region: founder.region.to_string(),
-            zone: founder.zone.to_string(),
-            peer_address: founder.peer.to_string(),
-            grpc_address: founder.grpc.to_string(),
-        };
+        let member =
+            |region: &Name, zone: &Name, peer: &Address, grpc: &Address| meridian_replication::Founder {
+                region: region.to_string(),
+                zone: zone.to_string(),
+                peer_address: peer.to_string(),
+                grpc_address: grpc.to_string(),
+            };
+        let founder = |it: &Founder| member(&it.region, &it.zone, &it.peer, &it.grpc);
         Options {
             cluster_id: self.cluster_id.to_string(),
             node_id: self.node_id,
-            own: meridian_replication::Founder {
-                region: self.region.to_string(),
-                zone: self.zone.to_string(),
-                peer_address: self.advertise.peer.to_string(),
-                grpc_address: self.advertise.grpc.to_string(),
-            },
+            own: member(&self.region, &self.zone, &self.advertise.peer, &self.advertise.grpc),
             founders: self.founders.iter().map(|(id, it)| (*id, founder(it))).collect(),
             join: meridian_replication::Join {
                 seeds: self.join.seeds.iter().map(Address::to_string).collect(),

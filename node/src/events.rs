@@ -48,9 +48,6 @@ const CAPACITY_BYTES: u64 = 64 << 20;
 /// A project's weight in the cache grows in steps of this size.
 const STEP_BYTES: u64 = 4 << 10;
 
-/// Each shard has its own lock and its share of the capacity.
-const SHARDS: usize = 4;
-
 /// Bounds how long a batch holds the project's lock, which a client needs to open a stream.
 const MAX_EVENTS_PER_LOCK: usize = 256;
 
@@ -90,14 +87,7 @@ impl Events {
     }
 
     fn within(capacity_bytes: u64, node_id: u64, metrics: Metrics) -> Self {
-        /// Only sizes the first allocation.
-        const EXPECTED_PROJECTS: usize = 256;
-        let options = quick_cache::OptionsBuilder::new()
-            .shards(SHARDS)
-            .estimated_items_capacity(EXPECTED_PROJECTS)
-            .weight_capacity(capacity_bytes)
-            .build()
-            .expect("capacity, expected items and shards are all given");
+        let options = crate::cache_options(capacity_bytes);
         let projects = Cache::with_options(options, ByBytes, Default::default(), Default::default());
         Self(Arc::new(Inner { node_id, projects, metrics }))
     }
@@ -171,7 +161,7 @@ impl Events {
 
     fn change(&self, project: &Name, change: impl FnOnce(&mut Activity)) {
         let fresh = || {
-            let activity = Activity::default();
+            let activity = Activity::new();
             let bytes = activity.bytes();
             Ok::<_, Infallible>(ProjectEntry { activity: Arc::new(Mutex::new(activity)), bytes })
         };

@@ -149,7 +149,7 @@ pub fn service(services: Services) -> anyhow::Result<Calls> {
     let methods = methods::Methods::new(&offered, &sdks, &descriptor_sets)?;
 
     // Authenticates before the body is read, so that anonymous clients cannot claim 8 MB each.
-    let interceptor = admin::OperatorsOnly::new(access.clone());
+    let interceptor = admin::OperatorsOnly(access.clone());
     let routes = Routes::new(InterceptedService::new(edges, interceptor.clone()))
         .add_service(
             HealthServer::new(HealthService::from_health_reporter(health))

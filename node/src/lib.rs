@@ -48,3 +48,20 @@ fn millis(duration: std::time::Duration) -> u64 {
 fn now_ms() -> u64 {
     millis(std::time::UNIX_EPOCH.elapsed().unwrap_or_default())
 }
+
+/// An interval that does not catch up on missed ticks.
+fn ticks(period: std::time::Duration) -> tokio::time::Interval {
+    let mut ticks = tokio::time::interval(period);
+    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    ticks
+}
+
+/// Options of a cache that is bounded by bytes. It has few shards, because an entry must fit into one.
+fn cache_options(capacity_bytes: u64) -> quick_cache::Options {
+    /// Only sizes the first allocation.
+    const EXPECTED_ITEMS: usize = 256;
+    const SHARDS: usize = 4;
+    let mut options = quick_cache::OptionsBuilder::new();
+    options.shards(SHARDS).estimated_items_capacity(EXPECTED_ITEMS).weight_capacity(capacity_bytes);
+    options.build().expect("capacity, expected items and shards are all given")
+}

@@ -28,13 +28,10 @@ use crate::config::Config;
 use crate::config::Listen;
 use crate::counters;
 use crate::events::peer_activity;
-use crate::grpc;
-use crate::http;
-use crate::observability::host_status;
-use crate::observability::slo;
-use crate::observability::telemetry;
+use crate::observability::{host_status, slo, telemetry};
 use crate::reads::streams::Streams;
 use crate::server::supervisor::{Policy, Supervisor};
+use crate::{grpc, http};
 
 mod drain;
 pub mod edge;
@@ -165,16 +162,9 @@ pub async fn run(
     let vitals = host_status::Source::new(&config, frontend.places.clone(), frontend.tls_metrics.clone());
 
     let console = http::console::Source::default();
-    let admin_stopping = CancellationToken::new();
-    let _stops_admin = admin_stopping.clone().drop_guard();
     let metrics = Arc::new(metrics);
-    let admin = frontend.start_admin_listener(
-        &config,
-        listeners.admin,
-        metrics.clone(),
-        console.clone(),
-        admin_stopping,
-    )?;
+    let (admin, _stops_admin) =
+        frontend.start_admin_listener(&config, listeners.admin, &metrics, &console)?;
 
     let handle = start_replication(&config, frontend.tls.peers(), listeners.peer).await?;
     let state = grpc::Backend::Member(handle.clone());
@@ -201,10 +191,8 @@ pub async fn run(
     let prober = slo::Prober::new(handle.clone(), levels.clone(), &config);
     let keeper = slo::Recorder {
         levels,
-        sources: slo::Sources {
-            tallies: [frontend.grpc_metrics.readers().clone(), frontend.http_metrics.readers().clone()],
-            overload_refusals: Box::new(move || admission.refused_by_node() + streams.refused_by_node()),
-        },
+        tallies: [frontend.grpc_metrics.readers().clone(), frontend.http_metrics.readers().clone()],
+        overload_refusals: Box::new(move || admission.refused_by_node() + streams.refused_by_node()),
         handle: handle.clone(),
         service: service.clone(),
         stale_after: config.freshness.degraded_after,
@@ -303,10 +291,7 @@ async fn start_replication(
     #[cfg(feature = "simulation")]
     return meridian_replication::start(options, listener).await.context("cannot start");
     #[cfg(not(feature = "simulation"))]
-    match tokio::task::spawn_blocking(move || meridian_replication::start(options, listener)).await {
-        Ok(started) => started.context("cannot start"),
-        Err(panicked) => std::panic::resume_unwind(panicked.into_panic()),
-    }
+    backup::blocking(move || meridian_replication::start(options, listener)).await.context("cannot start")
 }
 
 /// Monitors a component that is stopped separately.

@@ -105,7 +105,7 @@ async fn a_fetch_from_memory_waits_for_nothing_and_allocates_little() {
         access: node.access.clone(),
         health: HealthReporter::new(),
         foreign: Vec::new(),
-        metrics: Metrics::register(&mut Registry::default()),
+        metrics: Metrics::register(&mut Registry::default(), true),
         stopping: CancellationToken::new(),
     });
     let ours = ours.unwrap();

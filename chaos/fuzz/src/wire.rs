@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use meridian::events::batch::{BATCH_BYTES, Batch, Encoding};
+use meridian::events::batch::{BATCH_BYTES, Batch};
 use meridian::events::{Events, Metrics};
 use meridian::http::config::poll::Poll;
 use meridian::http::negotiation::Preconditions;
 use meridian::reads::consistency::Consistency;
+use meridian::render::coding::Coding;
 use meridian_model::{Digest, EnvironmentRef};
 use meridian_proto::raft::ActivityRequest;
 use meridian_proto::{config, statsig};
@@ -54,7 +55,7 @@ pub fn reader_headers(input: &[u8]) {
 /// A batch of events, whose first byte selects the compression. All events are counted, in bounded memory.
 pub fn sent_events(input: &[u8]) {
     let Some((packing, body)) = input.split_first() else { return };
-    let encoding = [Encoding::Identity, Encoding::Gzip, Encoding::Zstd][usize::from(*packing) % 3];
+    let encoding = [Coding::Identity, Coding::Gzip, Coding::Zstd][usize::from(*packing) % 3];
     let Ok(opened) = encoding.open(Bytes::copy_from_slice(body)) else { return };
     assert!(opened.len() <= BATCH_BYTES);
     let Ok(batch) = Batch::read(&opened) else { return };

@@ -4,10 +4,7 @@ use std::fmt;
 
 use meridian_ratelimit::{Counts, Limit};
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetric, MetricEncoder};
-use prometheus_client::metrics::MetricType;
-use prometheus_client::metrics::counter::ConstCounter;
-use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::registry::Registry;
 
 use super::Admission;
@@ -31,30 +28,30 @@ impl Collector for Admission {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let (mut out, limits) = (Scrape(encoder), self.0.limits.counts());
         let outcome = |outcome, read: fn(&Counts) -> u64| {
-            limits.iter().map(move |(limit, counts)| {
-                ([("limit", limit.as_str()), ("outcome", outcome)], ConstCounter::new(read(counts)))
-            })
+            limits
+                .iter()
+                .map(move |(limit, counts)| ([("limit", limit.as_str()), ("outcome", outcome)], read(counts)))
         };
         let values =
             outcome("admitted", |counts| counts.admitted).chain(outcome("refused", |counts| counts.refused));
         let help = "Requests by outcome and limit; the limits apply in the order total, peer, project, key";
-        samples(out.family("meridian_admission_decisions", help, MetricType::Counter)?, values)?;
+        out.counters("meridian_admission_decisions", help, values)?;
         let limits = limits.each_ref().map(|(limit, counts)| ([("limit", limit.as_str())], counts));
-        let values = limits.map(|(labels, counts)| (labels, ConstCounter::new(counts.given_back)));
+        let values = limits.map(|(labels, counts)| (labels, counts.given_back));
         let help = "Admitted requests that were refunded because a later limit refused them, by limit";
-        samples(out.family("meridian_admission_given_back", help, MetricType::Counter)?, values)?;
-        let values = limits.map(|(labels, counts)| (labels, ConstCounter::new(counts.overflowed)));
+        out.counters("meridian_admission_given_back", help, values)?;
+        let values = limits.map(|(labels, counts)| (labels, counts.overflowed));
         let help = "Decisions for untracked keys, which share one quota, by limit; raise limits.tracked_keys";
-        samples(out.family("meridian_admission_overflowed", help, MetricType::Counter)?, values)?;
-        let values = limits.map(|(labels, counts)| (labels, ConstGauge::new(counts.keys as f64)));
+        out.counters("meridian_admission_overflowed", help, values)?;
+        let values = limits.map(|(labels, counts)| (labels, counts.keys as f64));
         let help = "Tracked peers, projects and keys, by limit";
-        samples(out.family("meridian_admission_remembered", help, MetricType::Gauge)?, values)?;
+        out.gauges("meridian_admission_remembered", help, values)?;
 
         let usage = self.0.deliveries.usage();
         let values = [("admitted", usage.admitted), ("refused", usage.refused)]
-            .map(|(outcome, count)| ([("outcome", outcome)], ConstCounter::new(count)));
+            .map(|(outcome, count)| ([("outcome", outcome)], count));
         let help = "Whole documents by outcome";
-        samples(out.family("meridian_admission_deliveries", help, MetricType::Counter)?, values)?;
+        out.counters("meridian_admission_deliveries", help, values)?;
         let help = "Document bytes in flight";
         out.gauge("meridian_admission_delivery_held_bytes", help, usage.held_bytes as f64)?;
         let help = "Limit of document bytes in flight";
@@ -74,20 +71,13 @@ impl Collector for Admission {
         let help = "Smoothed timer lag, which drives load shedding";
         out.gauge("meridian_admission_timer_lateness_seconds", help, shedder.late().as_secs_f64())?;
         let classes = [([("class", "fetch")], &shedder.fetches), ([("class", "stream")], &shedder.streams)];
-        let values = classes.map(|(labels, shed)| (labels, ConstGauge::new(f64::from(shed.is_on()))));
+        let values = classes.map(|(labels, shed)| (labels, f64::from(shed.is_on())));
         let help = "1 while requests of this class are refused because this node falls behind, else 0";
-        samples(out.family("meridian_admission_shedding", help, MetricType::Gauge)?, values)?;
-        let values = classes.map(|(labels, shed)| (labels, ConstCounter::new(shed.refused())));
+        out.gauges("meridian_admission_shedding", help, values)?;
+        let values = classes.map(|(labels, shed)| (labels, shed.refused()));
         let help = "Requests refused because this node fell behind, by class";
-        samples(out.family("meridian_admission_shed", help, MetricType::Counter)?, values)
+        out.counters("meridian_admission_shed", help, values)
     }
-}
-
-fn samples(
-    mut family: MetricEncoder<'_>,
-    values: impl IntoIterator<Item = (impl EncodeLabelSet, impl EncodeMetric)>,
-) -> fmt::Result {
-    values.into_iter().try_for_each(|(labels, value)| value.encode(family.encode_family(&labels)?))
 }
 
 #[cfg(test)]

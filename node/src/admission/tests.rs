@@ -2,6 +2,8 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
+use meridian_ratelimit::Quota;
+
 use super::*;
 
 #[test]

@@ -6,12 +6,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue};
-use prometheus_client::metrics::counter::Counter;
-use prometheus_client::metrics::family::Family;
+use prometheus_client::encoding::EncodeLabelValue;
 use prometheus_client::registry::Registry;
 
-use crate::observability::metrics::show;
+use crate::observability::metrics::{CounterBy, show};
 
 /// The reason for a denial. Variant names are metric labels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelValue)]
@@ -34,21 +32,16 @@ impl Reason {
         [Self::NoCredential, Self::Unknown, Self::Role, Self::Scope, Self::NotReady, Self::Revoked];
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Labels {
-    reason: Reason,
-}
-
 #[derive(Clone, Debug)]
 pub struct Denials {
-    counted: Family<Labels, Counter>,
+    counted: CounterBy<Reason>,
     lines: Arc<Mutex<LogLimiter>>,
 }
 
 impl Denials {
     pub fn register(registry: &mut Registry) -> Self {
-        let counted = Family::<Labels, Counter>::default();
-        show(&counted, Reason::ALL.map(|reason| Labels { reason }));
+        let counted = CounterBy::default();
+        show(&counted, Reason::ALL.map(|reason| [("reason", reason)]));
         registry.register(
             "meridian_auth_denied",
             "Requests denied for a missing credential or permission, by reason",
@@ -59,7 +52,7 @@ impl Denials {
 
     /// Counts a denial, and logs it within the rate limit. `who` names an operator.
     pub fn note(&self, reason: Reason, origin: Option<SocketAddr>, who: Option<&dyn Display>) {
-        self.counted.get_or_create(&Labels { reason }).inc();
+        self.counted.get_or_create(&[("reason", reason)]).inc();
         // A starting node logs its state once, not for each client.
         if reason == Reason::NotReady {
             return;
@@ -110,7 +103,7 @@ mod tests {
         for _ in 0..1_000 {
             denials.note(Reason::Unknown, None, None);
         }
-        assert_eq!(denials.counted.get_or_create(&Labels { reason: Reason::Unknown }).get(), 1_000);
+        assert_eq!(denials.counted.get_or_create(&[("reason", Reason::Unknown)]).get(), 1_000);
 
         let (mut lines, began) = (LogLimiter::default(), Instant::now());
         let at = |ms| began + Duration::from_millis(ms);

@@ -6,7 +6,7 @@
 
 use std::env::temp_dir;
 use std::io;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use anyhow::Context as _;
 use meridian_replication::Handle;
@@ -19,8 +19,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::retention::BackupName;
 use super::{Target, blocking, store};
-use crate::config;
 use crate::observability::telemetry::with_causes;
+use crate::{config, now_ms};
 
 /// Shorter than most backup intervals, so that frequent leader changes do not postpone a backup.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
@@ -65,22 +65,10 @@ pub async fn run(handle: Handle, config: config::Backup, metrics: Metrics, stopp
             if handle.leader() != Some(handle.node_id()) {
                 continue;
             }
-            match take_if_due(&handle, &config, &mut last).await {
-                Ok(None) => {}
-                Ok(Some(taken)) => {
-                    tracing::info!(
-                        backup = taken.place,
-                        bytes = taken.size_bytes,
-                        "backup taken and verified"
-                    );
-                    metrics.last_success.set(i64::try_from(taken.at_ms / 1_000).unwrap_or(i64::MAX));
-                    metrics.size_bytes.set(i64::try_from(taken.size_bytes).unwrap_or(i64::MAX));
-                }
-                Err(error) => {
-                    tracing::error!(error = with_causes(&*error), "no backup was taken");
-                    metrics.failures.inc();
-                    sleep(jittered(config.interval)).await;
-                }
+            if let Err(error) = take_if_due(&handle, &config, &metrics, &mut last).await {
+                tracing::error!(error = with_causes(&*error), "no backup was taken");
+                metrics.failures.inc();
+                sleep(jittered(config.interval)).await;
             }
         }
     };
@@ -92,28 +80,23 @@ fn jittered(time: Duration) -> Duration {
     time.mul_f64(0.5 + fastrand::f64() / 2.0)
 }
 
-struct Completed {
-    place: String,
-    at_ms: u64,
-    size_bytes: u64,
-}
-
 /// `last` is the start of this process's last successful backup.
 async fn take_if_due(
     handle: &Handle,
     config: &config::Backup,
+    metrics: &Metrics,
     last: &mut Option<Instant>,
-) -> anyhow::Result<Option<Completed>> {
+) -> anyhow::Result<()> {
     let began = Instant::now();
     if last.is_some_and(|last| began.duration_since(last) < config.interval) {
-        return Ok(None);
+        return Ok(());
     }
     let place = Target::place(&config.url)?;
     let cluster_id = handle.cluster_id();
     let at_ms = now_ms();
     if !BackupName::is_next_due(&BackupName::among(&place.names().await?, cluster_id), at_ms, config.interval)
     {
-        return Ok(None);
+        return Ok(());
     }
 
     let export = handle.export().await.context("this node wrote no backup")?;
@@ -128,16 +111,14 @@ async fn take_if_due(
     for old in BackupName::surplus(kept, &written, config.keep) {
         place.child(&old.name())?.remove().await?;
     }
-    Ok(Some(Completed { place: target.to_string(), at_ms, size_bytes }))
+    tracing::info!(backup = target.to_string(), bytes = size_bytes, "backup taken and verified");
+    metrics.last_success.set(i64::try_from(at_ms / 1_000).unwrap_or(i64::MAX));
+    metrics.size_bytes.set(i64::try_from(size_bytes).unwrap_or(i64::MAX));
+    Ok(())
 }
 
 /// Verification needs a path, which the exported file does not keep.
 async fn local_copy(mut from: std::fs::File) -> anyhow::Result<NamedTempFile> {
     let copy = move || NamedTempFile::new().and_then(|mut to| io::copy(&mut from, &mut to).map(|_| to));
     blocking(copy).await.with_context(|| format!("cannot write a temporary file in {}", temp_dir().display()))
-}
-
-fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    since.as_millis().try_into().unwrap_or(u64::MAX)
 }

@@ -13,7 +13,7 @@ use clap::{Args, Subcommand};
 use futures::future::BoxFuture;
 use meridian_client::Error;
 use meridian_ctl::{Global, OutputFormat, exit};
-use meridian_replication::offline::{audit, recovery};
+use meridian_replication::offline::audit;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -48,21 +48,11 @@ pub struct Verify {
     data_dir: Option<PathBuf>,
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
 enum AuditError {
-    Cluster(Error),
-    Output(io::Error),
-}
-
-impl From<Error> for AuditError {
-    fn from(error: Error) -> Self {
-        Self::Cluster(error)
-    }
-}
-
-impl From<io::Error> for AuditError {
-    fn from(error: io::Error) -> Self {
-        Self::Output(error)
-    }
+    Cluster(#[from] Error),
+    Output(#[from] io::Error),
 }
 
 /// Prints the result and returns a code of [`meridian_ctl::exit`]. Fails only if output cannot be written.
@@ -89,16 +79,14 @@ async fn execute(global: Global, command: Command) -> io::Result<ExitCode> {
 fn verify_stopped(data_dir: &std::path::Path, format: OutputFormat) -> io::Result<ExitCode> {
     let report = match tokio::task::block_in_place(|| audit::verify_stopped(data_dir)) {
         Ok(report) => report,
-        Err(error) => return refused(&error),
+        Err(error) => {
+            writeln!(io::stderr(), "error: {error}")?;
+            return Ok(exit::FAILED.into());
+        }
     };
     let (text, holds) = verify::stopped(&report, format);
     show(&text)?;
     Ok(if holds { exit::OK } else { exit::UNHEALTHY }.into())
-}
-
-fn refused(error: &recovery::Error) -> io::Result<ExitCode> {
-    writeln!(io::stderr(), "error: {error}")?;
-    Ok(exit::FAILED.into())
 }
 
 fn show(text: &str) -> io::Result<()> {

@@ -12,7 +12,7 @@ use anyhow::Context as _;
 use futures::future::BoxFuture;
 use meridian_ctl::OutputFormat;
 use serde::{Deserialize, Serialize};
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::timeout;
 
 mod banner;
 mod board;
@@ -121,8 +121,7 @@ async fn supervise(
 
     let mut poller = Poller::new(dir)?;
     let mut previous = Board::default();
-    let mut ticks = interval(REFRESH_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = crate::ticks(REFRESH_INTERVAL);
     loop {
         out.flush()?;
         ticks.tick().await;

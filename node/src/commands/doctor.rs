@@ -3,12 +3,10 @@
 //! A running cluster diagnoses itself, and `meridian doctor` without `--config` only fetches the result.
 
 use std::net::TcpListener;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use meridian_proto::admin::Diagnosis;
 
 use crate::config::{self, Config, Loaded, Sources};
-use crate::millis;
 use crate::observability::diagnosis::{Subject, sort_by_severity};
 use crate::observability::host_checks::{NodeFacts, diagnose};
 use crate::observability::host_status;
@@ -33,10 +31,9 @@ pub fn examine(sources: Sources) -> Vec<Diagnosis> {
     let warnings = warnings.into_iter().filter(|warning| !is_judged(warning)).collect();
     // Includes the warnings about joining, which a running member leaves out.
     vitals.configuration_warnings = warnings;
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let mut diagnoses = vec![listeners(&config)];
     let told = NodeFacts { who: "this machine".to_owned(), votes: false, vitals: &vitals };
-    diagnoses.extend(diagnose(&[told], millis(now)));
+    diagnoses.extend(diagnose(&[told], crate::now_ms()));
     sort_by_severity(&mut diagnoses);
     diagnoses
 }

@@ -43,19 +43,6 @@ pub struct Join {
 /// From the duration of a reboot to 30 days.
 const FORGET_AFTER_MS: RangeInclusive<u64> = 60_000..=2_592_000_000;
 
-#[derive(Clone, Debug, Default)]
-pub(super) struct GivenAdvertise {
-    grpc: Option<Address>,
-    peer: Option<Address>,
-}
-
-impl GivenAdvertise {
-    pub(super) fn read(root: &mut Table<'_>) -> Self {
-        let mut table = root.table("advertise");
-        Self { grpc: table.find("grpc"), peer: table.find("peer") }
-    }
-}
-
 impl Join {
     pub(super) fn read(root: &mut Table<'_>) -> Self {
         let mut table = root.table("join");
@@ -137,7 +124,7 @@ pub(super) fn check(reader: &mut Reader, own: &Identity<'_>, founders: &BTreeMap
 /// Takes each address from `advertise`, else from the node's founder entry, else from `listen`.
 pub(super) fn advertise(
     reader: &mut Reader,
-    given: GivenAdvertise,
+    [grpc, peer]: [Option<Address>; 2],
     founder: Option<&Founder>,
     listen: &Listen,
 ) -> Option<Advertise> {
@@ -164,7 +151,7 @@ pub(super) fn advertise(
             (None, None) => Some(listen.to_string().parse().expect("an ip address and a port above 0")),
         }
     };
-    let grpc = resolve("grpc", given.grpc, founder.map(|listed| &listed.grpc), listen.grpc);
-    let peer = resolve("peer", given.peer, founder.map(|listed| &listed.peer), listen.peer);
+    let grpc = resolve("grpc", grpc, founder.map(|listed| &listed.grpc), listen.grpc);
+    let peer = resolve("peer", peer, founder.map(|listed| &listed.peer), listen.peer);
     Some(Advertise { grpc: grpc?, peer: peer? })
 }

@@ -26,6 +26,7 @@ pub struct Limits {
     /// Responses that may wait for `delivery_bytes`.
     pub delivery_queue: usize,
     pub streams: usize,
+    /// Prevents a service with thousands of processes and one key from taking all streams.
     pub streams_per_key: usize,
     /// Each stream ends between three quarters of this age and all of it.
     pub stream_age: Duration,

@@ -27,7 +27,7 @@ pub(super) struct Reader {
     root: Dict,
     settings: Vec<Setting>,
     problems: Vec<Problem>,
-    known: Vec<SettingSchema>,
+    pub(super) known: Vec<SettingSchema>,
 }
 
 /// A table that is being read. Dropping it reports the remaining keys as unknown.
@@ -79,11 +79,6 @@ impl Reader {
         };
         let wrong = self.problems.iter().filter_map(|problem| problem.key.as_deref());
         !wrong.into_iter().any(|wrong| keys.iter().any(|key| is_within(wrong, key)))
-    }
-
-    /// Every setting that was asked for, set or not.
-    pub(super) fn known(self) -> Vec<SettingSchema> {
-        self.known
     }
 
     pub(super) fn is_valid(&self) -> bool {

@@ -8,7 +8,7 @@ use meridian_replication::Timing;
 
 use super::reader::Reader;
 use super::{Config, Founder, Listen};
-use crate::tls::signing::Signing;
+use crate::tls::signing;
 
 pub(super) fn identity(reader: &mut Reader, node_id: Option<u64>, data_dir: Option<&PathBuf>) {
     if node_id == Some(0) {
@@ -51,8 +51,9 @@ pub(super) fn open_console(reader: &mut Reader, listen: &Listen) {
 /// Reports unusable certificate and key files, and returns warnings about the others.
 pub(super) fn certificates(reader: &mut Reader, config: &Config) -> Vec<String> {
     let (wrong, warnings) = crate::tls::examine(&config.into());
-    let signing = Signing::new(config.bundle_key_file.clone());
-    for wrong in wrong.into_iter().chain(signing.problem()) {
+    // Checked at startup, so that a bad key does not go unnoticed until the first bundle.
+    let bundle_key = config.bundle_key_file.as_ref().map(|path| signing::read(signing::SETTING, path));
+    for wrong in wrong.into_iter().chain(bundle_key.and_then(Result::err)) {
         reader.refuse(wrong.key, wrong.problem);
     }
     warnings

@@ -85,5 +85,5 @@ fn record_reads(read: impl FnOnce(&mut Reader)) -> Vec<SettingSchema> {
     let figment = Figment::from(Serialized::defaults(tables));
     let mut reader = Reader::new(figment).expect("these tables are a configuration, though not a valid one");
     read(&mut reader);
-    reader.known()
+    reader.known
 }

@@ -16,7 +16,7 @@ pub(crate) const MAX_EVENTS: usize = 50;
 const EVENT_BYTES: u64 = 3 * MAX_TEXT_BYTES as u64 + 192;
 
 /// The last events, numbered from 0 on, and the counts of all.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Activity {
     /// Identifies this numbering, which changes with a restart or an eviction.
     memory: u64,
@@ -32,23 +32,13 @@ pub(super) struct Activity {
     counts: Option<Box<Counts>>,
 }
 
-impl Default for Activity {
-    fn default() -> Self {
+impl Activity {
+    pub(super) fn new() -> Self {
         // A reader without a position sends 0.
         let memory = fastrand::u64(1..);
-        Self {
-            memory,
-            next: 0,
-            restored: None,
-            revision: memory,
-            last: VecDeque::new(),
-            rejected: None,
-            counts: None,
-        }
+        Self { memory, revision: memory, ..Self::default() }
     }
-}
 
-impl Activity {
     pub(super) fn push(&mut self, event: LiveEvent) {
         if self.last.len() == MAX_EVENTS {
             self.last.pop_front();
@@ -127,7 +117,7 @@ mod tests {
     use super::*;
 
     fn with(events: u64) -> Activity {
-        let mut activity = Activity::default();
+        let mut activity = Activity::new();
         for time_ms in 0..events {
             activity.push(LiveEvent { time_ms, ..Default::default() });
         }
@@ -172,7 +162,7 @@ mod tests {
 
     #[test]
     fn activity_records_one_rejection_per_second() {
-        let (mut activity, began) = (Activity::default(), Instant::now());
+        let (mut activity, began) = (Activity::new(), Instant::now());
         let shown: Vec<_> = [0, 1, 999, 1_000, 1_500, 5_000]
             .into_iter()
             .map(|ms| activity.allow_rejection(began + Duration::from_millis(ms)))

@@ -15,25 +15,19 @@ use serde::de::{Deserializer, Error as _, SeqAccess, Visitor};
 use serde::{Deserialize, de};
 use serde_json::value::RawValue;
 
+use crate::render::coding::Coding;
+
 /// Bounds a batch before and after decompression. SDKs send up to 2,000 events of about 1 KB each.
 pub const BATCH_BYTES: usize = 8 << 20;
 
 const MAX_BATCH_EVENTS: usize = 10_000;
 
-/// The `content-encoding` of a batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Encoding {
-    Identity,
-    Gzip,
-    Zstd,
-}
-
 #[derive(Debug, thiserror::Error)]
 pub enum BatchError {
     #[error("content-encoding {0:?} is not understood")]
     Encoding(String),
-    #[error("the body cannot be opened as {encoding}")]
-    Packed { encoding: Encoding, source: io::Error },
+    #[error("the body cannot be opened as {}", .encoding.name())]
+    Packed { encoding: Coding, source: io::Error },
     /// Also stops a decompression bomb.
     #[error("the batch is larger than {BATCH_BYTES} bytes")]
     TooLarge,
@@ -41,17 +35,7 @@ pub enum BatchError {
     Json(#[from] serde_json::Error),
 }
 
-impl fmt::Display for Encoding {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Identity => "identity",
-            Self::Gzip => "gzip",
-            Self::Zstd => "zstd",
-        })
-    }
-}
-
-impl Encoding {
+impl Coding {
     pub fn of(headers: &HeaderMap) -> Result<Self, BatchError> {
         let Some(named) = headers.get(CONTENT_ENCODING) else { return Ok(Self::Identity) };
         let name = String::from_utf8_lossy(named.as_bytes()).trim().to_ascii_lowercase();
@@ -268,24 +252,24 @@ mod tests {
             (Some("zstd"), zstd.into()),
         ] {
             let headers = name.map(|name| (CONTENT_ENCODING, name.parse().unwrap()));
-            let encoding = Encoding::of(&HeaderMap::from_iter(headers)).unwrap();
+            let encoding = Coding::of(&HeaderMap::from_iter(headers)).unwrap();
             assert_eq!(encoding.open(body).unwrap(), SENT, "{name:?}");
         }
         let headers = HeaderMap::from_iter([(CONTENT_ENCODING, "br".parse().unwrap())]);
-        assert!(matches!(Encoding::of(&headers), Err(BatchError::Encoding(name)) if name == "br"));
+        assert!(matches!(Coding::of(&headers), Err(BatchError::Encoding(name)) if name == "br"));
     }
 
     #[test]
     fn batch_with_broken_compression_is_refused() {
         let (gzip, zstd) = (gzip(SENT.as_bytes()), zstd::stream::encode_all(SENT.as_bytes(), 3).unwrap());
         for (encoding, body) in [
-            (Encoding::Gzip, Bytes::from_static(SENT.as_bytes())),
-            (Encoding::Gzip, gzip.slice(..gzip.len() / 2)),
-            (Encoding::Gzip, Bytes::new()),
-            (Encoding::Zstd, gzip),
-            (Encoding::Zstd, Bytes::copy_from_slice(&zstd[..zstd.len() / 2])),
+            (Coding::Gzip, Bytes::from_static(SENT.as_bytes())),
+            (Coding::Gzip, gzip.slice(..gzip.len() / 2)),
+            (Coding::Gzip, Bytes::new()),
+            (Coding::Zstd, gzip),
+            (Coding::Zstd, Bytes::copy_from_slice(&zstd[..zstd.len() / 2])),
         ] {
-            assert!(matches!(encoding.open(body), Err(BatchError::Packed { .. })), "{encoding}");
+            assert!(matches!(encoding.open(body), Err(BatchError::Packed { .. })), "{encoding:?}");
         }
     }
 
@@ -294,11 +278,11 @@ mod tests {
         let zeros = vec![b' '; BATCH_BYTES + 1];
         let zstd = zstd::stream::encode_all(&*zeros, 3).unwrap();
         for (encoding, body) in [
-            (Encoding::Identity, Bytes::from(zeros.clone())),
-            (Encoding::Gzip, gzip(&zeros)),
-            (Encoding::Zstd, zstd.into()),
+            (Coding::Identity, Bytes::from(zeros.clone())),
+            (Coding::Gzip, gzip(&zeros)),
+            (Coding::Zstd, zstd.into()),
         ] {
-            assert!(matches!(encoding.open(body), Err(BatchError::TooLarge)), "{encoding}");
+            assert!(matches!(encoding.open(body), Err(BatchError::TooLarge)), "{encoding:?}");
         }
     }
 

@@ -1,31 +1,20 @@
 //! Metrics of the events that SDKs send.
 
 use axum::http::StatusCode;
-use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue};
+use prometheus_client::encoding::EncodeLabelValue;
 use prometheus_client::metrics::counter::Counter;
-use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
 
-use crate::observability::metrics::show;
+use crate::observability::metrics::{CounterBy, show};
 
 #[derive(Clone, Debug, Default)]
 pub struct Metrics {
-    batches: Family<StatusLabels, Counter>,
+    batches: CounterBy<u16>,
     pub(super) received: Counter,
     pub(super) forwarded: Counter,
-    dropped: Family<DropLabels, Counter>,
+    dropped: CounterBy<DropReason>,
     spooled_bytes: Gauge,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct StatusLabels {
-    status: u16,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct DropLabels {
-    reason: DropReason,
 }
 
 /// Why the sink does not get an event.
@@ -48,7 +37,7 @@ impl DropReason {
 impl Metrics {
     pub fn register(registry: &mut Registry) -> Self {
         let metrics = Self::default();
-        show(&metrics.dropped, DropReason::ALL.map(|reason| DropLabels { reason }));
+        show(&metrics.dropped, DropReason::ALL.map(|reason| [("reason", reason)]));
         let registry = registry.sub_registry_with_prefix("meridian_events");
         registry.register("batches", "Batches of events that SDKs sent, by status", metrics.batches.clone());
         registry.register("received", "Events in the accepted batches", metrics.received.clone());
@@ -64,7 +53,7 @@ impl Metrics {
     }
 
     pub(super) fn dropped(&self, reason: DropReason, events: u64) {
-        self.dropped.get_or_create(&DropLabels { reason }).inc_by(events);
+        self.dropped.get_or_create(&[("reason", reason)]).inc_by(events);
     }
 
     pub(super) fn spooled(&self, bytes: u64) {
@@ -72,6 +61,6 @@ impl Metrics {
     }
 
     pub(crate) fn answered(&self, status: StatusCode) {
-        self.batches.get_or_create(&StatusLabels { status: status.as_u16() }).inc();
+        self.batches.get_or_create(&[("status", status.as_u16())]).inc();
     }
 }

@@ -11,10 +11,11 @@ use futures::stream::BoxStream;
 use meridian_proto::admin::admin_service_server::AdminService;
 use meridian_proto::admin::*;
 use meridian_replication::Handle;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::service::Interceptor;
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
 
+use super::status;
 use crate::auth::{self, Reason};
 use crate::reads::access::Access;
 
@@ -67,6 +68,11 @@ fn page_size(limit: u32) -> usize {
     if limit == 0 { DEFAULT_PAGE_SIZE } else { MAX_PAGE_SIZE.min(limit as usize) }
 }
 
+/// Takes one of a bounded number of slots, or refuses the call with `reason` and `text`.
+fn acquire(slots: &Arc<Semaphore>, reason: &'static str, text: &str) -> Result<OwnedSemaphorePermit, Status> {
+    slots.clone().try_acquire_owned().map_err(|_| status::because(Code::ResourceExhausted, reason, text))
+}
+
 impl Admin {
     pub(super) fn new(handle: Handle, access: Arc<Access>) -> Self {
         let [checks, backups, tails] =
@@ -77,19 +83,13 @@ impl Admin {
 
 /// Authenticates operators before the body is read, and stores the operator in the request.
 #[derive(Clone)]
-pub(super) struct OperatorsOnly {
-    access: Arc<Access>,
-}
+pub(super) struct OperatorsOnly(pub(super) Arc<Access>);
 
 impl OperatorsOnly {
-    pub(super) fn new(access: Arc<Access>) -> Self {
-        Self { access }
-    }
-
     /// Explains the denial of a token. A lagging node may not have received it yet.
     fn unknown(&self, token: &str) -> (Reason, Status) {
-        let auth = &self.access.auth;
-        if let Err(not_ready) = self.access.ready() {
+        let auth = &self.0.auth;
+        if let Err(not_ready) = self.0.ready() {
             return (Reason::NotReady, not_ready);
         }
         let text = if !auth.has_operators() {
@@ -107,7 +107,7 @@ impl OperatorsOnly {
 impl Interceptor for OperatorsOnly {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         let known = match auth::bearer(request.metadata().as_ref()) {
-            Some(token) => self.access.auth.identify(token).ok_or_else(|| self.unknown(token)),
+            Some(token) => self.0.auth.identify(token).ok_or_else(|| self.unknown(token)),
             None => {
                 let text = "send an operator token as `authorization: Bearer …`";
                 Err((Reason::NoCredential, Status::unauthenticated(text)))
@@ -119,7 +119,7 @@ impl Interceptor for OperatorsOnly {
                 Ok(request)
             }
             Err((reason, status)) => {
-                self.access.auth.denials().note(reason, auth::origin(request.extensions()), None);
+                self.0.auth.denials().note(reason, auth::origin(request.extensions()), None);
                 Err(status)
             }
         }

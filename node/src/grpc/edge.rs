@@ -16,8 +16,7 @@ use meridian_replication::edge::{Scope, SendError, Sender};
 use tokio::time::{Instant, sleep_until};
 use tonic::{Extensions, Request, Response, Status};
 
-use super::CallKind;
-use super::{Backend, lookup, status};
+use super::{Backend, CallKind, lookup, status};
 use crate::auth::{self, Operator, Reason};
 use crate::lifecycle::StreamDeadline;
 use crate::millis;

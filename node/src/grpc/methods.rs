@@ -185,10 +185,6 @@ impl Metrics {
         &self.readers
     }
 
-    pub fn counting_requests(self, counts_requests: bool) -> Self {
-        Self { counts_requests, ..self }
-    }
-
     pub(super) fn answered(
         &self,
         class: Class,
@@ -237,7 +233,7 @@ impl Metrics {
         };
     }
 
-    pub fn register(registry: &mut Registry) -> Self {
+    pub fn register(registry: &mut Registry, counts_requests: bool) -> Self {
         /// From a fetch out of memory to a change that waits for an election.
         const BUCKETS: [f64; 12] =
             [0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.5, 2.0, 10.0];
@@ -246,7 +242,7 @@ impl Metrics {
             seconds: Family::new_with_constructor(|| Histogram::new(BUCKETS)),
             sent: Counter::default(),
             readers: Tally::default(),
-            counts_requests: true,
+            counts_requests,
         };
         let registry = registry.sub_registry_with_prefix("meridian_grpc");
         registry.register("calls", "Finished calls by method and status code", metrics.calls.clone());

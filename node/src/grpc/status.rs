@@ -6,9 +6,8 @@ use meridian_model::formats::{Finding, Severity};
 use meridian_model::{Refusal, RequestId};
 use meridian_proto::admin;
 use meridian_ratelimit::grpc::RETRY_PUSHBACK;
-use meridian_replication::DrillError;
 use meridian_replication::{
-    BarrierError, ChangeError, Leader, NotReady, ProposeError, ReadError, TransferError,
+    BarrierError, ChangeError, DrillError, Leader, NotReady, ProposeError, ReadError, TransferError,
 };
 use prost::Message as _;
 use tonic::metadata::MetadataValue;
@@ -16,7 +15,7 @@ use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
 use super::{reason, wire};
-use crate::auth::{DeniedError, PermissionError};
+use crate::auth::DeniedError;
 use crate::lifecycle::NotServingError;
 use crate::reads::access::AccessError;
 use crate::reads::consistency::{ConsistencyError, HeaderError};
@@ -78,7 +77,16 @@ impl From<HeaderError> for Status {
 
 impl From<cache::Error> for Status {
     fn from(error: cache::Error) -> Self {
-        rendering(&error)
+        tracing::error!(error = &error as &dyn std::error::Error, "a release cannot be served");
+        let text = error.to_string();
+        match error {
+            // Another node may have an intact copy.
+            cache::Error::Open(_) | cache::Error::Pack(_) | cache::Error::Interrupted => {
+                Status::unavailable(text)
+            }
+            // Fails on every node.
+            cache::Error::Format { .. } => Status::internal(text),
+        }
     }
 }
 
@@ -92,14 +100,7 @@ pub(super) fn uncertain(why: &BarrierError) -> Status {
 }
 
 pub(super) fn denied(denied: &DeniedError) -> Status {
-    match denied {
-        DeniedError::Unknown | DeniedError::OtherEnvironment => Status::permission_denied(denied.to_string()),
-        DeniedError::Permission(lack) => self::lack(lack),
-    }
-}
-
-pub(super) fn lack(lack: &PermissionError) -> Status {
-    Status::permission_denied(lack.to_string())
+    Status::permission_denied(denied.to_string())
 }
 
 /// `RESOURCE_EXHAUSTED` with a jittered retry delay.
@@ -150,12 +151,7 @@ pub(super) fn members(error: &ChangeError) -> Status {
                     severity: Severity::Error,
                 })
                 .collect();
-            let details = admin::Refusal {
-                reason: reason::MEMBER_RULES.to_owned(),
-                findings: fitting(&findings),
-                current_version: 0,
-            };
-            refused(Code::FailedPrecondition, text, details)
+            with_findings(Code::FailedPrecondition, reason::MEMBER_RULES, text, &findings)
         }
         ChangeError::Busy => because(Code::Aborted, reason::CHANGE_UNDER_WAY, text),
         ChangeError::Unknown => Status::deadline_exceeded(text),
@@ -236,12 +232,12 @@ pub(super) fn invalid_document(errors: &[Finding]) -> Status {
             text.push_str(&format!(", and {} more", others.len()));
         }
     }
-    let details = admin::Refusal {
-        reason: reason::INVALID_DOCUMENT.to_owned(),
-        findings: fitting(errors),
-        current_version: 0,
-    };
-    refused(Code::InvalidArgument, text, details)
+    with_findings(Code::InvalidArgument, reason::INVALID_DOCUMENT, text, errors)
+}
+
+fn with_findings(code: Code, reason: &str, text: String, findings: &[Finding]) -> Status {
+    let (reason, findings) = (reason.to_owned(), fitting(findings));
+    refused(code, text, admin::Refusal { reason, findings, current_version: 0 })
 }
 
 pub(super) fn nothing_published(environment: &meridian_model::EnvironmentRef) -> Status {
@@ -251,24 +247,10 @@ pub(super) fn nothing_published(environment: &meridian_model::EnvironmentRef) ->
 /// For a failed disk read, which may succeed on another node.
 pub(super) fn read(error: &ReadError) -> Status {
     match error {
-        ReadError::Damaged(_) => Status::unavailable(error.to_string()),
+        ReadError::Damaged(_) | ReadError::Empty => Status::unavailable(error.to_string()),
         ReadError::Busy => busy(error.to_string()),
         ReadError::Machine(_) => Status::failed_precondition(error.to_string()),
-        ReadError::Empty => Status::unavailable(error.to_string()),
         ReadError::Stopping => stopping(),
-    }
-}
-
-pub(super) fn rendering(error: &cache::Error) -> Status {
-    tracing::error!(error = error as &dyn std::error::Error, "a release cannot be served");
-    let text = error.to_string();
-    match error {
-        // Another node may have an intact copy.
-        cache::Error::Open(_) | cache::Error::Pack(_) | cache::Error::Interrupted => {
-            Status::unavailable(text)
-        }
-        // Fails on every node.
-        cache::Error::Format { .. } => Status::internal(text),
     }
 }
 

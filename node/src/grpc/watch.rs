@@ -9,8 +9,7 @@ use tonic::Status;
 
 use super::{Caller, FrameStream, GrpcFrame, SharedFields};
 use crate::reads::access::{Access, Reader};
-use crate::reads::consistency::Consistency;
-use crate::reads::consistency::Stamp;
+use crate::reads::consistency::{Consistency, Stamp};
 use crate::reads::watch::{self, Feed, Update, Watch};
 
 /// Streams a feed. The stream ends only with an error, never with OK.

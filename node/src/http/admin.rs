@@ -64,7 +64,8 @@ pub fn spawn(
     platform::spawn_apart("admin", async move {
         let served = async {
             let listener = platform::adopt(listener)?;
-            let Ok(()) = listener::serve(listener, router(node, console), options, stopping).await;
+            let router = routes().with_state(node).merge(console::routes().with_state(console));
+            let Ok(()) = listener::serve(listener, router, options, stopping).await;
             io::Result::Ok(())
         };
         let served = served.await;
@@ -72,10 +73,6 @@ pub fn spawn(
         let _ = ended.send(served);
     })?;
     Ok(async move { end.await.map_err(|_| Error::Panicked)?.map_err(Error::from) })
-}
-
-fn router(node: Node, console: console::Source) -> Router {
-    routes().with_state(node).merge(console::routes().with_state(console))
 }
 
 pub(crate) fn routes() -> Router<Node> {

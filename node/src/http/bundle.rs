@@ -3,6 +3,7 @@
 //! The request is forwarded to `…/config` and the response is signed, so both routes have the same
 //! authorization, limits and metrics.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use axum::Router;
@@ -25,20 +26,15 @@ use crate::admission::MeteredBody;
 use crate::grpc::wire;
 use crate::listener::Origin;
 use crate::reads::access::Access;
-use crate::tls::FileError;
-use crate::tls::signing::Signing;
+use crate::tls::{FileError, signing};
 
 #[derive(Clone)]
 pub struct Source {
     /// Serves `…/config`.
     pub configs: Router,
     pub access: Arc<Access>,
-    pub signing: Signing,
+    pub key_file: Option<PathBuf>,
     pub cluster_id: String,
-}
-
-pub fn router(source: Source) -> Router {
-    routes().with_state(source)
 }
 
 pub(crate) fn routes() -> Router<Source> {
@@ -61,7 +57,7 @@ async fn answer(
 
 impl Source {
     async fn answer(&self, at: &EnvironmentRef, request: Request) -> Result<Response, Refusal> {
-        let signer = self.signing.signer().await.ok_or_else(no_key)??;
+        let signer = signing::signer(self.key_file.clone().ok_or_else(no_key)?).await?;
         let (mut head, _) = request.into_parts();
         let path = format!("/v1/projects/{}/environments/{}/config", at.project, at.environment);
         head.uri = Uri::try_from(path).map_err(|_| no_environment())?;

@@ -102,16 +102,9 @@ async fn version(
     request: Request,
 ) -> Response {
     static METHOD: LazyLock<Arc<str>> = LazyLock::new(|| "GET version".into());
-    let path = at.as_ref().ok().map(|Path((project, environment, version))| (project, environment, version));
-    let resource = Resource::Version(path.map_or("", |(_, _, version)| version));
-    context
-        .respond(
-            &METHOD,
-            path.map(|(project, environment, _)| (&**project, &**environment)),
-            resource,
-            request,
-        )
-        .await
+    let resource = Resource::Version(at.as_ref().map_or("", |Path((_, _, version))| version));
+    let at = at.as_ref().ok().map(|Path((project, environment, _))| (&**project, &**environment));
+    context.respond(&METHOD, at, resource, request).await
 }
 
 impl Context {
@@ -341,18 +334,11 @@ impl Conditions {
 }
 
 fn not_found(view: &View, at: &EnvironmentRef) -> Refusal {
-    match view.directory.environment(at) {
-        Some(_) => Refusal::new(
-            StatusCode::NOT_FOUND,
-            format_args!("nothing is published in {at}"),
-            "publish with `meridian publish`",
-        ),
-        None => Refusal::new(
-            StatusCode::NOT_FOUND,
-            format_args!("there is no environment {at}"),
-            "correct the path, or make it with `meridian env create`",
-        ),
-    }
+    let (text, hint) = match view.directory.environment(at) {
+        Some(_) => ("nothing is published in", "publish with `meridian publish`"),
+        None => ("there is no environment", "correct the path, or make it with `meridian env create`"),
+    };
+    Refusal::new(StatusCode::NOT_FOUND, format_args!("{text} {at}"), hint)
 }
 
 fn no_such_version(text: impl fmt::Display) -> Refusal {

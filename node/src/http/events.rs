@@ -26,9 +26,10 @@ use tokio::sync::Semaphore;
 use super::refusal::Refusal;
 use crate::auth::{self, Credential, Reason};
 use crate::events::Metrics;
-use crate::events::batch::{self, BATCH_BYTES, Batch, Encoding};
+use crate::events::batch::{self, BATCH_BYTES, Batch};
 use crate::events::forward::Outbox;
 use crate::reads::access::Access;
+use crate::render::coding::Coding;
 
 /// The budget for bodies that are being received or wait to be parsed.
 const BUDGET_BYTES: u64 = 32 << 20;
@@ -49,29 +50,24 @@ const SESSION_ID: &str = "statsig-server-session-id";
 const SEND_IT_WHOLE: &str = "send the whole body, packed as `content-encoding` says";
 
 #[derive(Clone)]
-pub struct Source {
-    pub access: Arc<Access>,
-    /// `None` without a sink.
-    pub outbox: Option<Outbox>,
-    pub metrics: Metrics,
-}
-
-#[derive(Clone)]
 pub(crate) struct Receiver {
-    source: Source,
+    access: Arc<Access>,
+    /// Set if a sink is configured.
+    outbox: Option<Outbox>,
+    metrics: Metrics,
     budget: ByteBudget<Name>,
     reading: Arc<Semaphore>,
 }
 
-pub fn router(source: Source) -> Router {
+pub fn router(access: Arc<Access>, outbox: Option<Outbox>, metrics: Metrics) -> Router {
     let options = budget::Options {
         bytes: BUDGET_BYTES,
         waiting: MAX_QUEUED_BATCHES,
         assumed_bytes_per_s: ASSUMED_BYTES_PER_S,
     };
     let budget = ByteBudget::new(options, RetryAfter::default());
-    let receiver = Receiver { source, budget, reading: Arc::new(Semaphore::new(MAX_PARSERS)) };
-    routes().with_state(receiver)
+    let reading = Arc::new(Semaphore::new(MAX_PARSERS));
+    routes().with_state(Receiver { access, outbox, metrics, budget, reading })
 }
 
 pub(crate) fn routes() -> Router<Receiver> {
@@ -86,7 +82,7 @@ async fn only_post() -> Refusal {
 async fn answer(State(receiver): State<Receiver>, request: Request) -> Response {
     let from = auth::origin(request.extensions());
     let taken = receiver.take(request).await;
-    let Source { access, metrics, .. } = &receiver.source;
+    let Receiver { access, metrics, .. } = &receiver;
     let response = match taken {
         // Without this body, SDKs resend the batch.
         Ok(()) => (StatusCode::ACCEPTED, Json(json!({ "success": true }))).into_response(),
@@ -100,7 +96,7 @@ impl Receiver {
     async fn take(&self, request: Request) -> Result<(), Refusal> {
         let (head, body) = request.into_parts();
         let at = self.sender(&head.headers)?;
-        let encoding = Encoding::of(&head.headers)?;
+        let encoding = Coding::of(&head.headers)?;
         let budget = match http_body::Body::size_hint(&body).exact() {
             Some(bytes) if bytes > BATCH_BYTES as u64 => return Err(batch::BatchError::TooLarge.into()),
             known => {
@@ -111,7 +107,7 @@ impl Receiver {
         };
         let body = collect(body).await?;
         let turn = self.reading.clone().acquire_owned().await.expect("the semaphore is never closed");
-        let (events, outbox) = (self.source.access.events.clone(), self.source.outbox.clone());
+        let (events, outbox) = (self.access.events.clone(), self.outbox.clone());
         let session_id = head.headers.get(SESSION_ID).and_then(|id| id.to_str().ok()).map(str::to_owned);
         let read = offload(move || {
             // Held here, because the work continues if the client disconnects.
@@ -135,8 +131,8 @@ impl Receiver {
             .or_else(|| auth::bearer(headers))
             .ok_or_else(|| Refusal::no_credential("no sdk key", "send an sdk key as `statsig-api-key: …`"))?;
         // Checked before the key, because a lagging node does not know every key.
-        self.source.access.health.answers_reads()?;
-        match self.source.access.auth.authenticate(key) {
+        self.access.health.answers_reads()?;
+        match self.access.auth.authenticate(key) {
             Some(Credential::Key(_, environment)) => Ok(environment),
             Some(Credential::Operator(_)) => Err(Refusal::new(
                 StatusCode::FORBIDDEN,

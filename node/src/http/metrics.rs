@@ -3,37 +3,30 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use prometheus_client::encoding::EncodeLabelSet;
-use prometheus_client::metrics::counter::Counter;
-use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
 
+use crate::observability::metrics::CounterBy;
 use crate::observability::slo::{Requester, Tally};
 
 #[derive(Clone, Debug)]
 pub struct Metrics {
-    answers: Family<Labels, Counter>,
+    answers: CounterBy<u16>,
     seconds: Histogram,
     readers: Tally,
     /// Whether per-request metrics are on.
     counts_requests: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Labels {
-    status: u16,
-}
-
 impl Metrics {
-    pub fn register(registry: &mut Registry) -> Self {
+    pub fn register(registry: &mut Registry, counts_requests: bool) -> Self {
         /// From a cache hit to the decompression of a large document.
         const BUCKETS: [f64; 9] = [0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.05, 0.2, 1.0];
         let metrics = Self {
-            answers: Family::default(),
+            answers: CounterBy::default(),
             seconds: Histogram::new(BUCKETS),
             readers: Tally::default(),
-            counts_requests: true,
+            counts_requests,
         };
         let registry = registry.sub_registry_with_prefix("meridian_http");
         registry.register("answers", "Config responses by status", metrics.answers.clone());
@@ -44,10 +37,6 @@ impl Metrics {
             metrics.seconds.clone(),
         );
         metrics
-    }
-
-    pub fn counting_requests(self, counts_requests: bool) -> Self {
-        Self { counts_requests, ..self }
     }
 
     /// Outcomes for the service levels.
@@ -65,7 +54,7 @@ impl Metrics {
         if !self.counts_requests {
             return;
         }
-        self.answers.get_or_create(&Labels { status: status.as_u16() }).inc();
+        self.answers.get_or_create(&[("status", status.as_u16())]).inc();
         took.into_iter().for_each(|took| self.seconds.observe(took.as_secs_f64()));
         if status.is_server_error() {
             self.readers.read(requester, false, took);

@@ -14,7 +14,6 @@ use meridian_replication::Handle;
 use meridian_replication::platform::offload;
 use rustix::fs::statvfs;
 use rustix::process::{Resource, getrlimit};
-use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
@@ -63,8 +62,7 @@ pub(crate) async fn run(
     stopping: CancellationToken,
 ) -> Result<(), Infallible> {
     let source = Arc::new(source);
-    let mut ticks = tokio::time::interval(MEASURE_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = crate::ticks(MEASURE_INTERVAL);
     while stopping.run_until_cancelled(ticks.tick()).await.is_some() {
         let looked = source.clone();
         if let Ok(vitals) = offload(move || looked.measure()).await {

@@ -6,9 +6,11 @@
 use std::fmt;
 use std::hash::Hash;
 
-use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _, MetricEncoder, text};
+use prometheus_client::encoding::{
+    DescriptorEncoder, EncodeLabelSet, EncodeMetric as _, MetricEncoder, text,
+};
 use prometheus_client::metrics::MetricType;
-use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::metrics::info::Info;
@@ -29,6 +31,9 @@ mod raft;
 
 pub use format::Format;
 pub(crate) use push::{Pusher, Pushes};
+
+/// A counter with one label, whose values are `V`.
+pub(crate) type CounterBy<V> = Family<[(&'static str, V); 1], Counter>;
 
 /// Creates these series at zero, because Prometheus sees no increase in a counter that appears with its first
 /// event.
@@ -78,6 +83,30 @@ impl Metrics {
 pub(crate) struct Scrape<'a>(pub(crate) DescriptorEncoder<'a>);
 
 impl Scrape<'_> {
+    pub(crate) fn gauges<L: EncodeLabelSet>(
+        &mut self,
+        name: &str,
+        help: &str,
+        series: impl IntoIterator<Item = (L, f64)>,
+    ) -> fmt::Result {
+        let mut family = self.family(name, help, MetricType::Gauge)?;
+        series
+            .into_iter()
+            .try_for_each(|(labels, n)| ConstGauge::new(n).encode(family.encode_family(&labels)?))
+    }
+
+    pub(crate) fn counters<L: EncodeLabelSet>(
+        &mut self,
+        name: &str,
+        help: &str,
+        series: impl IntoIterator<Item = (L, u64)>,
+    ) -> fmt::Result {
+        let mut family = self.family(name, help, MetricType::Counter)?;
+        series
+            .into_iter()
+            .try_for_each(|(labels, n)| ConstCounter::new(n).encode(family.encode_family(&labels)?))
+    }
+
     pub(crate) fn gauge(&mut self, name: &str, help: &str, value: f64) -> fmt::Result {
         ConstGauge::new(value).encode(self.family(name, help, MetricType::Gauge)?)
     }

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use meridian_replication::Handle;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::{Objectives, Slo};
@@ -73,18 +73,13 @@ impl ServiceLevels {
     }
 }
 
-/// The components that respond to readers or reject them.
-pub(crate) struct Sources {
+/// Moves the counts into the ledger, and publishes it to the other nodes.
+pub(crate) struct Recorder {
+    pub(crate) levels: ServiceLevels,
     /// Of the gRPC and the HTTP listener.
     pub(crate) tallies: [Tally; 2],
     /// Reads that the node refused because of its load, since the process started.
     pub(crate) overload_refusals: Box<dyn Fn() -> u64 + Send + Sync>,
-}
-
-/// Moves the counts into the ledger, and publishes it to the other nodes.
-pub(crate) struct Recorder {
-    pub(crate) levels: ServiceLevels,
-    pub(crate) sources: Sources,
     pub(crate) handle: Handle,
     pub(crate) service: ServingState,
     /// The staleness above which a second counts as bad.
@@ -104,11 +99,10 @@ struct PreviousSample {
 
 impl Recorder {
     pub(crate) async fn run(self, stopping: CancellationToken) -> Result<(), Infallible> {
-        let objectives = *self.levels.ledger().objectives();
-        self.sources.tallies.iter().for_each(|tally| tally.set_latency_threshold(objectives.latency));
+        let objectives = self.levels.ledger().objectives;
+        self.tallies.iter().for_each(|tally| tally.set_latency_threshold(objectives.latency));
         let (began, mut before) = (Instant::now(), PreviousSample::default());
-        let mut ticks = tokio::time::interval(SAMPLE_INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticks = crate::ticks(SAMPLE_INTERVAL);
         while stopping.run_until_cancelled(ticks.tick()).await.is_some() {
             self.sample(began.elapsed(), &mut before);
         }
@@ -125,10 +119,10 @@ impl Recorder {
         if before.tick.0 != status.state_index {
             before.tick = (status.state_index, age);
         }
-        let without_room = (self.sources.overload_refusals)();
+        let without_room = (self.overload_refusals)();
         let refused = without_room.saturating_sub(std::mem::replace(&mut before.without_room, without_room));
         // Taken even while the node is out of service, so that they are not counted later.
-        let taken = self.sources.tallies.each_ref().map(Tally::take);
+        let taken = self.tallies.each_ref().map(Tally::take);
         let arrivals = self.handle.catalog().take_arrivals();
         let measured = before.propagation.sample(arrivals, self.handle.leader_clock());
         if measured.jumped {
@@ -144,7 +138,7 @@ impl Recorder {
             let is_fresh = self.handle.staleness().is_some_and(|staleness| staleness <= self.stale_after);
             ledger.add(Slo::Freshness, Counts::one(is_fresh));
             ledger.add(Slo::Changes, Counts::one(age.saturating_sub(before.tick.1) <= MAX_COMMIT_GAP));
-            let promised = ledger.objectives().propagation;
+            let promised = ledger.objectives.propagation;
             for took in measured.took {
                 self.levels.metrics.propagation.observe(took.as_secs_f64());
                 ledger.add(Slo::Propagation, Counts::one(took <= promised));

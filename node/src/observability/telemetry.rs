@@ -85,11 +85,6 @@ fn panicked(info: &PanicHookInfo<'_>) {
 
 /// Formats an error and its causes in one line.
 pub fn with_causes(error: &dyn Error) -> String {
-    let mut line = error.to_string();
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        line.extend([": ", &error.to_string()]);
-        cause = error.source();
-    }
-    line
+    let causes = std::iter::successors(error.source(), |cause| (*cause).source());
+    causes.fold(error.to_string(), |line, cause| format!("{line}: {cause}"))
 }

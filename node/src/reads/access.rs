@@ -12,11 +12,9 @@ use meridian_replication::reads::catalog::View;
 use crate::admission::Admission;
 use crate::auth::{Auth, Holder, Reason};
 use crate::events::Events;
-use crate::lifecycle::Health;
-use crate::lifecycle::NotServingError;
+use crate::lifecycle::{Health, NotServingError};
 use crate::observability::telemetry::Requests;
-use crate::reads::consistency::{Consistency, ConsistencyChecker, ConsistencyError};
-use crate::reads::consistency::{Stamp, Stamper};
+use crate::reads::consistency::{Consistency, ConsistencyChecker, ConsistencyError, Stamp, Stamper};
 use crate::reads::streams::{StreamPermit, Streams};
 use crate::render::cache::Renderings;
 

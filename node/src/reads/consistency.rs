@@ -15,14 +15,13 @@ use meridian_proto::config;
 use meridian_replication::failpoint::planted;
 use meridian_replication::reads::catalog::View;
 use meridian_replication::{BarrierError, Replica, utc};
-use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue};
-use prometheus_client::metrics::counter::Counter;
-use prometheus_client::metrics::family::Family;
+use prometheus_client::encoding::EncodeLabelValue;
 use prometheus_client::registry::Registry;
 use tokio::time::{Instant, timeout_at};
 
 use crate::config::Freshness;
 use crate::millis;
+use crate::observability::metrics::CounterBy;
 use crate::observability::metrics::show;
 
 /// The wait for a version or a round trip to the leader. Short, so that the client can try another node.
@@ -55,12 +54,9 @@ pub struct HeaderError {
 impl Consistency {
     pub fn from_headers(headers: &HeaderMap) -> Result<Self, HeaderError> {
         let number = |header: &'static HeaderName| {
-            let parsed = headers.get(header).map(|value| value.to_str().ok()?.trim().parse().ok());
-            match parsed {
-                Some(None) => Err(HeaderError { header, hint: "a whole number of 0 or more" }),
-                Some(number) => Ok(number),
-                None => Ok(None),
-            }
+            let parsed = headers.get(header).map(|value| value.to_str().ok()?.trim().parse::<u64>().ok());
+            let malformed = HeaderError { header, hint: "a whole number of 0 or more" };
+            parsed.map(|number| number.ok_or(malformed)).transpose()
         };
         let linearizable = match headers.get(&LINEARIZABLE_READ).map(|value| value.as_bytes()) {
             None | Some(b"false") => false,
@@ -127,18 +123,13 @@ pub struct ConsistencyChecker {
 
 #[derive(Clone, Debug)]
 pub struct Metrics {
-    refused: Family<Labels, Counter>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Labels {
-    kind: Kind,
+    refused: CounterBy<Kind>,
 }
 
 impl Metrics {
     pub fn register(registry: &mut Registry) -> Self {
-        let metrics = Self { refused: Family::default() };
-        show(&metrics.refused, Kind::ALL.map(|kind| Labels { kind }));
+        let metrics = Self { refused: CounterBy::default() };
+        show(&metrics.refused, Kind::ALL.map(|kind| [("kind", kind)]));
         registry.sub_registry_with_prefix("meridian_demand").register(
             "refused",
             "Reads refused because a consistency requirement was not met, by kind",
@@ -218,7 +209,7 @@ impl ConsistencyChecker {
     }
 
     fn refuse(&self, kind: Kind, at: &EnvironmentRef, reason: String) -> ConsistencyError {
-        self.metrics.refused.get_or_create(&Labels { kind }).inc();
+        self.metrics.refused.get_or_create(&[("kind", kind)]).inc();
         let (view, stamp) = self.stamper.look();
         ConsistencyError { reason, stamp, version: version(&view, at) }
     }

@@ -6,15 +6,14 @@ use std::time::Duration;
 
 use meridian_ratelimit::{Limit, LimitError};
 use parking_lot::Mutex;
-use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue};
-use prometheus_client::metrics::counter::Counter;
-use prometheus_client::metrics::family::Family;
+use prometheus_client::encoding::EncodeLabelValue;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
 
 use crate::admission::Admission;
 use crate::auth::Holder;
+use crate::observability::metrics::CounterBy;
 use crate::observability::metrics::show;
 
 /// Counts open streams. Checks and counts under one lock, so that a burst cannot exceed a limit.
@@ -23,13 +22,8 @@ pub struct Streams {
     counts: Mutex<Counts>,
     admission: Admission,
     open: Gauge,
-    refused: Family<Labels, Counter>,
+    refused: CounterBy<StreamBound>,
     push_seconds: Histogram,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Labels {
-    bound: StreamBound,
 }
 
 /// The limit that refused a stream. The variant names are metric labels.
@@ -52,9 +46,9 @@ impl Streams {
     pub fn register(admission: Admission, registry: &mut Registry) -> Arc<Self> {
         /// From the same rack to a node that was disconnected.
         const BUCKETS: [f64; 11] = [0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 60.0];
-        let (open, refused, push_seconds) = (Gauge::default(), Family::default(), Histogram::new(BUCKETS));
+        let (open, refused, push_seconds) = (Gauge::default(), CounterBy::default(), Histogram::new(BUCKETS));
         let bounds = [StreamBound::Node, StreamBound::Credential, StreamBound::Strangers];
-        show(&refused, bounds.map(|bound| Labels { bound }));
+        show(&refused, bounds.map(|bound| [("bound", bound)]));
         let registry = registry.sub_registry_with_prefix("meridian_grpc");
         let help = "Time from a publish to its push on an open stream";
         registry.register_with_unit("push", help, Unit::Seconds, push_seconds.clone());
@@ -70,17 +64,17 @@ impl Streams {
 
     /// Streams that were refused because the node had reached its limit.
     pub(crate) fn refused_by_node(&self) -> u64 {
-        self.refused.get_or_create(&Labels { bound: StreamBound::Node }).get()
+        self.refused.get_or_create(&[("bound", StreamBound::Node)]).get()
     }
 
     pub(crate) fn open(self: &Arc<Self>, holder: Holder) -> Result<StreamPermit, LimitError> {
-        let most = self.admission.stream_limits();
+        let most = self.admission.config();
         let mut counts = self.counts.lock();
         let held = counts.by_holder.get(&holder).copied().unwrap_or(0);
-        if counts.open >= most.on_node {
+        if counts.open >= most.streams {
             return Err(self.refuse(StreamBound::Node, Limit::Streams));
         }
-        if held >= most.with_credential {
+        if held >= most.streams_per_key {
             return Err(self.refuse(StreamBound::Credential, Limit::KeyStreams));
         }
         counts.open += 1;
@@ -90,7 +84,7 @@ impl Streams {
     }
 
     pub(crate) fn refuse(&self, bound: StreamBound, limit: Limit) -> LimitError {
-        self.refused.get_or_create(&Labels { bound }).inc();
+        self.refused.get_or_create(&[("bound", bound)]).inc();
         self.admission.refuse_stream(limit)
     }
 }

@@ -25,10 +25,6 @@ pub const DEFAULT_CAPACITY_BYTES: u64 = 256 << 20;
 /// A document up to this size is rendered inline, because a hand-off to another thread would take longer.
 const MAX_INLINE_BYTES: u64 = 16 << 10;
 
-/// Few shards, because an entry larger than its shard is not cached. By default a shard holds a dozen of the
-/// largest documents.
-const SHARDS: usize = 4;
-
 /// The document was valid at publish, so this node's copy is damaged or the rules have changed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -76,14 +72,7 @@ impl Weighter<Key, Bytes> for ByBytes {
 
 impl Renderings {
     pub fn new(capacity_bytes: u64) -> Self {
-        /// Only sizes the first allocation.
-        const EXPECTED_ITEMS: usize = 256;
-        let options = quick_cache::OptionsBuilder::new()
-            .shards(SHARDS)
-            .estimated_items_capacity(EXPECTED_ITEMS)
-            .weight_capacity(capacity_bytes)
-            .build()
-            .expect("capacity, expected items and shards are all given");
+        let options = crate::cache_options(capacity_bytes);
         let cache = Cache::with_options(options, ByBytes, Default::default(), Default::default());
         let (requests, made) = (AtomicU64::default(), AtomicU64::default());
         Self(Arc::new(Inner { cache, patches: Patches::default(), requests, made }))

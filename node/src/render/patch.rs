@@ -14,7 +14,7 @@ use meridian_model::{Digest, Document, Release};
 use meridian_replication::platform::offload;
 use meridian_replication::reads::catalog::Served;
 use quick_cache::sync::Cache;
-use quick_cache::{DefaultHashBuilder, Lifecycle, OptionsBuilder, Weighter};
+use quick_cache::{DefaultHashBuilder, Lifecycle, Weighter};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use zstd::bulk::Compressor;
@@ -93,16 +93,7 @@ impl Default for Patches {
 
 impl Patches {
     fn new(capacity_bytes: u64) -> Self {
-        /// Only sizes the first allocation.
-        const EXPECTED_ITEMS: usize = 256;
-        /// The largest patch must fit into one shard.
-        const SHARDS: usize = 4;
-        let options = OptionsBuilder::new()
-            .shards(SHARDS)
-            .estimated_items_capacity(EXPECTED_ITEMS)
-            .weight_capacity(capacity_bytes)
-            .build()
-            .expect("capacity, expected items and shards are all given");
+        let options = crate::cache_options(capacity_bytes);
         let evicted = Arc::new(AtomicU64::default());
         Self {
             cache: Cache::with_options(options, ByBytes, Default::default(), Evictions(evicted.clone())),

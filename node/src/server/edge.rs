@@ -8,7 +8,6 @@ use anyhow::Context as _;
 use futures::FutureExt as _;
 use meridian_client::Client;
 use meridian_replication::platform;
-use tokio_util::sync::CancellationToken;
 
 use super::frontend::Frontend;
 #[cfg(not(feature = "simulation"))]
@@ -18,7 +17,7 @@ use super::{
     wait_for_streams,
 };
 use crate::config::Edge;
-use crate::server::edge_upstream::{self, Location};
+use crate::server::edge_upstream;
 use crate::server::supervisor::{Policy, Supervisor};
 use crate::server::systemd;
 use crate::{grpc, http};
@@ -63,26 +62,13 @@ pub async fn run(
     let (frontend, mut metrics) = Frontend::new(&config, raise_descriptor_limit())?;
     let edge_metrics = edge_upstream::Metrics::register(metrics.registry());
     let console = http::console::Source::default();
-    let admin_stopping = CancellationToken::new();
-    let _stops_admin = admin_stopping.clone().drop_guard();
     let metrics = Arc::new(metrics);
-    let admin = frontend.start_admin_listener(
-        &config,
-        listeners.admin,
-        metrics.clone(),
-        console.clone(),
-        admin_stopping,
-    )?;
+    let (admin, _stops_admin) =
+        frontend.start_admin_listener(&config, listeners.admin, &metrics, &console)?;
 
     let upstream = Client::new(upstream).context("cannot follow the upstream")?.upstream();
     let followed = upstream.witness();
-    let location = Location {
-        data_dir: config.data_dir.clone(),
-        cluster_id: config.cluster_id.clone(),
-        region: config.region.clone(),
-    };
-    let stale_after = config.freshness.degraded_after;
-    let (replica, follower) = edge_upstream::open(location, upstream, stale_after, edge_metrics).await?;
+    let (replica, follower) = edge_upstream::open(&config, upstream, edge_metrics).await?;
     let state = grpc::Backend::Edge(replica.clone(), followed);
     let health = frontend.health.clone();
     let access = frontend.access(&config, &state);

@@ -1,11 +1,9 @@
 //! Keeps an edge's copy up to date from one upstream, and switches when that is lost or stale.
 
 use std::convert::Infallible;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use meridian_client::{News, Upstream, Witness};
-use meridian_model::Name;
 use meridian_replication::edge::{self, EdgeReplica, Receiver, Taken};
 use meridian_replication::platform::offload;
 use meridian_replication::{BarrierError, Proof, ProofSource, Replica as _, StartError};
@@ -15,6 +13,8 @@ use prometheus_client::registry::{Registry, Unit};
 use prost::Message as _;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
+
+use crate::config::Config;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -53,12 +53,6 @@ impl Metrics {
     }
 }
 
-pub(crate) struct Location {
-    pub(crate) data_dir: PathBuf,
-    pub(crate) cluster_id: Name,
-    pub(crate) region: Name,
-}
-
 pub(crate) struct UpstreamSync {
     upstream: Upstream,
     receiver: Receiver,
@@ -75,16 +69,16 @@ pub(crate) struct UpstreamSync {
 
 /// Opens the copy on disk off the runtime, because that may take seconds.
 pub(crate) async fn open(
-    location: Location,
+    config: &Config,
     upstream: Upstream,
-    stale_after: Duration,
     metrics: Metrics,
 ) -> Result<(EdgeReplica, UpstreamSync), StartError> {
     let ask = ask(upstream.witness());
-    let opened =
-        offload(move || edge::open(&location.data_dir, &location.cluster_id, &location.region, ask)).await;
+    let Config { data_dir, cluster_id, region, .. } = config.clone();
+    let opened = offload(move || edge::open(&data_dir, &cluster_id, &region, ask)).await;
     let (replica, receiver) =
         opened.unwrap_or_else(|panicked| std::panic::resume_unwind(panicked.into_panic()))?;
+    let stale_after = config.freshness.degraded_after;
     let follower = UpstreamSync {
         upstream,
         receiver,

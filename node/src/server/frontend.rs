@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use meridian_replication::platform;
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic_health::server::HealthReporter;
 
 use super::adopted;
@@ -13,18 +13,15 @@ use crate::auth::{Auth, Denials};
 use crate::config::{Config, IpFilter};
 use crate::events::{self, Events};
 use crate::grpc::{self, Backend};
-use crate::lifecycle::Health;
-use crate::lifecycle::ServingState;
+use crate::lifecycle::{Health, ServingState};
 use crate::listener::{self, ConnectionLimits, Protocol};
 use crate::observability::metrics::{Metrics, Pusher, Pushes};
 use crate::observability::telemetry::{self, Export, Requests};
 use crate::reads::access::Access;
-use crate::reads::consistency::Stamper;
-use crate::reads::consistency::{self, ConsistencyChecker};
+use crate::reads::consistency::{self, ConsistencyChecker, Stamper};
 use crate::reads::streams::Streams;
 use crate::render::cache::{DEFAULT_CAPACITY_BYTES, Renderings};
 use crate::server::supervisor::{Policy, Supervisor};
-use crate::tls::signing::Signing;
 use crate::tls::{self, ServerTls, Tls};
 use crate::{http, protocols};
 
@@ -71,8 +68,8 @@ impl Frontend {
             places: ConnectionLimits::within(descriptors, limits.connections, limits.connections_per_peer),
             tls_metrics: tls::Metrics::register(registry, tls.peers()),
             tls,
-            grpc_metrics: grpc::Metrics::register(registry).counting_requests(config.counts_requests),
-            http_metrics: http::Metrics::register(registry).counting_requests(config.counts_requests),
+            grpc_metrics: grpc::Metrics::register(registry, config.counts_requests),
+            http_metrics: http::Metrics::register(registry, config.counts_requests),
             event_metrics: events::Metrics::register(registry),
             pushes: Pushes::register(registry),
             consistency_metrics: consistency::Metrics::register(registry),
@@ -87,14 +84,15 @@ impl Frontend {
     }
 
     /// The admin listener starts first and stops last, because it must respond during loading and draining.
+    /// It stops when the guard is dropped.
     pub(super) fn start_admin_listener(
         &self,
         config: &Config,
         listener: platform::Bound,
-        metrics: Arc<Metrics>,
-        console: http::console::Source,
-        stopping: CancellationToken,
-    ) -> anyhow::Result<impl Future<Output = Result<(), http::admin::Error>> + Send + 'static> {
+        metrics: &Arc<Metrics>,
+        console: &http::console::Source,
+    ) -> anyhow::Result<(impl Future<Output = Result<(), http::admin::Error>> + Send + use<>, DropGuard)>
+    {
         let places = ConnectionLimits::new(http::admin::CONNECTIONS, http::admin::CONNECTIONS);
         let (ip_filter, tls) = (&config.network.admin, self.tls.admin());
         let options = listener::Options {
@@ -102,8 +100,10 @@ impl Frontend {
             service: ServingState::default(),
             ..self.options(config, "admin", http::PROTOCOL, ip_filter, places, tls)
         };
-        http::admin::spawn(listener, self.health.clone(), metrics, console, options, stopping)
-            .context("cannot start the admin thread")
+        let (health, stopping) = (self.health.clone(), CancellationToken::new());
+        let guard = stopping.clone().drop_guard();
+        let ended = http::admin::spawn(listener, health, metrics.clone(), console.clone(), options, stopping);
+        Ok((ended.context("cannot start the admin thread")?, guard))
     }
 
     /// Starts the metrics push if it is configured.
@@ -193,15 +193,13 @@ impl Frontend {
         let signed = http::bundle::Source {
             configs: configs.clone(),
             access: access.clone(),
-            signing: Signing::new(config.bundle_key_file.clone()),
+            key_file: config.bundle_key_file.clone(),
             cluster_id: config.cluster_id.to_string(),
         };
-        let metrics = self.event_metrics.clone();
-        let sent = http::events::Source { access: access.clone(), outbox, metrics };
         let router = configs
-            .merge(http::bundle::router(signed))
+            .merge(http::bundle::routes().with_state(signed))
             .merge(protocols::http_routes().with_state(context))
-            .merge(http::events::router(sent))
+            .merge(http::events::router(access.clone(), outbox, self.event_metrics.clone()))
             .layer(admission.http_layer());
         let (ip_filter, tls) = (&config.network.http, self.tls.http());
         let options = self.options(config, "http", http::PROTOCOL, ip_filter, self.places.clone(), tls);

@@ -33,24 +33,13 @@ pub struct TaskError {
     pub cause: String,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Supervisor {
     tasks: TaskTracker,
     stopping: CancellationToken,
     first_failure: watch::Sender<Option<TaskError>>,
     /// Names of the unfinished tasks.
     running: Arc<Mutex<Vec<&'static str>>>,
-}
-
-impl Default for Supervisor {
-    fn default() -> Self {
-        Self {
-            tasks: TaskTracker::new(),
-            stopping: CancellationToken::new(),
-            first_failure: watch::Sender::new(None),
-            running: Arc::default(),
-        }
-    }
 }
 
 impl Supervisor {

@@ -26,11 +26,6 @@ pub(super) struct CertificateInfo {
 }
 
 impl CertificateInfo {
-    /// A chain expires with its earliest certificate.
-    fn note_chain(&mut self, file: &File, chain: &[CertificateDer<'_>], now: UnixTime) {
-        self.note(file, chain.iter().filter_map(Validity::of).min_by_key(|validity| validity.until), now);
-    }
-
     /// A CA file expires with its latest certificate, because it also holds the old CA during a rotation.
     fn note_authorities(&mut self, file: &File, authorities: &[CertificateDer<'_>], now: UnixTime) {
         self.note(
@@ -76,7 +71,8 @@ impl Identity {
                 error => key.wrong(format!("has an unsupported type: {error}")),
             },
         )?;
-        info.note_chain(certificate, &chain, now);
+        // A chain expires with its first certificate to expire.
+        info.note(certificate, chain.iter().filter_map(Validity::of).min_by_key(|it| it.until), now);
         info.warnings.extend(key.exposure());
         Ok(Self { chain, key: private })
     }

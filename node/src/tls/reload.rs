@@ -12,8 +12,7 @@ use tokio_util::sync::CancellationToken;
 use super::files::{File, FileError};
 use super::material::{CertificateInfo, Peers, Server};
 use super::metrics::Metrics;
-use super::settings;
-use super::{Listeners, Tls, unusable, warnings_of};
+use super::{Listeners, Tls, settings, unusable, warnings_of};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 

@@ -9,32 +9,16 @@ use meridian_replication::platform::offload;
 
 use crate::tls::FileError;
 
-const SETTING: &str = "bundle.key_file";
+pub(crate) const SETTING: &str = "bundle.key_file";
 
 /// Bounds the read in case the path names a device.
 const MAX_FILE_BYTES: u64 = 64 << 10;
 
-/// The path of the signing key, if one is configured.
-#[derive(Clone, Debug)]
-pub struct Signing(Option<PathBuf>);
-
-impl Signing {
-    pub fn new(key_file: Option<PathBuf>) -> Self {
-        Self(key_file)
-    }
-
-    /// Checks the key at startup, so that a bad key does not go unnoticed until the first bundle. Blocks.
-    pub(crate) fn problem(&self) -> Option<FileError> {
-        read(SETTING, self.0.as_deref()?).err()
-    }
-
-    /// Reads the key on each call, so that a rotation needs no restart. Bundle requests are rare.
-    pub async fn signer(&self) -> Option<Result<Signer, FileError>> {
-        let path = self.0.clone()?;
-        let wrong =
-            FileError { key: SETTING, path: path.clone(), problem: "reading it was interrupted".to_owned() };
-        Some(offload(move || read(SETTING, &path)).await.unwrap_or(Err(wrong)))
-    }
+/// Reads the key anew for each bundle, so that an operator can replace it without a restart.
+pub(crate) async fn signer(path: PathBuf) -> Result<Signer, FileError> {
+    let wrong =
+        FileError { key: SETTING, path: path.clone(), problem: "reading it was interrupted".to_owned() };
+    offload(move || read(SETTING, &path)).await.unwrap_or(Err(wrong))
 }
 
 pub(crate) fn read(setting: &'static str, path: &Path) -> Result<Signer, FileError> {

@@ -121,27 +121,12 @@ impl Comparison {
             let _ = writeln!(text, "node {node}: {said}");
         }
         let hash = self.most_common().unwrap_or("-");
-        let _ = match self.code() {
-            exit::OK => write!(
-                text,
-                "the same on all {} nodes: {hash} at record {}",
-                self.asked.len(),
-                self.at_sequence
-            ),
-            exit::UNAVAILABLE => {
-                write!(
-                    text,
-                    "not every node was checked; the others agree: {hash} at record {}",
-                    self.at_sequence
-                )
-            }
-            _ => write!(
-                text,
-                "the records are NOT as they were written; most nodes: {hash} at record {}",
-                self.at_sequence
-            ),
+        let verdict = match self.code() {
+            exit::OK => &format!("the same on all {} nodes", self.asked.len()),
+            exit::UNAVAILABLE => "not every node was checked; the others agree",
+            _ => "the records are NOT as they were written; most nodes",
         };
-        text
+        format!("{text}{verdict}: {hash} at record {}", self.at_sequence)
     }
 
     fn json(&self) -> Value {

@@ -12,7 +12,7 @@ use meridian_load::histogram::Histogram;
 use meridian_load::report::Latency;
 use parking_lot::Mutex;
 use serde::Serialize;
-use tokio::time::{Instant, MissedTickBehavior, interval, timeout, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::project::{Environment, Project};
 
@@ -74,8 +74,7 @@ impl RegionWatchers {
     ) -> BTreeMap<String, Pushed> {
         let sent = Mutex::new(BTreeMap::new());
         let publishing = async {
-            let mut ticks = interval(PUBLISH_INTERVAL);
-            ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            let mut ticks = crate::ticks(PUBLISH_INTERVAL);
             for number in 0.. {
                 if ticks.tick().await >= time.end {
                     return;

@@ -29,7 +29,7 @@ const MALFORMED: &str = "is not a certificate or key in PEM";
 
 pub(crate) struct Authority {
     cluster_id: Name,
-    certificate_pem: String,
+    pub(crate) certificate_pem: String,
     issuer: Issuer<'static, KeyPair>,
 }
 
@@ -69,10 +69,6 @@ impl Authority {
             "is not the authority of cluster {cluster_id} with this key: give the id and the key that it was made with"
         );
         Ok(Self { cluster_id: cluster_id.clone(), certificate_pem, issuer: Issuer::new(params, key) })
-    }
-
-    pub(crate) fn certificate_pem(&self) -> &str {
-        &self.certificate_pem
     }
 
     pub(crate) fn key_pem(&self) -> String {

@@ -109,7 +109,7 @@ impl CertificateDir {
         for node in &order.nodes {
             let files = self.node(node.id);
             make_directory(&self.node_directory(node.id))?;
-            write_atomically(&files.authority, authority.certificate_pem(), PUBLIC_MODE)?;
+            write_atomically(&files.authority, &authority.certificate_pem, PUBLIC_MODE)?;
             sign(&files.public, Purpose::Public(&node.names))?;
             sign(&files.peer, Purpose::Peer(node.id))?;
         }
@@ -144,7 +144,7 @@ impl CertificateDir {
         let authority = Authority::new(&order.cluster_id)?;
         make_directory(&self.0)?;
         write_atomically(&key, &authority.key_pem(), PRIVATE_MODE)?;
-        write_atomically(&certificate, authority.certificate_pem(), PUBLIC_MODE)?;
+        write_atomically(&certificate, &authority.certificate_pem, PUBLIC_MODE)?;
         Ok(authority)
     }
 

@@ -3,19 +3,20 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::folder::{CertificateDir, CertificateRequest, NodeFiles, Pair};
 use crate::config::ClientCertificates;
 
 pub(super) fn json(folder: &CertificateDir, order: &CertificateRequest) -> String {
+    let files =
+        |pair: &Pair| json!({ "certificate_file": shown(&pair.certificate), "key_file": shown(&pair.key) });
     let of_node = |node: &super::Node| {
         let NodeFiles { public, peer, authority } = folder.node(node.id);
-        json!({
-            "node_id": node.id,
-            "tls": with(files(&public), "client_ca_file", &authority),
-            "peer_tls": with(files(&peer), "ca_file", &authority),
-        })
+        let (mut tls, mut peer_tls) = (files(&public), files(&peer));
+        tls["client_ca_file"] = shown(&authority).into();
+        peer_tls["ca_file"] = shown(&authority).into();
+        json!({ "node_id": node.id, "tls": tls, "peer_tls": peer_tls })
     };
     let authority = folder.authority();
     json!({
@@ -27,15 +28,6 @@ pub(super) fn json(folder: &CertificateDir, order: &CertificateRequest) -> Strin
         "nodes": order.nodes.iter().map(of_node).collect::<Vec<_>>(),
     })
     .to_string()
-}
-
-fn files(pair: &Pair) -> Value {
-    json!({ "certificate_file": shown(&pair.certificate), "key_file": shown(&pair.key) })
-}
-
-fn with(mut object: Value, key: &str, path: &Path) -> Value {
-    object[key] = shown(path).into();
-    object
 }
 
 pub(super) fn text(folder: &CertificateDir, order: &CertificateRequest) -> String {

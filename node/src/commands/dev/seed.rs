@@ -83,8 +83,6 @@ pub(super) fn request(since_version: u64) -> GetConfigRequest {
 }
 
 async fn all_healthy(client: &Client, count: usize) -> bool {
-    match client.cluster_status().await {
-        Ok(status) => status.nodes.len() == count && status.nodes.iter().all(|node| node.healthy),
-        Err(_) => false,
-    }
+    let Ok(status) = client.cluster_status().await else { return false };
+    status.nodes.len() == count && status.nodes.iter().all(|node| node.healthy)
 }

@@ -19,7 +19,7 @@ impl Caller {
         let view = self.view()?;
         let is_shown = |link: &Link| match link.project().ok().and_then(|name| name.parse::<Name>().ok()) {
             Some(name) => project.as_ref().is_none_or(|wanted| *wanted == name) && self.sees(&name),
-            None => project.is_none() && self.operator().may(Role::Admin, None),
+            None => project.is_none() && self.operator.may(Role::Admin, None),
         };
         let records = page(&view.directory, request.after_sequence, limit, is_shown);
         Ok(ListAuditResponse { records, last_sequence: view.directory.audit_head().sequence })

@@ -10,7 +10,7 @@ use futures::stream::{self, BoxStream};
 use meridian_proto::admin::backup_part::Part;
 use meridian_proto::admin::{BackupHeader, BackupPart};
 use tokio::sync::OwnedSemaphorePermit;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::caller::Caller;
 use crate::grpc::{reason, status};
@@ -20,13 +20,8 @@ const CHUNK_BYTES: usize = 1 << 20;
 
 impl Caller {
     pub(super) async fn backup(self) -> Result<BoxStream<'static, Result<BackupPart, Status>>, Status> {
-        let Ok(permit) = self.shared().backups.clone().try_acquire_owned() else {
-            return Err(status::because(
-                Code::ResourceExhausted,
-                reason::BACKUP_UNDER_WAY,
-                "this node is sending too many backups: wait for one, or ask another node",
-            ));
-        };
+        let text = "this node is sending too many backups: wait for one, or ask another node";
+        let permit = super::acquire(&self.shared.backups, reason::BACKUP_UNDER_WAY, text)?;
         self.view()?;
         let export = self.handle().export().await.map_err(|error| status::read(&error))?;
         let header = BackupHeader {
@@ -84,6 +79,8 @@ mod tests {
 
     use futures::TryStreamExt as _;
     use tokio::sync::Semaphore;
+
+    use tonic::Code;
 
     use super::*;
 

@@ -31,12 +31,12 @@ const MAX_TIMEOUT: Duration = Duration::from_secs(60);
 /// An operator who is authorized for the current request.
 #[derive(Clone)]
 pub(super) struct Caller {
-    operator: Operator,
+    pub(super) operator: Operator,
     origin: Option<SocketAddr>,
     deadline: Instant,
     /// Whether a publish may change the format of its environment.
     pub(super) accepts_format: bool,
-    shared: Arc<Shared>,
+    pub(super) shared: Arc<Shared>,
 }
 
 impl Admin {
@@ -61,10 +61,6 @@ impl Admin {
 }
 
 impl Caller {
-    pub(super) fn operator(&self) -> &Operator {
-        &self.operator
-    }
-
     /// The caller's address for the audit log, or an empty string.
     pub(super) fn origin(&self) -> String {
         self.origin.map(|address| address.ip().to_canonical().to_string()).unwrap_or_default()
@@ -81,10 +77,6 @@ impl Caller {
 
     pub(super) fn handle(&self) -> &Handle {
         &self.shared.handle
-    }
-
-    pub(super) fn shared(&self) -> &Shared {
-        &self.shared
     }
 
     /// Fails on a node that is not ready.
@@ -188,7 +180,7 @@ impl Caller {
 
     fn refused(&self, lack: &PermissionError) -> Status {
         self.shared.access.auth.denials().note(lack.reason(), self.origin, Some(&self.operator));
-        status::lack(lack)
+        Status::permission_denied(lack.to_string())
     }
 
     /// The validity of a new token, which may not exceed that of the caller's token.

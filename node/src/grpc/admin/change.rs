@@ -43,7 +43,7 @@ impl Change<'_> {
         let Self { id, caller } = self;
         // A large document may have waited long for its turn to be checked.
         caller.check_token()?;
-        let actor = caller.operator().to_string();
+        let actor = caller.operator.to_string();
         let proposed =
             caller.handle().propose(id, actor, caller.origin(), mutation, caller.time_left()).await;
         proposed.map_err(|error: ProposeError| status::propose(&error, id))

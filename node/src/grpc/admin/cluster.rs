@@ -40,7 +40,7 @@ impl Caller {
     /// Leaves out the projects that the caller may not read.
     pub(super) async fn service_levels(&self) -> GetServiceLevelsResponse {
         let mut told = slo::of_cluster(self.handle()).await;
-        let whole = self.operator().of_whole_cluster();
+        let whole = self.operator.of_whole_cluster();
         told.levels.retain(|level| {
             let project = level.project.as_str();
             whole || project.is_empty() || project.parse().is_ok_and(|project| self.sees(&project))

@@ -25,7 +25,7 @@ use super::caller::Caller;
 use super::events::{Extra, Tail};
 use super::{Admin, OperatorsOnly};
 use crate::auth;
-use crate::grpc::{reason, status};
+use crate::grpc::reason;
 use crate::reads::access::Access;
 
 mod messages;
@@ -105,7 +105,7 @@ impl Console {
     pub(in crate::grpc) fn new(handle: Handle, access: Arc<Access>, stopping: CancellationToken) -> Self {
         Self(Arc::new(Inner {
             admin: Admin::new(handle, access.clone()),
-            interceptor: OperatorsOnly::new(access),
+            interceptor: OperatorsOnly(access),
             pages: Arc::new(Semaphore::new(MAX_PAGES)),
             cluster: Mutex::default(),
             stopping,
@@ -130,13 +130,8 @@ impl Console {
                 (caller, Some(project))
             }
         };
-        let Ok(place) = self.0.pages.clone().try_acquire_owned() else {
-            return Err(status::because(
-                Code::ResourceExhausted,
-                reason::CONSOLES_OPEN,
-                "this node has too many open consoles: close one, or open that of another node",
-            ));
-        };
+        let text = "this node has too many open consoles: close one, or open that of another node";
+        let place = super::acquire(&self.0.pages, reason::CONSOLES_OPEN, text)?;
         Ok(Page {
             console: self.clone(),
             project: project.map(|name| follow(&caller, name)),

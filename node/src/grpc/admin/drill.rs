@@ -41,7 +41,7 @@ impl Caller {
         let drill = Drill {
             id,
             purpose: purpose.clone(),
-            operator: self.operator().to_string(),
+            operator: self.operator.to_string(),
             cut_from: cut_from.into_iter().collect(),
             undrain: undrain.into_iter().collect(),
         };

@@ -14,7 +14,7 @@ use meridian_model::state::Directory;
 use meridian_proto::admin::live_event::Kind;
 use meridian_proto::admin::{EventCounts, EventPosition, LiveEvent, TailEventsRequest, TailEventsResponse};
 use meridian_proto::raft::{ActivityRequest, ActivityResponse, ServedVersion};
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::caller::Caller;
 use crate::events::{MAX_EVENTS, merge};
@@ -55,21 +55,14 @@ impl Caller {
         self,
         request: TailEventsRequest,
     ) -> Result<BoxStream<'static, Result<TailEventsResponse, Status>>, Status> {
-        let Ok(permit) = self.shared().tails.clone().try_acquire_owned() else {
-            return Err(status::because(
-                Code::ResourceExhausted,
-                reason::EVENTS_WATCHED,
-                "this node has too many open event streams: end one, or ask another node",
-            ));
-        };
+        let text = "this node has too many open event streams: end one, or ask another node";
+        let permit = super::acquire(&self.shared.tails, reason::EVENTS_WATCHED, text)?;
         let project = self.project(&request.project)?;
-        let messages = stream::try_unfold(
-            (Tail::new(self, project, request.after), permit),
-            |(mut tail, permit)| async {
-                let message = tail.next().await?;
-                Ok(Some((message, (tail, permit))))
-            },
-        );
+        let tail = Tail::new(self, project, request.after);
+        let messages = stream::try_unfold((tail, permit), |(mut tail, permit)| async {
+            let message = tail.next().await?;
+            Ok(Some((message, (tail, permit))))
+        });
         Ok(messages.boxed())
     }
 

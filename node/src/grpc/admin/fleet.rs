@@ -15,6 +15,7 @@ use tonic::{Code, Status};
 
 use super::caller::Caller;
 use crate::grpc::{lookup, reason, status};
+use crate::observability::diagnosis::list;
 
 /// From five seconds, which a restart may take, to a month.
 const REPAIR_AFTER_MS: RangeInclusive<u64> = 5_000..=2_678_400_000;
@@ -96,13 +97,10 @@ fn selected(members: &[ListedMember], request: &DrainRequest) -> Result<Vec<u64>
             Ok(in_region.map(|listed| listed.node_id).collect())
         }
         (nodes, "") => {
-            for node in nodes {
-                if !members.iter().any(|listed| listed.node_id == *node) {
-                    let known: Vec<String> =
-                        members.iter().map(|listed| listed.node_id.to_string()).collect();
-                    let text = format!("node {node} is not a member; members are {}", known.join(", "));
-                    return Err(status::because(Code::FailedPrecondition, reason::UNKNOWN_NODE, text));
-                }
+            let known = Vec::from_iter(members.iter().map(|listed| listed.node_id));
+            if let Some(node) = nodes.iter().find(|node| !known.contains(node)) {
+                let text = format!("node {node} is not a member; members are {}", list(&known));
+                return Err(status::because(Code::FailedPrecondition, reason::UNKNOWN_NODE, text));
             }
             Ok(nodes.iter().copied().collect::<BTreeSet<u64>>().into_iter().collect())
         }
@@ -121,9 +119,7 @@ fn must_be_populated(members: &[ListedMember], region: &str) -> Result<(), Statu
 }
 
 fn must_leave_some(members: &[ListedMember], drained: &BTreeSet<u64>, request: &[u64]) -> Result<(), Status> {
-    let serves =
-        |listed: &&ListedMember| !drained.contains(&listed.node_id) && !request.contains(&listed.node_id);
-    if members.iter().any(|listed| serves(&listed)) {
+    if members.iter().any(|it| !drained.contains(&it.node_id) && !request.contains(&it.node_id)) {
         return Ok(());
     }
     Err(status::because(

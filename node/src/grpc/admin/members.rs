@@ -20,7 +20,7 @@ impl Caller {
     ) -> Result<ChangeMembersResponse, Status> {
         let ChangeMembersRequest { change, force, validate_only } = request;
         let change = parse(change)?;
-        let (actor, origin) = (self.operator().to_string(), self.origin());
+        let (actor, origin) = (self.operator.to_string(), self.origin());
         let changed =
             self.handle().change_members(change, force, validate_only, actor, origin, self.time_left()).await;
         let changed = changed.map_err(|error| status::members(&error))?;

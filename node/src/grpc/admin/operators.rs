@@ -19,7 +19,7 @@ use crate::grpc::{lookup, reason, status, wire};
 impl Caller {
     /// Works on a node that is not ready too, if it knows the token.
     pub(super) fn who_am_i(&self) -> WhoAmIResponse {
-        let operator = wire::operator(self.operator().token(), self.operator().configured());
+        let operator = wire::operator(self.operator.token(), self.operator.configured());
         WhoAmIResponse { operator: Some(operator) }
     }
 
@@ -47,7 +47,7 @@ impl Caller {
         let mut of_table: Vec<_> =
             view.directory.operators().filter(|token| self.sees_token(token)).collect();
         of_table.sort_by(|a, b| (&a.name, a.created_at_ms, a.hash).cmp(&(&b.name, b.created_at_ms, b.hash)));
-        let configured = self.shared().access.auth.configured().iter().map(auth::Operator::token);
+        let configured = self.shared.access.auth.configured().iter().map(auth::Operator::token);
         let configured =
             configured.filter(|token| self.sees_token(token)).map(|token| wire::operator(token, true));
         let of_table = of_table.into_iter().map(|operator| wire::operator(operator, false));
@@ -112,14 +112,14 @@ impl Caller {
     /// Whether the token is the caller's own, or one that the caller manages.
     pub(super) fn sees_token(&self, token: &Operator) -> bool {
         let manages = match token.projects.as_slice() {
-            [] => self.operator().may(Role::Admin, None),
-            projects => projects.iter().all(|project| self.operator().may(Role::Admin, Some(project))),
+            [] => self.operator.may(Role::Admin, None),
+            projects => projects.iter().all(|project| self.operator.may(Role::Admin, Some(project))),
         };
-        manages || token.hash == *self.operator().hash()
+        manages || token.hash == *self.operator.hash()
     }
 
     pub(super) fn configured(&self, id: KeyId) -> Option<&auth::Operator> {
-        self.shared().access.auth.configured().iter().find(|operator| operator.id() == id)
+        self.shared.access.auth.configured().iter().find(|operator| operator.id() == id)
     }
 
     fn operator_by_id(&self, id: KeyId) -> admin::Operator {

@@ -27,14 +27,8 @@ use Permission::{Cluster, OfKey, OfOperator, Project, Projects, Somewhere};
 impl Permission<'_> {
     /// The one project that the request is about, if it is about one.
     pub(super) fn project(&self) -> Option<Name> {
-        match self {
-            Self::Project(_, project) => project.parse().ok(),
-            Self::Somewhere(_)
-            | Self::Projects(..)
-            | Self::OfKey(..)
-            | Self::OfOperator(..)
-            | Self::Cluster(_) => None,
-        }
+        let Self::Project(_, project) = self else { return None };
+        project.parse().ok()
     }
 }
 

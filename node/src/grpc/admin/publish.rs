@@ -43,7 +43,7 @@ impl Caller {
             digest: document.digest,
             format,
             size_bytes: document.size_bytes,
-            author: self.operator().to_string(),
+            author: self.operator.to_string(),
             message: message.clone(),
             time_ms: 0,
             rollback_of: None,
@@ -146,8 +146,7 @@ impl Caller {
         if plain.len() <= MAX_INLINE_BYTES {
             return admit(format, plain);
         }
-        let permit =
-            tokio::time::timeout(self.time_left(), self.shared().checks.clone().acquire_owned()).await;
+        let permit = tokio::time::timeout(self.time_left(), self.shared.checks.clone().acquire_owned()).await;
         let Ok(Ok(permit)) = permit else {
             return Err(status::busy("too many large documents are being checked: try again soon"));
         };

@@ -37,7 +37,7 @@ impl Caller {
             }
         });
         let limits = limits.map(|(target, quota)| to_proto(&view.directory, target, Some(quota))).collect();
-        let common = self.shared().access.admission.common();
+        let common = self.shared.access.admission.config();
         let [total, peer, project, key] =
             [common.total, common.peer, common.project, common.key].map(|quota| quota.map(common_quota));
         Ok(ListLimitsResponse { limits, total, peer, project, key })

@@ -36,7 +36,7 @@ impl Caller {
                 version: release.version,
             })
         })?;
-        let document = cache::open(document).await.map_err(|error| status::rendering(&error))?;
+        let document = cache::open(document).await?;
         Ok(GetReleaseResponse { release: Some(wire::release(&release)), document })
     }
 

@@ -4,7 +4,6 @@
 //! is `end`, with a retry delay.
 
 use std::convert::Infallible;
-use std::fmt::Write as _;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -24,8 +23,7 @@ use super::caching::NO_STORE;
 use super::{Conditions, Context, Refusal, invalid_header};
 use crate::admission::MeteredBody;
 use crate::reads::access::{Access, AccessError, Reader};
-use crate::reads::consistency::Consistency;
-use crate::reads::consistency::Stamp;
+use crate::reads::consistency::{Consistency, Stamp};
 use crate::reads::streams::StreamPermit;
 use crate::reads::watch::{self, Feed, Position, Step, Update, Watch};
 
@@ -160,13 +158,12 @@ impl Feed for Events {
         let served = view.served(&self.environment);
         let mut text = String::new();
         if !std::mem::replace(&mut self.has_begun, true) {
-            writeln!(text, "retry: {}", fastrand::u64(RETRY_AFTER_MS))
-                .expect("writing to a string does not fail");
+            text += &format!("retry: {}\n", fastrand::u64(RETRY_AFTER_MS));
         }
         let data = match (self.position.step(served.map(|served| served.release.version)), served) {
             (Step::Wait, _) => return Ok(None),
             (Step::Send, Some(served)) => {
-                writeln!(text, "id: {}", served.release.version).expect("writing to a string does not fail");
+                text += &format!("id: {}\n", served.release.version);
                 access.renderings.event(served).await?
             }
             (Step::Send | Step::UpToDate, _) => {

@@ -22,7 +22,7 @@ use percent_encoding::percent_decode_str;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 use prost::Message as _;
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataMap;
 use tonic::transport::{Channel, Endpoint};
@@ -103,8 +103,7 @@ impl Pusher {
 
     pub(crate) async fn run(mut self, stopping: CancellationToken) -> Result<(), Infallible> {
         let began_ns = now_ns();
-        let mut ticks = interval(self.interval);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticks = crate::ticks(self.interval);
         // The first tick is immediate.
         ticks.tick().await;
         while stopping.run_until_cancelled(ticks.tick()).await.is_some() {

@@ -23,7 +23,7 @@ pub(super) const MAX_REGIONS: usize = 64;
 #[derive(Debug)]
 pub(super) struct Ledger {
     region: String,
-    objectives: Objectives,
+    pub(super) objectives: Objectives,
     /// The Unix time of the start. Slots are numbered from 1970, so that they keep their meaning on disk.
     started: Duration,
     uptime: Duration,
@@ -33,7 +33,7 @@ pub(super) struct Ledger {
     own: [Series; Slo::ALL.len()],
     /// Probe results by region.
     reached: BTreeMap<String, Series>,
-    projects: TopProjects,
+    pub(super) projects: TopProjects,
 }
 
 impl Ledger {
@@ -86,14 +86,6 @@ impl Ledger {
         let own = Slo::ALL.into_iter().filter(|slo| *slo != Slo::Reachability);
         let own = own.map(|slo| (slo, self.region.as_str(), &self.own[slo as usize]));
         own.chain(self.reached.iter().map(|(region, series)| (Slo::Reachability, region.as_str(), series)))
-    }
-
-    pub(super) fn projects(&self) -> &TopProjects {
-        &self.projects
-    }
-
-    pub(super) fn objectives(&self) -> &Objectives {
-        &self.objectives
     }
 
     pub(super) fn now(&self) -> Duration {

@@ -3,10 +3,8 @@
 use std::fmt;
 
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
-use prometheus_client::metrics::MetricType;
-use prometheus_client::metrics::counter::{ConstCounter, Counter};
-use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::encoding::DescriptorEncoder;
+use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
 
@@ -14,6 +12,7 @@ use super::ServiceLevels;
 use super::ledger::OTHER_PROJECTS;
 use super::series::{Counts, WINDOWS};
 use crate::config::Slo;
+use crate::observability::metrics::Scrape;
 
 #[derive(Clone, Debug)]
 pub(super) struct Metrics {
@@ -47,53 +46,42 @@ impl ServiceLevels {
 }
 
 impl Collector for ServiceLevels {
-    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let ledger = self.ledger();
+    fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let (ledger, mut out) = (self.ledger(), Scrape(encoder));
         let help = "Good and bad events, by objective and region";
-        let mut events = encoder.encode_descriptor("meridian_slo_events", help, None, MetricType::Counter)?;
-        for (slo, region, series) in ledger.series() {
-            for (outcome, count) in outcomes(series.total()) {
-                let labels = [("slo", slo.name()), ("region", region), ("outcome", outcome)];
-                ConstCounter::new(count).encode(events.encode_family(&labels)?)?;
-            }
-        }
+        let events = ledger
+            .series()
+            .flat_map(|(slo, region, series)| outcomes(slo, ("region", region), series.total()));
+        out.counters("meridian_slo_events", help, events)?;
         let help = "Good and bad events of the busiest projects; the rest is summed as _other";
-        let mut events =
-            encoder.encode_descriptor("meridian_slo_project_events", help, None, MetricType::Counter)?;
-        let others = ledger.projects().others();
-        let top = ledger.projects().top().flat_map(|(project, top)| {
+        let others = ledger.projects.others();
+        let top = ledger.projects.top().flat_map(|(project, top)| {
             [(Slo::Reads, top.reads.total()), (Slo::Latency, top.latency.total())]
                 .map(|(slo, total)| (slo, project.as_str(), total))
         });
         let others =
             [(Slo::Reads, OTHER_PROJECTS, others.answers), (Slo::Latency, OTHER_PROJECTS, others.latency)];
-        for (slo, project, total) in top.chain(others) {
-            for (outcome, count) in outcomes(total) {
-                let labels = [("slo", slo.name()), ("project", project), ("outcome", outcome)];
-                ConstCounter::new(count).encode(events.encode_family(&labels)?)?;
-            }
-        }
+        let events = top.chain(others).flat_map(|(slo, name, total)| outcomes(slo, ("project", name), total));
+        out.counters("meridian_slo_project_events", help, events)?;
         let help = "Share of the events that may be bad";
-        let mut allowed =
-            encoder.encode_descriptor("meridian_slo_allowed_ratio", help, None, MetricType::Gauge)?;
-        let share = |slo| f64::from(ledger.objectives().allowed_per_million(slo)) / 1e6;
-        for slo in Slo::ALL {
-            ConstGauge::new(share(slo)).encode(allowed.encode_family(&[("slo", slo.name())])?)?;
-        }
+        let share = |slo| f64::from(ledger.objectives.allowed_per_million(slo)) / 1e6;
+        let allowed = Slo::ALL.map(|slo| ([("slo", slo.name())], share(slo)));
+        out.gauges("meridian_slo_allowed_ratio", help, allowed)?;
         let help = "Share of bad events on this node, divided by the allowed share";
-        let mut burn_rates =
-            encoder.encode_descriptor("meridian_slo_burn_rate", help, None, MetricType::Gauge)?;
+        let mut burn_rates = Vec::new();
         for (slo, region, series) in ledger.series() {
             for (window, counts) in WINDOWS.iter().zip(series.windows(ledger.now())) {
                 let labels = [("slo", slo.name()), ("region", region), ("window", window.name)];
-                let rate = counts.bad as f64 / counts.all().max(1) as f64 / share(slo);
-                ConstGauge::new(rate).encode(burn_rates.encode_family(&labels)?)?;
+                burn_rates.push((labels, counts.bad as f64 / counts.all().max(1) as f64 / share(slo)));
             }
         }
-        Ok(())
+        out.gauges("meridian_slo_burn_rate", help, burn_rates)
     }
 }
 
-fn outcomes(counts: Counts) -> [(&'static str, u64); 2] {
-    [("good", counts.good), ("bad", counts.bad)]
+type Label<'a> = (&'a str, &'a str);
+
+fn outcomes(slo: Slo, scope: Label<'_>, counts: Counts) -> [([Label<'_>; 3], u64); 2] {
+    let labels = |outcome| [("slo", slo.name()), scope, ("outcome", outcome)];
+    [(labels("good"), counts.good), (labels("bad"), counts.bad)]
 }

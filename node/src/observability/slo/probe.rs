@@ -14,7 +14,7 @@ use meridian_client::tls::Identity;
 use meridian_client::{Client, Endpoint, Error, Options, Secret, Tls};
 use meridian_replication::platform::offload;
 use meridian_replication::{Handle, ListedMember};
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::ServiceLevels;
@@ -63,10 +63,8 @@ struct Target {
     is_inconclusive: bool,
 }
 
-enum ProbeResult {
-    Counts(Counts),
-    Inconclusive(Error),
-}
+/// An error is inconclusive: it says nothing about whether the region serves readers.
+type ProbeResult = Result<Counts, Error>;
 
 impl Prober {
     pub(crate) fn new(handle: Handle, levels: ServiceLevels, config: &Config) -> Self {
@@ -82,8 +80,7 @@ impl Prober {
     ) -> Result<(), Infallible> {
         let mut targets = BTreeMap::<String, Target>::new();
         let mut reads = FuturesUnordered::new();
-        let mut ticks = tokio::time::interval(PROBE_INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticks = crate::ticks(PROBE_INTERVAL);
         loop {
             tokio::select! {
                 () = stopping.cancelled() => return Ok(()),
@@ -149,11 +146,11 @@ impl Prober {
     fn record(&self, targets: &mut BTreeMap<String, Target>, region: String, result: ProbeResult) {
         let Some(target) = targets.get_mut(&region) else { return };
         match result {
-            ProbeResult::Counts(counts) => {
+            Ok(counts) => {
                 target.is_inconclusive = false;
                 self.levels.ledger().reached(region, counts);
             }
-            ProbeResult::Inconclusive(error) => {
+            Err(error) => {
                 // Clearing the endpoints recreates the client, and keeps pending probes from flipping back.
                 if matches!(error, Error::Handshake { .. }) && !target.endpoints.is_empty() {
                     target.uses_system_roots = !target.uses_system_roots;
@@ -169,14 +166,14 @@ impl Prober {
 
 async fn read(region: String, client: Client) -> (String, ProbeResult) {
     let result = match client.get_config(GetConfigRequest::default()).await {
-        Ok(_) => ProbeResult::Counts(Counts::one(true)),
+        Ok(_) => Ok(Counts::one(true)),
         Err(error) => match error {
             Error::Unavailable { .. }
             | Error::Busy { .. }
             | Error::Stale { .. }
             | Error::CutShort { .. }
             | Error::Unknown { .. }
-            | Error::MaybeDone { .. } => ProbeResult::Counts(Counts::one(false)),
+            | Error::MaybeDone { .. } => Ok(Counts::one(false)),
             // A node of an older release has no canary.
             Error::Refused { .. }
             | Error::NotFound { .. }
@@ -186,7 +183,7 @@ async fn read(region: String, client: Client) -> (String, ProbeResult) {
             | Error::Malformed { .. }
             | Error::Handshake { .. }
             | Error::Options(_)
-            | Error::Tls(_) => ProbeResult::Inconclusive(error),
+            | Error::Tls(_) => Err(error),
         },
     };
     (region, result)

@@ -20,7 +20,7 @@ use crate::config::Objectives;
 #[derive(Clone, Debug)]
 pub struct Tally(Arc<Inner>);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Inner {
     /// A single read that takes longer is slow, in microseconds.
     latency_us: AtomicU64,
@@ -95,12 +95,7 @@ impl Requester {
 
 impl Default for Tally {
     fn default() -> Self {
-        let tally = Self(Arc::new(Inner {
-            latency_us: AtomicU64::default(),
-            projects: RwLock::default(),
-            others: Answers::default(),
-            operators: Default::default(),
-        }));
+        let tally = Self(Arc::default());
         tally.set_latency_threshold(Objectives::default().latency);
         tally
     }

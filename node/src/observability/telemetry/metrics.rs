@@ -1,26 +1,20 @@
 //! Metrics of sampled requests and their spans.
 
-use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue};
+use prometheus_client::encoding::EncodeLabelValue;
 use prometheus_client::metrics::counter::Counter;
-use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-use crate::observability::metrics::show;
+use crate::observability::metrics::{CounterBy, show};
 
 #[derive(Clone, Debug, Default)]
 pub struct Metrics {
-    sampled: Family<Sampled, Counter>,
+    sampled: CounterBy<SamplingReason>,
     pub(super) withheld: Counter,
     pub(super) exported: Counter,
-    dropped: Family<Dropped, Counter>,
+    dropped: CounterBy<Reason>,
     /// Spans that wait for the collector, those under way included.
     pub(super) queued: Gauge,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Sampled {
-    why: SamplingReason,
 }
 
 /// The reason to sample a request. Variant names are metric labels.
@@ -34,11 +28,6 @@ pub(super) enum SamplingReason {
     Asked,
     Failed,
     Slow,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Dropped {
-    reason: Reason,
 }
 
 /// Why a span did not get to the collector.
@@ -67,8 +56,8 @@ impl SamplingReason {
 impl Metrics {
     pub fn register(registry: &mut Registry) -> Self {
         let metrics = Self::default();
-        show(&metrics.sampled, SamplingReason::ALL.map(|why| Sampled { why }));
-        show(&metrics.dropped, [Reason::Queue, Reason::Collector].map(|reason| Dropped { reason }));
+        show(&metrics.sampled, SamplingReason::ALL.map(|why| [("why", why)]));
+        show(&metrics.dropped, [Reason::Queue, Reason::Collector].map(|reason| [("reason", reason)]));
         let registry = registry.sub_registry_with_prefix("meridian_telemetry");
         registry.register("requests", "Sampled requests, by reason", metrics.sampled.clone());
         registry.register(
@@ -83,10 +72,10 @@ impl Metrics {
     }
 
     pub(super) fn sampled(&self, why: SamplingReason) {
-        self.sampled.get_or_create(&Sampled { why }).inc();
+        self.sampled.get_or_create(&[("why", why)]).inc();
     }
 
     pub(super) fn dropped(&self, reason: Reason, spans: u64) {
-        self.dropped.get_or_create(&Dropped { reason }).inc_by(spans);
+        self.dropped.get_or_create(&[("reason", reason)]).inc_by(spans);
     }
 }

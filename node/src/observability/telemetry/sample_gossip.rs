@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use meridian_proto::raft::SampledRequest;
 use meridian_replication::Handle;
-use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use super::requests::Requests;
@@ -33,8 +32,7 @@ pub(crate) async fn gossip(
         }
     }));
     let mut clock = Clock::new(Instant::now());
-    let mut ticks = tokio::time::interval(GOSSIP_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = crate::ticks(GOSSIP_INTERVAL);
     while stopping.run_until_cancelled(ticks.tick()).await.is_some() {
         sampler.set_window(clock.window(handle.catalog().view().fresh_as_of_ms(), Instant::now()));
         let Counts { window, kinds, counts } = sampler.take_changes();

@@ -58,7 +58,7 @@ fn quorum(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
     let voters = seen.reports.iter().filter(|report| report.voter);
     let (answering, silent): (Vec<&NodeReport>, Vec<&NodeReport>) =
         voters.partition(|report| report.status.is_ok());
-    let (answering, silent) = (answering.len(), ids(&silent));
+    let (answering, silent) = (answering.len(), Vec::from_iter(silent.iter().map(|it| it.node_id)));
     let voters = answering + silent.len();
     let majority = voters / 2 + 1;
     let verb = if silent.len() == 1 { "does" } else { "do" };
@@ -194,10 +194,6 @@ fn votes(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
         let spread = regions.iter().map(|(region, votes)| format!("{region} {votes}"));
         Some(Subject::Votes.ok(spread.collect::<Vec<_>>().join(", ")))
     })
-}
-
-fn ids(reports: &[&NodeReport]) -> Vec<u64> {
-    reports.iter().map(|report| report.node_id).collect()
 }
 
 #[cfg(test)]

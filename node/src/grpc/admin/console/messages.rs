@@ -88,14 +88,14 @@ impl Caller {
 
     /// Returns a client's kind, name and quota per node, or `None` if the operator may not see it.
     fn limited(&self, who: &Who) -> Option<(&'static str, String, Option<f64>)> {
-        let common = self.shared().access.admission.common();
+        let common = self.shared.access.admission.config();
         let rate = |quota: Option<Quota>| quota.map(|quota| quota.rate_per_s());
         let view = self.handle().catalog().view();
         let own = |target| view.directory.quota(&target).map(|quota| quota.requests_per_second());
         match who {
             Who::Peer(address) => {
                 let data = ("address", address.clone(), rate(common.peer));
-                self.operator().of_whole_cluster().then_some(data)
+                self.operator.of_whole_cluster().then_some(data)
             }
             Who::Project(name) => {
                 let project: Name = name.parse().ok()?;

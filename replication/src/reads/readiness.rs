@@ -10,7 +10,7 @@ pub enum Readiness {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotReady {
     /// No cluster was formed yet, or this node has not heard from it.
-    #[error("not a membership yet: waiting for {}", founders(.waiting_for))]
+    #[error("no membership yet: waiting for {}", founders(.waiting_for))]
     NoMembership {
         /// Founders that have not answered, each with the reason.
         waiting_for: Vec<String>,

@@ -210,5 +210,4 @@ fn size(bytes: u64) -> String {
 }
 
 #[cfg(test)]
-#[path = "host_checks_test.rs"]
 mod tests;

@@ -157,10 +157,10 @@ metrics-size BINARY="target/release/meridian" *ARGS:
 prometheus BINARY="target/release/meridian":
     node/tests/prometheus/run.sh {{BINARY}}
 
-# Measure how soon a lone node serves from its disk. Fills DIR first if it does not exist.
-cold-start DIR ENVIRONMENTS="1000" RELEASES="100" DOCUMENT_BYTES="500":
-    cargo build --release -p meridian-replication --example cold_start
-    target/release/examples/cold_start {{DIR}} {{ENVIRONMENTS}} {{RELEASES}} {{DOCUMENT_BYTES}}
+# Measure how soon a lone node with 100,000 releases serves after a kill and after a stop, and its memory.
+cold-start *ARGS:
+    cargo build --profile dist -p meridian -p meridian-baseline
+    python3 chaos/bench/cold_start.py target/dist/meridian {{ARGS}}
 
 # Kill nodes under load and check that nothing acknowledged is lost. 100 kills take ten minutes. Needs root and TUN devices.
 crash-loop KILLS="100" *ARGS:

@@ -52,12 +52,12 @@ def free_ports(count: int) -> list[int]:
             return ports
 
 
-def until(condition: Callable[[], object], what: str, timeout_s: float = 120) -> None:
+def until(condition: Callable[[], object], what: str, timeout_s: float = 120, interval_s: float = 0.1) -> None:
     deadline = time.monotonic() + timeout_s
     while not condition():
         if time.monotonic() > deadline:
             raise TimeoutError(f"waited {timeout_s} s for {what}")
-        time.sleep(0.1)
+        time.sleep(interval_s)
 
 
 def spawn(*command: object, token: str = TOKEN) -> Process:

@@ -10,7 +10,7 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
-use fake::{Act, Node, closed_port, limited, pushed, refused, stale};
+use fake::{Act, Node, closed_port, limited, refused, stale};
 use meridian_client::Endpoint;
 use meridian_ctl::exit;
 use tonic::{Code, Status};
@@ -24,8 +24,12 @@ fn meridian(endpoint: &Endpoint, line: &str) -> Command {
     command
 }
 
-fn output(endpoint: &Endpoint, line: &str) -> Output {
-    meridian(endpoint, line).spawn().unwrap().wait_with_output().unwrap()
+/// Runs the command to its end and asserts its exit code.
+#[track_caller]
+fn exits_with(code: u8, endpoint: &Endpoint, line: &str) -> Output {
+    let output = meridian(endpoint, line).spawn().unwrap().wait_with_output().unwrap();
+    assert_exit(&output, code);
+    output
 }
 
 fn text(bytes: &[u8]) -> &str {
@@ -41,8 +45,7 @@ fn assert_exit(output: &Output, code: u8) {
 async fn get_prints_the_document_alone() {
     let node = Node::start(Act::Serve).await;
     node.serves(1, vec![b'x'; 5 << 20]);
-    let output = output(&node.endpoint, "get shop/live");
-    assert_exit(&output, exit::OK);
+    let output = exits_with(exit::OK, &node.endpoint, "get shop/live");
     assert_eq!(output.stdout, vec![b'x'; 5 << 20]);
     assert!(output.stderr.is_empty(), "{}", text(&output.stderr));
 }
@@ -100,21 +103,18 @@ async fn each_failure_has_its_exit_code() {
         (Act::Say(limited("LIMIT_KEY", Duration::from_secs(60))), "limit show", exit::BUSY),
     ] {
         let node = Node::start(act).await;
-        let output = output(&node.endpoint, line);
-        assert_exit(&output, code);
+        let output = exits_with(code, &node.endpoint, line);
         assert_eq!(text(&output.stderr).contains("error: "), code != exit::OK, "{}", text(&output.stderr));
         assert_eq!(output.stdout.is_empty(), code != exit::OK, "{}", text(&output.stdout));
     }
-    let output = output(&closed_port().await, "project list");
-    assert_exit(&output, exit::UNAVAILABLE);
+    let output = exits_with(exit::UNAVAILABLE, &closed_port().await, "project list");
     assert!(text(&output.stderr).contains("\nhint: "), "{}", text(&output.stderr));
 }
 
 #[tokio::test]
 async fn json_error_is_one_line() {
     let node = Node::start(Act::Say(Status::not_found("no such environment"))).await;
-    let output = output(&node.endpoint, "get shop/live --output json");
-    assert_exit(&output, exit::NOT_FOUND);
+    let output = exits_with(exit::NOT_FOUND, &node.endpoint, "get shop/live --output json");
     let error: serde_json::Value = serde_json::from_slice(&output.stderr).unwrap();
     assert_eq!(error["error"]["code"], "not_found");
     assert_eq!(error["error"]["message"], "no such environment");
@@ -129,25 +129,21 @@ async fn status_unhealthy_sets_exit_code() {
         ("status --check", exit::UNHEALTHY),
         ("status --wait healthy --timeout 500ms", exit::NOT_IN_TIME),
     ] {
-        let output = output(&node.endpoint, line);
-        assert_exit(&output, code);
+        let output = exits_with(code, &node.endpoint, line);
         assert!(text(&output.stdout).contains("answered by node"), "{}", text(&output.stdout));
         assert!(output.stderr.is_empty(), "{}", text(&output.stderr));
     }
     node.will(Act::Say(Status::permission_denied("not yours")));
-    let refused = output(&node.endpoint, "status --wait healthy --timeout 20s");
-    assert_exit(&refused, exit::NOT_ALLOWED);
+    exits_with(exit::NOT_ALLOWED, &node.endpoint, "status --wait healthy --timeout 20s");
     let closed_port = closed_port().await;
-    let output = output(&closed_port, "status");
-    assert_exit(&output, exit::UNAVAILABLE);
+    let output = exits_with(exit::UNAVAILABLE, &closed_port, "status");
     assert!(text(&output.stderr).contains(&closed_port.to_string()), "{}", text(&output.stderr));
 }
 
 #[tokio::test]
 async fn unknown_outcome_hints_at_lookup() {
     let node = Node::start(Act::Hang).await;
-    let output = output(&node.endpoint, "project create shop --output json");
-    assert_exit(&output, exit::OUTCOME_UNKNOWN);
+    let output = exits_with(exit::OUTCOME_UNKNOWN, &node.endpoint, "project create shop --output json");
     let error: serde_json::Value = serde_json::from_slice(&output.stderr).unwrap();
     let id = error["error"]["request_id"].as_str().unwrap();
     let hint = error["error"]["hint"].as_str().unwrap();
@@ -176,23 +172,20 @@ async fn new_secret_is_printed_once_on_stdout() {
         ("operator rotate", "op-"),
     ] {
         let node = Node::start(Act::Serve).await;
-        let shown = output(&node.endpoint, line);
-        assert_exit(&shown, exit::OK);
+        let shown = exits_with(exit::OK, &node.endpoint, line);
         let secret = text(&shown.stdout).strip_suffix('\n').unwrap();
         assert!(secret.starts_with(start) && secret.len() == start.len() + 32, "{line}: {secret}");
         let note = text(&shown.stderr);
         assert!(note.contains("shown this once") && !note.contains(secret), "{note}");
         assert!(!node.asked()[0].request_id.is_empty(), "{line}");
 
-        let json = output(&node.endpoint, &format!("{line} --output json"));
-        assert_exit(&json, exit::OK);
+        let json = exits_with(exit::OK, &node.endpoint, &format!("{line} --output json"));
         let json: serde_json::Value = serde_json::from_slice(&json.stdout).unwrap();
         let wanted = json.get("secret").or(json.get("token")).and_then(|wanted| wanted.as_str()).unwrap();
         assert!(wanted.starts_with(start) && wanted != secret, "{line}: made anew");
 
         node.will(Act::Hang);
-        let lost = output(&node.endpoint, line);
-        assert_exit(&lost, exit::OUTCOME_UNKNOWN);
+        let lost = exits_with(exit::OUTCOME_UNKNOWN, &node.endpoint, line);
         assert!(text(&lost.stderr).contains("is lost"), "{}", text(&lost.stderr));
     }
 }
@@ -200,8 +193,7 @@ async fn new_secret_is_printed_once_on_stdout() {
 #[tokio::test]
 async fn busy_error_reports_retry_after() {
     let node = Node::start(Act::Say(limited("LIMIT_PROJECT", Duration::from_secs(60)))).await;
-    let shown = output(&node.endpoint, "get shop/live --output json");
-    assert_exit(&shown, exit::BUSY);
+    let shown = exits_with(exit::BUSY, &node.endpoint, "get shop/live --output json");
     let error: serde_json::Value = serde_json::from_slice(&shown.stderr).unwrap();
     let wait = error["error"]["retry_after_ms"].as_u64().unwrap();
     assert!((50_000..=60_001).contains(&wait), "{error}");
@@ -219,8 +211,7 @@ async fn tls_flags_are_files() {
         ("status --server-name a/b", exit::USAGE, "neither a DNS name nor an IP address"),
         ("status --server-name node.test", exit::UNAVAILABLE, "does not speak TLS at this port"),
     ] {
-        let shown = output(&node.endpoint, line);
-        assert_exit(&shown, code);
+        let shown = exits_with(code, &node.endpoint, line);
         assert!(text(&shown.stderr).contains(wanted), "{line}: {}", text(&shown.stderr));
     }
     let unset = ["MERIDIAN_CA", "MERIDIAN_CLIENT_CERTIFICATE", "MERIDIAN_CLIENT_KEY", "MERIDIAN_SERVER_NAME"];
@@ -232,14 +223,9 @@ async fn tls_flags_are_files() {
 #[tokio::test]
 async fn watch_counts_and_reconnects() {
     let node = Node::start(Act::Serve).await;
-    for versions in [[1, 2], [2, 3]] {
-        let stream = node.next_stream();
-        for version in versions {
-            stream.send(pushed(version)).await.unwrap();
-        }
-    }
-    let output = output(&node.endpoint, "watch shop/live --count 3 --output json");
-    assert_exit(&output, exit::OK);
+    node.pushes(&[1, 2]);
+    node.pushes(&[2, 3]);
+    let output = exits_with(exit::OK, &node.endpoint, "watch shop/live --count 3 --output json");
     let lines =
         text(&output.stdout).lines().map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap());
     assert_eq!(lines.map(|line| line["version"].as_u64().unwrap()).collect::<Vec<_>>(), [1, 2, 3]);
@@ -249,8 +235,7 @@ async fn watch_counts_and_reconnects() {
 #[tokio::test]
 async fn watch_interrupted_exits_with_success() {
     let node = Node::start(Act::Serve).await;
-    let stream = node.next_stream();
-    stream.send(pushed(1)).await.unwrap();
+    let _stream = node.pushes(&[1]);
     let mut child: Child = meridian(&node.endpoint, "watch shop/live").spawn().unwrap();
     let mut line = String::new();
     BufReader::new(child.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
@@ -262,7 +247,6 @@ async fn watch_interrupted_exits_with_success() {
 
 #[tokio::test]
 async fn watch_without_nodes_is_unavailable() {
-    let output = output(&closed_port().await, "watch shop/live");
-    assert_exit(&output, exit::UNAVAILABLE);
+    let output = exits_with(exit::UNAVAILABLE, &closed_port().await, "watch shop/live");
     assert!(text(&output.stderr).contains("cannot connect"), "{}", text(&output.stderr));
 }

@@ -55,9 +55,7 @@ async fn node_without_peers_serves_from_disk() {
         cluster.served(id, &at, "kept").await;
         cluster.ready(id).await;
     }
-    for id in 1..=3 {
-        cluster.stop(id).await;
-    }
+    cluster.stop_all().await;
     cluster.start(2).await;
     let view = cluster.up[&2].catalog().view();
     assert!(view.revision >= revision, "{} < {revision}", view.revision);
@@ -77,9 +75,7 @@ async fn never_complete_node_is_not_ready_without_peers() {
     for id in 1..=3 {
         cluster.ready(id).await;
     }
-    for id in 1..=3 {
-        cluster.stop(id).await;
-    }
+    cluster.stop_all().await;
     std::fs::remove_file(cluster.disk(2).join("complete")).unwrap();
     cluster.start(2).await;
     assert!(!cluster.up[&2].readiness().is_ready());

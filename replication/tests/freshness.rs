@@ -6,7 +6,7 @@ use std::time::Duration;
 use meridian_model::{Document, Format, Mutation, Outcome, Refusal};
 use meridian_replication::BarrierError;
 
-use crate::support::{Cluster, DEADLINE, eventually, fresh_id, publish};
+use crate::support::{Cluster, DEADLINE, eventually, fresh_id, publish, until};
 
 mod support;
 
@@ -33,12 +33,12 @@ async fn staleness_grows_without_quorum_and_recovers() {
     cluster.stop(leader).await;
     cluster.stop(other).await;
     let mut before = Duration::ZERO;
-    eventually("it says how long it has been alone", async || {
+    until("it says how long it has been alone", async || {
         let staleness = cluster.up[&survivor].staleness().unwrap();
         // The stopping leader may still answer a pending request.
         let goes_on = staleness > before;
         before = staleness;
-        (goes_on && staleness > FRESH * 2).then_some(())
+        goes_on && staleness > FRESH * 2
     })
     .await;
     let handle = &cluster.up[&survivor];

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use meridian_model::{Mutation, Outcome};
 use meridian_replication::{ServiceState, TransferError};
 
-use crate::support::{Cluster, DEADLINE, TOKEN, eventually, region_of};
+use crate::support::{Cluster, DEADLINE, TOKEN, eventually, region_of, until};
 
 mod support;
 
@@ -21,11 +21,16 @@ async fn drain(cluster: &Cluster, nodes: &[u64], undrain: bool) {
 }
 
 async fn led_by(cluster: &Cluster, node: u64) {
-    eventually(&format!("node {node} leads"), async || {
+    until(&format!("node {node} leads"), async || {
         let leaders: Vec<_> = cluster.up.values().map(|handle| handle.leader()).collect();
-        leaders.iter().all(|leader| *leader == Some(node)).then_some(())
+        leaders.iter().all(|leader| *leader == Some(node))
     })
     .await;
+}
+
+#[track_caller]
+fn assert_refused(answer: &Result<u64, TransferError>, says: &str) {
+    assert!(matches!(answer, Err(TransferError::Refused(why)) if why.contains(says)), "{answer:?}");
 }
 
 fn others(leader: u64) -> [u64; 2] {
@@ -47,10 +52,7 @@ async fn transfer_moves_leadership_to_named_voter() {
         let handle = cluster.up[&leader].clone();
         assert_eq!(handle.transfer_leader(Some(leader), DEADLINE).await, Ok(leader), "it leads already");
         let unknown = handle.transfer_leader(Some(9), DEADLINE).await;
-        assert!(
-            matches!(&unknown, Err(TransferError::Refused(why)) if why.contains("not a member")),
-            "{unknown:?}"
-        );
+        assert_refused(&unknown, "not a member");
 
         assert_eq!(handle.transfer_leader(Some(to), DEADLINE).await, Ok(to));
         cluster.publish(&at, &round.to_string()).await;
@@ -62,10 +64,7 @@ async fn transfer_moves_leadership_to_named_voter() {
     let handle = &cluster.up[&leader];
     // The probe fails before leadership is given up.
     let refused = handle.transfer_leader(Some(gone), DEADLINE).await;
-    assert!(
-        matches!(&refused, Err(TransferError::Refused(why)) if why.contains("does not answer")),
-        "{refused:?}"
-    );
+    assert_refused(&refused, "does not answer");
     // Without a target, the remaining voter takes over once the stopped one counts as silent.
     let led_by = eventually("a node takes over", async || handle.transfer_leader(None, DEADLINE).await.ok());
     assert_eq!(led_by.await, left);
@@ -87,7 +86,7 @@ async fn drained_leader_transfers_at_once() {
         begun.elapsed()
     );
     let refused = cluster.up[&second].transfer_leader(Some(leader), DEADLINE).await;
-    assert!(matches!(&refused, Err(TransferError::Refused(why)) if why.contains("drained")), "{refused:?}");
+    assert_refused(&refused, "drained");
     // Back in service, it is preferred again.
     drain(&cluster, &[leader], true).await;
     led_by(&cluster, leader).await;
@@ -146,10 +145,9 @@ async fn self_repair_replaces_lost_voter() {
     let leader = cluster.leader().await;
     let [lost, _] = others(leader);
     for (id, region) in [(4, region_of(leader)), (5, region_of(lost))] {
-        cluster.invite(id, region, Some(TOKEN), false);
-        cluster.start(id).await;
-        eventually("it is a member", async || {
-            cluster.up[&leader].members().iter().any(|listed| listed.node_id == id).then_some(())
+        cluster.join(id, region, Some(TOKEN), false).await;
+        until("it is a member", async || {
+            cluster.up[&leader].members().iter().any(|listed| listed.node_id == id)
         })
         .await;
     }
@@ -157,20 +155,19 @@ async fn self_repair_replaces_lost_voter() {
         Mutation::SetPlacement { regions: Vec::new(), repair_after_ms: Some(3_000), expect_version: None };
     assert_eq!(cluster.propose(repair).await.1, Outcome::Done);
     cluster.stop(lost).await;
-    eventually("the learner of its region votes", async || {
+    until("the learner of its region votes", async || {
         let members = cluster.up[&leader].members();
         let votes = |id| members.iter().any(|listed| listed.node_id == id && listed.voter);
         assert!(!votes(4), "the region that has a vote gets no second one: {members:#?}");
-        (votes(5) && members.iter().all(|listed| listed.node_id != lost)).then_some(())
+        votes(5) && members.iter().all(|listed| listed.node_id != lost)
     })
     .await;
-    eventually("each step is in the journal", async || {
+    until("each step is in the journal", async || {
         let view = cluster.up[&leader].catalog().view();
         let by_repair = view.directory.fleet().events().filter(|(_, event)| event.actor == "self-repair");
         let told: Vec<String> = by_repair.map(|(_, event)| event.text.clone()).collect();
         let steps = ["to be replaced", "is to vote in the place", "replaced"];
-        (told.len() == steps.len() && told.iter().zip(steps).all(|(line, step)| line.contains(step)))
-            .then_some(())
+        told.len() == steps.len() && told.iter().zip(steps).all(|(line, step)| line.contains(step))
     })
     .await;
     cluster.publish(&at, "1").await;

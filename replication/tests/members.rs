@@ -10,7 +10,7 @@ use meridian_replication::{
 };
 use tempfile::TempDir;
 
-use crate::support::{Cluster, DEADLINE, TOKEN, eventually, free_address, large_document, publish};
+use crate::support::{Cluster, DEADLINE, TOKEN, eventually, free_address, large_document, publish, until};
 use MembershipChange::{Add, Demote, Promote, Remove, Replace};
 
 mod support;
@@ -37,8 +37,7 @@ impl Cluster {
 
     /// Starts a node with a token, and waits until it is the only learner.
     async fn learner(&mut self, id: u64, region: &str) {
-        self.invite(id, region, Some(TOKEN), false);
-        self.start(id).await;
+        self.join(id, region, Some(TOKEN), false).await;
         let founders: Vec<u64> = self.founders.keys().copied().collect();
         self.members(&founders, &[id]).await;
     }
@@ -46,7 +45,7 @@ impl Cluster {
     /// Waits until every running node has this membership.
     async fn members(&self, voters: &[u64], learners: &[u64]) {
         let what = format!("voters are {voters:?} and learners {learners:?}");
-        eventually(&what, async || {
+        until(&what, async || {
             let right = |members: Vec<ListedMember>| {
                 let of = |vote| -> Vec<u64> {
                     members
@@ -57,7 +56,7 @@ impl Cluster {
                 };
                 of(true) == voters && of(false) == learners
             };
-            self.up.values().all(|handle| right(handle.members())).then_some(())
+            self.up.values().all(|handle| right(handle.members()))
         })
         .await;
     }
@@ -89,12 +88,8 @@ async fn node_with_token_joins_as_learner() {
     cluster.learner(4, "eu-west").await;
     cluster.served(4, &at, "1").await;
     cluster.ready(4).await;
-    eventually("the journal says so", async || {
-        cluster
-            .journal(4)
-            .iter()
-            .any(|line| line.contains("cluster: members: node 4 joined, eu-west/a"))
-            .then_some(())
+    until("the journal says so", async || {
+        cluster.journal(4).iter().any(|line| line.contains("cluster: members: node 4 joined, eu-west/a"))
     })
     .await;
 
@@ -170,25 +165,20 @@ async fn join_with_taken_id_is_refused() {
     cluster.learner(4, "eu-west").await;
     let first = cluster.guests.remove(&4).unwrap();
     let running = cluster.up.remove(&4).unwrap();
-    cluster.invite(4, "eu-west", Some(TOKEN), false);
-    cluster.start(4).await;
+    cluster.join(4, "eu-west", Some(TOKEN), false).await;
     let fatal = cluster.failed(4).await;
     assert!(matches!(&fatal, FatalError::NotLetIn(why) if why.contains("another data directory")), "{fatal}");
-    eventually("it is ready", async || running.readiness().is_ready().then_some(())).await;
+    until("it is ready", async || running.readiness().is_ready()).await;
     assert_eq!(running.members()[3].member.peer_address, first.own.peer_address);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_without_token_waits_for_operator() {
     let mut cluster = Cluster::started(3).await;
-    cluster.invite(4, "eu-west", None, false);
-    cluster.start(4).await;
+    cluster.join(4, "eu-west", None, false).await;
     let address = cluster.guests[&4].own.peer_address.clone();
     let expected = format!("an operator lets it in with `meridian member add {address}`");
-    eventually("it says what it waits for", async || {
-        cluster.waiting_for(4).contains(&expected).then_some(())
-    })
-    .await;
+    until("it says what it waits for", async || cluster.waiting_for(4).contains(&expected)).await;
     assert_eq!(cluster.up[&1].members().len(), 3);
 
     let refused = refusal(cluster.change(Add { peer_address: free_address() }, false).await);
@@ -206,13 +196,11 @@ async fn node_without_token_waits_for_operator() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn learners_are_promoted_in_pairs() {
     let (mut cluster, at) = Cluster::with_environment(3).await;
-    cluster.invite(4, "us-east", Some(TOKEN), true);
-    cluster.start(4).await;
+    cluster.join(4, "us-east", Some(TOKEN), true).await;
     cluster.members(&[1, 2, 3], &[4]).await;
     let even = refusal(cluster.change(Promote(vec![4]), false).await);
     assert!(even.contains("4 voters") && even.contains("can be forced"), "{even}");
-    cluster.invite(5, "eu-west", Some(TOKEN), true);
-    cluster.start(5).await;
+    cluster.join(5, "eu-west", Some(TOKEN), true).await;
     cluster.members(&[1, 2, 3, 4, 5], &[]).await;
 
     // Repeating the change waits for the end of the joint configuration, in which the old voters still count.
@@ -355,9 +343,9 @@ async fn changed_address_reaches_membership() {
         cluster.start(id).await;
         cluster.publish(&at, text).await;
         cluster.served(2, &at, text).await;
-        eventually("every node knows its new address", async || {
+        until("every node knows its new address", async || {
             let known = |members: Vec<ListedMember>| members[id as usize - 1].member.peer_address == address;
-            cluster.up.values().all(|handle| known(handle.members())).then_some(())
+            cluster.up.values().all(|handle| known(handle.members()))
         })
         .await;
     }

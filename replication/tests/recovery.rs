@@ -17,8 +17,11 @@ use meridian_replication::{Founder, ReadError, Readiness};
 use support::{Cluster, eventually};
 use tempfile::TempDir;
 
-fn shop() -> EnvironmentRef {
-    EnvironmentRef::parse("shop", "live").unwrap()
+async fn with_shop(size: u64) -> (Cluster, EnvironmentRef) {
+    let cluster = Cluster::started(size).await;
+    let at = EnvironmentRef::parse("shop", "live").unwrap();
+    cluster.create(&at).await;
+    (cluster, at)
 }
 
 /// Inspects a stopped node, by way of the JSON that operators pass on.
@@ -42,9 +45,7 @@ async fn recover(dir: &Path, verdict: Verdict) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cluster_recovers_from_the_newest_survivor() {
-    let mut cluster = Cluster::started(5).await;
-    let at = shop();
-    cluster.create(&at).await;
+    let (mut cluster, at) = with_shop(5).await;
     cluster.publish(&at, "1").await;
     for id in 1..=5 {
         cluster.served(id, &at, "1").await;
@@ -53,9 +54,7 @@ async fn cluster_recovers_from_the_newest_survivor() {
     cluster.stop(2).await;
     cluster.publish(&at, "2").await;
     cluster.served(1, &at, "2").await;
-    for id in [1, 3, 4, 5] {
-        cluster.stop(id).await;
-    }
+    cluster.stop_all().await;
 
     // Nodes 3, 4 and 5 are lost.
     let (first, second) = (inspect(cluster.disk(1)).await, inspect(cluster.disk(2)).await);
@@ -87,14 +86,10 @@ async fn cluster_recovers_from_the_newest_survivor() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_interrupted_recovery_is_repeated() {
-    let mut cluster = Cluster::started(3).await;
-    let at = shop();
-    cluster.create(&at).await;
+    let (mut cluster, at) = with_shop(3).await;
     cluster.publish(&at, "1").await;
     cluster.served(1, &at, "1").await;
-    for id in 1..=3 {
-        cluster.stop(id).await;
-    }
+    cluster.stop_all().await;
     let before = inspect(cluster.disk(1)).await;
     let verdict = judge(&before, &[]).unwrap();
     // As if it had ended before the log was written: the vote and the identity are new.
@@ -137,12 +132,8 @@ async fn files_written_by_root_go_to_the_data_owner() {
         return;
     }
     const SERVICE: u32 = 65_534;
-    let mut cluster = Cluster::started(3).await;
-    let at = shop();
-    cluster.create(&at).await;
-    for id in 1..=3 {
-        cluster.stop(id).await;
-    }
+    let (mut cluster, _) = with_shop(3).await;
+    cluster.stop_all().await;
     give(cluster.disk(1), SERVICE);
     let verdict = judge(&inspect(cluster.disk(1)).await, &[]).unwrap();
     assert_eq!(owners(cluster.disk(1)), BTreeSet::from([SERVICE]), "after an inspection");
@@ -174,9 +165,7 @@ fn copy(from: &Path, to: &Path) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn inspection_refuses_running_node_and_empty_dir() {
-    let mut cluster = Cluster::started(1).await;
-    let at = shop();
-    cluster.create(&at).await;
+    let (mut cluster, _) = with_shop(1).await;
     let running = cluster.disk(1).to_owned();
     let refused = tokio::task::spawn_blocking(move || Stopped::open(&running).unwrap_err().to_string());
     assert!(refused.await.unwrap().contains("in use by another process"));
@@ -190,9 +179,7 @@ async fn inspection_refuses_running_node_and_empty_dir() {
 
 /// A backup of a cluster of one, with what it served last.
 async fn backup() -> (TempDir, PathBuf, EnvironmentRef) {
-    let mut cluster = Cluster::started(1).await;
-    let at = shop();
-    cluster.create(&at).await;
+    let (mut cluster, at) = with_shop(1).await;
     for text in ["1", "2"] {
         cluster.publish(&at, text).await;
     }
@@ -289,12 +276,11 @@ async fn a_bad_backup_is_refused_and_nothing_is_touched() {
 /// As after a crash between the arrival of a snapshot and the purge of the log.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn survivor_with_snapshot_ahead_of_its_log_is_recovered() {
-    let mut cluster = Cluster::started(3).await;
-    cluster.create(&shop()).await;
+    let (mut cluster, at) = with_shop(3).await;
     cluster.ready(3).await;
     cluster.stop(3).await;
-    cluster.publish(&shop(), "missed").await;
-    cluster.served(1, &shop(), "missed").await;
+    cluster.publish(&at, "missed").await;
+    cluster.served(1, &at, "missed").await;
     let revision = cluster.up[&1].export().await.unwrap().revision;
     cluster.stop(1).await;
     cluster.stop(2).await;
@@ -304,6 +290,6 @@ async fn survivor_with_snapshot_ahead_of_its_log_is_recovered() {
     assert_eq!(verdict.last.index, revision);
     recover(cluster.disk(3), verdict).await;
     cluster.start(3).await;
-    cluster.served(3, &shop(), "missed").await;
-    cluster.publish(&shop(), "after").await;
+    cluster.served(3, &at, "missed").await;
+    cluster.publish(&at, "after").await;
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use meridian_model::{Document, EnvironmentRef, Format, Mutation};
 
-use crate::support::{Cluster, TOKEN, eventually, fresh_id, publish, web};
+use crate::support::{Cluster, TOKEN, eventually, fresh_id, publish, until};
 
 mod support;
 
@@ -49,16 +49,14 @@ async fn received(cluster: &Cluster) -> u64 {
 #[ignore = "a minute, and 3 GB of disk"]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_learner_joins_with_half_a_gigabyte_and_a_restart_in_between() {
-    let mut cluster = Cluster::started(1).await;
-    let at = web();
-    cluster.create(&at).await;
+    let (mut cluster, at) = Cluster::with_environment(1).await;
     fill(&cluster, 5_120).await;
     let snapshots = cluster.disk(1).join("group-1/snapshots");
     let newest = || {
         let files = std::fs::read_dir(&snapshots).unwrap().filter_map(Result::ok);
         files.filter(|file| file.file_name().to_string_lossy().ends_with(".snapshot")).count()
     };
-    eventually("there is a snapshot", async || (newest() > 0).then_some(())).await;
+    until("there is a snapshot", async || newest() > 0).await;
 
     cluster.invite(2, "eu-west", Some(TOKEN), false);
     let leader = cluster.up[&1].clone();

@@ -109,8 +109,7 @@ fn tamper(node: &Node) {
 
 #[test]
 fn audit_verify_finds_a_changed_byte_and_restart_heals_it() {
-    let mut cluster = ManualCluster::new(3).start();
-    cluster.seed_release("1");
+    let mut cluster = ManualCluster::seeded(3, "1");
     let refused = publish(&cluster, OPERATOR_TOKEN, REFUSED_MESSAGE, &["--expect-version", "7"]);
     refused.fails(4, &["version 1, not 7"]);
     cluster.publish("2").ok();

@@ -11,8 +11,7 @@ use serde_json::json;
 use tonic::{Code, Status};
 
 use super::support::{
-    Cluster, ManualCluster, SOON, admin, bearer, eventually, file, gates, http_get, meridian, send_garbage,
-    shared,
+    Cluster, ManualCluster, admin, bearer, file, gates, http_get, meridian, send_garbage, shared,
 };
 
 const DOCUMENT_BYTES: usize = 4_190_000;
@@ -242,8 +241,7 @@ fn damaged_snapshot_is_set_aside_at_start() {
 
 /// A node that was stopped after some releases, and the newest document.
 fn stopped_with_data() -> (ManualCluster, String) {
-    let mut cluster = ManualCluster::new(1).start();
-    cluster.seed_release(&numbered(1));
+    let mut cluster = ManualCluster::seeded(1, &numbered(1));
     for release in 2..=5 {
         cluster.publish(&numbered(release)).ok();
     }
@@ -282,9 +280,7 @@ fn peer_of_other_cluster_is_refused() {
     let mut stranger = ManualCluster::of_cluster("other", 1, &[home.nodes[0].listen]);
     let node = &mut stranger.nodes[0];
     node.start();
-    eventually("the stranger says that it belongs nowhere", SOON, || {
-        node.http("/readyz").filter(|(status, why)| *status == 503 && why.contains("belongs to cluster"))
-    });
+    node.wait_unready("belongs to cluster");
     let said = node.kill_and_read();
     assert!(said.contains("belongs to cluster \"acme\"") && said.contains("\"other\""), "{said}");
     let nodes = home.status();

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use rustix::process::Signal;
 
-use super::support::{Cluster, Process, SOON, eventually, is_alive, meridian, signal};
+use super::support::{Cluster, Process, SOON, eventually, is_alive, meridian, signal, until};
 
 #[test]
 fn dev_stop_leaves_no_process_or_file() {
@@ -26,9 +26,7 @@ fn dev_stop_leaves_no_process_or_file() {
 fn dev_killed_stops_its_nodes() {
     let mut cluster = Cluster::start(&["--regions", "solo"]);
     cluster.dev.kill();
-    eventually("the node has stopped by itself", SOON, || {
-        cluster.pids.values().all(|pid| !is_alive(*pid)).then_some(())
-    });
+    until("the node has stopped by itself", || cluster.pids.values().all(|pid| !is_alive(*pid)));
     fs::remove_dir_all(&cluster.data_dir).unwrap();
 }
 
@@ -94,7 +92,7 @@ fn dev_fourth_region_and_spare_node_join_as_learners() {
     assert!(cluster.meridian_at(&cluster.grpc["d"], &["get", "demo/production"]).ok().contains("checkout"));
 
     let _more = Process::start(["serve", "--config", &cluster.one_more_config, "--until-stdin-closes"]);
-    eventually("the spare node joins", SOON, || (roles().len() == 5).then_some(()));
+    until("the spare node joins", || roles().len() == 5);
     cluster.meridian(&["status", "--wait", "healthy", "--timeout", "30s"]).ok();
 }
 
@@ -137,9 +135,9 @@ fn dev_with_mutual_tls_admits_clients_and_spare_node() {
     assert_ne!(meridian(&line).code, 0, "the node accepted plaintext");
 
     let _spare = Process::start(["serve", "--config", &cluster.one_more_config, "--until-stdin-closes"]);
-    eventually("the spare node is healthy", SOON, || {
+    until("the spare node is healthy", || {
         let status = cluster.meridian(&["status", "--output", "json"]).json();
         let nodes = status["nodes"].as_array().unwrap();
-        (nodes.len() == 2 && nodes.iter().all(|node| node["healthy"] == true)).then_some(())
+        nodes.len() == 2 && nodes.iter().all(|node| node["healthy"] == true)
     });
 }

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::init::{CA, InitCluster};
-use super::support::{CommandOutput, ManualCluster, SOON, eventually, meridian};
+use super::support::{CommandOutput, ManualCluster, SOON, eventually, meridian, until};
 
 /// Subject, severity, and part of the observation.
 type Expected<'a> = (&'a str, &'a str, &'a str);
@@ -60,14 +60,14 @@ fn doctor_healthy_cluster_exits_with_0() {
     ];
     wait_for(0, &expected, || cluster.meridian(&["doctor", "--output", "json"]));
 
-    eventually("each node tells how its machine is", SOON, || {
+    until("each node tells how its machine is", || {
         let nodes = cluster.status();
         let knows = |vitals: &Value| {
             let keys = ["disk_total_bytes", "data_bytes", "open_descriptors", "connections_max"];
             keys.iter().all(|key| vitals[key].as_u64().is_some_and(|it| it > 0))
                 && vitals["round_trips"].as_array().is_some_and(|trips| trips.len() == 2)
         };
-        nodes.iter().all(|node| knows(&node["vitals"])).then_some(())
+        nodes.iter().all(|node| knows(&node["vitals"]))
     });
 
     // A node's addresses are in use while it runs, and free afterwards.

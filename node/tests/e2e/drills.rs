@@ -2,12 +2,11 @@
 
 use serde_json::Value;
 
-use super::support::{ManualCluster, SOON, eventually, http_get};
+use super::support::{ManualCluster, http_get, until};
 
 /// Three nodes in three regions, with a release, and an environment for drills.
 fn cluster() -> ManualCluster {
-    let cluster = ManualCluster::new(3).start();
-    cluster.seed_release("1");
+    let cluster = ManualCluster::seeded(3, "1");
     cluster.meridian(&["env", "create", "shop/drill"]).ok();
     cluster.meridian(&["status", "--wait", "healthy"]).ok();
     cluster
@@ -64,24 +63,22 @@ fn drill_fault_expires_when_command_is_killed() {
     let id = (follower + 1).to_string();
 
     let mut cut = start(&["peer-cut", &id]);
-    eventually("the cut is told", SOON, || {
+    until("the cut is told", || {
         let status = cluster.meridian(&["status"]).stdout;
-        status.contains(&format!("cuts node {id} off from node")).then_some(())
+        status.contains(&format!("cuts node {id} off from node"))
     });
     cut.kill();
     cluster.publish("2").ok();
-    eventually("the node hears the others again", SOON, || {
-        (cluster.nodes[follower].meridian(&["get", "shop/live"]).stdout == "2").then_some(())
+    until("the node hears the others again", || {
+        cluster.nodes[follower].meridian(&["get", "shop/live"]).stdout == "2"
     });
-    eventually("every node's part is over", SOON, || {
-        cluster.status().iter().all(|node| node["drill"].is_null()).then_some(())
-    });
+    until("every node's part is over", || cluster.status().iter().all(|node| node["drill"].is_null()));
 
     let service = || cluster.status()[follower]["service"].clone();
     let mut drain = start(&["region-drain", &format!("r{id}")]);
-    eventually("the region is out of service", SOON, || (service() == "drained").then_some(()));
+    until("the region is out of service", || service() == "drained");
     drain.kill();
-    eventually("the region is back", SOON, || (service() == "serving").then_some(()));
+    until("the region is back", || service() == "serving");
     let journal = cluster.meridian(&["journal", "--limit", "1"]).ok();
     assert!(journal.contains("drill-timeout") && journal.contains("put back into service"), "{journal}");
 }
@@ -100,16 +97,16 @@ fn drill_in_unsafe_state_is_refused() {
     for _ in 0..20 {
         http_get(&cluster.nodes[0].listen.http.to_string(), "/v1/projects/shop/environments/live/config");
     }
-    eventually("the refusals are counted", SOON, || {
+    until("the refusals are counted", || {
         let failed = cluster.status()[0]["answers"]["failed"].as_u64();
-        (failed >= Some(10)).then_some(())
+        failed >= Some(10)
     });
     let line = ["drill", "leader-transfer", "--yes"];
     cluster.meridian(&line).fails(1, &["error budget: 0 % left", "--force"]);
 
     let lost = (cluster.leader() + 1) % 3;
     cluster.nodes[lost].kill();
-    eventually("the loss is seen", SOON, || (cluster.status()[lost]["healthy"] == false).then_some(()));
+    until("the loss is seen", || cluster.status()[lost]["healthy"] == false);
     let refused = cluster.meridian(&[&line[..], &["--force"]].concat());
     refused.fails(1, &["no drill now", &format!("node {} is not well", lost + 1)]);
 }

@@ -38,8 +38,7 @@ fn token(cluster: &ManualCluster, role: &str) -> String {
 
 #[test]
 fn edge_serves_without_upstream_and_catches_up() {
-    let mut cluster = ManualCluster::new(3).start();
-    cluster.seed_release("1");
+    let mut cluster = ManualCluster::seeded(3, "1");
     let key = cluster.meridian(&["key", "create", "shop/live"]).ok().trim().to_owned();
     let token = token(&cluster, "edge");
     let regions: Vec<_> =
@@ -49,9 +48,7 @@ fn edge_serves_without_upstream_and_catches_up() {
 
     // The far edge reports that it waits for the near one.
     far.start();
-    let waits = eventually("it says what it waits for", SOON, || {
-        far.http("/readyz").filter(|(status, why)| *status == 503 && why.contains("no copy of the state"))
-    });
+    let waits = far.wait_unready("no copy of the state");
     assert!(read(&far, &key, &[]).code == 7, "{waits:?}");
     near.start();
     far.wait_ready();
@@ -107,8 +104,7 @@ fn edge_serves_without_upstream_and_catches_up() {
 
 #[test]
 fn edge_with_unusable_upstream_reports_reason() {
-    let cluster = ManualCluster::new(1).start();
-    cluster.seed_release("1");
+    let cluster = ManualCluster::seeded(1, "1");
     let [edge, reader] = ["edge", "reader"].map(|role| token(&cluster, role));
     let Node { listen, .. } = &cluster.nodes[0];
     let upstream = listen.grpc.to_string();
@@ -125,9 +121,7 @@ fn edge_with_unusable_upstream_reports_reason() {
         let text = fs::read_to_string(&follower.config).unwrap();
         fs::write(&follower.config, text.replace("\"acme\"", &format!("\"{cluster_id}\""))).unwrap();
         follower.start();
-        eventually(says, SOON, || {
-            follower.http("/readyz").filter(|(status, why)| *status == 503 && why.contains(says))
-        });
+        follower.wait_unready(says);
         // The log escapes quotes.
         let log = follower.kill_and_read().replace("\\\"", "\"");
         assert!(log.contains(says) && !log.contains(token), "{log}");

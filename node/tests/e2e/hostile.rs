@@ -12,7 +12,7 @@ use tokio::net::{TcpSocket, TcpStream};
 use tonic::Code;
 use tonic::transport::Endpoint;
 
-use super::support::{SOON, bearer, eventually};
+use super::support::{SOON, bearer, until};
 
 mod frames;
 mod target;
@@ -307,7 +307,7 @@ async fn send_bodies_late(
             let streams = || (first..first + AT_ONCE).map(|n| 2 * n + 1);
             let heads: Vec<u8> = streams().flat_map(&head).collect();
             write.write_all(&heads).await.unwrap();
-            eventually("they are refused", SOON, || are_answered(first + AT_ONCE).then_some(()));
+            until("they are refused", || are_answered(first + AT_ONCE));
             let bodies: Vec<u8> = streams().flat_map(message).collect();
             write.write_all(&bodies).await.unwrap();
         }
@@ -368,13 +368,13 @@ async fn abandoned_long_polls_release_all_resources() {
             client.write_all(poll.as_bytes()).await.unwrap();
             clients.push(client);
         }
-        eventually("all of them wait", SOON, || (holds()[0] == before[0] + POLLS).then_some(()));
+        until("all of them wait", || holds()[0] == before[0] + POLLS);
         resident.push(target.resident_bytes());
         drop(clients);
-        eventually("nothing is left of them", SOON, || {
+        until("nothing is left of them", || {
             let after = holds();
             let is_left = |(before, after): (&u64, &u64)| *after > before + OTHERS;
-            (after[0] == before[0] && !before.iter().zip(&after).any(is_left)).then_some(())
+            after[0] == before[0] && !before.iter().zip(&after).any(is_left)
         });
     }
     bystander.was_served().await;

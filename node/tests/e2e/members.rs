@@ -19,8 +19,7 @@ fn wait_for_role(cluster: &ManualCluster, node: &Node, wanted: &str) {
 
 #[test]
 fn member_joins_is_promoted_and_is_removed() {
-    let mut cluster = ManualCluster::new(3).start();
-    cluster.seed_release("1");
+    let mut cluster = ManualCluster::seeded(3, "1");
     let (mut fourth, mut fifth) =
         (cluster.joiner(0, "r4", "learner", JOIN_TOKEN), cluster.joiner(1, "r5", "learner", JOIN_TOKEN));
     for node in [&mut fourth, &mut fifth] {
@@ -72,8 +71,7 @@ fn member_joins_is_promoted_and_is_removed() {
 
 #[test]
 fn joining_voter_waits_for_odd_voter_count() {
-    let cluster = ManualCluster::new(3).start();
-    cluster.seed_release("1");
+    let cluster = ManualCluster::seeded(3, "1");
     let mut fourth = cluster.joiner(0, "r4", "voter", JOIN_TOKEN);
     fourth.start_ready();
     let waits = || {
@@ -87,8 +85,7 @@ fn joining_voter_waits_for_odd_voter_count() {
     wait_for_role(&cluster, &fifth, "voter");
 
     // A learner replaces a lost voter in one step.
-    let mut cluster = ManualCluster::new(3).start();
-    cluster.seed_release("1");
+    let mut cluster = ManualCluster::seeded(3, "1");
     let mut fourth = cluster.joiner(0, "r4", "learner", JOIN_TOKEN);
     fourth.start_ready();
     wait_for_role(&cluster, &fourth, "learner");
@@ -115,8 +112,7 @@ fn join_with_wrong_token_exits_with_2() {
 
 #[test]
 fn join_without_token_waits_for_member_add() {
-    let cluster = ManualCluster::new(1).start();
-    cluster.seed_release("1");
+    let cluster = ManualCluster::seeded(1, "1");
     let mut second = cluster.joiner(0, "r2", "learner", JOIN_TOKEN);
     let text = fs::read_to_string(&second.config).unwrap();
     let without = text.replace(&format!("token = \"{JOIN_TOKEN}\"\n"), "");
@@ -150,8 +146,7 @@ fn member_change_impossible_is_refused_even_if_forced() {
 
 #[test]
 fn outcome_reports_and_settles_requests() {
-    let cluster = ManualCluster::new(1).start();
-    cluster.seed_release("1");
+    let cluster = ManualCluster::seeded(1, "1");
     let done = "00000000-0000-4000-8000-000000000001";
     cluster.meridian(&["rollback", "shop/live", "--to", "1", "--request-id", done]).ok();
     let answer = cluster.meridian(&["outcome", done, "--output", "json"]).json();

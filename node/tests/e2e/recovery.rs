@@ -16,8 +16,7 @@ fn inspect(data_dir: &Path, into: &Path) -> PathBuf {
 
 #[test]
 fn recover_continues_from_longest_log() {
-    let mut cluster = ManualCluster::new(5).start();
-    cluster.seed_release("1");
+    let mut cluster = ManualCluster::seeded(5, "1");
     cluster.wait_equal();
     // Node 2 misses the second release.
     cluster.nodes[1].kill();
@@ -61,8 +60,7 @@ fn recover_continues_from_longest_log() {
 
 #[test]
 fn recover_with_surviving_majority_is_refused() {
-    let mut cluster = ManualCluster::new(3).start();
-    cluster.seed_release("1");
+    let mut cluster = ManualCluster::seeded(3, "1");
     cluster.wait_equal();
     cluster.nodes.iter_mut().for_each(|node| node.kill());
     let files = tempfile::tempdir().unwrap();
@@ -78,8 +76,7 @@ fn recover_with_surviving_majority_is_refused() {
 
 #[test]
 fn backup_restores_unless_damaged_or_foreign() {
-    let source = ManualCluster::new(1).start();
-    source.seed_release("1");
+    let source = ManualCluster::seeded(1, "1");
     source.publish("2").ok();
     let files = tempfile::tempdir().unwrap();
     let [whole, bad] = ["whole", "bad"].map(|name| files.path().join(name).to_str().unwrap().to_owned());

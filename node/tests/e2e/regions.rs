@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::support::{Cluster, ManualCluster, Process, SOON, eventually};
+use super::support::{Cluster, ManualCluster, Process, SOON, eventually, until};
 
 /// Five debug builds share few cores with other tests.
 const GENEROUS: &str = "60s";
@@ -71,8 +71,7 @@ fn drain_of_unknown_or_last_node_is_refused() {
 
 #[test]
 fn reads_survive_quorum_loss_and_cluster_heals() {
-    let mut cluster = ManualCluster::new(5).start();
-    cluster.seed_release("1");
+    let mut cluster = ManualCluster::seeded(5, "1");
     cluster.wait_equal();
 
     // Two nodes fail, including the leader. Reads and publishes continue.
@@ -113,10 +112,10 @@ fn reads_survive_quorum_loss_and_cluster_heals() {
             read["staleness_ms"].as_u64().expect("it had a leader since it started")
         };
         let before = staleness();
-        eventually("staleness grows", SOON, || (staleness() > before + 500).then_some(()));
-        eventually("the answer says that it may be old", SOON, || {
+        until("staleness grows", || staleness() > before + 500);
+        until("the answer says that it may be old", || {
             let ran = node.meridian(&["get", "shop/live"]);
-            ran.stderr.contains("newer versions may be missing").then_some(())
+            ran.stderr.contains("newer versions may be missing")
         });
         node.meridian(&["get", "shop/live", "--max-staleness", "1s", "--deadline", "3s"])
             .fails(9, &["version 2"]);
@@ -151,8 +150,7 @@ fn reads_survive_quorum_loss_and_cluster_heals() {
 
 #[test]
 fn leadership_follows_transfer_and_placement() {
-    let cluster = ManualCluster::new(3).start();
-    cluster.seed_release("1");
+    let cluster = ManualCluster::seeded(3, "1");
     let to = (cluster.leader() + 1) % 3;
     let moved =
         cluster.meridian(&["leader", "transfer", "--to", &(to + 1).to_string(), "--output", "json"]).json();

@@ -7,8 +7,7 @@ use super::support::ManualCluster;
 
 #[test]
 fn node_restarted_without_peers_serves_from_disk() {
-    let mut cluster = ManualCluster::new(3).start();
-    cluster.seed_release(r#"{"kept": true}"#);
+    let mut cluster = ManualCluster::seeded(3, r#"{"kept": true}"#);
     cluster.wait_equal();
     for node in &mut cluster.nodes {
         assert_eq!(node.stop().code(), Some(0));
@@ -22,8 +21,7 @@ fn node_restarted_without_peers_serves_from_disk() {
 
 #[test]
 fn stopped_leader_catches_up_after_restart() {
-    let mut cluster = ManualCluster::new(3).start();
-    cluster.seed_release("1");
+    let mut cluster = ManualCluster::seeded(3, "1");
     let leader = cluster.leader();
     assert_eq!(cluster.nodes[leader].stop().code(), Some(0));
     cluster.publish("2").ok();
@@ -34,8 +32,7 @@ fn stopped_leader_catches_up_after_restart() {
 
 #[test]
 fn data_directory_in_use_is_refused() {
-    let cluster = ManualCluster::new(1).start();
-    cluster.seed_release("{}");
+    let cluster = ManualCluster::seeded(1, "{}");
     let other = ManualCluster::new(1);
     let text = fs::read_to_string(&other.nodes[0].config).unwrap();
     let (own, taken) = (other.nodes[0].data_dir.display(), cluster.nodes[0].data_dir.display());
@@ -46,8 +43,7 @@ fn data_directory_in_use_is_refused() {
 
 #[test]
 fn wiped_node_cannot_return_with_old_id() {
-    let mut cluster = ManualCluster::new(3).start();
-    cluster.seed_release("1");
+    let mut cluster = ManualCluster::seeded(3, "1");
     cluster.wait_equal();
     let wiped = (cluster.leader() + 1) % 3;
     assert_eq!(cluster.nodes[wiped].stop().code(), Some(0));
@@ -58,8 +54,7 @@ fn wiped_node_cannot_return_with_old_id() {
 
 #[test]
 fn data_directory_of_other_node_is_refused() {
-    let mut cluster = ManualCluster::new(3).start();
-    cluster.seed_release("1");
+    let mut cluster = ManualCluster::seeded(3, "1");
     cluster.nodes.iter_mut().for_each(|node| assert!(node.stop().success()));
     let (first, second) = (cluster.nodes[0].data_dir.clone(), cluster.nodes[1].data_dir.clone());
     fs::rename(&first, second.with_extension("aside")).unwrap();

@@ -131,8 +131,7 @@ async fn unknown_keys_charge_peer_and_are_not_tracked() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn overloaded_node_serves_operators_and_health_checks() {
-    let node = Node::limited(&Limits::default()).await;
-    node.publish(Format::Json, "{}").await;
+    let node = Node::serving("{}").await;
     let mut client = node.config();
     // Reported repeatedly, because the node also reports its real lateness.
     let (lateness, admission) = (Arc::new(AtomicU64::new(0)), node.access.admission.clone());
@@ -286,8 +285,7 @@ async fn idle_stream_holds_no_budget() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn quota_applies_on_every_node_and_protocol() {
-    let cluster = Cluster::start(&["us-east", "eu-west", "ap-south"], &[]).await;
-    cluster.publish(Format::Json, "{}").await;
+    let cluster = Cluster::serving(&["us-east", "eu-west", "ap-south"], "{}").await;
     for node in &cluster.nodes {
         until("it is served", async || node.fetch(&[]).await.status == 200).await;
     }

@@ -15,7 +15,7 @@ use meridian_proto::statsig::statsig_forward_proxy_client::StatsigForwardProxyCl
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status, Streaming};
 
-use crate::node::{KEY, accepting_format, bearing, operator, publish};
+use crate::node::{KEY, accepting_format, bearing, next, operator, publish};
 
 /// Each call opens its own connection.
 pub(crate) trait GrpcServer {
@@ -125,4 +125,20 @@ pub(crate) fn spec_request(key: &str, since_time: Option<u64>) -> ConfigSpecRequ
 pub(crate) fn assert_refused(status: &Status, code: Code, says: &str) {
     assert_eq!(status.code(), code, "{status}");
     assert!(status.message().contains(says), "{:?} should contain {says:?}", status.message());
+}
+
+/// Returns the stream of a successful call after its first message.
+pub(crate) async fn past_first<T>(call: Result<tonic::Response<Streaming<T>>, Status>) -> Streaming<T> {
+    let mut stream = call.unwrap().into_inner();
+    next(&mut stream).await.unwrap();
+    stream
+}
+
+/// Skips messages until the stream ends.
+pub(crate) async fn end_of<T>(stream: &mut Streaming<T>) -> Status {
+    loop {
+        if let Err(status) = next(stream).await {
+            return status;
+        }
+    }
 }

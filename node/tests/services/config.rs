@@ -141,9 +141,7 @@ async fn revoking_a_key_ends_its_streams_only() {
     let mut streams = Vec::new();
     for credential in [KEY, OTHER] {
         let request = bearing(WatchConfigRequest::default(), credential);
-        let mut stream = client.watch_config(request).await.unwrap().into_inner();
-        next(&mut stream).await.unwrap();
-        streams.push(stream);
+        streams.push(past_first(client.watch_config(request).await).await);
     }
 
     node.revoke(OTHER).await;

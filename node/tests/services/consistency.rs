@@ -97,9 +97,8 @@ async fn freshness_is_equal_across_protocols() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn missing_version_is_refused_with_freshness() {
-    let cluster = Cluster::start(&["here"], &[]).await;
+    let cluster = Cluster::serving(&["here"], "1").await;
     let node = &cluster.nodes[0];
-    cluster.publish(Format::Json, "1").await;
     let check = |status: Status| {
         let stale = stale(&status);
         assert_eq!((stale.version, stale.freshness.unwrap().node), (1, 1));
@@ -129,8 +128,7 @@ async fn missing_version_is_refused_with_freshness() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn malformed_consistency_is_refused_over_grpc() {
-    let node = Node::start().await;
-    node.publish(Format::Json, "1").await;
+    let node = Node::serving("1").await;
     for (header, value) in [
         ("meridian-max-staleness-ms", "soon"),
         ("meridian-at-least-version", "-1"),
@@ -155,8 +153,7 @@ async fn malformed_consistency_is_refused_over_grpc() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn malformed_consistency_is_refused_over_http() {
-    let cluster = Cluster::start(&["here"], &[]).await;
-    cluster.publish(Format::Json, "1").await;
+    let cluster = Cluster::serving(&["here"], "1").await;
     let refused = cluster.nodes[0].fetch(&[("meridian-max-staleness-ms", "1s")]).await;
     assert_eq!(refused.status, 400);
     assert!(
@@ -206,11 +203,7 @@ async fn isolated_node_serves_only_unconstrained_reads() {
     let [_, others @ ..] = cluster.nodes.as_mut_slice() else { panic!("three nodes") };
     futures::future::join_all(others.iter_mut().map(Daemon::stop)).await;
     let node = &cluster.nodes[0];
-    let ended = loop {
-        if let Err(ended) = next(&mut streams[0]).await {
-            break stale(&ended);
-        }
-    };
+    let ended = stale(&end_of(&mut streams[0]).await);
     assert!(ended.freshness.unwrap().staleness_ms.unwrap() >= 1_000, "it ends when it must, not before");
     until("the other stream says that it is degraded", async || {
         let stamp = next(&mut streams[1]).await.unwrap();
@@ -231,8 +224,7 @@ async fn isolated_node_serves_only_unconstrained_reads() {
 /// Clients treat "unknown key" as final, so a node catches up before it refuses a linearizable read.
 #[tokio::test(flavor = "multi_thread")]
 async fn new_key_works_at_once_for_linearizable_reads() {
-    let cluster = Cluster::start(&["a", "b", "c"], &[]).await;
-    cluster.publish(Format::Json, "1").await;
+    let cluster = Cluster::serving(&["a", "b", "c"], "1").await;
     let mut admin = cluster.leader_node().await.admin();
     for number in 0..20 {
         let secret = format!("secret-just-made-{number:04}");

@@ -93,6 +93,13 @@ impl Cluster {
         cluster
     }
 
+    /// A started cluster with default settings and this JSON document as version 1.
+    pub(crate) async fn serving(regions: &[&str], document: &str) -> Self {
+        let cluster = Self::start(regions, &[]).await;
+        cluster.publish(Format::Json, document).await;
+        cluster
+    }
+
     /// Waits until all running nodes follow a leader, and returns its index in `nodes`.
     pub(crate) async fn leader(&self) -> usize {
         let mut leader = 0;

@@ -38,9 +38,7 @@ async fn drain_ends_streams_and_undrain_restores_service() {
     let watch = || bearing(WatchConfigRequest::default(), KEY);
     let mut streams = Vec::new();
     for _ in 0..20 {
-        let mut stream = node.config().watch_config(watch()).await.unwrap().into_inner();
-        next(&mut stream).await.unwrap();
-        streams.push(stream);
+        streams.push(past_first(node.config().watch_config(watch()).await).await);
     }
     until("the streams are counted", async || service(observer, id).await == Some((Service::Serving, 20)))
         .await;
@@ -64,21 +62,17 @@ async fn drain_ends_streams_and_undrain_restores_service() {
     drain(&cluster, id, true).await;
     until("back", async || node.probe("/readyz").await.status == 200).await;
     assert_eq!(node.reads(KEY).await, Ok(()));
-    let mut stream = node.config().watch_config(watch()).await.unwrap().into_inner();
-    next(&mut stream).await.unwrap();
+    let _stream = past_first(node.config().watch_config(watch()).await).await;
     until("told", async || matches!(service(observer, id).await, Some((Service::Serving, 1)))).await;
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stopping_node_serves_reads_until_listener_closes() {
-    let mut cluster = Cluster::start(&["here"], &[]).await;
-    cluster.publish(Format::Json, "1").await;
+    let mut cluster = Cluster::serving(&["here"], "1").await;
     let node = &cluster.nodes[0];
     let (mut client, probed) = (node.config(), node.listen.admin);
-    let mut stream =
-        client.watch_config(bearing(WatchConfigRequest::default(), KEY)).await.unwrap().into_inner();
-    next(&mut stream).await.unwrap();
+    let mut stream = past_first(client.watch_config(bearing(WatchConfigRequest::default(), KEY)).await).await;
     let stopping = cluster.nodes[0].stop();
     let reading = async {
         let mut answered_while_not_ready = 0;

@@ -30,8 +30,7 @@ async fn hold(cluster: &Cluster, part: HoldDrillRequest) -> Result<(), Status> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn drill_cut_ends_when_lease_expires() {
-    let cluster = Cluster::start(&["a", "b", "c"], &[]).await;
-    cluster.publish(Format::Json, "1").await;
+    let cluster = Cluster::serving(&["a", "b", "c"], "1").await;
     let leader = cluster.leader().await as u64 + 1;
     let [apart, bystander] = match leader {
         1 => [2, 3],

@@ -65,8 +65,7 @@ async fn until(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn events_service_levels_and_last_use_survive_restart() {
-    let mut cluster = Cluster::start(&["a"], &[]).await;
-    cluster.publish(Format::Json, "{}").await;
+    let mut cluster = Cluster::serving(&["a"], "{}").await;
     let node = &mut cluster.nodes[0];
     let good_reads = async |node: &Daemon| Some(node.status().await?.nodes[0].answers?.good);
     let last_use = async |node: &Daemon| {
@@ -179,8 +178,7 @@ async fn tail_shows_only_requested_project() {
 
 /// Posts a bad batch. Checks the status, the message and the counters, and that reads keep working.
 async fn check(headers: &[(&str, &str)], body: &[u8], status: u16, told: &str) {
-    let cluster = Cluster::start(&["a"], &[]).await;
-    cluster.publish(Format::Json, "1").await;
+    let cluster = Cluster::serving(&["a"], "1").await;
     let node = &cluster.nodes[0];
     let bad = post(node.listen.http, PATH, headers, body);
     let mut bad = std::pin::pin!(bad);
@@ -236,8 +234,7 @@ async fn event_batch_without_sdk_key_is_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn event_names_past_bound_count_as_others() {
-    let cluster = Cluster::start(&["a"], &[]).await;
-    cluster.publish(Format::Json, "1").await;
+    let cluster = Cluster::serving(&["a"], "1").await;
     let node = &cluster.nodes[0];
     for batch in 0..100 {
         let events: Vec<_> = (0..10_000).map(|n| json!({ "eventName": format!("{batch}-{n}") })).collect();

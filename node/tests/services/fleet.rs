@@ -2,7 +2,6 @@
 
 use meridian_proto::admin::change_members_request::Change;
 use meridian_proto::admin::*;
-use meridian_proto::config::Format;
 use tonic::Code::{FailedPrecondition, InvalidArgument, Unavailable};
 use tonic::{Code, Status};
 
@@ -156,8 +155,7 @@ async fn follower_redirects_changes_to_leader() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn backup_has_announced_size() {
-    let cluster = Cluster::start(&["here"], &[]).await;
-    cluster.publish(Format::Json, "1").await;
+    let cluster = Cluster::serving(&["here"], "1").await;
     let mut admin = cluster.nodes[0].admin();
     let mut parts = admin.backup(operator(BackupRequest {})).await.unwrap().into_inner();
     let Some(backup_part::Part::Header(header)) = parts.message().await.unwrap().unwrap().part else {

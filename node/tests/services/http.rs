@@ -31,6 +31,11 @@ fn header<'a>(answer: &'a Response, name: &str) -> &'a str {
     answer.headers().get(name).map_or("", |value| value.to_str().unwrap())
 }
 
+#[track_caller]
+fn assert_uncached(answer: &Response, status: StatusCode) {
+    assert_eq!((answer.status(), header(answer, "cache-control")), (status, "no-store"));
+}
+
 async fn error(answer: Response) -> String {
     let body: serde_json::Value = serde_json::from_slice(&answer.bytes().await.unwrap()).unwrap();
     format!("{}; {}", body["error"].as_str().unwrap(), body["hint"].as_str().unwrap())
@@ -87,18 +92,14 @@ async fn each_coding_has_own_etag() {
         assert_eq!(get(&node, "config").header(IF_NONE_MATCH, broken).send().await.unwrap().status(), 200);
     }
     let refused = get(&node, "config").header(ACCEPT_ENCODING, "br, *;q=0").send().await.unwrap();
-    assert_eq!(
-        (refused.status(), header(&refused, "cache-control")),
-        (StatusCode::NOT_ACCEPTABLE, "no-store")
-    );
+    assert_uncached(&refused, StatusCode::NOT_ACCEPTABLE);
     assert!(error(refused).await.ends_with("accept identity, gzip or zstd"));
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn http2_works_with_prior_knowledge() {
-    let node = Node::start().await;
-    node.publish(Format::Json, "[1]").await;
+    let node = Node::serving("[1]").await;
     // A gRPC channel uses HTTP/2 with prior knowledge.
     let channel = tonic::transport::Endpoint::from_shared(format!("http://{}", node.http)).unwrap();
     let request =
@@ -137,7 +138,7 @@ async fn version_url_is_immutable_and_respects_pointer() {
     assert_eq!(fetch(&node, "versions/2").await.bytes().await.unwrap(), "[2]");
     for version in ["3", "4", "0", "-1", "latest", "99999999999999999999"] {
         let answer = fetch(&node, &format!("versions/{version}")).await;
-        assert_eq!((answer.status(), header(&answer, "cache-control")), (StatusCode::NOT_FOUND, "no-store"));
+        assert_uncached(&answer, StatusCode::NOT_FOUND);
         let said = error(answer).await;
         assert!(said.starts_with(&format!("there is no version {version:?} of shop/live")), "{said}");
     }
@@ -178,8 +179,7 @@ async fn long_poll_waits_for_newer_release() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_poll_parameter_is_refused_with_reason() {
-    let node = Node::start().await;
-    node.publish(Format::Json, "[1]").await;
+    let node = Node::serving("[1]").await;
     for (path, says) in [
         ("config?since=2", "there was never a version 2 of shop/live: the newest is 1"),
         ("config?since=18446744073709551615&wait=30s", "there was never a version 18446744073709551615"),
@@ -189,10 +189,7 @@ async fn invalid_poll_parameter_is_refused_with_reason() {
         ("config/stream?since=x", "since is \"x\""),
     ] {
         let answer = fetch(&node, path).await;
-        assert_eq!(
-            (answer.status(), header(&answer, "cache-control")),
-            (StatusCode::BAD_REQUEST, "no-store")
-        );
+        assert_uncached(&answer, StatusCode::BAD_REQUEST);
         let said = error(answer).await;
         assert!(said.starts_with(says), "{path}: {said}");
     }

@@ -50,8 +50,7 @@ async fn missing_operator_config_is_explained() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn garbage_on_port_does_not_affect_reads() {
-    let node = Node::start().await;
-    node.publish(Format::Json, "1").await;
+    let node = Node::serving("1").await;
     for garbage in [
         &[0xff; 4_096][..],
         b"GET / HTTP/1.1\r\nhost: x\r\n\r\n",

@@ -45,6 +45,13 @@ impl Node {
         Self::limited(&Limits::default()).await
     }
 
+    /// A started node with this JSON document as version 1.
+    pub(crate) async fn serving(document: &str) -> Self {
+        let node = Self::start().await;
+        node.publish(Format::Json, document).await;
+        node
+    }
+
     pub(crate) async fn limited(limits: &Limits) -> Self {
         let node = Self::with(1, &[OPERATOR], limits).await;
         node.is_ready().await;

@@ -29,9 +29,7 @@ async fn watch(node: &Node, credential: &str) -> Streaming<WatchConfigResponse> 
 
 async fn watch_statsig(node: &Node, credential: &str) -> Streaming<ConfigSpecResponse> {
     let request = spec_request(credential, Some(1));
-    let mut stream = node.statsig().stream_config_spec(request).await.unwrap().into_inner();
-    next(&mut stream).await.unwrap();
-    stream
+    past_first(node.statsig().stream_config_spec(request).await).await
 }
 
 /// Expects the stream to end with a revocation.
@@ -42,8 +40,7 @@ async fn is_ended<T>(stream: &mut Streaming<T>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn revocation_ends_open_streams() {
-    let node = Node::start().await;
-    node.publish(Format::Json, "1").await;
+    let node = Node::serving("1").await;
     let alice = node.add_operator(ALICE, Role::Reader, &["shop"]).await;
     node.add_key(new_key("secret-of-the-checkout", None)).await;
     let mut by_alice = watch(&node, ALICE).await;
@@ -77,8 +74,7 @@ async fn revocation_ends_open_streams() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn revocation_ends_streams_on_every_node() {
-    let cluster = Cluster::start(&["a", "b", "c"], &[]).await;
-    cluster.publish(Format::Json, "1").await;
+    let cluster = Cluster::serving(&["a", "b", "c"], "1").await;
     let leader = cluster.leader_node().await;
     let alice = leader.add_operator(ALICE, Role::Reader, &["shop"]).await;
 
@@ -91,10 +87,7 @@ async fn revocation_ends_streams_on_every_node() {
     };
     let mut streams = Vec::new();
     for (node, credential) in cluster.nodes.iter().flat_map(|node| [(node, ALICE), (node, KEY)]) {
-        let mut stream =
-            node.config().watch_config(bearing(request(), credential)).await.unwrap().into_inner();
-        next(&mut stream).await.unwrap();
-        streams.push(stream);
+        streams.push(past_first(node.config().watch_config(bearing(request(), credential)).await).await);
     }
     let began = Instant::now();
     let revoke = RevokeOperatorRequest { id: alice.id, ..Default::default() };
@@ -109,8 +102,7 @@ async fn revocation_ends_streams_on_every_node() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn http_read_enforces_operator_scope() {
-    let cluster = Cluster::start(&["here"], &[]).await;
-    cluster.publish(Format::Json, "1").await;
+    let cluster = Cluster::serving(&["here"], "1").await;
     cluster.nodes[0].add_project("blog").await;
     for (token, project) in [(ALICE, "shop"), (ALICE_AGAIN, "blog")] {
         cluster.nodes[0].add_operator(token, Role::Reader, &[project]).await;
@@ -134,8 +126,7 @@ async fn http_read_enforces_operator_scope() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rotated_credential_works_until_overlap_ends() {
-    let node = Node::start().await;
-    node.publish(Format::Json, "1").await;
+    let node = Node::serving("1").await;
     let mut admin = node.admin();
 
     // The first rotation overlaps for an hour, the second not at all.
@@ -188,8 +179,7 @@ async fn rotated_credential_works_until_overlap_ends() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn expired_credentials_end_streams() {
-    let node = Node::start().await;
-    node.publish(Format::Json, "1").await;
+    let node = Node::serving("1").await;
     let key = node.add_key(new_key("secret-of-a-short-time", Some(1_000))).await;
     assert_eq!(key.expires_at_ms, Some(key.created_at_ms + 1_000));
     let request =

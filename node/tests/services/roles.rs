@@ -174,8 +174,7 @@ async fn admin_calls_enforce_role_and_scope() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn edge_role_replicates_and_cannot_read_configs() {
-    let node = Node::start().await;
-    node.publish(Format::Json, "1").await;
+    let node = Node::serving("1").await;
     for (role, follows, reads) in [
         (Role::Edge, Ok(()), Err(Code::PermissionDenied)),
         (Role::Reader, Err(Code::PermissionDenied), Ok(())),
@@ -203,8 +202,7 @@ async fn edge_role_replicates_and_cannot_read_configs() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn grpc_read_enforces_operator_scope() {
-    let node = Node::start().await;
-    node.publish(Format::Json, "1").await;
+    let node = Node::serving("1").await;
     node.add_project("blog").await;
     for (token, projects, expected) in [
         ("reader-of-everything", &[][..], Ok(())),

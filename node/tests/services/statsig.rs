@@ -97,13 +97,11 @@ async fn statsig_refusal_precedes_stream() {
 #[tokio::test(flavor = "multi_thread")]
 async fn statsig_key_revocation_ends_only_its_streams() {
     let node = Node::start().await;
-    let mut stream = node.statsig().stream_config_spec(ask(0)).await.unwrap().into_inner();
-    next(&mut stream).await.unwrap();
+    let mut stream = past_first(node.statsig().stream_config_spec(ask(0)).await).await;
     let other = "secret-of-another-application";
     node.add_key(new_key(other, None)).await;
     let request = spec_request(other, Some(0));
-    let mut other = node.statsig().stream_config_spec(request).await.unwrap().into_inner();
-    next(&mut other).await.unwrap();
+    let mut other = past_first(node.statsig().stream_config_spec(request).await).await;
     node.revoke(KEY).await;
     assert_eq!(next(&mut stream).await.unwrap_err().code(), Code::PermissionDenied);
     assert_eq!(node.statsig().stream_config_spec(ask(0)).await.unwrap_err().code(), Code::PermissionDenied);

@@ -30,12 +30,7 @@ async fn shutdown_ends_streams_and_closes_listener() {
     assert_eq!(next(&mut watch).await.unwrap_err().code(), Code::Unavailable);
     assert_eq!(next(&mut specs).await.unwrap_err().code(), Code::Unavailable);
     // It may say first that the node does not serve any more.
-    let ended = loop {
-        if let Err(ended) = next(&mut health).await {
-            break ended;
-        }
-    };
-    assert_eq!(ended.code(), Code::Unavailable);
+    assert_eq!(end_of(&mut health).await.code(), Code::Unavailable);
     node.tasks.stop(PATIENCE).await;
     assert!(began.elapsed() < Duration::from_secs(4), "clients that let go do not hold it up");
     let late = config.get_config(bearing(GetConfigRequest::default(), KEY)).await.unwrap_err();

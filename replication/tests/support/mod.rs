@@ -75,6 +75,11 @@ impl Cluster {
         self.guests.insert(id, Joiner { disk, own, join, cluster_id: "test".to_owned() });
     }
 
+    pub async fn join(&mut self, id: u64, region: &str, token: Option<&str>, wants_vote: bool) {
+        self.invite(id, region, token, wants_vote);
+        self.start(id).await;
+    }
+
     pub fn options(&self, id: u64) -> Options {
         let (cluster_id, own, join) = match self.guests.get(&id) {
             Some(guest) => (guest.cluster_id.clone(), guest.own.clone(), guest.join.clone()),
@@ -122,6 +127,13 @@ impl Cluster {
 
     pub async fn stop(&mut self, id: u64) {
         self.up.remove(&id).unwrap().stop().await;
+    }
+
+    /// Stops the running nodes in the order of their ids.
+    pub async fn stop_all(&mut self) {
+        while let Some((_, handle)) = self.up.pop_first() {
+            handle.stop().await;
+        }
     }
 
     /// Retries a proposal with the same id until a leader decides it, as a client would.
@@ -253,4 +265,9 @@ pub async fn eventually<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>
         assert!(Instant::now() < deadline, "not within {DEADLINE:?}: {what}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
+}
+
+/// Polls until the condition holds.
+pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+    eventually(what, async || holds().await.then_some(())).await;
 }

@@ -9,6 +9,10 @@ use tonic::{Code, Status};
 
 use crate::fake::{Act, Node, client, dying, refused};
 
+fn calls(node: &Node) -> Vec<&'static str> {
+    node.asked().into_iter().map(|asked| asked.call).collect()
+}
+
 #[tokio::test]
 async fn cluster_calls_read_anywhere_and_change_at_leader() {
     let leader = Node::start(Act::Serve).await;
@@ -26,10 +30,9 @@ async fn cluster_calls_read_anywhere_and_change_at_leader() {
         assert_eq!(client.outcome("11111111-2222-4333-8444-555555555555", settle).await, Ok(done.clone()));
     }
     assert_eq!(client.transfer_leader(0).await, Ok(2));
-    let asked: Vec<_> = leader.asked().into_iter().map(|asked| asked.call).collect();
     let expected =
         ["change_members", "drain", "set_placement", "get_outcome", "get_outcome", "transfer_leader"];
-    assert_eq!(asked, expected);
+    assert_eq!(calls(&leader), expected);
     for change in &leader.asked()[1..3] {
         assert!(uuid::Uuid::parse_str(&change.request_id).is_ok(), "{change:?}");
     }
@@ -50,8 +53,7 @@ async fn access_calls_read_anywhere_and_change_at_leader() {
     client.list_limits().await.unwrap();
     client.list_audit(Default::default()).await.unwrap();
     client.verify_audit(&leader.endpoint, 0).await.unwrap();
-    let asked: Vec<_> = follower.asked().into_iter().map(|asked| asked.call).collect();
-    assert_eq!(asked, ["who_am_i", "list_operators", "list_limits", "list_audit"]);
+    assert_eq!(calls(&follower), ["who_am_i", "list_operators", "list_limits", "list_audit"]);
 
     follower.will(Act::Follow(Some(leader.endpoint.to_string())));
     client.rotate_key(Default::default()).await.unwrap();
@@ -59,10 +61,9 @@ async fn access_calls_read_anywhere_and_change_at_leader() {
     client.revoke_operator(Default::default()).await.unwrap();
     client.rotate_operator(Default::default()).await.unwrap();
     client.set_limit(Default::default()).await.unwrap();
-    let asked: Vec<_> = leader.asked().into_iter().map(|asked| asked.call).collect();
     let expected =
         ["verify_audit", "rotate_key", "create_operator", "revoke_operator", "rotate_operator", "set_limit"];
-    assert_eq!(asked, expected, "one node is asked to verify: the one that was named");
+    assert_eq!(calls(&leader), expected, "one node is asked to verify: the one that was named");
     for change in &leader.asked()[1..] {
         assert!(uuid::Uuid::parse_str(&change.request_id).is_ok(), "{change:?}");
     }

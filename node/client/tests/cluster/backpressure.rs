@@ -106,7 +106,7 @@ async fn change_waits_for_overloaded_leader() {
 async fn watch_honours_retry_after() {
     for (reason, goes_on) in [("LIMIT_STREAMS", true), ("LIMIT_KEY", false)] {
         let (_first, second, client) = pair(Act::Say(limited(reason, LONG))).await;
-        second.next_stream().send(pushed(1)).await.unwrap();
+        second.pushes(&[1]);
         let mut watch = client.watch("shop", "live", 0);
         let Event::Disconnected { retry_in, .. } = watch.next().await.unwrap() else { panic!("connected") };
         assert_eq!(retry_in < LONG, goes_on, "{reason}: {retry_in:?}");
@@ -126,8 +126,7 @@ async fn watch_honours_retry_after() {
 #[tokio::test]
 async fn subscription_keeps_serving_while_paused() {
     let node = Node::start(Act::Serve).await;
-    let stream = node.next_stream();
-    stream.send(pushed(1)).await.unwrap();
+    let stream = node.pushes(&[1]);
     let client = Client::new(Options {
         deadline: Duration::from_millis(300),
         ..Options::new([node.endpoint.clone()])

@@ -150,6 +150,15 @@ impl Node {
         sender
     }
 
+    /// Like [`Self::next_stream`], with these versions already queued.
+    pub(crate) fn pushes(&self, versions: &[u64]) -> mpsc::Sender<Push> {
+        let stream = self.next_stream();
+        for version in versions {
+            stream.try_send(pushed(*version)).unwrap();
+        }
+        stream
+    }
+
     pub(crate) fn kill(&mut self) {
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();

@@ -6,7 +6,7 @@ use futures::future::join_all;
 use meridian_client::proto::config::{Demand, GetConfigRequest};
 use meridian_client::{Circuit, Client, Config, Endpoint, Error, Event, Fetched, Options, Resolver};
 
-use crate::fake::{Act, Node, client, closed_port, dying, eventually, pushed, stale};
+use crate::fake::{Act, Node, client, closed_port, dying, eventually, stale};
 use crate::proxy::Proxy;
 
 fn client_in(region: &str, endpoints: impl IntoIterator<Item = Endpoint>) -> Client {
@@ -108,8 +108,7 @@ async fn silent_region_fails_no_read() {
 async fn watch_detects_silent_partition() {
     let (a, b) = (Node::start(Act::Serve).await, Node::start(Act::Serve).await);
     let proxy = Proxy::to(a.address).await;
-    let (stream, _rest) = (a.next_stream(), b.next_stream());
-    stream.send(pushed(1)).await.unwrap();
+    let (_stream, _rest) = (a.pushes(&[1]), b.next_stream());
     let mut watch = client([proxy.address.into(), b.endpoint.clone()]).watch("shop", "live", 0);
     while !matches!(watch.next().await.unwrap(), Event::Config(_)) {}
 
@@ -125,8 +124,7 @@ async fn watch_detects_silent_partition() {
 async fn watch_detects_silence_after_read_drops_connection() {
     let node = Node::start(Act::Serve).await;
     let proxy = Proxy::to(node.address).await;
-    let stream = node.next_stream();
-    stream.send(pushed(1)).await.unwrap();
+    let _stream = node.pushes(&[1]);
     let client = client([proxy.address.into()]);
     let mut watch = client.watch("shop", "live", 0);
     while !matches!(watch.next().await.unwrap(), Event::Config(_)) {}
@@ -185,7 +183,7 @@ async fn consistent_read_skips_stale_node() {
 #[tokio::test]
 async fn consistent_watch_skips_stale_node() {
     let (a, b) = (Node::start(Act::Say(stale(3))).await, Node::start(Act::Serve).await);
-    b.next_stream().send(pushed(4)).await.unwrap();
+    b.pushes(&[4]);
     let demand = Demand { max_staleness_ms: Some(500), ..Demand::default() };
     let mut watch = client([a.endpoint.clone(), b.endpoint.clone()]).watch("shop", "live", 0).demand(demand);
     let Event::Disconnected { why, .. } = watch.next().await.unwrap() else { panic!("it was taken") };

@@ -49,8 +49,7 @@ async fn subscription_without_nodes_serves_defaults() {
 #[tokio::test]
 async fn subscription_delivers_pushed_configs() {
     let node = Node::start(Act::Serve).await;
-    let stream = node.next_stream();
-    stream.send(pushed(1)).await.unwrap();
+    let stream = node.pushes(&[1]);
     let (config, source) = subscribe([node.endpoint.clone()]).init().await;
     assert_eq!((source, version(&config)), (Source::Live, 1));
     assert_eq!(config.get::<String>("only").unwrap(), "here", "what the config lacks");
@@ -96,8 +95,7 @@ async fn subscription_polls_until_stream_returns() {
     node.serves(2, document(2));
     eventually("a poll brings it", || version(&config) == 2).await;
 
-    let stream = node.next_stream();
-    stream.send(pushed(3)).await.unwrap();
+    let _stream = node.pushes(&[3]);
     eventually("a stream brings it", || version(&config) == 3).await;
     assert_eq!(config.status().link, Link::Streaming);
 }
@@ -106,7 +104,7 @@ async fn subscription_polls_until_stream_returns() {
 async fn subscription_starts_from_cache_as_version_floor() {
     let (_directory, file) = cache_file();
     let node = Node::start(Act::Serve).await;
-    node.next_stream().send(pushed(5)).await.unwrap();
+    node.pushes(&[5]);
     let (config, source) = subscribe([node.endpoint.clone()]).cache_file(&file).init().await;
     assert_eq!((source, config.status().cache_problem), (Source::Live, None));
     drop(config);
@@ -118,8 +116,7 @@ async fn subscription_starts_from_cache_as_version_floor() {
     drop(config);
 
     let behind = Node::start(Act::Serve).await;
-    let stream = behind.next_stream();
-    stream.send(pushed(4)).await.unwrap();
+    let stream = behind.pushes(&[4]);
     let builder = subscribe([behind.endpoint.clone()]).cache_file(&file);
     let (config, source) = builder.wait(Duration::from_millis(300)).init().await;
     assert_eq!((source, version(&config)), (Source::Cached, 5), "a node that is behind confirms nothing");
@@ -141,7 +138,7 @@ async fn subscription_starts_from_cache_as_version_floor() {
 async fn subscription_replaces_damaged_cache() {
     let (_directory, file) = cache_file();
     let node = Node::start(Act::Serve).await;
-    node.next_stream().send(pushed(5)).await.unwrap();
+    node.pushes(&[5]);
     drop(subscribe([node.endpoint.clone()]).cache_file(&file).init().await);
     let mut bytes = std::fs::read(&file).unwrap();
     *bytes.last_mut().unwrap() ^= 1;
@@ -153,7 +150,7 @@ async fn subscription_replaces_damaged_cache() {
     assert!(problem.contains("shop.cache is damaged and not used"), "{problem}");
     drop(config);
 
-    node.next_stream().send(pushed(6)).await.unwrap();
+    node.pushes(&[6]);
     let (config, _) = subscribe([node.endpoint.clone()]).cache_file(&file).init().await;
     assert_eq!(config.status().cache_problem, None, "it is sound again");
     drop(config);
@@ -164,9 +161,8 @@ async fn subscription_replaces_damaged_cache() {
 async fn subscription_leaves_foreign_cache_untouched() {
     let (_directory, file) = cache_file();
     let node = Node::start(Act::Serve).await;
-    for stream in [node.next_stream(), node.next_stream()] {
-        stream.send(pushed(5)).await.unwrap();
-    }
+    node.pushes(&[5]);
+    node.pushes(&[5]);
     let client = client([node.endpoint.clone()]);
     drop(client.subscribe("shop", "live").cache_file(&file).init().await);
     let before = std::fs::read(&file).unwrap();
@@ -182,7 +178,7 @@ async fn subscription_survives_unwritable_cache() {
     let directory = tempfile::tempdir().unwrap();
     std::fs::write(directory.path().join("file"), "not a directory").unwrap();
     let node = Node::start(Act::Serve).await;
-    node.next_stream().send(pushed(1)).await.unwrap();
+    node.pushes(&[1]);
     let builder = subscribe([node.endpoint.clone()]).cache_file(directory.path().join("file/below"));
     let (config, source) = builder.init().await;
     assert_eq!((source, version(&config)), (Source::Live, 1));
@@ -227,11 +223,8 @@ async fn versions_only_rise_across_failover_and_restart() {
 #[tokio::test]
 async fn subscription_leaves_stream_without_heartbeats() {
     let (first, second) = (Node::start(Act::Serve).await, Node::start(Act::Serve).await);
-    let (stream, rest) = (first.next_stream(), second.next_stream());
-    for message in [pushed(1), stamp(0)] {
-        stream.send(message).await.unwrap();
-    }
-    rest.send(pushed(2)).await.unwrap();
+    let (stream, _rest) = (first.pushes(&[1]), second.pushes(&[2]));
+    stream.send(stamp(0)).await.unwrap();
     let (config, _) = subscribe([first.endpoint.clone(), second.endpoint.clone()]).init().await;
     // Its connection lives, and answers pings.
     eventually("the other node is asked", || version(&config) == 2).await;
@@ -242,7 +235,7 @@ async fn subscription_leaves_stream_without_heartbeats() {
 async fn poll_of_lagging_node_does_not_confirm_cache() {
     let (_directory, file) = cache_file();
     let node = Node::start(Act::Serve).await;
-    node.next_stream().send(pushed(5)).await.unwrap();
+    node.pushes(&[5]);
     drop(subscribe([node.endpoint.clone()]).cache_file(&file).init().await);
 
     node.serves(4, document(4));
@@ -257,8 +250,7 @@ async fn poll_of_lagging_node_does_not_confirm_cache() {
 #[tokio::test]
 async fn subscription_leaves_stream_without_first_message() {
     let (first, second) = (Node::start(Act::Serve).await, Node::start(Act::Serve).await);
-    let (silent, rest) = (first.next_stream(), second.next_stream());
-    rest.send(pushed(2)).await.unwrap();
+    let (silent, _rest) = (first.next_stream(), second.pushes(&[2]));
     let (config, source) = subscribe([first.endpoint.clone(), second.endpoint.clone()]).init().await;
     assert_eq!((source, version(&config)), (Source::Live, 2));
     eventually("the silent stream is closed", || silent.is_closed()).await;

@@ -136,8 +136,7 @@ async fn tls_verifies_address_name_and_override() {
     let options = Options { resolver, ..options("https://nodes.test:7400", Some(tls)) };
     let client = Client::new(options).unwrap();
     client.projects().await.unwrap();
-    let stream = node.next_stream();
-    stream.send(crate::fake::pushed(1)).await.unwrap();
+    let _stream = node.pushes(&[1]);
     let mut watch = client.watch("shop", "live", 0);
     assert!(matches!(watch.next().await, Ok(Event::Connected { .. })));
     assert!(matches!(watch.next().await, Ok(Event::Config(_))));

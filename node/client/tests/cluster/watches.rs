@@ -29,12 +29,8 @@ async fn until(watch: &mut Watch, version: u64) -> (Vec<u64>, Vec<&'static str>)
 #[tokio::test]
 async fn watch_resumes_at_next_node() {
     let (first, second) = (Node::start(Act::Serve).await, Node::start(Act::Serve).await);
-    let stream = first.next_stream();
-    let rest = second.next_stream();
-    stream.send(pushed(1)).await.unwrap();
-    stream.send(pushed(2)).await.unwrap();
+    let (stream, _rest) = (first.pushes(&[1, 2]), second.pushes(&[3]));
     stream.send(Err(Status::unavailable("draining"))).await.unwrap();
-    rest.send(pushed(3)).await.unwrap();
 
     let endpoints = [closed_port().await, first.endpoint.clone(), second.endpoint.clone()];
     let mut watch = client(endpoints).watch("shop", "live", 0);
@@ -47,16 +43,9 @@ async fn watch_resumes_at_next_node() {
 #[tokio::test]
 async fn watch_version_never_decreases() {
     let node = Node::start(Act::Serve).await;
-    let stream = node.next_stream();
-    for version in [6, 5, 7, 7, 6, 8] {
-        stream.send(pushed(version)).await.unwrap();
-    }
-    drop(stream);
+    node.pushes(&[6, 5, 7, 7, 6, 8]);
     // The node that takes over is behind, and sends what it was not asked for.
-    let behind = node.next_stream();
-    for version in [4, 8, 9] {
-        behind.send(pushed(version)).await.unwrap();
-    }
+    let _behind = node.pushes(&[4, 8, 9]);
     let mut watch = client([node.endpoint.clone()]).watch("shop", "live", 5);
     // As applications do it: in a task of its own.
     let (versions, _) = tokio::spawn(async move { until(&mut watch, 9).await }).await.unwrap();
@@ -67,8 +56,7 @@ async fn watch_version_never_decreases() {
 #[tokio::test]
 async fn watch_survives_node_death() {
     let (mut first, second) = (Node::start(Act::Serve).await, Node::start(Act::Serve).await);
-    let (stream, rest) = (first.next_stream(), second.next_stream());
-    stream.send(pushed(1)).await.unwrap();
+    let (_stream, rest) = (first.pushes(&[1]), second.next_stream());
     let mut watch = client([first.endpoint.clone(), second.endpoint.clone()]).watch("shop", "live", 0);
     until(&mut watch, 1).await;
     first.kill();
@@ -101,7 +89,7 @@ async fn watch_continues_after_definite_error() {
         assert!(matches!(watch.next().await, Err(Error::NotFound { .. })));
     }
     node.will(Act::Serve);
-    node.next_stream().send(pushed(1)).await.unwrap();
+    node.pushes(&[1]);
     let (versions, _) = until(&mut watch, 1).await;
     assert_eq!(versions, [1]);
 }

@@ -51,6 +51,13 @@ impl ManualCluster {
         Self::of_cluster("acme", count, &[])
     }
 
+    /// Starts `count` founders and publishes this document to `shop/live`.
+    pub(crate) fn seeded(count: usize, document: &str) -> Self {
+        let cluster = Self::new(count).start();
+        cluster.seed_release(document);
+        cluster
+    }
+
     /// Configures nodes that list `strangers` as their first founders.
     pub(crate) fn of_cluster(cluster_id: &str, count: usize, strangers: &[Listen]) -> Self {
         let directory = tempfile::tempdir().unwrap();
@@ -271,6 +278,13 @@ impl Node {
 
     pub(crate) fn wait_ready(&self) {
         eventually("the node is ready", SOON, || self.is_ready().then_some(()));
+    }
+
+    /// Waits until the node is not ready for this reason, and returns the response.
+    pub(crate) fn wait_unready(&self, reason: &str) -> (u16, String) {
+        eventually(reason, SOON, || {
+            self.http("/readyz").filter(|(status, why)| *status == 503 && why.contains(reason))
+        })
     }
 
     pub(crate) fn is_ready(&self) -> bool {

@@ -37,6 +37,11 @@ pub(crate) fn eventually<T>(what: &str, within: Duration, mut look: impl FnMut()
     }
 }
 
+/// Polls until the condition holds. Panics after [`SOON`].
+pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    eventually(what, SOON, || holds().then_some(()));
+}
+
 #[expect(clippy::disallowed_methods, reason = "other processes give no notice")]
 fn pause() {
     std::thread::sleep(Duration::from_millis(20));

@@ -62,7 +62,7 @@ pub(crate) trait Table: Send {
 pub(crate) fn register(registry: &mut Registry) -> Counter {
     let errors = Counter::default();
     let help = "Failures to read or write the directory `counters`; the node keeps counting in memory";
-    registry.register("meridian_counter_store_errors", help, errors.clone());
+    registry.register("meridian_local_store_errors", help, errors.clone());
     errors
 }
 

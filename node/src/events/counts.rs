@@ -51,9 +51,13 @@ impl Counts {
         // Only the most frequent names return, so that a restart makes room for new ones.
         let mut names: Vec<_> = saved.names.iter().collect();
         names.sort_by_key(|named| std::cmp::Reverse(named.count));
-        let (frequent, rare) = names.split_at(names.len().min(MAX_NAMES / 2));
-        frequent.iter().for_each(|named| self.add_named(&named.name, named.count));
-        self.others += rare.iter().map(|named| named.count).sum::<u64>();
+        for (rank, named) in names.into_iter().enumerate() {
+            if rank < MAX_NAMES / 2 || self.names.contains_key(named.name.as_str()) {
+                self.add_named(&named.name, named.count);
+            } else {
+                self.others += named.count;
+            }
+        }
         self.sdk_instances.restore(&saved.sdk_instances);
         self.users.restore(&saved.users);
     }

@@ -29,9 +29,9 @@ fn fill(file: &mut File) -> io::Result<()> {
     let most = (room.f_bfree * room.f_frsize).saturating_sub(64 << 20);
     fallocate(&*file, FallocateFlags::empty(), 0, most)?;
     io::Seek::seek(file, io::SeekFrom::End(0))?;
-    let piece = vec![0; 1 << 20];
+    // Block by block, because a large write can fail while smaller ones still fit.
     loop {
-        file.write_all(&piece)?;
+        file.write_all(&[0; 4096])?;
     }
 }
 

@@ -67,6 +67,7 @@ pub struct Config {
     /// Whether the console needs no token. Allowed only with a loopback admin listener.
     pub console_is_open: bool,
     pub timing: Timing,
+    pub max_state_version: u32,
     pub log: Log,
     pub role: Role,
     pub advertise: Advertise,
@@ -185,6 +186,8 @@ fn read(reader: &mut Reader, directory: &Path) -> Option<Config> {
     let operator_token_hashes = read_auth(&mut root);
     let console_is_open = root.table("console").or("open", false);
     let timing = read_timing(&mut root);
+    let newest = meridian_proto::formats::STATE.into();
+    let max_state_version = root.number("max_state_version", newest, 1..=newest, "for this program") as u32;
     let freshness = Freshness::read(&mut root);
     let drain = Drain::read(&mut root);
     let caching = Caching::read(&mut root);
@@ -241,6 +244,7 @@ fn read(reader: &mut Reader, directory: &Path) -> Option<Config> {
         operator_token_hashes,
         console_is_open,
         timing,
+        max_state_version,
         log,
         role,
         advertise,
@@ -344,6 +348,7 @@ impl Config {
             },
             data_dir: self.data_dir.clone(),
             timing: self.timing,
+            max_state_version: self.max_state_version,
             software_version: env!("CARGO_PKG_VERSION").to_owned(),
             tls: None,
             admits: Some(AddressFilter::new(move |address| ip_filter.admits(address))),

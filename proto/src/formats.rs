@@ -15,8 +15,12 @@ pub const DATA_DIRECTORY: u32 = 1;
 /// The container format of snapshots and backups.
 pub const SNAPSHOT: u32 = 1;
 
-/// The meaning of log commands, and the rows that they produce.
-pub const STATE: u32 = 1;
+/// The meaning of log commands, and the rows that they produce. This is the newest version that the program
+/// knows. A cluster starts at 1, and raises its version when it first uses a newer feature.
+pub const STATE: u32 = 2;
+
+/// The gRPC metadata in which an edge reports its [`STATE`]. Edges of version 1 do not send it.
+pub const STATE_METADATA: &str = "meridian-state-version";
 
 /// A stopped node's report for `meridian recover`.
 pub const INSPECTION: u32 = 1;

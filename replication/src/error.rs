@@ -25,6 +25,12 @@ pub enum ProposeError {
     /// Not appended.
     #[error("this node is stopping")]
     Stopping,
+    /// Not appended. `nodes` describes the members and edges that prevent it.
+    #[error(
+        "this needs state version {version}, but {}: upgrade or remove them, and check `max_state_version`",
+        .nodes.join("; ")
+    )]
+    UpgradeNeeded { version: u32, nodes: Vec<String> },
 }
 
 fn hint(leader: &Option<Leader>) -> String {

@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::error::{FatalError, Leader, ProposeError, ReadError};
 use crate::member::{MemberState, NodeStatus, Running, Shutdown};
+use crate::membership::state_version;
 use crate::platform::offload;
 use crate::reads::barrier::BarrierError;
 use crate::reads::catalog::Catalog;
@@ -99,6 +100,10 @@ impl Handle {
         }
         if !self.state.raft.is_leader() {
             return Err(ProposeError::NotLeader { leader: self.state.raft.other_leader() });
+        }
+        if let version @ 2.. = mutation.state_version() {
+            // Boxed, so that this rare path does not enlarge every proposal's future.
+            Box::pin(state_version::require(&self.state.coordinator, version, deadline)).await?;
         }
         let command = Command { request_id: Some(request_id), actor, origin, time_ms: now_ms(), mutation };
         let step = Step::begin("propose");

@@ -331,7 +331,14 @@ async fn open(options: Options) -> Result<Arc<MemberState>, StartError> {
     let raft = Raft::new(node_id, raft.map_err(|error| StartError::Storage(error.to_string()))?);
     let Join { wants_vote, forget_after_ms, .. } = join;
     let member = Member { wants_vote, forget_after_ms, ..Member::founding(&own, identity.incarnation) };
-    let coordinator = Arc::new(Coordinator::new(raft.clone(), peers.clone(), catalog.clone(), usage, join));
+    let coordinator = Arc::new(Coordinator::new(
+        raft.clone(),
+        peers.clone(),
+        catalog.clone(),
+        usage,
+        join,
+        options.max_state_version,
+    ));
     let prover = Prover::new(catalog.clone(), read_index::proof_source(raft.clone(), peers.clone()));
     let initialized = AtomicBool::new(data_dir.initialized());
     let complete = AtomicBool::new(data_dir.was_complete());

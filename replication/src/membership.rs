@@ -22,6 +22,7 @@ pub(crate) mod promotion;
 pub(crate) mod repair;
 pub(crate) mod roster;
 pub(crate) mod rules;
+pub(crate) mod state_version;
 #[cfg(test)]
 mod testing;
 pub(crate) mod undrain;
@@ -36,15 +37,27 @@ pub(crate) struct Coordinator {
     catalog: Arc<Catalog>,
     log: LogUsage,
     join: Join,
+    pub(crate) max_state_version: u32,
     /// Serializes membership changes, see [`execute`].
     changing: Arc<Mutex<()>>,
     join_slots: Semaphore,
 }
 
 impl Coordinator {
-    pub(crate) fn new(raft: Raft, peers: Peers, catalog: Arc<Catalog>, log: LogUsage, join: Join) -> Self {
+    pub(crate) fn new(
+        raft: Raft,
+        peers: Peers,
+        catalog: Arc<Catalog>,
+        log: LogUsage,
+        join: Join,
+        max_state_version: u32,
+    ) -> Self {
         let join_slots = Semaphore::new(MAX_CONCURRENT_JOINS);
-        Self { raft, peers, catalog, log, join, changing: Arc::default(), join_slots }
+        Self { raft, peers, catalog, log, join, max_state_version, changing: Arc::default(), join_slots }
+    }
+
+    fn state_version(&self) -> u32 {
+        self.catalog.view().directory.state_version()
     }
 
     /// Returns the time of a node's removal in Unix milliseconds, if this node has applied it.

@@ -24,6 +24,8 @@ pub struct Options {
     pub timing: Timing,
     /// Reported in the status.
     pub software_version: String,
+    /// This node prevents the cluster from raising its state version above this.
+    pub max_state_version: u32,
     /// Without TLS, any caller that reaches the peer listener is trusted.
     pub tls: Option<PeerTls>,
     /// Without a filter, the peer listener accepts every address.
@@ -155,6 +157,7 @@ impl Options {
             data_dir: data_dir.to_owned(),
             timing: Timing::default(),
             software_version: "test".to_owned(),
+            max_state_version: meridian_proto::formats::STATE,
             tls: None,
             admits: None,
         }

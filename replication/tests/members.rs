@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use meridian_model::{Mutation, Outcome};
 use meridian_replication::{
-    ChangeError, FatalError, ListedMember, MembersChanged, MembershipChange, NotReady, Readiness,
+    ChangeError, FatalError, ListedMember, MembersChanged, MembershipChange, NotReady, Options, ProposeError,
+    Readiness,
 };
 use tempfile::TempDir;
 
@@ -415,4 +416,44 @@ async fn interrupted_change_is_finished_by_next_leader() {
     assert!(matches!(cluster.failed(leaving).await, FatalError::Removed { .. }));
     cluster.stop(leaving).await;
     cluster.agree().await;
+}
+
+/// Proposes a command of state version 2 until a leader decides or refuses it.
+async fn use_new_feature(cluster: &Cluster) -> Result<(), Vec<String>> {
+    eventually("a leader answers", async || {
+        let leader = &cluster.up[&cluster.leader().await];
+        let mutation = Mutation::RaiseStateVersion { version: 2 };
+        match leader.propose(fresh_id(), "test".into(), String::new(), mutation, DEADLINE).await {
+            Ok(_) => Some(Ok(())),
+            Err(ProposeError::UpgradeNeeded { nodes, .. }) => Some(Err(nodes)),
+            Err(_) => None,
+        }
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn state_version_rises_only_when_all_members_allow_it() {
+    let (mut cluster, at) = Cluster::with_environment(3).await;
+    let refused_for = async |cluster: &Cluster, why: &str| {
+        until(why, async || use_new_feature(cluster).await.unwrap_err() == [why]).await;
+    };
+    cluster.agree().await;
+    cluster.stop(3).await;
+    refused_for(&cluster, "node 3 does not answer").await;
+    cluster.start_with(Options { max_state_version: 1, ..cluster.options(3) }).await;
+    refused_for(&cluster, "node 3 allows only version 1").await;
+    cluster.publish(&at, "{}").await;
+    assert_eq!(cluster.up[&1].catalog().view().directory.state_version(), 1);
+
+    cluster.stop(3).await;
+    cluster.start(3).await;
+    until("all members allow it", async || use_new_feature(&cluster).await.is_ok()).await;
+    cluster.stop(3).await;
+    assert_eq!(use_new_feature(&cluster).await, Ok(()), "the members are asked only once");
+
+    cluster.invite(4, "us-east", Some(TOKEN), false);
+    cluster.start_with(Options { max_state_version: 1, ..cluster.options(4) }).await;
+    let refused = cluster.failed(4).await.to_string();
+    assert!(refused.contains("uses state version 2, and node 4 allows only 1"), "{refused}");
 }

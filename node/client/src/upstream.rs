@@ -3,8 +3,10 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use meridian_proto::formats;
 use meridian_proto::relay::{FollowRequest, FollowResponse, ProveRequest, ProveResponse};
 use tokio::time::Instant;
+use tonic::Request;
 
 use crate::call::{Caller, any_request, downcast};
 use crate::peer::Peer;
@@ -70,7 +72,9 @@ impl Upstream {
     /// An error is a node's definite response, such as a token without the edge role. Another call retries
     /// after a pause, at the next node.
     pub async fn next(&mut self, ask: impl FnOnce() -> FollowRequest) -> Result<UpstreamEvent, Error> {
-        let send = |stubs: Stubs, request| async move { stubs.relay().follow(request).await };
+        let send = |stubs: Stubs, request| async move {
+            stubs.relay().follow(versioned(request, formats::STATE)).await
+        };
         let end = match self.stream.next(ask, &send, None).await {
             Ok(Step::Connected(peer)) => {
                 *lock(&self.connected) = Some(peer.clone());
@@ -96,6 +100,11 @@ impl Upstream {
     }
 }
 
+fn versioned<M>(mut request: Request<M>, state_version: u32) -> Request<M> {
+    request.metadata_mut().insert(formats::STATE_METADATA, state_version.into());
+    request
+}
+
 fn disconnected(Disconnect { endpoint, why, retry_in }: Disconnect) -> UpstreamEvent {
     UpstreamEvent::Disconnected { endpoint, why, retry_in }
 }
@@ -108,11 +117,23 @@ impl FreshnessProver {
 
     /// Requests a proof for the moment of this call, without retries.
     pub async fn prove(&self, confirm: bool, timeout: Duration) -> Result<ProveResponse, Error> {
+        self.prove_as(formats::STATE, confirm, timeout).await
+    }
+
+    /// Like [`Self::prove`], for an edge that reports the state version of an older edge behind it.
+    pub async fn prove_as(
+        &self,
+        state_version: u32,
+        confirm: bool,
+        timeout: Duration,
+    ) -> Result<ProveResponse, Error> {
         let unavailable = |message: String| Error::Unavailable { message };
         let peer = lock(&self.connected)
             .clone()
             .ok_or_else(|| unavailable("no upstream node is connected".to_owned()))?;
-        let send = |stubs: Stubs, request| async move { stubs.relay().prove(request).await };
+        let send = move |stubs: Stubs, request| async move {
+            stubs.relay().prove(versioned(request, state_version)).await
+        };
         let request = any_request(ProveRequest { confirm }, send);
         let answered = self.caller.attempt(&peer, Instant::now() + timeout, &request).await;
         answered.map(downcast).map_err(|failure| match failure {

@@ -71,6 +71,7 @@ pub(super) fn read(reader: &mut Reader, directory: &Path) -> Option<Edge> {
     let common = Config {
         cluster_id: cluster_id?,
         node_id: 0,
+        max_state_version: meridian_proto::formats::STATE,
         region,
         zone,
         data_dir: data_dir?,

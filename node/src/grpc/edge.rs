@@ -9,14 +9,17 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
+use meridian_model::row::RowKey;
 use meridian_model::{Digest, KeyHash, Role};
+use meridian_proto::formats;
 use meridian_proto::relay::relay_service_server::RelayService;
 use meridian_proto::relay::{FollowRequest, FollowResponse, ProveRequest, ProveResponse};
 use meridian_replication::edge::{Scope, SendError, Sender};
 use tokio::time::{Instant, sleep_until};
-use tonic::{Extensions, Request, Response, Status};
+use tonic::metadata::MetadataMap;
+use tonic::{Code, Extensions, Request, Response, Status};
 
-use super::{Backend, CallKind, lookup, status};
+use super::{Backend, CallKind, lookup, reason, status};
 use crate::auth::{self, Operator, Reason};
 use crate::lifecycle::StreamDeadline;
 use crate::millis;
@@ -37,7 +40,7 @@ impl RelayService for EdgeService {
     type FollowStream = BoxStream<'static, Result<FollowResponse, Status>>;
 
     async fn follow(&self, request: Request<FollowRequest>) -> Result<Response<Self::FollowStream>, Status> {
-        let (_, extensions, request) = request.into_parts();
+        let (metadata, extensions, request) = request.into_parts();
         let operator = self.edge(&extensions)?;
         self.access.serves(CallKind::Stream)?;
         let region = lookup::name("region", &request.region)?;
@@ -55,6 +58,7 @@ impl RelayService for EdgeService {
             Sender::new(self.access.replica.clone(), self.state.cluster_id(), scope, digests(&request.held)?);
         let stream = EdgeStream {
             sender,
+            state_version: state_version(&metadata),
             access: self.access.clone(),
             token: *operator.hash(),
             stream_deadline: self.access.health.service().stream_deadline(),
@@ -72,6 +76,8 @@ impl RelayService for EdgeService {
         self.edge(request.extensions())?;
         self.access.ready()?;
         let replica = &self.access.replica;
+        let address = || auth::origin(request.extensions()).map(|at| at.ip().to_string()).unwrap_or_default();
+        replica.catalog().edge_versions().report(state_version(request.metadata()), address);
         let (revision, staleness_ms) = if request.get_ref().confirm {
             let confirmed = replica.barrier(CONFIRM_TIMEOUT).await;
             (confirmed.map_err(|error| status::barrier(&error))?, 0)
@@ -104,6 +110,7 @@ impl EdgeService {
 
 struct EdgeStream {
     sender: Sender,
+    state_version: u32,
     access: Arc<Access>,
     token: KeyHash,
     stream_deadline: StreamDeadline,
@@ -123,8 +130,16 @@ impl EdgeStream {
             self.access.auth.denials().note(Reason::Revoked, None, None);
             return Err(Status::permission_denied("this operator token was revoked, or it expired"));
         }
+        if message.rows.iter().any(|row| RowKey::state_version(&row.key) > self.state_version) {
+            let text = "the cluster uses a feature that this edge's program does not know: upgrade the edge";
+            return Err(status::because(Code::FailedPrecondition, reason::UPGRADE_NEEDED, text));
+        }
         Ok(message)
     }
+}
+
+fn state_version(metadata: &MetadataMap) -> u32 {
+    metadata.get(formats::STATE_METADATA).and_then(|value| value.to_str().ok()?.parse().ok()).unwrap_or(1)
 }
 
 fn sender_status(error: &SendError) -> Status {

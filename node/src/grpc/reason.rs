@@ -32,6 +32,7 @@ meridian_model::names! {
     UNKNOWN_PROJECT = "unknown-project";
     UNKNOWN_REGION = "unknown-region";
     UNKNOWN_VERSION = "unknown-version";
+    UPGRADE_NEEDED = "upgrade-needed";
     VERSION_CONFLICT = "version-conflict";
     WRONG_NODE = "wrong-node";
 }

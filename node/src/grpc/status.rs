@@ -123,6 +123,7 @@ pub(super) fn propose(error: &ProposeError, id: RequestId) -> Status {
             Status::deadline_exceeded(format!("{text}, {}", uuid::Uuid::from_bytes(id.0).hyphenated()))
         }
         ProposeError::Stopping => stopping(),
+        ProposeError::UpgradeNeeded { .. } => because(Code::FailedPrecondition, reason::UPGRADE_NEEDED, text),
     }
 }
 

@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use meridian_client::{News, Upstream, Witness};
+use meridian_proto::formats;
 use meridian_replication::edge::{self, EdgeReplica, Receiver, Taken};
 use meridian_replication::platform::offload;
 use meridian_replication::{BarrierError, Proof, ProofSource, Replica as _, StartError};
@@ -96,7 +97,8 @@ fn ask(witness: Witness) -> ProofSource {
     Box::new(move |question| {
         let witness = witness.clone();
         Box::pin(async move {
-            let answer = witness.prove(question.confirm, question.timeout).await;
+            let state_version = question.oldest_edge.unwrap_or(formats::STATE);
+            let answer = witness.prove_as(state_version, question.confirm, question.timeout).await;
             let answer = answer.map_err(|error| BarrierError::Upstream(error.to_string()))?;
             Ok(Proof {
                 revision: answer.revision,

@@ -17,7 +17,7 @@ pub struct Command {
     pub traceparent: ::prost::alloc::string::String,
     #[prost(
         oneof = "command::Mutation",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28"
     )]
     pub mutation: ::core::option::Option<command::Mutation>,
 }
@@ -61,6 +61,8 @@ pub mod command {
         RotateOperator(super::RotateOperator),
         #[prost(message, tag = "27")]
         SetLimit(super::SetLimit),
+        #[prost(message, tag = "28")]
+        RaiseStateVersion(super::RaiseStateVersion),
     }
 }
 /// Decodes only this field of a `Command`.
@@ -72,6 +74,12 @@ pub struct Traced {
 /// Commits the command's time, and removes expired credentials.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Tick {}
+/// Allows the commands, fields, rows and rules of this state version from here on.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RaiseStateVersion {
+    #[prost(uint32, tag = "1")]
+    pub version: u32,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateProject {
     #[prost(string, tag = "1")]
@@ -377,6 +385,12 @@ pub struct ClockRow {
     #[prost(uint64, tag = "1")]
     pub time_ms: u64,
 }
+/// Absent in version 1.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StateVersionRow {
+    #[prost(uint32, tag = "1")]
+    pub version: u32,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ProjectRow {
     #[prost(uint64, tag = "1")]
@@ -622,6 +636,19 @@ pub struct IdentifyResponse {
     /// Empty if unknown.
     #[prost(string, tag = "8")]
     pub leader_peer_address: ::prost::alloc::string::String,
+    /// The newest state version that it allows. Nodes of version 1 send 0.
+    #[prost(uint32, tag = "9")]
+    pub state_version: u32,
+    /// Absent unless one of its edges knows only an older state version than its own program.
+    #[prost(message, optional, tag = "10")]
+    pub oldest_edge: ::core::option::Option<EdgeVersion>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EdgeVersion {
+    #[prost(uint32, tag = "1")]
+    pub state_version: u32,
+    #[prost(string, tag = "2")]
+    pub address: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JoinRequest {

@@ -163,7 +163,7 @@ pub mod relay_service_client {
         /// Streams a full copy, then each change. A slow edge skips intermediate changes. Never ends with OK.
         /// UNAVAILABLE: the node stops or drains, the edge fell too far behind, or the stream reached its maximum
         /// age.
-        /// FAILED_PRECONDITION: the upstream is an edge of another region.
+        /// FAILED_PRECONDITION: the upstream is an edge of another region, or the edge is too old for a row.
         pub async fn follow(
             &mut self,
             request: impl tonic::IntoRequest<super::FollowRequest>,
@@ -236,7 +236,7 @@ pub mod relay_service_server {
         /// Streams a full copy, then each change. A slow edge skips intermediate changes. Never ends with OK.
         /// UNAVAILABLE: the node stops or drains, the edge fell too far behind, or the stream reached its maximum
         /// age.
-        /// FAILED_PRECONDITION: the upstream is an edge of another region.
+        /// FAILED_PRECONDITION: the upstream is an edge of another region, or the edge is too old for a row.
         async fn follow(
             &self,
             request: tonic::Request<super::FollowRequest>,

@@ -36,6 +36,7 @@ pub mod action {
         MOVE_POINTER = "move-pointer";
         NOTE = "note";
         PUBLISH = "publish";
+        RAISE_STATE_VERSION = "raise-state-version";
         RETIRE = "retire";
         REVOKE_KEY = "revoke-key";
         REVOKE_OPERATOR = "revoke-operator";

@@ -31,6 +31,10 @@ pub enum Mutation {
     /// Commits the leader's clock, about once a second, and removes expired credentials. A replica that
     /// applied it is complete up to that time.
     Tick,
+    /// Allows the commands, rows and rules of a newer state version. The version never falls.
+    RaiseStateVersion {
+        version: u32,
+    },
     CreateProject {
         project: Name,
     },
@@ -131,4 +135,32 @@ pub enum Mutation {
         /// Empty for all regions.
         regions: Vec<Name>,
     },
+}
+
+impl Mutation {
+    /// The state version that the cluster must have before the leader proposes this.
+    pub fn state_version(&self) -> u32 {
+        match self {
+            Self::RaiseStateVersion { version } => *version,
+            Self::Publish { keep_format: true, .. } => 2,
+            Self::Tick
+            | Self::CreateProject { .. }
+            | Self::CreateEnvironment { .. }
+            | Self::CreateKey { .. }
+            | Self::RotateKey { .. }
+            | Self::RevokeKey { .. }
+            | Self::CreateOperator { .. }
+            | Self::RevokeOperator { .. }
+            | Self::RotateOperator { .. }
+            | Self::SetQuota { .. }
+            | Self::Publish { .. }
+            | Self::Rollback { .. }
+            | Self::SetPlacement { .. }
+            | Self::Drain { .. }
+            | Self::Retire { .. }
+            | Self::Note { .. }
+            | Self::MovePointer { .. }
+            | Self::Settle => 1,
+        }
+    }
 }

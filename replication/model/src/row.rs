@@ -22,6 +22,7 @@ use crate::quota::QuotaTarget;
 /// | 12 | quota | per project or key with an override | by hand | 1, project; or 2, key id (8 bytes) |
 /// | 13 | audit record | kept records | never | sequence (u64 big-endian) |
 /// | 14 | audit head | one, once there is a record | every command but ticks | – |
+/// | 15 | state version | one, from version 2 on | upgrades | – |
 ///
 /// Names contain no zero byte, so encoded keys sort like their parts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +41,7 @@ pub enum RowKey {
     Quota(QuotaTarget),
     Audit(u64),
     AuditHead,
+    StateVersion,
 }
 
 /// The bytes are not a row key that this version knows.
@@ -61,6 +63,7 @@ const OPERATOR: u8 = 11;
 const QUOTA: u8 = 12;
 const AUDIT: u8 = 13;
 const AUDIT_HEAD: u8 = 14;
+const STATE_VERSION: u8 = 15;
 
 const QUOTA_OF_PROJECT: u8 = 1;
 const QUOTA_OF_KEY: u8 = 2;
@@ -95,11 +98,17 @@ impl RowKey {
             Self::Quota(QuotaTarget::Key(id)) => [&[QUOTA, QUOTA_OF_KEY][..], &id.0].concat(),
             Self::Audit(sequence) => numbered(AUDIT, *sequence),
             Self::AuditHead => vec![AUDIT_HEAD],
+            Self::StateVersion => vec![STATE_VERSION],
         }
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Self, RowKeyError> {
         Self::parse(bytes).ok_or_else(|| RowKeyError(bytes.to_vec()))
+    }
+
+    /// The state version that introduced the kind of an encoded key.
+    pub fn state_version(bytes: &[u8]) -> u32 {
+        if bytes.first() < Some(&STATE_VERSION) { 1 } else { 2 }
     }
 
     /// Whether an encoded key belongs to [`Directory::edge_keys`](crate::state::Directory::edge_keys).
@@ -146,6 +155,7 @@ impl RowKey {
             }),
             AUDIT => Self::Audit(number(rest)?),
             AUDIT_HEAD if rest.is_empty() => Self::AuditHead,
+            STATE_VERSION if rest.is_empty() => Self::StateVersion,
             _ => return None,
         })
     }
@@ -160,7 +170,7 @@ mod tests {
     #[test]
     fn keys_round_trip_and_keep_their_numbers() {
         let at = EnvironmentRef::parse("web", "prod").unwrap();
-        let cases: [(RowKey, &[u8]); 15] = [
+        let cases: [(RowKey, &[u8]); _] = [
             (RowKey::Clock, b"\x01"),
             (RowKey::Project("web".parse().unwrap()), b"\x02web"),
             (RowKey::Environment(at.clone()), b"\x03web\0prod"),
@@ -176,6 +186,7 @@ mod tests {
             (RowKey::Quota(QuotaTarget::Key(KeyId([7; 8]))), &[&[12, 2][..], &[7; 8]].concat()),
             (RowKey::Audit(258), b"\x0d\0\0\0\0\0\0\x01\x02"),
             (RowKey::AuditHead, b"\x0e"),
+            (RowKey::StateVersion, b"\x0f"),
         ];
         for (key, bytes) in cases {
             assert_eq!(key.encode(), bytes);

@@ -60,6 +60,7 @@ impl State {
         let links =
             audit.links.iter().map(|(sequence, link)| (RowKey::Audit(*sequence), wire::audit_row(link)));
         let head = (audit.head.sequence > 0).then(|| (RowKey::AuditHead, wire::audit_head_row(audit.head)));
+        let version = directory.row(&RowKey::StateVersion).map(|row| (RowKey::StateVersion, row));
         clock
             .into_iter()
             .chain(projects)
@@ -75,6 +76,7 @@ impl State {
             .chain(quotas)
             .chain(links)
             .chain(head)
+            .chain(version)
             .map(|(key, row)| (key.encode(), row))
     }
 
@@ -125,6 +127,7 @@ impl Directory {
     pub(crate) fn row(&self, key: &RowKey) -> Option<Vec<u8>> {
         let Self { fleet, audit, .. } = self;
         match key {
+            RowKey::StateVersion => self.state_version.map(wire::state_version_row),
             RowKey::Clock => self.clock_ms.map(wire::clock_row),
             RowKey::Project(name) => self.project(name).map(wire::project_row),
             RowKey::Environment(at) => self.environment(at).map(wire::environment_row),
@@ -155,13 +158,18 @@ impl Directory {
             RowKey::Operator(hash) => drop(self.operators.remove_mut(hash)),
             RowKey::Quota(target) => drop(self.quotas.remove_mut(target)),
             RowKey::Audit(sequence) => drop(self.audit.links.remove_mut(sequence)),
-            RowKey::Clock | RowKey::Request(_) | RowKey::Placement | RowKey::AuditHead => {}
+            RowKey::Clock
+            | RowKey::Request(_)
+            | RowKey::Placement
+            | RowKey::AuditHead
+            | RowKey::StateVersion => {}
         }
     }
 
     /// Inserts or replaces an encoded row. Fails for request rows, which are not part of a directory.
     pub fn put_row(&mut self, key: &RowKey, row: &[u8]) -> Result<(), DecodeError> {
         match key {
+            RowKey::StateVersion => self.state_version = Some(wire::read_state_version_row(row)?),
             RowKey::Clock => self.clock_ms = Some(wire::read_clock_row(row)?),
             RowKey::Project(name) => self.projects.insert_mut(name.clone(), wire::read_project_row(row)?),
             RowKey::Environment(at) => {

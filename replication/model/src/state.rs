@@ -123,6 +123,15 @@ impl State {
                 self.expire(time_ms, changes);
                 Ok(Outcome::Done)
             }
+            Mutation::RaiseStateVersion { version } => {
+                if version > self.directory.state_version() {
+                    self.edit_row(RowKey::StateVersion, changes, |directory| {
+                        directory.state_version = Some(version)
+                    });
+                    self.note(By { actor, time_ms }, format!("state version: raised to {version}"), changes);
+                }
+                Ok(Outcome::Done)
+            }
             Mutation::CreateProject { project } => {
                 if self.directory.project(&project).is_some() {
                     return Err(Refusal::Exists(format!("project {project}")));

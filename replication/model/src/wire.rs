@@ -113,6 +113,7 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
         | Mutation::Drain { .. }
         | Mutation::Retire { .. }
         | Mutation::Settle
+        | Mutation::RaiseStateVersion { .. }
         | Mutation::Note { .. } => Default::default(),
     };
     match mutation {
@@ -200,6 +201,9 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
             To::Drain(pb::Drain { nodes: nodes.clone(), undrain: *undrain })
         }
         Mutation::Retire { nodes } => To::Retire(pb::Retire { nodes: nodes.clone() }),
+        Mutation::RaiseStateVersion { version } => {
+            To::RaiseStateVersion(pb::RaiseStateVersion { version: *version })
+        }
         Mutation::Settle => To::Settle(pb::Settle {}),
         Mutation::Note { text } => To::Note(pb::Note { text: text.clone() }),
     }
@@ -276,6 +280,9 @@ fn mutation_from_proto(mutation: pb::command::Mutation) -> Result<Mutation, Deco
         },
         From::Drain(m) => Mutation::Drain { nodes: m.nodes, undrain: m.undrain },
         From::Retire(m) => Mutation::Retire { nodes: m.nodes },
+        From::RaiseStateVersion(m) => {
+            Mutation::RaiseStateVersion { version: known_state_version(m.version)? }
+        }
         From::Settle(_) => Mutation::Settle,
         From::Note(m) => Mutation::Note { text: m.text },
     })

@@ -112,9 +112,10 @@ async fn admit(
         .join_slots
         .try_acquire()
         .map_err(|_| JoinError::Retry("others are being let in".to_owned()))?;
-    verify_address(cluster, node_id, &member).await?;
+    let state_version = verify_address(cluster, node_id, &member).await?;
     let deadline = Instant::now() + JOIN_TIMEOUT;
     let lock = execute::begin(cluster, deadline).await.map_err(later)?;
+    check_state_version(cluster, &lock.roster, node_id, state_version)?;
     let written = enter(cluster, lock, node_id, member, Actor::internal(CLUSTER), deadline).await?;
     written.map_err(later)
 }
@@ -138,8 +139,9 @@ pub(super) async fn add(
     let refused = |why: JoinError| match why {
         JoinError::Final(why) | JoinError::Retry(why) => ChangeError::Refused(vec![why]),
     };
-    let (node_id, member) = identify_candidate(cluster, address).await.map_err(refused)?;
+    let (node_id, member, state_version) = identify_candidate(cluster, address).await.map_err(refused)?;
     let lock = execute::begin(cluster, deadline).await?;
+    check_state_version(cluster, &lock.roster, node_id, state_version).map_err(refused)?;
     let verdict = classify(&lock.roster, cluster.catalog.view().directory.fleet(), node_id, &member)
         .map_err(refused)?;
     if validate_only {
@@ -319,8 +321,8 @@ fn is_known_token(token: &str, known: &[[u8; 32]]) -> bool {
     known.iter().fold(false, |found, one| found | (std::hint::black_box(differs(one)) == 0))
 }
 
-/// Checks that the joining node itself answers at its address.
-async fn verify_address(cluster: &Coordinator, node_id: u64, member: &Member) -> Result<(), JoinError> {
+/// Checks that the joining node itself answers at its address. Returns the state version that it allows.
+async fn verify_address(cluster: &Coordinator, node_id: u64, member: &Member) -> Result<u32, JoinError> {
     let answer = identify_peer(&cluster.peers, &member.peer_address)
         .await
         .map_err(|error| unreached(cluster, &error))?;
@@ -330,10 +332,11 @@ async fn verify_address(cluster: &Coordinator, node_id: u64, member: &Member) ->
             member.peer_address, answer.node_id
         )));
     }
-    check_same_cluster(cluster, &answer)
+    check_same_cluster(cluster, &answer)?;
+    Ok(answer.state_version)
 }
 
-async fn identify_candidate(cluster: &Coordinator, address: &str) -> Result<(u64, Member), JoinError> {
+async fn identify_candidate(cluster: &Coordinator, address: &str) -> Result<(u64, Member, u32), JoinError> {
     check_address(address).map_err(JoinError::Final)?;
     let answer = identify_peer(&cluster.peers, address).await.map_err(|error| unreached(cluster, &error))?;
     check_same_cluster(cluster, &answer)?;
@@ -341,7 +344,24 @@ async fn identify_candidate(cluster: &Coordinator, address: &str) -> Result<(u64
     if member.peer_address != address {
         verify_address(cluster, node_id, &member).await?;
     }
-    Ok((node_id, member))
+    Ok((node_id, member, answer.state_version))
+}
+
+/// Refuses a new node that could not apply the log.
+fn check_state_version(
+    cluster: &Coordinator,
+    roster: &Roster,
+    node_id: u64,
+    allowed: u32,
+) -> Result<(), JoinError> {
+    let (used, allowed) = (cluster.state_version(), allowed.max(1));
+    if allowed < used && !roster.members.contains_key(&node_id) {
+        return Err(JoinError::Final(format!(
+            "the cluster uses state version {used}, and node {node_id} allows only {allowed}: upgrade the node, \
+             and check its `max_state_version`"
+        )));
+    }
+    Ok(())
 }
 
 fn unreached(cluster: &Coordinator, error: &IdentifyError) -> JoinError {

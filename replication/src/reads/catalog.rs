@@ -24,6 +24,7 @@ use tokio::time::Instant;
 
 use crate::failpoint::planted;
 use crate::reads::changelog::Changelog;
+use crate::reads::edge_versions::EdgeVersions;
 use crate::trace::Cause;
 
 pub use watchers::Subscription;
@@ -39,6 +40,7 @@ pub struct Catalog {
     watchers: Watchers,
     arrivals: Mutex<Arrivals>,
     changelog: Mutex<Changelog>,
+    edge_versions: EdgeVersions,
 }
 
 /// Releases that became visible since the last [`Catalog::take_arrivals`].
@@ -122,7 +124,19 @@ impl Catalog {
         let revision = watch::Sender::new(view.revision);
         let changelog = Mutex::new(Changelog::after(view.revision));
         let view = ArcSwap::from_pointee(view);
-        Self { region, view, revision, watchers: Watchers::new(), arrivals: Mutex::default(), changelog }
+        Self {
+            region,
+            view,
+            revision,
+            watchers: Watchers::new(),
+            arrivals: Mutex::default(),
+            changelog,
+            edge_versions: EdgeVersions::default(),
+        }
+    }
+
+    pub fn edge_versions(&self) -> &EdgeVersions {
+        &self.edge_versions
     }
 
     /// The region whose pointer this node follows.

@@ -50,6 +50,8 @@ pub struct ProofRequest {
     /// the lease it does not rely on clocks.
     pub confirm: bool,
     pub timeout: Duration,
+    /// The state version of the oldest edge behind this replica, if that is older than this program.
+    pub oldest_edge: Option<u32>,
 }
 
 /// States that `revision` holds everything that was committed more than `staleness` before the request.
@@ -86,7 +88,8 @@ impl Prover {
         loop {
             interval.tick().await;
             let asked_at = Instant::now();
-            let request = ProofRequest { confirm: false, timeout: PROOF_TIMEOUT };
+            let oldest_edge = self.catalog.edge_versions().oldest().map(|(version, _)| version);
+            let request = ProofRequest { confirm: false, timeout: PROOF_TIMEOUT, oldest_edge };
             let Ok(proof) = (self.source)(request).await else { continue };
             self.leader_clock.note(asked_at.into(), asked_at.elapsed(), proof.leader_clock_ms);
             if timeout(CATCH_UP_TIMEOUT, self.catalog.reached(proof.revision)).await.is_ok() {
@@ -104,7 +107,7 @@ impl Prover {
         let request = async || {
             let asked_at = Instant::now();
             let timeout = deadline.saturating_duration_since(asked_at);
-            let proof = (self.source)(ProofRequest { confirm: true, timeout }).await?;
+            let proof = (self.source)(ProofRequest { confirm: true, timeout, oldest_edge: None }).await?;
             Ok(ReadPoint { index: proof.revision, asked_at })
         };
         let point = self.barriers.share(deadline, request).await?;

@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use meridian_model::state::{Applied, State, Tally};
 use meridian_model::{Command, Digest, Mutation, wire};
-use meridian_proto::formats;
 use openraft::EntryPayload;
 
 use crate::failpoint::planted;
@@ -62,7 +61,8 @@ impl AppliedState {
         let Tally { digest, rows } = self.state.tally();
         let last = self.last.ok_or_else(|| Error::refused("a snapshot", "no entry is applied yet"))?;
         let membership = Meta::encode_membership(&self.membership);
-        let meta = Meta { last, membership, digest, rows, model_version: formats::STATE };
+        let meta =
+            Meta { last, membership, digest, rows, model_version: self.state.directory().state_version() };
         dir.write(
             &meta,
             self.state.rows(),

@@ -99,15 +99,20 @@ impl Cluster {
                 election_timeout_max_ms: 900,
             },
             software_version: "test".to_owned(),
+            max_state_version: meridian_proto::formats::STATE,
             tls: self.tls.get(&id).cloned(),
             admits: None,
         }
     }
 
     pub async fn start(&mut self, id: u64) {
-        let address = self.options(id).own.peer_address;
-        let listener = eventually("its port is free", async || TcpListener::bind(&address).ok()).await;
-        self.up.insert(id, start(self.options(id), listener).unwrap());
+        self.start_with(self.options(id)).await;
+    }
+
+    pub async fn start_with(&mut self, options: Options) {
+        let address = &options.own.peer_address;
+        let listener = eventually("its port is free", async || TcpListener::bind(address).ok()).await;
+        self.up.insert(options.node_id, start(options, listener).unwrap());
     }
 
     pub async fn started(size: u64) -> Self {

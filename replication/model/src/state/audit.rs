@@ -63,6 +63,9 @@ impl State {
     fn about(&self, mutation: &Mutation) -> Option<Record> {
         Some(match mutation {
             Mutation::Tick => return None,
+            Mutation::RaiseStateVersion { version } => {
+                plain(action::RAISE_STATE_VERSION, "cluster".to_owned(), format!("to {version}"))
+            }
             Mutation::CreateProject { project } => Record {
                 project: project.to_string(),
                 ..plain(action::CREATE_PROJECT, project.to_string(), "")

@@ -20,6 +20,8 @@ use crate::quota::{QuotaOverride, QuotaTarget};
 /// shared tree would be deeper and slow down every read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Directory {
+    /// `None` in version 1, which has no such row.
+    pub(crate) state_version: Option<u32>,
     pub(crate) clock_ms: Option<u64>,
     pub(crate) projects: RedBlackTreeMapSync<Name, Project>,
     pub(crate) environments: RedBlackTreeMapSync<EnvironmentRef, Arc<Environment>>,
@@ -32,6 +34,11 @@ pub struct Directory {
 }
 
 impl Directory {
+    /// The newest state version whose commands and rules the cluster may use. Always 1 on an edge.
+    pub fn state_version(&self) -> u32 {
+        self.state_version.unwrap_or(1)
+    }
+
     /// The time of the last tick. The directory holds everything committed until then.
     pub fn clock_ms(&self) -> Option<u64> {
         self.clock_ms

@@ -23,6 +23,7 @@ impl Directory {
             quotas,
             releases: _,
             clock_ms: _,
+            state_version: _,
             fleet: _,
             audit: _,
         } = self;
@@ -61,6 +62,7 @@ impl Directory {
             RowKey::Quota(QuotaTarget::Key(id)) => of_key(self.key_by_id(*id)),
             RowKey::Operator(hash) => self.operator(hash).map_or(&[][..], |operator| &operator.projects),
             RowKey::Clock
+            | RowKey::StateVersion
             | RowKey::Request(_)
             | RowKey::Placement
             | RowKey::Drained(_)
@@ -86,6 +88,7 @@ impl Directory {
             RowKey::Project(_)
             | RowKey::Quota(_)
             | RowKey::Clock
+            | RowKey::StateVersion
             | RowKey::Request(_)
             | RowKey::Placement
             | RowKey::Drained(_)

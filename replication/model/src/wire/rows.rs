@@ -27,6 +27,19 @@ pub(crate) fn read_clock_row(row: &[u8]) -> Result<u64, DecodeError> {
     Ok(pb::ClockRow::decode(row)?.time_ms)
 }
 
+pub(crate) fn state_version_row(version: u32) -> Vec<u8> {
+    pb::StateVersionRow { version }.encode_to_vec()
+}
+
+pub(crate) fn read_state_version_row(row: &[u8]) -> Result<u32, DecodeError> {
+    known_state_version(pb::StateVersionRow::decode(row)?.version)
+}
+
+/// Refuses a newer state version, because this program would decide by older rules than its peers.
+pub(super) fn known_state_version(version: u32) -> Result<u32, DecodeError> {
+    (version <= meridian_proto::formats::STATE).then_some(version).ok_or(DecodeError::Field("state version"))
+}
+
 pub(crate) fn project_row(project: &Project) -> Vec<u8> {
     pb::ProjectRow { created_at_ms: project.created_at_ms }.encode_to_vec()
 }

@@ -79,6 +79,7 @@ fn mutation() -> impl Strategy<Value = Mutation> {
         1 => (nodes(), any::<bool>()).prop_map(|(nodes, undrain)| Mutation::Drain { nodes, undrain }),
         1 => nodes().prop_map(|nodes| Mutation::Retire { nodes }),
         1 => Just(Mutation::Settle),
+        1 => (1..=2u32).prop_map(|version| Mutation::RaiseStateVersion { version }),
         1 => Just(Mutation::Note { text: "a".repeat(1_023) + "ä" }),
     ]
 }

@@ -208,6 +208,7 @@ fn describe(command: &Command) -> Option<Unconfirmed> {
         Mutation::Drain { nodes, undrain: false } => format!("drain nodes {nodes:?}"),
         Mutation::Drain { nodes, undrain: true } => format!("undrain nodes {nodes:?}"),
         Mutation::Retire { nodes } => format!("retire nodes {nodes:?}"),
+        Mutation::RaiseStateVersion { version } => format!("raise the state version to {version}"),
         Mutation::Settle => "settle a request".to_owned(),
         Mutation::Note { .. } => "write to the journal".to_owned(),
     };

@@ -56,7 +56,7 @@ pub(crate) struct Meta {
     /// State digest over the rows.
     pub(crate) digest: Checksum,
     pub(crate) rows: u64,
-    /// [`formats::STATE`] of the program that wrote the rows.
+    /// The state version of the rows, see [`formats::STATE`].
     pub(crate) model_version: u32,
 }
 

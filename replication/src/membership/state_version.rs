@@ -1,0 +1,66 @@
+//! Raises the state version when a command first needs it (ADR 0022).
+
+use std::sync::Arc;
+
+use futures::future::join_all;
+use meridian_model::Mutation;
+use tokio::time::{Instant, timeout_at};
+
+use super::Coordinator;
+use super::change::ChangeError;
+use super::execute::{self, CLUSTER};
+use crate::error::ProposeError;
+use crate::network::identify::identify_peer;
+
+/// Bounds the refusal, because it travels in a header and a cluster may have hundreds of members.
+const MAX_NAMED_NODES: usize = 10;
+
+/// Ensures that the state has at least `version`. Refuses unless all members and their edges know it.
+pub(crate) async fn require(
+    cluster: &Arc<Coordinator>,
+    version: u32,
+    deadline: Instant,
+) -> Result<(), ProposeError> {
+    if cluster.state_version() >= version {
+        return Ok(());
+    }
+    // The lock keeps an older node from joining between the question and the commit.
+    let lock = execute::begin(cluster, deadline).await.map_err(|error| match error {
+        ChangeError::NotLeader { leader } => ProposeError::NotLeader { leader },
+        ChangeError::Stopping => ProposeError::Stopping,
+        _ => ProposeError::Busy,
+    })?;
+    if cluster.state_version() >= version {
+        return Ok(());
+    }
+    let members = lock.roster.members.iter();
+    let asked = members.map(|(id, progress)| obstacle(cluster, *id, &progress.member.peer_address, version));
+    let answers = timeout_at(deadline, join_all(asked)).await.map_err(|_| ProposeError::Busy)?;
+    let nodes: Vec<String> = answers.into_iter().flatten().take(MAX_NAMED_NODES).collect();
+    if !nodes.is_empty() {
+        return Err(ProposeError::UpgradeNeeded { version, nodes });
+    }
+    let timeout = deadline.saturating_duration_since(Instant::now());
+    let raised = cluster.raft.commit(CLUSTER, "", Mutation::RaiseStateVersion { version }, timeout).await;
+    raised.map_err(|_| ProposeError::Busy)
+}
+
+/// Says why a member prevents `version`, if it does.
+async fn obstacle(cluster: &Coordinator, node_id: u64, address: &str, version: u32) -> Option<String> {
+    let (known, edge) = if node_id == cluster.raft.id {
+        (cluster.max_state_version, cluster.catalog.edge_versions().oldest())
+    } else {
+        match identify_peer(&cluster.peers, address).await {
+            Ok(answer) if answer.node_id == node_id => (
+                answer.state_version.max(1),
+                answer.oldest_edge.map(|edge| (edge.state_version, edge.address)),
+            ),
+            _ => return Some(format!("node {node_id} does not answer")),
+        }
+    };
+    if known < version {
+        return Some(format!("node {node_id} allows only version {known}"));
+    }
+    let (known, address) = edge.filter(|(known, _)| *known < version)?;
+    Some(format!("the edge at {address}, or an edge behind it, knows only version {known}"))
+}

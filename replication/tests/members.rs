@@ -11,7 +11,9 @@ use meridian_replication::{
 };
 use tempfile::TempDir;
 
-use crate::support::{Cluster, DEADLINE, TOKEN, eventually, free_address, large_document, publish, until};
+use crate::support::{
+    Cluster, DEADLINE, TOKEN, eventually, free_address, fresh_id, large_document, publish, until,
+};
 use MembershipChange::{Add, Demote, Promote, Remove, Replace};
 
 mod support;

@@ -22,6 +22,7 @@ mod telemetry;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod web_origin;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -43,11 +44,12 @@ pub use network::{IpFilter, Network};
 use parse::TokenHash;
 pub use reader::{Origin, Setting};
 use reader::{Reader, Table};
-pub use serving::{Backup, Caching, Drain, EventSink, Freshness, SinkFormat};
+pub use serving::{Backup, Drain, EventSink, Freshness, Http, SinkFormat};
 pub use slo::{Objectives, Slo};
 pub use source::Sources;
 pub use telemetry::{Collector, MetricsPush, Protocol, Sampling, Telemetry};
 pub use tls::{ClientCertificates, Clients, PeerTls, Tls};
+pub use web_origin::WebOrigin;
 
 /// A valid configuration. `docs/reference/configuration.md` describes each setting.
 #[derive(Clone, Debug)]
@@ -74,7 +76,7 @@ pub struct Config {
     pub join: Join,
     pub freshness: Freshness,
     pub drain: Drain,
-    pub caching: Caching,
+    pub http: Http,
     pub network: Network,
     pub limits: Limits,
     /// Whether per-request metrics are recorded. Service levels depend on them.
@@ -190,7 +192,7 @@ fn read(reader: &mut Reader, directory: &Path) -> Option<Config> {
     let max_state_version = root.number("max_state_version", newest, 1..=newest, "for this program") as u32;
     let freshness = Freshness::read(&mut root);
     let drain = Drain::read(&mut root);
-    let caching = Caching::read(&mut root);
+    let http = Http::read(&mut root);
     let network = Network::read(&mut root);
     let limits = Limits::read(&mut root);
     let (counts_requests, metrics_push) = MetricsPush::read(&mut root);
@@ -251,7 +253,7 @@ fn read(reader: &mut Reader, directory: &Path) -> Option<Config> {
         join,
         freshness,
         drain,
-        caching,
+        http,
         network,
         limits,
         counts_requests,

@@ -27,6 +27,7 @@ use crate::counters::Table;
 use crate::now_ms;
 use activity::Activity;
 use batch::Batch;
+use metrics::DropReason;
 
 mod activity;
 pub mod batch;
@@ -140,6 +141,10 @@ impl Events {
             last.into_iter().for_each(|event| activity.push(event));
         });
         self.0.metrics.received.inc_by(batch.events.len() as u64);
+        if let Some((count, first)) = &batch.malformed {
+            self.0.metrics.dropped(DropReason::Malformed, *count);
+            self.rejected(at, None, &format_args!("malformed events dropped: {count}; {first}"));
+        }
     }
 
     pub fn answer(&self, request: &ActivityRequest) -> ActivityResponse {

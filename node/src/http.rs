@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use axum::http::request::Parts;
 use axum::response::Response;
 
-use crate::auth;
+use crate::auth::{self, Credential, Reason};
 use crate::listener::Protocol;
 use crate::observability::slo::Requester;
 use crate::observability::telemetry::RequestTrace;
@@ -19,6 +19,7 @@ pub mod admin;
 pub mod bundle;
 pub mod config;
 pub mod console;
+pub mod cors;
 pub mod events;
 mod metrics;
 pub mod negotiation;
@@ -78,4 +79,24 @@ impl<'a> Call<'a> {
         self.answering.end(status.as_str(), status.is_server_error(), response.headers_mut());
         response
     }
+}
+
+/// Looks up a key or token. `None` means that the whole cluster does not know it.
+pub(crate) async fn authenticate(access: &Access, secret: &str) -> Result<Option<Credential>, Refusal> {
+    access.health.answers_reads()?;
+    if let Some(known) = access.auth.authenticate(secret) {
+        return Ok(Some(known));
+    }
+    catch_up(access).await?;
+    Ok(access.auth.authenticate(secret))
+}
+
+/// Precedes the denial of an unknown credential, because it may be new and clients take a denial as final.
+async fn catch_up(access: &Access) -> Result<(), Refusal> {
+    access.checker.catch_up().await.map_err(|why| {
+        Refusal::soon(format_args!(
+            "this node does not know this credential, and cannot tell whether it is new: {why}"
+        ))
+        .counted_as(Reason::NotReady)
+    })
 }

@@ -6,4 +6,5 @@
 pub mod cache;
 pub mod coding;
 pub mod event;
+pub(crate) mod object;
 pub mod patch;

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use meridian::protocols::{flagd::render as flagd, statsig::render as statsig};
+use meridian_model::bounds::MAX_DOCUMENT_BYTES;
 use meridian_model::formats::{self, STATSIG_ENVELOPE_BYTES};
 use meridian_model::{Document, EnvironmentRef, Format, wire};
 
@@ -30,8 +31,8 @@ pub fn publish_flagd(input: &[u8]) {
     let shown = flagd::render(&Bytes::copy_from_slice(input), &at);
     if accepted(Format::Flagd, input) {
         let shown = shown.expect("an accepted flag set renders");
-        assert!(shown.len() <= input.len() + 160, "it grew to {} bytes", shown.len());
-        assert!(formats::check(Format::Json, &shown).is_accepted(), "a rendered flag set is JSON");
+        assert!(shown.len() <= MAX_DOCUMENT_BYTES + 160, "it grew to {} bytes", shown.len());
+        serde_json::from_slice::<&serde_json::value::RawValue>(&shown).expect("a rendered flag set is JSON");
     }
 }
 

@@ -13,7 +13,7 @@ use meridian_replication::Profile;
 use super::parse::ListItem;
 use super::reader::{Reader, Table};
 use super::{
-    Advertise, Caching, Config, ConfigError, Drain, EventSink, Freshness, Join, Limits, Listen, Loaded, Log,
+    Advertise, Config, ConfigError, Drain, EventSink, Freshness, Http, Join, Limits, Listen, Loaded, Log,
     MetricsPush, Network, Objectives, Role, Sources, Telemetry, Tls, joining, read_auth, read_bundle, rules,
 };
 
@@ -45,7 +45,7 @@ pub(super) fn read(reader: &mut Reader, directory: &Path) -> Option<Edge> {
     let listen = read_listen(&mut root);
     let operator_token_hashes = read_auth(&mut root);
     let freshness = Freshness::read(&mut root);
-    let caching = Caching::read(&mut root);
+    let http = Http::read(&mut root);
     let network = Network::read(&mut root);
     let limits = Limits::read(&mut root);
     let (counts_requests, metrics_push) = MetricsPush::read(&mut root);
@@ -80,7 +80,7 @@ pub(super) fn read(reader: &mut Reader, directory: &Path) -> Option<Edge> {
         listen,
         operator_token_hashes,
         freshness,
-        caching,
+        http,
         network,
         limits,
         counts_requests,

@@ -3,9 +3,9 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use super::Secret;
 use super::parse::Word;
 use super::reader::{self, Table};
+use super::{Secret, WebOrigin};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Freshness {
@@ -33,18 +33,20 @@ impl Default for Drain {
     }
 }
 
-/// The `Cache-Control` policy for configs over HTTP.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Caching {
+/// The policy of the HTTP listener towards caches and browsers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Http {
     /// Whether shared caches may store configs. Private caches always may.
     pub shared: bool,
     /// How long a shared cache serves without revalidating, and again how long while it revalidates.
     pub max_age: Duration,
     /// How long a cache serves an expired config while no node responds.
     pub stale_if_error: Duration,
+    /// The origins whose pages may read responses.
+    pub allowed_origins: Vec<WebOrigin>,
 }
 
-impl Default for Caching {
+impl Default for Http {
     fn default() -> Self {
         reader::unset(Self::read)
     }
@@ -119,7 +121,7 @@ impl Drain {
     }
 }
 
-impl Caching {
+impl Http {
     pub(super) fn read(root: &mut Table<'_>) -> Self {
         let mut table = root.table("http");
         let shared = table.or("shared_cache", false);
@@ -129,6 +131,7 @@ impl Caching {
             shared,
             max_age: seconds("max_age_s", 5, MAX_AGE_S),
             stale_if_error: seconds("stale_if_error_s", 86_400, STALE_IF_ERROR_S),
+            allowed_origins: table.or("allowed_origins", Vec::new()),
         }
     }
 }

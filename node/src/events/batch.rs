@@ -11,7 +11,7 @@ use axum::http::header::CONTENT_ENCODING;
 use bytes::Bytes;
 use flate2::read::GzDecoder;
 use meridian_proto::admin::live_event::Kind;
-use serde::de::{Deserializer, Error as _, SeqAccess, Visitor};
+use serde::de::{Deserializer, SeqAccess, Visitor};
 use serde::{Deserialize, de};
 use serde_json::value::RawValue;
 
@@ -71,11 +71,21 @@ fn read(compressed: impl Read) -> io::Result<Vec<u8>> {
     Ok(opened)
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Default)]
 pub struct Batch<'a> {
-    /// In the order in which they happened.
-    #[serde(borrow, deserialize_with = "events")]
+    /// The well-formed events, in the order in which they happened.
     pub events: Vec<Event<'a>>,
+    /// The same events as the SDK wrote them.
+    pub(super) texts: Vec<&'a RawValue>,
+    /// The number of dropped events, and the fault of the first.
+    pub(super) malformed: Option<(u64, serde_json::Error)>,
+    sdk: Option<Sdk<'a>>,
+}
+
+#[derive(Deserialize)]
+struct Envelope<'a> {
+    #[serde(borrow, deserialize_with = "events")]
+    events: Vec<&'a RawValue>,
     #[serde(borrow, rename = "statsigMetadata")]
     sdk: Option<Sdk<'a>>,
 }
@@ -116,7 +126,18 @@ struct Exposure<'a> {
 
 impl<'a> Batch<'a> {
     pub fn read(opened: &'a [u8]) -> Result<Self, BatchError> {
-        Ok(serde_json::from_slice(opened)?)
+        let Envelope { events, sdk } = serde_json::from_slice(opened)?;
+        let mut batch = Self { sdk, ..Self::default() };
+        for text in events {
+            match serde_json::from_str(text.get()) {
+                Ok(event) => {
+                    batch.events.push(event);
+                    batch.texts.push(text);
+                }
+                Err(error) => batch.malformed.get_or_insert((0, error)).0 += 1,
+            }
+        }
+        Ok(batch)
     }
 
     /// The id that an SDK gives itself when it starts.
@@ -173,11 +194,11 @@ fn text(value: &RawValue) -> Cow<'_, str> {
 }
 
 /// Bounds the number of events, because tiny events take ten times the memory of their text.
-fn events<'de: 'a, 'a, D: Deserializer<'de>>(from: D) -> Result<Vec<Event<'a>>, D::Error> {
-    struct Bounded<'a>(std::marker::PhantomData<Event<'a>>);
+fn events<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<&'de RawValue>, D::Error> {
+    struct Bounded;
 
-    impl<'de: 'a, 'a> Visitor<'de> for Bounded<'a> {
-        type Value = Vec<Event<'a>>;
+    impl<'de> Visitor<'de> for Bounded {
+        type Value = Vec<&'de RawValue>;
 
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
             write!(f, "a list of events")
@@ -197,7 +218,7 @@ fn events<'de: 'a, 'a, D: Deserializer<'de>>(from: D) -> Result<Vec<Event<'a>>, 
         }
     }
 
-    from.deserialize_seq(Bounded(std::marker::PhantomData)).map_err(D::Error::custom)
+    from.deserialize_seq(Bounded)
 }
 
 #[cfg(test)]
@@ -241,6 +262,17 @@ mod tests {
         let expected = expected
             .map(|(kind, name, user, detail)| (kind, name.to_owned(), user.to_owned(), detail.to_owned()));
         assert_eq!(summary, expected);
+    }
+
+    #[test]
+    fn batch_with_malformed_events_keeps_the_others() {
+        let sent = br#"{"events":[{},{"eventName":"a"},null,{"eventName":7},{"eventName":"b"}]}"#;
+        let Batch { events, texts, malformed, .. } = Batch::read(sent).unwrap();
+        assert!(events.iter().map(|event| &event.name).eq(["a", "b"]));
+        assert!(texts.iter().map(|text| text.get()).eq([r#"{"eventName":"a"}"#, r#"{"eventName":"b"}"#]));
+        let (count, first) = malformed.unwrap();
+        assert_eq!(count, 3);
+        assert!(first.to_string().contains("missing field `eventName`"), "{first}");
     }
 
     #[test]
@@ -297,7 +329,6 @@ mod tests {
             ("{}", "missing field `events`"),
             ("[1]", "line 1"),
             (r#"{"events":{}}"#, "a list of events"),
-            (r#"{"events":[{}]}"#, "missing field `eventName`"),
             (r#"{"events":[{"eventName":"a"}]"#, "EOF"),
             (&many, "more than 10000 events"),
             (&"[".repeat(100_000), "line 1"),

@@ -16,11 +16,10 @@ use meridian_replication::platform;
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use reqwest::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use reqwest::{Client, RequestBuilder, StatusCode};
-use serde::Deserialize;
-use serde_json::value::RawValue;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
+use super::batch::Batch;
 use super::metrics::{DropReason, Metrics};
 use super::otlp;
 use super::spool::{Chunk, Line, Spool};
@@ -109,10 +108,12 @@ pub fn spawn(
 
 impl Outbox {
     /// Queues a decompressed batch. `instance` identifies the running SDK.
-    pub(crate) fn put(&self, at: &EnvironmentRef, opened: &[u8], instance: Option<&str>) {
-        let Ok(batch) = serde_json::from_slice::<RawBatch<'_>>(opened) else { return };
+    pub(crate) fn put(&self, at: &EnvironmentRef, batch: &Batch<'_>, instance: Option<&str>) {
+        if batch.events.is_empty() {
+            return;
+        }
         let events = batch.events.len() as u64;
-        let text = lines(at, &batch, instance);
+        let text = lines(at, batch, instance);
         let queued = u32::try_from(text.len()).ok().and_then(|bytes| {
             let room = self.room.clone().try_acquire_many_owned(bytes).ok()?;
             self.queue.try_send(Lines { text, events, _room: room }).ok()
@@ -123,16 +124,10 @@ impl Outbox {
     }
 }
 
-#[derive(Deserialize)]
-struct RawBatch<'a> {
-    #[serde(borrow)]
-    events: Vec<&'a RawValue>,
-}
-
-fn lines(at: &EnvironmentRef, batch: &RawBatch<'_>, instance: Option<&str>) -> Vec<u8> {
+fn lines(at: &EnvironmentRef, batch: &Batch<'_>, instance: Option<&str>) -> Vec<u8> {
     let received_ms = now_ms();
     let mut text = Vec::new();
-    for event in &batch.events {
+    for event in &batch.texts {
         let (project, environment) = (at.project.as_str().into(), at.environment.as_str().into());
         let sdk_instance = instance.map(|instance| truncate(instance).into());
         let begin = text.len();
@@ -351,7 +346,7 @@ mod tests {
     #[test]
     fn event_with_line_breaks_becomes_one_line() {
         let sent = "{\"events\":[{\"eventName\":\"a\\n\",\r\n \"value\":1},{\"eventName\":\"b\"}]}";
-        let batch = serde_json::from_str(sent).unwrap();
+        let batch = Batch::read(sent.as_bytes()).unwrap();
         let text = lines(&EnvironmentRef::parse("shop", "live").unwrap(), &batch, Some("sdk"));
         let text = String::from_utf8(text).unwrap();
         let read: Vec<serde_json::Value> =

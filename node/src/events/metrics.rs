@@ -28,10 +28,12 @@ pub(super) enum DropReason {
     Disk,
     /// The sink refused it permanently.
     Refused,
+    /// The node could not read it.
+    Malformed,
 }
 
 impl DropReason {
-    const ALL: [Self; 4] = [Self::Queue, Self::Spool, Self::Disk, Self::Refused];
+    const ALL: [Self; 5] = [Self::Queue, Self::Spool, Self::Disk, Self::Refused, Self::Malformed];
 }
 
 impl Metrics {

@@ -261,12 +261,17 @@ impl Caller<'_> {
     ) -> Result<Reader, Status> {
         let result = match look_up() {
             Err(unknown)
-                if matches!(unknown.status.code(), Code::PermissionDenied | Code::NotFound)
-                    && *consistency != Consistency::default() =>
+                if unknown.reason == Some(Reason::Unknown)
+                    || (unknown.status.code() == Code::NotFound
+                        && *consistency != Consistency::default()) =>
             {
                 // The node may only be lagging. Boxed, so that this rare case does not enlarge every call.
-                Box::pin(self.access.checker.catch_up()).await.map_err(|why| status::uncertain(&why))?;
-                look_up()
+                match Box::pin(self.access.checker.catch_up()).await {
+                    Ok(()) => look_up(),
+                    Err(why) => {
+                        Err(AuthError { reason: Some(Reason::NotReady), status: status::uncertain(&why) })
+                    }
+                }
             }
             result => result,
         };

@@ -27,7 +27,7 @@ use meridian_model::{Document, EnvironmentRef, Release, Version};
 use meridian_replication::reads::catalog::View;
 
 use super::negotiation::{Preconditions, tag};
-use super::{Call, Context, Refusal};
+use super::{Call, Context, Refusal, catch_up};
 use crate::admission::{BytePermit, Class, MeteredBody};
 use crate::auth::{self, Credential, DeniedError};
 use crate::reads::access::{Access, Reader};
@@ -144,7 +144,7 @@ impl Context {
         let environment = EnvironmentRef::parse(project, environment)
             .map_err(|error| Refusal::new(StatusCode::BAD_REQUEST, error, "correct the path"))?;
         let consistency = Consistency::from_headers(headers).map_err(invalid_header)?;
-        let reader = self.admit(credential, environment, &consistency, from).await?;
+        let reader = self.admit(credential, environment, from).await?;
         call.charge(&reader).await?;
 
         let preconditions = Preconditions::from_headers(headers);
@@ -173,18 +173,12 @@ impl Context {
         &self,
         credential: &str,
         environment: EnvironmentRef,
-        consistency: &Consistency,
         from: Option<SocketAddr>,
     ) -> Result<Reader, Refusal> {
-        let Access { auth, checker, events, .. } = &*self.access;
+        let Access { auth, events, .. } = &*self.access;
         let holder = match auth.may_read(credential, &environment) {
-            // The credential may be new and this node lagging.
-            Err(DeniedError::Unknown) if *consistency != Consistency::default() => {
-                checker.catch_up().await.map_err(|why| {
-                    Refusal::soon(format_args!(
-                        "this node cannot tell whether it knows this credential: {why}"
-                    ))
-                })?;
+            Err(DeniedError::Unknown) => {
+                catch_up(&self.access).await?;
                 auth.may_read(credential, &environment)?
             }
             Err(denied @ DeniedError::OtherEnvironment) => {

@@ -1,7 +1,7 @@
 //! Event ingestion: `POST /v1/log_event`, in the format of Statsig's SDKs.
 //!
 //! A batch is parsed, recorded in [`crate::events`], queued for the sink if there is one, and answered with
-//! 202. Oversized, malformed and excess batches are refused and counted.
+//! 202. Oversized, malformed and excess batches are refused and counted. A malformed event is dropped alone.
 //!
 //! Events do not slow down reads: they have their own byte budget, of which one project gets half at most,
 //! use one core and charge no read quota.
@@ -23,6 +23,7 @@ use meridian_replication::platform::offload;
 use serde_json::json;
 use tokio::sync::Semaphore;
 
+use super::authenticate;
 use super::refusal::Refusal;
 use crate::auth::{self, Credential, Reason};
 use crate::events::Metrics;
@@ -95,7 +96,7 @@ async fn answer(State(receiver): State<Receiver>, request: Request) -> Response 
 impl Receiver {
     async fn take(&self, request: Request) -> Result<(), Refusal> {
         let (head, body) = request.into_parts();
-        let at = self.sender(&head.headers)?;
+        let at = self.sender(&head.headers).await?;
         let encoding = Coding::of(&head.headers)?;
         let budget = match http_body::Body::size_hint(&body).exact() {
             Some(bytes) if bytes > BATCH_BYTES as u64 => return Err(batch::BatchError::TooLarge.into()),
@@ -117,7 +118,7 @@ impl Receiver {
             let session_id = batch.session_id().or(session_id.as_deref().map(Into::into));
             events.received(&at, &batch, session_id.as_deref());
             if let Some(outbox) = outbox {
-                outbox.put(&at, &opened, session_id.as_deref());
+                outbox.put(&at, &batch, session_id.as_deref());
             }
             Ok::<_, batch::BatchError>(())
         });
@@ -125,14 +126,12 @@ impl Receiver {
     }
 
     /// The environment whose key is in the headers.
-    fn sender(&self, headers: &HeaderMap) -> Result<EnvironmentRef, Refusal> {
+    async fn sender(&self, headers: &HeaderMap) -> Result<EnvironmentRef, Refusal> {
         let named = headers.get(API_KEY).and_then(|key| key.to_str().ok());
         let key = named
             .or_else(|| auth::bearer(headers))
             .ok_or_else(|| Refusal::no_credential("no sdk key", "send an sdk key as `statsig-api-key: …`"))?;
-        // Checked before the key, because a lagging node does not know every key.
-        self.access.health.answers_reads()?;
-        match self.access.auth.authenticate(key) {
+        match authenticate(&self.access, key).await? {
             Some(Credential::Key(_, environment)) => Ok(environment),
             Some(Credential::Operator(_)) => Err(Refusal::new(
                 StatusCode::FORBIDDEN,

@@ -60,11 +60,12 @@ impl Refusal {
         Self::new(StatusCode::UNAUTHORIZED, text, hint).counted_as(Reason::NoCredential)
     }
 
+    /// 403, because Statsig's SDKs repeat a request after 401.
     pub(crate) fn unknown_key(prefix: &str) -> Self {
         let text =
             format!("{prefix}this sdk key is not known: it was never created, it expired, or it was revoked");
         let hint = "make a key with `meridian key create`";
-        Self::new(StatusCode::UNAUTHORIZED, text, hint).counted_as(Reason::Unknown)
+        Self::new(StatusCode::FORBIDDEN, text, hint).counted_as(Reason::Unknown)
     }
 
     pub(crate) fn no_coding() -> Self {

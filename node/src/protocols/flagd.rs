@@ -27,6 +27,7 @@ use crate::reads::access::{Access, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
 use crate::reads::watch::{Feed, Position, Step};
 
+mod normalize;
 pub mod render;
 
 pub(super) const PROTOCOL: Protocol = Protocol {

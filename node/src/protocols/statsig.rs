@@ -27,8 +27,11 @@ use crate::render::coding::Coding;
 
 mod http;
 pub mod render;
+mod v1;
+mod version;
 
-use render::{EMPTY, EMPTY_TIME_MS, NO_UPDATES};
+use render::{EMPTY_TIME_MS, NO_UPDATES};
+use version::{ProjectError, SpecVersion, TOO_LARGE_HINT};
 
 pub(super) const PROTOCOL: Protocol = Protocol {
     grpc: Some(SdkService {
@@ -66,33 +69,42 @@ async fn admit(
     kind: CallKind,
     request: ConfigSpecRequest,
 ) -> Result<(Reader, Consistency, StatsigFeed), Status> {
-    check_version(&request)?;
+    let version = spec_version(&request)?;
     let consistency = Consistency::from_headers(caller.headers)?;
     let reader = caller.admit(&consistency, || caller.by_key(kind, &request.sdk_key)).await?;
-    let feed = StatsigFeed::new(reader.environment.clone(), request.since_time());
+    let feed = StatsigFeed::new(reader.environment.clone(), version, request.since_time());
     Ok((reader, consistency, feed))
 }
 
-/// Only version 2 of the document is served; every SDK that streams asks for it.
-fn check_version(request: &ConfigSpecRequest) -> Result<(), Status> {
-    match request.version() {
-        ApiVersion::V2 => Ok(()),
-        ApiVersion::NoVersion | ApiVersion::V1 => Err(Status::invalid_argument(
-            "only version 2 of the config spec is served: ask for `version: v2`",
-        )),
+/// Legacy SDKs leave the version out.
+fn spec_version(request: &ConfigSpecRequest) -> Result<SpecVersion, Status> {
+    match ApiVersion::try_from(request.version.unwrap_or_default()) {
+        Ok(ApiVersion::NoVersion | ApiVersion::V1) => Ok(SpecVersion::V1),
+        Ok(ApiVersion::V2) => Ok(SpecVersion::V2),
+        Err(_) => Err(Status::invalid_argument("only versions 1 and 2 of the config specs are served")),
+    }
+}
+
+impl From<ProjectError> for Status {
+    fn from(error: ProjectError) -> Self {
+        match error {
+            ProjectError::TooLarge => Self::out_of_range(format!("{error}: {TOO_LARGE_HINT}")),
+            ProjectError::Render(error) => error.into(),
+        }
     }
 }
 
 struct StatsigFeed {
     environment: EnvironmentRef,
+    version: SpecVersion,
     /// Statsig's version is the `time` of a project.
     position: Position,
     served_ms: u64,
 }
 
 impl StatsigFeed {
-    fn new(environment: EnvironmentRef, since_ms: u64) -> Self {
-        Self { environment, position: Position::after(since_ms), served_ms: since_ms }
+    fn new(environment: EnvironmentRef, version: SpecVersion, since_ms: u64) -> Self {
+        Self { environment, version, position: Position::after(since_ms), served_ms: since_ms }
     }
 
     /// The empty project stands in for a missing release. Only a client without values is older than it.
@@ -121,24 +133,21 @@ impl Feed for StatsigFeed {
         _: &Stamp,
         access: &Access,
     ) -> Result<Option<(ConfigSpecResponse, SharedFields)>, Status> {
+        if let Some(text) = other_format(view, &self.environment, self.position.version) {
+            return Err(Status::failed_precondition(format!("{text}: {OTHER_FORMAT_HINT}")));
+        }
         let served = served_as(Format::Statsig, view, &self.environment);
         let spec = match (self.step(served.map(|served| served.release.time_ms)), served) {
             (Step::Wait, _) => return Ok(None),
             (Step::UpToDate, _) => NO_UPDATES.into(),
             (Step::Send, Some(served)) => {
-                render::cached(&access.renderings, served, Coding::Identity).await?
+                self.version.project(&access.renderings, served, Coding::Identity).await?
             }
-            (Step::Send, None) if view.directory.is_published(&self.environment) => {
-                return Err(Status::failed_precondition(format!(
-                    "what {} serves here is not a Statsig project: publish one with `--format statsig`",
-                    self.environment
-                )));
-            }
-            (Step::Send, None) => EMPTY.into(),
+            (Step::Send, None) => self.version.empty_project(),
         };
         if spec.len() > MAX_SPEC_BYTES {
             return Err(Status::out_of_range(format!(
-                "the project is {} bytes as statsig sdks read it, which take {MAX_SPEC_BYTES} at most",
+                "the project is {} bytes for this sdk, which takes {MAX_SPEC_BYTES} at most over grpc: poll over http",
                 spec.len()
             )));
         }
@@ -152,6 +161,16 @@ impl Feed for StatsigFeed {
     fn heartbeat(&self, _: &Stamp) -> Option<ConfigSpecResponse> {
         Some(self.response(NO_UPDATES.to_owned()))
     }
+}
+
+const OTHER_FORMAT_HINT: &str = "publish one with `--format statsig`, or go back with `meridian rollback`";
+
+/// The refusal of a client that holds no project, or the empty one, while a release of another format exists.
+fn other_format(view: &View, at: &EnvironmentRef, since_ms: u64) -> Option<String> {
+    let is_refused = since_ms <= EMPTY_TIME_MS
+        && served_as(Format::Statsig, view, at).is_none()
+        && view.directory.is_published(at);
+    is_refused.then(|| format!("what {at} serves here is not a Statsig project"))
 }
 
 /// The size of the served project if it is newer than `since_ms`, or 0.
@@ -169,7 +188,8 @@ mod tests {
     fn statsig_stream_starts_with_message_and_never_regresses() {
         use Step::{Send, UpToDate, Wait};
         let check = |since_ms: u64, served_ms: &[Option<u64>], expected: &[(Step, u64)]| {
-            let mut feed = StatsigFeed::new(EnvironmentRef::parse("shop", "live").unwrap(), since_ms);
+            let mut feed =
+                StatsigFeed::new(EnvironmentRef::parse("shop", "live").unwrap(), SpecVersion::V2, since_ms);
             let steps: Vec<_> =
                 served_ms.iter().map(|time_ms| (feed.step(*time_ms), feed.served_ms)).collect();
             assert_eq!(steps, expected, "since {since_ms}: {served_ms:?}");
@@ -181,15 +201,5 @@ mod tests {
         check(0, &[None, None, Some(70)], &[(Send, 1), (Wait, 1), (Send, 70)]);
         check(1, &[None, Some(70)], &[(UpToDate, 1), (Send, 70)]);
         check(70, &[None, Some(80), None], &[(UpToDate, 1), (Send, 80), (Wait, 1)]);
-    }
-
-    #[test]
-    fn only_version_2_is_served() {
-        for (version, served) in
-            [(None, false), (Some(0), false), (Some(1), false), (Some(2), true), (Some(3), false)]
-        {
-            let request = ConfigSpecRequest { version, ..Default::default() };
-            assert_eq!(check_version(&request).is_ok(), served, "{version:?}");
-        }
     }
 }

@@ -56,7 +56,14 @@ enum Key {
     Plain(Digest),
     Packed(Digest, Coding),
     Event(Digest),
-    Foreign { digest: Digest, format: Format, time_ms: u64, scope: Option<EnvironmentRef>, coding: Coding },
+    Foreign { digest: Digest, format: Format, time_ms: u64, variant: Variant, coding: Coding },
+}
+
+/// Tells apart the renderings that a foreign protocol makes of one release.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Variant {
+    ProtocolVersion(u8),
+    Environment(EnvironmentRef),
 }
 
 #[derive(Clone, Debug)]
@@ -156,30 +163,30 @@ impl Renderings {
     }
 
     /// The release as a foreign protocol serves it. The output of `render` may depend only on the document,
-    /// the format and time of the release, and `scope`.
+    /// the format and time of the release, and `variant`. An empty output stays empty in every coding, so
+    /// that a protocol can cache a refusal.
     pub(crate) async fn foreign(
         &self,
         served: &Served,
-        scope: Option<&EnvironmentRef>,
+        variant: Variant,
         coding: Coding,
         render: impl FnOnce(&Bytes) -> Result<Bytes, BoxError> + Send + 'static,
     ) -> Result<Bytes, Error> {
         let Release { digest, format, time_ms, .. } = *served.release;
-        let key = |coding| Key::Foreign { digest, format, time_ms, scope: scope.cloned(), coding };
+        let key = |coding| Key::Foreign { digest, format, time_ms, variant: variant.clone(), coding };
         let make = async {
             let (document, cached) = (served.document.clone(), self.0.cache.get(&key(Coding::Identity)));
             // Intermediate forms are not cached, because the clients of a release rarely need several.
-            run_sized(document.size_bytes, move || {
-                coding.pack(match cached {
+            let work = move || {
+                let failed = |source| Error::Format { digest, format, source };
+                let text = match cached {
                     Some(text) => text,
-                    None => render(&document.open()?).map_err(|source| Error::Format {
-                        digest,
-                        format,
-                        source,
-                    })?,
-                })
-            })
-            .await
+                    None => render(&document.open()?).map_err(failed)?,
+                };
+                if text.is_empty() { Ok(text) } else { coding.pack(text) }
+            };
+            // Never inline, because a small document may have a large rendering.
+            offload(work).await.unwrap_or(Err(Error::Interrupted))
         };
         self.get(key(coding), make).await
     }

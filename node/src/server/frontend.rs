@@ -187,7 +187,7 @@ impl Frontend {
             }
         };
         let metrics = self.http_metrics.clone();
-        let caching = http::config::Caching::new(&config.caching);
+        let caching = http::config::Caching::new(&config.http);
         let context = http::Context { access: access.clone(), caching, metrics };
         let configs = http::config::routes().with_state(context.clone());
         let signed = http::bundle::Source {
@@ -201,6 +201,7 @@ impl Frontend {
             .merge(protocols::http_routes().with_state(context))
             .merge(http::events::router(access.clone(), outbox, self.event_metrics.clone()))
             .layer(admission.http_layer());
+        let router = http::cors::allow(&config.http.allowed_origins, router);
         let (ip_filter, tls) = (&config.network.http, self.tls.http());
         let options = self.options(config, "http", http::PROTOCOL, ip_filter, self.places.clone(), tls);
         let serving = listener::serve(adopted(http_listener)?, router, options, stopping.clone());

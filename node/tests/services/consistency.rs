@@ -21,7 +21,7 @@ fn watch(demand: Demand, stamp_interval_ms: u32) -> Request<WatchConfigRequest> 
 }
 
 fn specs() -> Request<ConfigSpecRequest> {
-    Request::new(spec_request(KEY, Some(1)))
+    Request::new(spec_request(KEY, Some(2)))
 }
 
 fn with<T>(mut request: Request<T>, header: &'static str, value: &str) -> Request<T> {

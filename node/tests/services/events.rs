@@ -228,8 +228,20 @@ async fn wrong_json_is_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn event_batch_without_sdk_key_is_refused() {
     check(&[], &sent("ada"), 401, "no sdk key").await;
-    check(&[("statsig-api-key", "secret-of-nobody-at-all")], &sent("ada"), 401, "not known").await;
+    check(&[("statsig-api-key", "secret-of-nobody-at-all")], &sent("ada"), 403, "not known").await;
     check(&[("statsig-api-key", OPERATOR)], &sent("ada"), 403, "operator").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn malformed_event_is_dropped_alone() {
+    let cluster = Cluster::serving(&["a"], "1").await;
+    let node = &cluster.nodes[0];
+    let batch = br#"{"events":[{"eventName":"a"},{"eventName":null},{"eventName":"b"}]}"#;
+    assert_eq!(send(node, "identity", batch).await.status, 202);
+    let metrics = node.probe("/metrics").await.body;
+    assert!(metrics.contains("meridian_events_received_total 2\n"));
+    assert!(metrics.contains("meridian_events_dropped_total{reason=\"Malformed\"} 1\n"));
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -10,20 +10,20 @@ use tonic::{Code, Request, Status, Streaming};
 use crate::client::*;
 use crate::node::{KEY, Node, OPERATOR, bearing, is_silent, next};
 
-const EMPTY: &str = r#"{"metadata":{"scope":"shop/live"},"flags":{}}"#;
+const EMPTY: &str = r#"{"flags":{},"metadata":{"scope":"shop/live"}}"#;
 
 fn flags(chosen: &str) -> String {
     format!(
-        r#""flags":{{"f":{{"state":"ENABLED","variants":{{"on":true,"off":false}},"defaultVariant":"{chosen}"}}}}}}"#
+        r#""flags":{{"f":{{"defaultVariant":"{chosen}","state":"ENABLED","variants":{{"on":true,"off":false}}}}}}"#
     )
 }
 
 fn published(chosen: &str) -> String {
-    format!("{{{}", flags(chosen))
+    format!("{{{}}}", flags(chosen))
 }
 
 fn served(chosen: &str) -> String {
-    format!(r#"{{"metadata":{{"scope":"shop/live"}},{}"#, flags(chosen))
+    format!(r#"{{{},"metadata":{{"scope":"shop/live"}}}}"#, flags(chosen))
 }
 
 /// Adds the selector to the metadata, as current providers do.
@@ -147,8 +147,8 @@ async fn flagd_stream_ends_on_key_revocation() {
 async fn largest_flag_set_fits_default_client() {
     let node = Node::start().await;
     let head = published("on");
-    let padding = " ".repeat(meridian_model::bounds::MAX_DOCUMENT_BYTES - head.len());
-    node.publish(Format::Flagd, &format!("{head}{padding}")).await;
+    let padding = "f".repeat(meridian_model::bounds::MAX_DOCUMENT_BYTES - head.len());
+    node.publish(Format::Flagd, &head.replace(r#""f""#, &format!(r#""f{padding}""#))).await;
     let mut client = FlagSyncServiceClient::new(node.channel());
     let flags = next_flags(&mut open(&mut client, KEY).await.unwrap()).await;
     assert!(flags.len() > meridian_model::bounds::MAX_DOCUMENT_BYTES);

@@ -28,7 +28,7 @@ async fn watch(node: &Node, credential: &str) -> Streaming<WatchConfigResponse> 
 }
 
 async fn watch_statsig(node: &Node, credential: &str) -> Streaming<ConfigSpecResponse> {
-    let request = spec_request(credential, Some(1));
+    let request = spec_request(credential, Some(2));
     past_first(node.statsig().stream_config_spec(request).await).await
 }
 

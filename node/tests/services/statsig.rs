@@ -65,6 +65,7 @@ async fn statsig_client_keeps_project_on_format_change() {
     // The empty project would turn every gate off in an application that starts now.
     let refused = client.get_config_spec(ask(0)).await.unwrap_err();
     assert_refused(&refused, Code::FailedPrecondition, "--format statsig");
+    assert_eq!(client.get_config_spec(ask(1)).await.unwrap_err().code(), Code::FailedPrecondition);
     let mut fresh = client.stream_config_spec(ask(0)).await.unwrap().into_inner();
     assert_eq!(next(&mut fresh).await.unwrap_err().code(), Code::FailedPrecondition);
     let again = node.publish(Format::Statsig, PROJECT).await.time_ms;
@@ -81,9 +82,6 @@ async fn statsig_refusal_precedes_stream() {
     for (request, code) in [
         (unknown(), Code::PermissionDenied),
         (ConfigSpecRequest { sdk_key: String::new(), ..ask(0) }, Code::PermissionDenied),
-        (version(None), Code::InvalidArgument),
-        (version(Some(0)), Code::InvalidArgument),
-        (version(Some(1)), Code::InvalidArgument),
         (version(Some(9)), Code::InvalidArgument),
     ] {
         let refused = client.get_config_spec(request.clone()).await.unwrap_err();

@@ -4,11 +4,13 @@ use axum::http::Request;
 use http_body_util::BodyExt as _;
 use meridian::protocols::statsig::render::{EMPTY, NO_UPDATES};
 use meridian_proto::config::Format;
+use meridian_proto::statsig::ConfigSpecRequest;
 use reqwest::Client;
 use reqwest::header::{ACCEPT_ENCODING, CONTENT_ENCODING, VARY};
 use tonic::transport::Endpoint;
 use tower::ServiceExt as _;
 
+use crate::client::*;
 use crate::daemon::{Cluster, Daemon, ask, get, post, until};
 use crate::http::unpacked;
 use crate::node::{KEY, PATIENCE};
@@ -64,9 +66,12 @@ async fn statsig_poll_returns_each_project_once() {
     cluster.publish(Format::Json, "{}").await;
     assert_eq!(poll(node, second).await.0, NO_UPDATES);
     // The empty project would turn every gate off in an application that starts now.
-    let refused = get(node.listen.http, &format!("{PATH}/{KEY}.json"), &[]).await;
-    assert_eq!(refused.status, 400);
-    assert!(refused.body.contains("--format statsig"), "{refused:?}");
+    for (version, since_time) in [(1, 0), (2, 0), (2, 1)] {
+        let path = format!("/v{version}/download_config_specs/{KEY}.json?sinceTime={since_time}");
+        let refused = get(node.listen.http, &path, &[]).await;
+        assert_eq!(refused.status, 400);
+        assert!(refused.body.contains("--format statsig"), "{refused:?}");
+    }
 
     for answer in [
         post(node.listen.http, "/v1/get_id_lists", &[("statsig-api-key", KEY)], b"").await,
@@ -119,6 +124,38 @@ async fn statsig_poll_negotiates_coding() {
     cluster.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn statsig_version_1_is_served_within_its_bounds() {
+    let cluster = Cluster::start(&["a"], &[]).await;
+    let node = &cluster.nodes[0];
+    let path = format!("/v1/download_config_specs/{KEY}.json");
+    let by_grpc = async |version| {
+        node.statsig().get_config_spec(ConfigSpecRequest { version, ..spec_request(KEY, None) }).await
+    };
+    assert!(get(node.listen.http, &path, &[]).await.body.contains(r#""feature_gates":[]"#));
+
+    let time_ms = cluster.publish(Format::Statsig, &gates(1)).await.time_ms;
+    assert!(poll(node, 0).await.0.contains("condition_map"));
+    let served = get(node.listen.http, &path, &[]).await.body;
+    let project: serde_json::Value = serde_json::from_str(&served).unwrap();
+    assert_eq!(project["time"], time_ms);
+    assert_eq!(project["feature_gates"][0]["rules"][0]["conditions"][0]["type"], "public");
+    for version in [None, Some(0), Some(1)] {
+        assert_eq!(by_grpc(version).await.unwrap().into_inner().spec, served);
+    }
+
+    // Each gate gets its own copy of this condition.
+    let large = format!(r#""public","targetValue":"{}""#, "x".repeat(1 << 20));
+    cluster.publish(Format::Statsig, &gates(5).replace(r#""public""#, &large)).await;
+    assert_refused(&by_grpc(None).await.unwrap_err(), tonic::Code::OutOfRange, "poll over http");
+    assert!(get(node.listen.http, &path, &[]).await.body.len() > 5 << 20);
+    cluster.publish(Format::Statsig, &gates(33).replace(r#""public""#, &large)).await;
+    let refused = get(node.listen.http, &path, &[("accept-encoding", "gzip")]).await;
+    assert!(refused.status == 400 && refused.body.contains("into segments"), "{refused:?}");
+    assert!(by_grpc(Some(2)).await.is_ok());
+    cluster.stop().await;
+}
+
 /// A project with `count` gates that pass all users.
 fn gates(count: usize) -> String {
     let rule = r#"{"name":"all","id":"all","salt":"all","passPercentage":100,"returnValue":true,"conditions":["everyone"],"idType":"userID"}"#;
@@ -141,14 +178,12 @@ async fn invalid_statsig_poll_is_refused_with_reason() {
     let with_key = format!("{PATH}/{KEY}.json");
     let huge = format!(r#"{{"sinceTime":1,"more":"{}"}}"#, "x".repeat(20_000));
     for (what, body, status, told) in [
-        (format!("GET {PATH}/secret-nobody-knows.json"), "", 401, "401: this sdk key is not known"),
-        (format!("GET {PATH}/%ff.json"), "", 401, "not known"),
+        (format!("GET {PATH}/secret-nobody-knows.json"), "", 403, "403: this sdk key is not known"),
+        (format!("GET {PATH}/%ff.json"), "", 403, "not known"),
         (format!("GET {PATH}/.json"), "", 401, "statsig-api-key"),
         (format!("GET {PATH}"), "", 401, "401: no sdk key"),
-        ("POST /v1/get_id_lists/secret-nobody-knows.json".to_owned(), "", 401, "meridian key create"),
+        ("POST /v1/get_id_lists/secret-nobody-knows.json".to_owned(), "", 403, "meridian key create"),
         (format!("DELETE {with_key}"), "", 405, "use GET or POST"),
-        (format!("GET /v1/download_config_specs/{KEY}.json"), "", 404, "/v2/download_config_specs"),
-        ("POST /v1/download_config_specs".to_owned(), "{}", 404, "/v2/download_config_specs"),
         (format!("GET {with_key}?sinceTime=-1"), "", 400, "sinceTime"),
         (format!("GET {with_key}?sinceTime=yesterday"), "", 400, "sinceTime"),
         (format!("GET {with_key}?sinceTime=99999999999999999999999"), "", 400, "sinceTime"),

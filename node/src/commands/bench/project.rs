@@ -9,6 +9,7 @@ use meridian_client::proto::admin::{
 };
 use meridian_client::proto::config::{Format, GetConfigRequest};
 use meridian_client::{Client, Error, Fetched, Options, Secret};
+use meridian_ctl::secret::{self, Kind};
 use meridian_load::document::Document;
 use tokio::time::{sleep, timeout};
 
@@ -75,7 +76,7 @@ impl Environment {
     /// Publishes a first release and creates a key. Returns the key when every endpoint serves it.
     pub(super) async fn make_readable(&self, first: &Document, options: &Options) -> anyhow::Result<Secret> {
         self.publish(first.numbered(0)).await.context("cannot publish")?;
-        let key = Secret::from(format!("secret-{}", uuid::Uuid::new_v4().simple()).as_str());
+        let key = secret::generate(Kind::SdkKey).context("cannot generate a key")?;
         let request = CreateKeyRequest {
             project: self.project.clone(),
             environment: self.name.clone(),

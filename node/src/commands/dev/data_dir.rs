@@ -128,7 +128,9 @@ impl DataDir {
             operator_token: &self.record.operator_token,
             join_token: Some(self.join_token()),
             tls: self.certificates().map(|folder| (folder.node(site.id), clients)),
-            extra_tables: "\n[console]\nopen = true\n\n[drain]\nwindow_ms = 3000\n".to_owned(),
+            extra_tables:
+                "\n[console]\nopen = true\n\n[drain]\nwindow_ms = 3000\n\n[http]\nallowed_origins = [\"*\"]\n"
+                    .to_owned(),
         };
         make_directory(&config.data_dir)?;
         let path = self.config_file(name);

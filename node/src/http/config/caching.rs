@@ -23,9 +23,9 @@ pub struct Caching {
 }
 
 impl Caching {
-    pub fn new(config: &config::Caching) -> Self {
+    pub fn new(config: &config::Http) -> Self {
         const YEAR_S: u64 = 31_536_000;
-        let config::Caching { shared, max_age, stale_if_error } = config;
+        let config::Http { shared, max_age, stale_if_error, .. } = config;
         let (max_age_s, stale_s) = (max_age.as_secs(), stale_if_error.as_secs());
         let newest = match shared {
             // While the nodes respond, a cached config is at most twice `max_age` old.
@@ -52,12 +52,12 @@ mod tests {
             assert_eq!((caching.newest, caching.version), (newest, version));
         };
         check(
-            config::Caching::default(),
+            config::Http::default(),
             HeaderValue::from_static("private, max-age=0, stale-if-error=86400"),
             HeaderValue::from_static("private, max-age=31536000, immutable"),
         );
         check(
-            config::Caching { shared: true, ..config::Caching::default() },
+            config::Http { shared: true, ..config::Http::default() },
             HeaderValue::from_static("public, max-age=5, stale-while-revalidate=5, stale-if-error=86400"),
             HeaderValue::from_static("public, max-age=31536000, immutable"),
         );

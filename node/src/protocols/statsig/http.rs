@@ -17,19 +17,20 @@ use axum::http::header::{ALLOW, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, V
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{any, get};
+use axum::routing::get;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use meridian_model::Format;
 use serde::Deserialize;
 
-use super::bytes_due;
-use super::render::{self, EMPTY, EMPTY_TIME_MS, NO_UPDATES};
+use super::render::{EMPTY_TIME_MS, NO_UPDATES};
+use super::version::{ProjectError, SpecVersion, TOO_LARGE_HINT};
+use super::{OTHER_FORMAT_HINT, bytes_due, other_format};
 use crate::admission::MeteredBody;
 use crate::auth::{self, Credential, Holder};
 use crate::http::negotiation::Accepted;
-use crate::http::{Call, Context, Refusal};
+use crate::http::{Call, Context, Refusal, authenticate};
 use crate::protocols::served_as;
-use crate::reads::access::{Access, Reader};
+use crate::reads::access::Reader;
 use crate::render::coding::Coding;
 
 /// SDKs send `sinceTime` and a little metadata.
@@ -46,14 +47,16 @@ const CACHE_HIT: HeaderName = HeaderName::from_static("x-cache-hit");
 type File = Result<Option<Path<String>>, PathRejection>;
 
 pub(crate) fn routes() -> Router<Context> {
-    let specs = || get(specs).post(specs).fallback(only_read);
+    let specs = |version| {
+        let handler = move |State(context), file, request| specs(context, version, file, request);
+        get(handler).post(handler).fallback(only_read)
+    };
     let id_lists = || get(id_lists).post(id_lists).fallback(only_read);
-    let old = || any(old_version);
     Router::new()
-        .route("/v2/download_config_specs", specs())
-        .route("/v2/download_config_specs/{file}", specs())
-        .route("/v1/download_config_specs", old())
-        .route("/v1/download_config_specs/{file}", old())
+        .route("/v2/download_config_specs", specs(SpecVersion::V2))
+        .route("/v2/download_config_specs/{file}", specs(SpecVersion::V2))
+        .route("/v1/download_config_specs", specs(SpecVersion::V1))
+        .route("/v1/download_config_specs/{file}", specs(SpecVersion::V1))
         .route("/v1/get_id_lists", id_lists())
         .route("/v1/get_id_lists/{file}", id_lists())
 }
@@ -64,18 +67,13 @@ async fn only_read() -> Refusal {
     refusal.with(ALLOW, "GET, HEAD, POST")
 }
 
-async fn old_version() -> Refusal {
-    let text = "version 1 of the config specs is not served";
-    Refusal::new(StatusCode::NOT_FOUND, text, "ask for /v2/download_config_specs")
-}
-
-async fn specs(State(context): State<Context>, file: File, request: Request) -> Response {
+async fn specs(context: Context, version: SpecVersion, file: File, request: Request) -> Response {
     static METHOD: LazyLock<Arc<str>> = LazyLock::new(|| "download_config_specs".into());
     let (head, body) = request.into_parts();
     let call = Call::begin(&context, &METHOD, &head);
     let work = async {
         let reader = admit(&call, file).await?;
-        project(&call, &reader, since_ms(&head, body).await?).await
+        project(&call, &reader, version, since_ms(&head, body).await?).await
     };
     let result = call.answering.work(work).await;
     call.end(result)
@@ -90,15 +88,14 @@ async fn id_lists(State(context): State<Context>, file: File, head: Parts) -> Re
 }
 
 async fn admit(call: &Call<'_>, file: File) -> Result<Reader, Refusal> {
-    let Access { health, auth, .. } = &*call.context.access;
     let file = file.map_err(|_| unknown_key())?;
     let in_path = file.as_ref().map(|Path(file)| file.strip_suffix(".json").unwrap_or(file));
     let in_header = call.head.headers.get(API_KEY).and_then(|key| key.to_str().ok());
     let key = in_header.or(in_path).or_else(|| auth::bearer(&call.head.headers));
     let key = key.filter(|key| !key.is_empty()).ok_or_else(no_key)?;
-    // Checked before the key, because a lagging node does not know every key.
-    health.answers_reads()?;
-    let Some(Credential::Key(hash, environment)) = auth.authenticate(key) else { return Err(unknown_key()) };
+    let Some(Credential::Key(hash, environment)) = authenticate(&call.context.access, key).await? else {
+        return Err(unknown_key());
+    };
     let reader = Reader { environment, holder: Holder::Key(hash) };
     call.charge(&reader).await?;
     Ok(reader)
@@ -132,7 +129,12 @@ async fn since_ms(head: &Parts, body: Body) -> Result<u64, Refusal> {
     }
 }
 
-async fn project(call: &Call<'_>, reader: &Reader, since_ms: u64) -> Result<Response, Refusal> {
+async fn project(
+    call: &Call<'_>,
+    reader: &Reader,
+    version: SpecVersion,
+    since_ms: u64,
+) -> Result<Response, Refusal> {
     let (access, environment) = (&call.context.access, &reader.environment);
     let look = || {
         let (view, stamp) = access.stamper.look();
@@ -144,6 +146,10 @@ async fn project(call: &Call<'_>, reader: &Reader, since_ms: u64) -> Result<Resp
         .admission
         .deliver_newest(&environment.project, look, |(view, _)| bytes_due(view, environment, since_ms))
         .await?;
+    if let Some(text) = other_format(&view, environment, since_ms) {
+        // SDKs retry most other statuses three times at once.
+        return Err(Refusal::new(StatusCode::BAD_REQUEST, text, OTHER_FORMAT_HINT));
+    }
     let served = served_as(Format::Statsig, &view, environment);
     let newest_ms = served.map_or(EMPTY_TIME_MS, |served| served.release.time_ms);
     let mut stamped = HeaderMap::new();
@@ -162,22 +168,23 @@ async fn project(call: &Call<'_>, reader: &Reader, since_ms: u64) -> Result<Resp
             if coding != Coding::Identity {
                 stamped.insert(CONTENT_ENCODING, HeaderValue::from_static(coding.name()));
             }
-            render::cached(&access.renderings, served, coding).await?
+            version.project(&access.renderings, served, coding).await?
         }
-        None if view.directory.is_published(environment) => {
-            // SDKs retry most other statuses three times at once.
-            return Err(Refusal::new(
-                StatusCode::BAD_REQUEST,
-                format_args!("what {environment} serves here is not a Statsig project"),
-                "publish one with `--format statsig`, or go back with `meridian rollback`",
-            ));
-        }
-        None => EMPTY.into(),
+        None => version.empty_project(),
     };
     Ok((stamped, described, Body::new(MeteredBody::new(project, permit))).into_response())
 }
 
-/// Statsig's forward proxy recognizes a refused key by the 401 in the text.
+impl From<ProjectError> for Refusal {
+    fn from(error: ProjectError) -> Self {
+        match error {
+            ProjectError::TooLarge => Self::new(StatusCode::BAD_REQUEST, error, TOO_LARGE_HINT),
+            ProjectError::Render(error) => error.into(),
+        }
+    }
+}
+
+/// Statsig's forward proxy recognizes a refused key by the status in the text.
 fn no_key() -> Refusal {
     let hint =
         "send an sdk key as `statsig-api-key: …`, or in the path as /v2/download_config_specs/{key}.json";
@@ -186,7 +193,7 @@ fn no_key() -> Refusal {
 
 /// See [`no_key`].
 fn unknown_key() -> Refusal {
-    Refusal::unknown_key("401: ")
+    Refusal::unknown_key("403: ")
 }
 
 fn wrong_since_time() -> Refusal {

@@ -5,12 +5,13 @@
 //! - `has_updates`, `time` and `checksum` come first and replace the published values. An SDK applies a
 //!   document only if `time` is not older and `checksum` differs. `time` is that of the release and the
 //!   checksum covers it, so that a rollback is applied too.
-//! - A disabled spec gets the rules `[]` and so its default value, because SDKs evaluate the rules of
-//!   disabled gates. Validation warns about this at publish.
+//! - A disabled spec keeps only the rules that ask a holdout, because SDKs evaluate the rules of disabled
+//!   specs. Validation warns about the others at publish.
 //! - Whitespace between top-level members is dropped.
 //!
 //! The output grows by at most [`STATSIG_ENVELOPE_BYTES`].
 
+use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
 
 use bytes::Bytes;
@@ -21,8 +22,9 @@ use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use sha2::{Digest as _, Sha256};
 
-use crate::render::cache::{self, Renderings};
+use crate::render::cache::{self, Renderings, Variant};
 use crate::render::coding::Coding;
+use crate::render::object::Object;
 
 /// Tells an SDK that it is up to date. Never sent to an SDK without values, which would report success.
 pub const NO_UPDATES: &str = r#"{"has_updates":false}"#;
@@ -45,16 +47,21 @@ pub enum Error {
 /// Renders a release through the cache.
 pub async fn cached(renderings: &Renderings, served: &Served, coding: Coding) -> Result<Bytes, cache::Error> {
     let time_ms = served.release.time_ms;
-    renderings.foreign(served, None, coding, move |document| Ok(render(document, time_ms)?.into())).await
+    renderings
+        .foreign(served, Variant::ProtocolVersion(2), coding, move |document| {
+            Ok(render(document, time_ms)?.into())
+        })
+        .await
 }
 
-/// Takes three passes and builds no tree. A document that `formats::check` accepts always renders.
+/// Takes linear time. A document that `formats::check` accepts always renders.
 pub fn render(document: &[u8], time_ms: u64) -> Result<String, Error> {
     let text = std::str::from_utf8(document)?;
     let checksum = checksum(document, time_ms);
     let mut out = String::with_capacity(text.len() + STATSIG_ENVELOPE_BYTES);
     write!(out, r#"{{"has_updates":true,"time":{time_ms},"checksum":"{checksum}""#)
         .expect("writing to a string does not fail");
+    let mut holdouts = Holdouts { project: text, conditions: None };
     for (key, value) in members(text)? {
         let name: String = serde_json::from_str(key)?;
         if matches!(&*name, "has_updates" | "time" | "checksum") {
@@ -62,7 +69,9 @@ pub fn render(document: &[u8], time_ms: u64) -> Result<String, Error> {
         }
         out.extend([",", key, ":"]);
         match &*name {
-            "feature_gates" | "dynamic_configs" | "layer_configs" => push_specs(&mut out, value)?,
+            "feature_gates" | "dynamic_configs" | "layer_configs" => {
+                push_specs(&mut out, value, &mut holdouts)?
+            }
             _ => out.push_str(value),
         }
     }
@@ -76,8 +85,8 @@ fn checksum(document: &[u8], time_ms: u64) -> String {
     hex::encode(&hash[..8])
 }
 
-/// Copies a map of specs, with `[]` in place of the rules of the disabled ones.
-fn push_specs(out: &mut String, specs: &str) -> Result<(), serde_json::Error> {
+/// Copies a map of specs, in which the disabled ones keep only their holdouts.
+fn push_specs(out: &mut String, specs: &str, holdouts: &mut Holdouts<'_>) -> Result<(), serde_json::Error> {
     #[derive(Deserialize)]
     struct Spec<'a> {
         enabled: bool,
@@ -92,12 +101,50 @@ fn push_specs(out: &mut String, specs: &str) -> Result<(), serde_json::Error> {
         if !spec.enabled && rules.starts_with('[') {
             // A raw value borrows from the input, so its address gives its offset.
             let start = rules.as_ptr().addr() - specs.as_ptr().addr();
-            out.extend([&specs[copied..start], "[]"]);
+            out.extend([&specs[copied..start], "[", &holdouts.filter(rules)?.join(","), "]"]);
             copied = start + rules.len();
         }
     }
     out.push_str(&specs[copied..]);
     Ok(())
+}
+
+/// Recognizes the rules that ask whether a user is in a holdout.
+struct Holdouts<'a> {
+    project: &'a str,
+    /// The ids of such conditions. Found on demand, because few disabled specs have rules.
+    conditions: Option<BTreeSet<String>>,
+}
+
+impl Holdouts<'_> {
+    fn filter<'r>(&mut self, rules: &'r str) -> Result<Vec<&'r str>, serde_json::Error> {
+        let mut kept = Vec::new();
+        for rule in serde_json::from_str::<Vec<&RawValue>>(rules)? {
+            let holdouts = match &mut self.conditions {
+                Some(known) => known,
+                unknown => unknown.insert(holdout_conditions(self.project)?),
+            };
+            let ids = Object::parse(rule.get()).ok().and_then(|rule| rule.get::<Vec<String>>("conditions"));
+            if ids.iter().flatten().any(|id| holdouts.contains(id)) {
+                kept.push(rule.get());
+            }
+        }
+        Ok(kept)
+    }
+}
+
+fn holdout_conditions(project: &str) -> Result<BTreeSet<String>, serde_json::Error> {
+    let project = Object::parse(project)?;
+    let select = |map, selects: &dyn Fn(Object<'_>) -> bool| -> Result<BTreeSet<String>, serde_json::Error> {
+        let map = project.object(map)?;
+        let selected = map.members().filter(|(_, json)| Object::parse(json).is_ok_and(selects));
+        Ok(selected.map(|(name, _)| name.to_owned()).collect())
+    };
+    let holdouts = select("feature_gates", &|gate| gate.has("entity", "holdout"))?;
+    select("condition_map", &|condition| {
+        condition.has("type", "pass_gate")
+            && condition.get::<String>("targetValue").is_some_and(|gate| holdouts.contains(&gate))
+    })
 }
 
 /// The members of an object in order, as written. Keys keep their quotes.

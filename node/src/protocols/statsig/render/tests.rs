@@ -57,6 +57,28 @@ fn disabled_specs_lose_their_rules_and_nothing_else() {
 }
 
 #[test]
+fn disabled_gate_keeps_only_rules_that_ask_a_holdout() {
+    use serde_json::{Value, json};
+    let rules = [&["held"][..], &["all", "held"], &["not_held"], &["beta"], &["all"], &[]]
+        .map(|ids| json!({ "conditions": ids }));
+    let published = json!({
+        "feature_gates": {
+            "g": {"enabled": false, "rules": rules},
+            "holdout": {"enabled": true, "rules": [], "entity": "holdout"},
+            "beta": {"enabled": true, "rules": [], "entity": "feature_gate"},
+        },
+        "condition_map": {
+            "all": {"type": "public"},
+            "held": {"type": "pass_gate", "targetValue": "holdout"},
+            "not_held": {"type": "fail_gate", "targetValue": "holdout"},
+            "beta": {"type": "pass_gate", "targetValue": "beta"},
+        },
+    });
+    let served: Value = serde_json::from_str(&render(published.to_string().as_bytes(), 1).unwrap()).unwrap();
+    assert_eq!(served["feature_gates"]["g"]["rules"], json!(rules[..2]));
+}
+
+#[test]
 fn render_matches_golden_text() {
     let published = br#"{"feature_gates":{},"time":1}"#;
     let rendered = render(published, 1_760_000_000_000).unwrap();

@@ -1,0 +1,50 @@
+//! A node denies a key only if the whole cluster does not know it.
+
+use tonic::Code;
+
+use crate::client::*;
+use crate::daemon::{Cluster, Daemon, get, post, until};
+use crate::node::{KEY, operator};
+
+const DENIED: ([u16; 4], Code) = ([401, 403, 403, 403], Code::PermissionDenied);
+const UNCERTAIN: ([u16; 4], Code) = ([503; 4], Code::Unavailable);
+const SERVED: ([u16; 4], Code) = ([200, 200, 200, 202], Code::Ok);
+
+async fn statuses(node: &Daemon, key: &str) -> ([u16; 4], Code) {
+    let (http, bearer, mut grpc) = (node.listen.http, format!("Bearer {key}"), node.statsig());
+    let headers = [("authorization", &*bearer)];
+    let (native, v1, v2, events, grpc) = tokio::join!(
+        get(http, "/v1/projects/shop/environments/live/config", &headers),
+        get(http, "/v1/download_config_specs?sinceTime=7", &headers),
+        get(http, "/v2/download_config_specs?sinceTime=7", &headers),
+        post(http, "/v1/log_event", &headers, br#"{"events":[]}"#),
+        grpc.get_config_spec(spec_request(key, Some(7))),
+    );
+    (
+        [native, v1, v2, events].map(|answer| answer.status),
+        grpc.map_or_else(|status| status.code(), |_| Code::Ok),
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unknown_key_without_leader_is_unavailable_not_denied() {
+    let mut cluster = Cluster::serving(&["a", "b", "c"], "1").await;
+    let (leader, stranger) = (cluster.leader().await, "secret-of-a-stranger");
+    cluster.nodes.swap(0, (leader + 1) % 3);
+    until("the follower denies it", async || statuses(&cluster.nodes[0], stranger).await == DENIED).await;
+    futures::future::join_all(cluster.nodes[1..].iter_mut().map(Daemon::stop)).await;
+    until("it is uncertain", async || statuses(&cluster.nodes[0], stranger).await == UNCERTAIN).await;
+    assert_eq!(statuses(&cluster.nodes[0], KEY).await, SERVED);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn expired_key_is_denied_with_cause() {
+    let cluster = Cluster::serving(&["a"], "1").await;
+    let (node, key) = (&cluster.nodes[0], "secret-for-one-second");
+    node.admin().create_key(operator(new_key(key, Some(1_000)))).await.unwrap();
+    until("it has expired", async || statuses(node, key).await == DENIED).await;
+    let refused = get(node.listen.http, &format!("/v1/download_config_specs/{key}.json"), &[]).await;
+    assert!(refused.body.contains("expired") && refused.body.contains("meridian key create"), "{refused:?}");
+    cluster.stop().await;
+}

@@ -74,7 +74,7 @@ proof:
 dev *ARGS:
     cargo run --release -- dev {{ARGS}}
 
-# Test Statsig's SDKs and flagd's providers through push, outage and recovery. Needs PyPI and npm.
+# Test Statsig's SDKs and flagd's providers: equal evaluations, push, outage and recovery. Needs PyPI and npm.
 sdk BINARY="target/release/meridian" *SDKS="statsig flagd":
     node/tests/sdk/run.sh {{BINARY}} {{SDKS}}
 

@@ -1,7 +1,6 @@
 """Runs an application with a real SDK, which reports each change of one flag."""
 
 import json
-import os
 import queue
 import subprocess
 import threading
@@ -12,9 +11,8 @@ from cluster import Failed, check
 class Application:
     """Runs until it is stopped."""
 
-    def __init__(self, command, node_path=""):
-        environment = os.environ | {"NODE_PATH": node_path}
-        self.process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=environment)
+    def __init__(self, command):
+        self.process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
         self.lines = queue.Queue()
         threading.Thread(target=self.listen, daemon=True).start()
 

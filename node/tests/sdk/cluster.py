@@ -54,8 +54,8 @@ class Cluster:
 
     def publish(self, environment, document, document_format, *words):
         """Publishes a document, and returns the JSON output of the command."""
-        with tempfile.NamedTemporaryFile("w", suffix=".json") as file:
-            json.dump(document, file)
+        with tempfile.NamedTemporaryFile("w", encoding="utf-8", suffix=".json") as file:
+            json.dump(document, file, ensure_ascii=False)
             file.flush()
             return json.loads(
                 self.meridian("publish", environment, file.name, "--format", document_format, "--output", "json", *words)

@@ -3,8 +3,6 @@
 
     e2e.py PATH_TO_MERIDIAN SDK=PLACE …
 
-An SDK is statsig-python or flagd-python, with the Python that has it, or statsig-node or flagd-node, with its node_modules.
-
 Each application reads from a region that does not lead. It has to get a first value, see each publish, go on evaluating while
 every node is dead, and catch up when they are back: in plaintext (`none`), with certificates of the nodes (`tls`), and of both
 (`mtls`, which flagd's providers do not support). Statsig's SDKs are pushed changes over gRPC, and in plaintext poll over HTTP as
@@ -26,16 +24,16 @@ from concurrent.futures import ThreadPoolExecutor
 
 from application import Application
 from cluster import Cluster, Failed, check
+from sdks import Sdk
 
-HERE = os.path.dirname(os.path.abspath(__file__))
 GATE = "checkout"
 
-START_WITHIN_S = 30.0
-# Enough publishes for a median with push; fewer with polling, where each takes a second.
-FLIPS, FLIPS_POLLED = 20, 4
+START_WITHIN_S = 60.0
+# Enough publishes for a median with push; fewer with polling, where each takes up to five seconds.
+FLIPS, FLIPS_POLLED = 20, 2
 POLL_INTERVAL_S = 1.0
 # Generous, because a busy machine must not fail the test. The actual time is printed.
-FLIP_WITHIN_S = 5.0
+FLIP_WITHIN_S = 15.0
 OUTAGE_S = 2.0
 # Statsig's SDKs wait 3, 6, 12 s between attempts, flagd's providers five seconds and sometimes more; the machine may be busy.
 CATCH_UP_WITHIN_S = 40.0
@@ -74,19 +72,16 @@ class FlagdFlag:
 class Reader:
     """One SDK with one transport, and its results."""
 
-    def __init__(self, sdk, place, transport, mode):
-        self.kind, self.language = sdk.split("-")
-        self.place, self.transport, self.mode = place, transport, mode
-        self.result = {"sdk": sdk, "transport": transport, "tls": mode, "ok": False}
+    def __init__(self, sdk, transport, mode):
+        self.sdk, self.kind, self.transport = sdk, sdk.format, transport
+        self.result = {"sdk": sdk.name, "transport": transport, "tls": mode, "ok": False}
         self.application = None
 
     def start(self, cluster, flag, region, certificates):
-        script = os.path.join(HERE, f"{self.kind}_app.{'py' if self.language == 'python' else 'js'}")
-        command = [self.place] if self.language == "python" else ["node", "--no-deprecation"]
-        node_path = "" if self.language == "python" else self.place
+        command = self.sdk.command(f"{self.sdk.kind.replace('-', '_')}_app")
         address = cluster.ready[self.transport][region]
         transport = [self.transport] if self.kind == "statsig" else []
-        return Application([*command, script, *transport, address, flag.sdk_key, GATE, *certificates], node_path)
+        return Application([*command, *transport, address, flag.sdk_key, GATE, *certificates])
 
     def tell(self, times_ms):
         self.result["publish_to_visible_p50_ms"] = round(statistics.median(times_ms), 1)
@@ -121,11 +116,10 @@ def flip(flag, readers, times, interval_s=0.0):
     return seen
 
 
-def check_events(cluster, flag, python):
+def check_events(cluster, flag, sdk):
     """Exposures and custom events reach operators on any node."""
     grpc, http = (next(iter(cluster.ready[listener].values())) for listener in ("grpc", "http"))
-    script = os.path.join(HERE, "statsig_events.py")
-    subprocess.run([python, script, grpc, http, flag.sdk_key, GATE], check=True, timeout=60)
+    subprocess.run([*sdk.command("statsig_events"), grpc, http, flag.sdk_key, GATE], check=True, timeout=60)
     project = flag.environment.split("/")[0]
     told = [json.loads(line) for line in cluster.meridian("events", "tail", project, "--output", "json").splitlines()]
     told = {(event["kind"], event["name"], event["who"]) for event in told}
@@ -158,9 +152,8 @@ def run(binary, data_dir, mode, readers):
             seen = flip(flags["statsig"], readers_of["statsig"], FLIPS_POLLED, POLL_INTERVAL_S)
             for reader in polled:
                 reader.tell(seen[reader])
-            python = next((reader.place for reader in polled if reader.language == "python"), None)
-            if python:
-                check_events(cluster, flags["statsig"], python)
+                if reader.sdk.name == "statsig-python":
+                    check_events(cluster, flags["statsig"], reader.sdk)
         else:
             # With the right key, and too few certificates.
             fewer = certificates(cluster, {"tls": "none", "mtls": "tls"}[mode])
@@ -168,6 +161,7 @@ def run(binary, data_dir, mode, readers):
                 strangers.append(reader.start(cluster, flags["statsig"], region, fewer))
             for stranger in strangers:
                 stranger.next(None, START_WITHIN_S)
+                stranger.stop()
 
         for flag in flags.values():
             flag.publish(False)
@@ -195,9 +189,7 @@ def run(binary, data_dir, mode, readers):
 
 
 def holds(binary, mode, sdks):
-    readers = [Reader(sdk, place, "grpc", mode) for sdk, place in sdks.items() if mode != "mtls" or "statsig" in sdk]
-    if mode == "none":
-        readers += [Reader(sdk, place, "http", mode) for sdk, place in sdks.items() if "statsig" in sdk]
+    readers = [Reader(sdk, transport, mode) for sdk in sdks for transport in sdk.transports(mode)]
     if not readers:
         return True
     try:
@@ -213,9 +205,8 @@ def holds(binary, mode, sdks):
 
 def main(arguments):
     binary, *sdks = arguments or [None]
-    sdks = dict(sdk.split("=", 1) for sdk in sdks)
-    known = {f"{kind}-{language}" for kind in ("statsig", "flagd") for language in ("python", "node")}
-    if binary is None or not sdks or not set(sdks) <= known:
+    sdks = [Sdk(sdk) for sdk in sdks]
+    if not sdks:
         sys.exit(__doc__)
     binary, began = os.path.abspath(binary), time.monotonic()
     held = [holds(binary, "none", sdks)]

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Real SDKs from PyPI and npm against real clusters: node/tests/sdk/run.sh PATH_TO_MERIDIAN [statsig|flagd …]
+# Real SDKs from PyPI and npm against real clusters: node/tests/sdk/run.sh PATH_TO_MERIDIAN [statsig|flagd|DOCUMENT.json …]
 #
+# With documents it only compares what SDKs evaluate from them, with and without Meridian.
 # An SDK that cannot be installed is SKIPPED, or fails the test if MERIDIAN_REQUIRE_SDK=1.
 # shellcheck source=node/tests/harness.sh
 source "$(dirname "$0")/../harness.sh"
@@ -8,9 +9,11 @@ shift
 
 install() {
     case $1 in
-        statsig-python) install_packages pip "$target/sdk-$1" statsig-python-core==0.24.0 ;;
+        statsig-python) install_packages pip "$target/sdk-$1" statsig-python-core==0.24.2 ;;
         statsig-node) install_packages npm "$target/sdk-$1" @statsig/statsig-node-core@0.23.2 ;;
-        flagd-python) install_packages pip "$target/sdk-$1" openfeature-provider-flagd==0.6.1 openfeature-sdk==0.10.0 ;;
+        statsig-legacy-python) install_packages pip "$target/sdk-$1" statsig==0.72.1 ;;
+        statsig-legacy-node) install_packages npm "$target/sdk-$1" statsig-node@6.5.2 ;;
+        flagd-python) install_packages pip "$target/sdk-$1" openfeature-provider-flagd==0.6.1 openfeature-sdk==0.11.0 ;;
         flagd-node)
             install_packages npm "$target/sdk-$1" \
                 @openfeature/flagd-provider@0.16.1 @openfeature/server-sdk@1.23.0 @grpc/grpc-js@1.14.7
@@ -18,14 +21,17 @@ install() {
     esac
 }
 
-[ $# -gt 0 ] || set -- statsig flagd
-sdks=()
-for kind in "$@"; do
-    case $kind in
-        statsig | flagd) sdks+=("$kind-python" "$kind-node") ;;
-        *) fail "unknown SDK $kind: use statsig or flagd" ;;
+statsig=(statsig{,-legacy}-{python,node}) flagd=(flagd-{python,node})
+sdks=() documents=()
+for word in "$@"; do
+    case $word in
+        statsig) sdks+=("${statsig[@]}") ;;
+        flagd) sdks+=("${flagd[@]}") ;;
+        *.json) documents+=("$word") ;;
+        *) fail "unknown SDK $word: use statsig or flagd" ;;
     esac
 done
+[ ${#sdks[@]} -gt 0 ] || sdks=("${statsig[@]}" "${flagd[@]}")
 
 for sdk in "${sdks[@]}"; do
     { install "$sdk" || touch "$work/$sdk.failed"; } >"$work/$sdk" &
@@ -44,5 +50,18 @@ for sdk in "${sdks[@]}"; do
         *-node) installed+=("$sdk=$target/sdk-$sdk/node_modules") ;;
     esac
 done
-[ ${#installed[@]} = 0 ] || python3 "$here/e2e.py" "$binary" "${installed[@]}" || status=1
+[ ${#installed[@]} -gt 0 ] || exit "$status"
+
+# Statsig's SDKs report errors to statsig.com, so the tests get a network that has loopback only.
+isolated=(unshare --net sh -c 'ip link set lo up && exec "$@"' sh)
+[ "$(id -u)" = 0 ] || isolated=(unshare --map-root-user "${isolated[@]:1}")
+if ! "${isolated[@]}" true 2>"$work/unshare"; then
+    echo "SKIPPED isolating the SDKs from the network: $(cat "$work/unshare")" >&2
+    isolated=()
+fi
+run() { "${isolated[@]}" python3 "$here/$1" "$binary" "${installed[@]}" "${@:2}" || status=1; }
+
+run equivalence.py "${documents[@]}"
+[ ${#documents[@]} = 0 ] || exit "$status"
+run e2e.py
 exit "$status"

@@ -1,0 +1,26 @@
+"""The installed SDKs, as run.sh names them: KIND-LANGUAGE=PLACE."""
+
+import os
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+
+
+class Sdk:
+    """The kind is statsig, statsig-legacy or flagd. The place is the Python that has the SDK, or its node_modules."""
+
+    def __init__(self, argument):
+        self.name, self.place = argument.split("=", 1)
+        self.kind, self.language = self.name.rsplit("-", 1)
+        self.format = self.kind.removesuffix("-legacy")
+
+    def command(self, script):
+        """The command that runs the script of this directory in the SDK's language."""
+        path = os.path.join(HERE, script)
+        if self.language == "python":
+            return [self.place, f"{path}.py"]
+        return ["env", f"NODE_PATH={self.place}", "node", "--no-deprecation", f"{path}.js"]
+
+    def transports(self, tls_mode):
+        has_grpc = self.name != "statsig-legacy-node" and (self.format, tls_mode) != ("flagd", "mtls")
+        has_http = (self.format, tls_mode) == ("statsig", "none")
+        return [transport for transport, has in [("grpc", has_grpc), ("http", has_http)] if has]

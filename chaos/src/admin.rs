@@ -1,4 +1,4 @@
-//! Probes a node's admin port.
+//! Sends plain HTTP requests to a node.
 
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
@@ -10,11 +10,11 @@ use tokio::time::timeout;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Requests `/livez` and returns the node's clock, to the second. Any status but 200 is an error.
-pub(crate) async fn live_at(address: SocketAddr) -> anyhow::Result<SystemTime> {
+/// Returns the whole response, with its head.
+pub(crate) async fn get(address: SocketAddr, path: &str) -> anyhow::Result<String> {
     let ask = async {
         let mut stream = TcpStream::connect(address).await?;
-        let request = format!("GET /livez HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
+        let request = format!("GET {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).await?;
         let mut answer = Vec::new();
         stream.read_to_end(&mut answer).await?;
@@ -22,7 +22,12 @@ pub(crate) async fn live_at(address: SocketAddr) -> anyhow::Result<SystemTime> {
     };
     let answer = timeout(REQUEST_TIMEOUT, ask).await;
     let answer = answer.with_context(|| format!("{address} did not answer within {REQUEST_TIMEOUT:?}"))?;
-    let answer = answer.with_context(|| format!("cannot ask {address}"))?;
+    answer.with_context(|| format!("cannot ask {address}"))
+}
+
+/// Requests `/livez` and returns the node's clock, to the second. Any status but 200 is an error.
+pub(crate) async fn live_at(address: SocketAddr) -> anyhow::Result<SystemTime> {
+    let answer = get(address, "/livez").await?;
     let status = answer.lines().next().unwrap_or_default();
     ensure!(status.starts_with("HTTP/1.1 200"), "{address} answers {status:?}");
     date(&answer).context("the response has no valid date")

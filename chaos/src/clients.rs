@@ -137,7 +137,7 @@ impl Clients {
             // Linearizable reads wait for a leader, as publishes do.
             let strict = of(PUBLISH_DEADLINE)?;
             let kinds = [
-                (reader.clone(), PLAIN, load.reads_per_s),
+                (reader.clone(), if load.tolerates_stale { &[Demand::Any] } else { PLAIN }, load.reads_per_s),
                 (strict, LINEARIZABLE, load.linearizable_reads_per_s),
             ];
             for (client, demands, per_s) in kinds.into_iter().filter(|(_, _, per_s)| *per_s > 0) {

@@ -9,6 +9,7 @@ use futures::future::{join_all, try_join_all};
 use meridian_client::{Client, Endpoint, Options};
 use tokio::time::{Instant, sleep};
 
+use crate::cluster::certificates::Certificates;
 use crate::cluster::config::Founder;
 use crate::disk::Disk;
 use crate::fault::Target;
@@ -16,6 +17,7 @@ use crate::network::{Network, Route};
 use crate::random::Random;
 use crate::scenario::Scenario;
 
+pub(crate) mod certificates;
 pub(crate) mod config;
 mod node;
 
@@ -45,6 +47,8 @@ pub(crate) struct Cluster {
     pub(crate) affected: Vec<usize>,
     /// The scratch directory, which is deleted after the run.
     pub(crate) files: PathBuf,
+    /// `None` if the cluster runs without TLS.
+    pub(crate) certificates: Option<Certificates>,
     operator_token: String,
     /// One client per node, on the operator's host.
     clients: Vec<Client>,
@@ -99,20 +103,22 @@ impl Cluster {
             founders.push(Founder { id: index as u64 + 1, region, ip });
         }
         let operator_token = format!("operator-{}", uuid::Uuid::new_v4().simple());
+        let certificates =
+            scenario.needs_tls().then(|| Certificates::create(files, &founders)).transpose()?;
+        let (scheme, security) = match &certificates {
+            Some(certificates) => ("https", certificates.settings()),
+            None => ("http", "insecure = true\n".to_owned()),
+        };
         let mut started = Vec::with_capacity(nodes);
         for (index, name) in names[..nodes].iter().enumerate() {
             let profile = scenario.profile.as_deref();
-            let text = founders[index].config(&founders, &files.join(name), &operator_token, profile);
+            let text = security.clone()
+                + &founders[index].config(&founders, &files.join(name), &operator_token, profile);
             let mut node =
-                Node::new(founders[index].id, network.host(host_of(index)), binary, report, &text)?;
+                Node::new(founders[index].id, network.host(host_of(index)), scheme, binary, report, &text)?;
             node.start()?;
             started.push(node);
         }
-        let clients = started.iter().map(|node| {
-            let token = Some(operator_token.as_str().into());
-            Client::new(Options { token, deadline: STATUS_DEADLINE, ..Options::new([node.grpc.clone()]) })
-        });
-        let clients = clients.collect::<Result<_, _>>()?;
         let mut cluster = Self {
             nodes: started,
             region_of,
@@ -124,8 +130,13 @@ impl Cluster {
             affected: Vec::new(),
             files: files.to_owned(),
             operator_token,
-            clients,
+            certificates,
+            clients: Vec::new(),
         };
+        for node in 0..nodes {
+            let options = Options { deadline: STATUS_DEADLINE, ..cluster.operator_options([node]) };
+            cluster.clients.push(Client::new(options)?);
+        }
         cluster.until_healthy().await?;
         Ok(cluster)
     }
@@ -135,8 +146,13 @@ impl Cluster {
         let endpoints = self.nodes.iter().zip(&self.region_of);
         let endpoints = endpoints.map(|(node, of)| format!("{}={}", regions[*of], node.grpc).parse());
         let endpoints: Vec<Endpoint> = endpoints.collect::<Result<_, _>>()?;
+        Ok(Options { endpoints, region: Some(region.to_owned()), ..self.operator_options([]) })
+    }
+
+    pub(crate) fn operator_options(&self, nodes: impl IntoIterator<Item = usize>) -> Options {
         let token = Some(self.operator_token.as_str().into());
-        Ok(Options { token, region: Some(region.to_owned()), ..Options::new(endpoints) })
+        let tls = self.certificates.as_ref().map(Certificates::trust);
+        Options { token, tls, ..Options::new(nodes.into_iter().map(|node| self.nodes[node].grpc.clone())) }
     }
 
     pub(crate) fn clients(&self) -> impl Iterator<Item = (&str, &Client)> {
@@ -205,6 +221,10 @@ impl Cluster {
         down.copied().collect::<Vec<_>>().into_iter().try_for_each(|node| self.nodes[node].start())
     }
 
+    pub(crate) async fn until_it_writes(&mut self, node: usize) -> anyhow::Result<()> {
+        self.nodes[node].until_it_writes(&self.clients[node]).await
+    }
+
     /// After a fault that may end a node, waits until the node writes again, or restarts it.
     pub(crate) async fn recover(&mut self, node: usize) -> anyhow::Result<()> {
         let (node, client) = (&mut self.nodes[node], &self.clients[node]);
@@ -228,8 +248,7 @@ impl Cluster {
 
     /// Makes a node write a snapshot, by asking it for a backup.
     pub(crate) async fn snapshot(&self, node: usize) -> anyhow::Result<()> {
-        let (token, endpoint) = (Some(self.operator_token.as_str().into()), self.nodes[node].grpc.clone());
-        let client = Client::new(Options { token, deadline: SNAPSHOT_TIMEOUT, ..Options::new([endpoint]) })?;
+        let client = Client::new(Options { deadline: SNAPSHOT_TIMEOUT, ..self.operator_options([node]) })?;
         client.backup().await.map(drop).context("the node did not write a snapshot")
     }
 

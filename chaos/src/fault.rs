@@ -16,15 +16,19 @@ use crate::output::note;
 use crate::recording::{self, Change, FaultOutcome, Recorder};
 use crate::scenario::Planned;
 
+mod bad_document;
 mod class;
 mod clock_jump;
 mod cpu_squeeze;
 mod cut;
 mod descriptors;
+mod each;
+mod expired_certificates;
 mod flapping;
 mod flipped_bytes;
 mod flood;
 mod full_disk;
+mod full_disks;
 mod kill;
 mod loss;
 mod memory_squeeze;
@@ -35,8 +39,10 @@ mod rolling;
 mod slow_link;
 mod swizzle;
 mod sync;
+mod tenant;
 
 pub(crate) use class::{Class, Target};
+use each::Each;
 use rolling::Rolling;
 use sync::SyncFault;
 
@@ -182,6 +188,9 @@ impl Injector<'_> {
             Class::PowerLoss => {
                 self.steps(power_loss::PowerLoss { nodes: victims.clone() }, planned, victims).await
             }
+            Class::FullDisk if planned.target == Target::All => {
+                self.steps(full_disks::FullDisks::new(&victims), planned, victims).await
+            }
             Class::FullDisk => self.steps(full_disk::FullDisk { node }, planned, victims).await,
             Class::CpuSqueeze => self.steps(cpu_squeeze::CpuSqueeze::new(node), planned, victims).await,
             Class::MemorySqueeze => {
@@ -190,21 +199,30 @@ impl Injector<'_> {
             Class::Descriptors => self.steps(descriptors::Descriptors::new(node), planned, victims).await,
             Class::ClientFlood => self.steps(flood::ClientFlood::new(node), planned, victims).await,
             Class::ClockJump => {
-                self.steps(clock_jump::ClockJump::new(self.cluster, node), planned, victims).await
+                let jump = clock_jump::ClockJump::new(self.cluster, victims.clone(), planned.target);
+                self.steps(jump, planned, victims).await
             }
             Class::SlowSync => {
-                self.steps(sync::FaultySyncs::new(self.cluster, node, SyncFault::Slow), planned, victims)
-                    .await
+                // On all nodes, a sync outlasts the leader's lease.
+                let delay_ms = if planned.target == Target::All { 1_000 } else { 300 };
+                let slow = Each::of(&victims, |node| {
+                    sync::FaultySyncs::new(self.cluster, node, SyncFault::Slow { delay_ms })
+                });
+                self.steps(slow, planned, victims).await
             }
             Class::FailedSync => {
                 self.steps(sync::FaultySyncs::new(self.cluster, node, SyncFault::Fail), planned, victims)
                     .await
             }
+            Class::BadDocument => self.steps(bad_document::BadDocuments::default(), planned, victims).await,
+            Class::ExpiredCertificates => {
+                self.steps(expired_certificates::ExpiredCertificates, planned, victims).await
+            }
             Class::FlippedBytes => self.steps(flipped_bytes::FlippedBytes::new(node), planned, victims).await,
         }
     }
 
-    /// `harmed` lists the nodes that are not expected to work during the fault.
+    /// `affected` lists the nodes that are not expected to work during the fault.
     async fn steps(&mut self, mut fault: impl Fault, planned: &Planned, affected: Vec<usize>) -> Injection {
         let dispatched_us = self.recorder.now_us();
         let mut proof = match fault.install(self.cluster).await {

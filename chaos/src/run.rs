@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::check::durability::Releases;
 use crate::clients::{Clients, PROJECT, environment_name};
-use crate::cluster::{Cluster, ClusterOptions};
+use crate::cluster::{Cluster, ClusterOptions, Node};
 use crate::document;
 use crate::facility::{Facilities, Facility};
 use crate::fault::{Builds, Injector};
@@ -145,7 +145,7 @@ async fn execute(args: &Args, scenario: &Scenario, dir: &Path, files: &Path) -> 
     let mut result = inject_plan(&plan, began, &mut injector).await;
     if result.is_ok() {
         sleep_until(began + duration).await;
-        result = cluster.check_alive();
+        result = cluster.check_alive().and_then(|()| cluster.nodes.iter().try_for_each(Node::check_no_panic));
     }
     let environments = clients.stop().await?;
     match result {

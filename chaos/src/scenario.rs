@@ -71,6 +71,9 @@ struct Link {
 #[serde(deny_unknown_fields)]
 pub(crate) struct Load {
     pub(crate) reads_per_s: u32,
+    /// No reader sets a maximum staleness. For faults that stop all commits.
+    #[serde(default)]
+    pub(crate) tolerates_stale: bool,
     #[serde(default)]
     pub(crate) linearizable_reads_per_s: u32,
     pub(crate) publishes_per_s: u32,
@@ -201,6 +204,10 @@ impl Scenario {
             self.faults.iter().map(move |fault| Planned { at_s: round + fault.at_s, ..fault.clone() })
         });
         faults.filter(|fault| fault.at_s + fault.for_s <= duration.as_secs()).collect()
+    }
+
+    pub(crate) fn needs_tls(&self) -> bool {
+        self.faults.iter().any(|fault| fault.class == Class::ExpiredCertificates)
     }
 
     pub(crate) fn needs_previous(&self) -> bool {

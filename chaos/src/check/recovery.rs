@@ -1,4 +1,4 @@
-//! Every node recovers from every fault, and exits by itself only when its disk fails.
+//! Every node recovers from every fault, and neither exits nor panics.
 
 use super::{Finding, seconds};
 use crate::recording::{FaultOutcome, Recording};

@@ -8,7 +8,7 @@ use sha2::{Digest as _, Sha256};
 // All nodes use the same ports, because each has its own network namespace.
 pub(crate) const GRPC_PORT: u16 = 7400;
 const PEER_PORT: u16 = 7401;
-const HTTP_PORT: u16 = 7402;
+pub(crate) const HTTP_PORT: u16 = 7402;
 pub(crate) const ADMIN_PORT: u16 = 7403;
 
 pub(crate) struct Founder {
@@ -29,7 +29,6 @@ node_id = {id}
 region = "{region}"
 zone = "zone-{id}"
 data_dir = "{data_dir}"
-insecure = true
 auth.operator_token_sha256 = ["{token_hash}"]
 {profile}
 [listen]

@@ -50,7 +50,14 @@ pub(crate) struct NodeExitError {
 
 impl Node {
     /// Writes the configuration into `files`, without starting the node.
-    pub(crate) fn new(id: u64, host: &Host, binary: &Path, files: &Path, text: &str) -> anyhow::Result<Self> {
+    pub(crate) fn new(
+        id: u64,
+        host: &Host,
+        scheme: &str,
+        binary: &Path,
+        files: &Path,
+        text: &str,
+    ) -> anyhow::Result<Self> {
         let name = host.name.clone();
         let config = files.join(format!("{name}.toml"));
         let log = files.join(format!("{name}.log"));
@@ -60,7 +67,7 @@ impl Node {
         }
         Ok(Self {
             id,
-            grpc: format!("http://{}", host.at(GRPC_PORT)).parse()?,
+            grpc: format!("{scheme}://{}", host.at(GRPC_PORT)).parse()?,
             launcher: host.launcher(),
             environment: Vec::new(),
             binary: binary.to_owned(),
@@ -173,6 +180,15 @@ impl Node {
     pub(crate) fn check_alive(&mut self) -> anyhow::Result<()> {
         match self.ended()? {
             Some(status) => Err(self.exit_error(format!("ended by itself ({status})")).into()),
+            None => Ok(()),
+        }
+    }
+
+    /// Fails if the node has panicked. It survives a panic of Raft, so only its log shows one.
+    pub(crate) fn check_no_panic(&self) -> anyhow::Result<()> {
+        let log = fs::read(&self.log).with_context(|| format!("cannot read {}", self.log.display()))?;
+        match String::from_utf8_lossy(&log).lines().find(|line| line.contains("panicked")) {
+            Some(line) => bail!("{}: {line}", self.name),
             None => Ok(()),
         }
     }

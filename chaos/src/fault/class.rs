@@ -47,12 +47,15 @@ pub(crate) enum Class {
     Descriptors,
     /// A flood of requests with unknown keys.
     ClientFlood,
-    /// The wall clock of a node is wrong by an hour.
+    /// Wall clocks jump by about a year, in both directions.
     ClockJump,
     SlowSync,
     FailedSync,
     /// Bits flip in the newest snapshot and the counters of a stopped node.
     FlippedBytes,
+    /// Documents that are expensive to parse or to render.
+    BadDocument,
+    ExpiredCertificates,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,7 +69,7 @@ pub(crate) enum Target {
 }
 
 impl Class {
-    pub(crate) const ALL: [Self; 23] = [
+    pub(crate) const ALL: [Self; 25] = [
         Self::Kill,
         Self::Pause,
         Self::RegionLoss,
@@ -90,12 +93,19 @@ impl Class {
         Self::SlowSync,
         Self::FailedSync,
         Self::FlippedBytes,
+        Self::BadDocument,
+        Self::ExpiredCertificates,
     ];
 
     pub(crate) fn takes(self, target: Target) -> bool {
         match self {
-            Self::Kill | Self::PowerLoss => true,
-            Self::Swizzle | Self::RollingRestart | Self::Upgrade | Self::Downgrade => target == Target::All,
+            Self::Kill | Self::PowerLoss | Self::FullDisk | Self::SlowSync | Self::ClockJump => true,
+            Self::Swizzle
+            | Self::RollingRestart
+            | Self::Upgrade
+            | Self::Downgrade
+            | Self::BadDocument
+            | Self::ExpiredCertificates => target == Target::All,
             Self::Pause
             | Self::Stop
             | Self::RegionLoss
@@ -104,13 +114,10 @@ impl Class {
             | Self::Flapping
             | Self::SlowLink
             | Self::Loss
-            | Self::FullDisk
             | Self::CpuSqueeze
             | Self::MemorySqueeze
             | Self::Descriptors
             | Self::ClientFlood
-            | Self::ClockJump
-            | Self::SlowSync
             | Self::FailedSync
             | Self::FlippedBytes => target != Target::All,
         }
@@ -141,7 +148,9 @@ impl Class {
             | Self::ClientFlood
             | Self::ClockJump
             | Self::FailedSync
-            | Self::FlippedBytes => false,
+            | Self::FlippedBytes
+            | Self::BadDocument
+            | Self::ExpiredCertificates => false,
         }
     }
 
@@ -168,7 +177,9 @@ impl Class {
             | Self::Downgrade
             | Self::Descriptors
             | Self::ClientFlood
-            | Self::FlippedBytes => None,
+            | Self::FlippedBytes
+            | Self::BadDocument
+            | Self::ExpiredCertificates => None,
             Self::PowerLoss | Self::FullDisk => Some(Facility::Disk),
             Self::CpuSqueeze => Some(Facility::Cpu),
             Self::MemorySqueeze => Some(Facility::Memory),

@@ -1,102 +1,124 @@
-//! Moves a node's wall clock an hour ahead and back. The monotonic clock is unaffected.
+//! Moves wall clocks 400 days ahead, and then a year behind. A key that has 90 days left must survive.
 //!
-//! The node restarts with libfaketime before, and without it after. The proof reads the HTTP `Date` header,
+//! The nodes restart with libfaketime before, and without it after. The proof reads the HTTP `Date` header,
 //! which stays frozen after a backward jump, so only the second restart shows a correct clock.
 
+use std::ffi::OsString;
 use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, ensure};
+use meridian_client::Client;
+use meridian_client::proto::admin::ListKeysRequest;
 use tokio::time::{Instant, sleep};
 
-use super::Fault;
+use super::tenant::Tenant;
+use super::{Fault, Target};
 use crate::admin;
 use crate::cluster::Cluster;
 use crate::cluster::config::ADMIN_PORT;
 use crate::facility;
 
-const JUMP: Duration = Duration::from_secs(3_600);
+const JUMP: Duration = Duration::from_hours(24 * 400);
+const KEY_LIFETIME: Duration = Duration::from_hours(24 * 90);
 
 /// Covers polling, and the rounding of HTTP dates.
 const TOLERANCE: Duration = Duration::from_secs(5);
 
 pub(super) struct ClockJump {
-    node: usize,
+    nodes: Vec<usize>,
+    target: Target,
     /// The file from which libfaketime reads the offset.
     offset: PathBuf,
+    tenant: Option<Tenant>,
 }
 
 impl ClockJump {
-    pub(super) fn new(cluster: &Cluster, node: usize) -> Self {
-        Self { node, offset: cluster.files.join(format!("{}.clock", cluster.nodes[node].name)) }
+    pub(super) fn new(cluster: &Cluster, nodes: Vec<usize>, target: Target) -> Self {
+        Self { nodes, target, offset: cluster.files.join("clock"), tenant: None }
     }
 
     fn set(&self, offset: &str) -> anyhow::Result<()> {
-        // An atomic rename, because the node may read the file at any time.
+        // An atomic rename, because a node may read the file at any time.
         let next = self.offset.with_extension("next");
         fs::write(&next, offset).and_then(|()| fs::rename(&next, &self.offset)).context("cannot set a clock")
     }
 
-    /// Polls how far the node's clock is ahead, until `is_wanted` accepts it or time runs out.
-    async fn until(
+    /// Restarts the nodes in turn, with correct clocks.
+    async fn restart(
         &self,
-        cluster: &Cluster,
-        is_wanted: impl Fn(Duration) -> bool,
-    ) -> anyhow::Result<Duration> {
-        let address = cluster.address(self.node, ADMIN_PORT);
-        let deadline = Instant::now() + TOLERANCE;
-        loop {
-            let date = admin::live_at(address).await?;
-            let ahead = date.duration_since(SystemTime::now()).unwrap_or_default();
-            if is_wanted(ahead) || Instant::now() > deadline {
-                return Ok(ahead);
-            }
-            sleep(Duration::from_millis(200)).await;
+        cluster: &mut Cluster,
+        environment: &[(OsString, OsString)],
+    ) -> anyhow::Result<()> {
+        self.set("+0")?;
+        for node in &self.nodes {
+            let node = &mut cluster.nodes[*node];
+            node.environment = environment.to_vec();
+            node.stop().await?;
+            node.start()?;
+            cluster.until_healthy().await?;
         }
+        Ok(())
+    }
+
+    async fn until_ahead(&self, cluster: &Cluster, wanted: Duration) -> anyhow::Result<()> {
+        let deadline = Instant::now() + TOLERANCE;
+        for node in &self.nodes {
+            loop {
+                let date = admin::live_at(cluster.address(*node, ADMIN_PORT)).await?;
+                let ahead = date.duration_since(SystemTime::now()).unwrap_or_default();
+                if ahead.abs_diff(wanted) <= TOLERANCE {
+                    break;
+                }
+                ensure!(Instant::now() < deadline, "a clock is ahead by {ahead:?}, not by {wanted:?}");
+                sleep(Duration::from_millis(200)).await;
+            }
+        }
+        Ok(())
     }
 }
 
 impl Fault for ClockJump {
     async fn install(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
-        self.set("+0")?;
-        let node = &mut cluster.nodes[self.node];
-        node.environment = vec![
+        self.tenant = Some(Tenant::create(cluster, Some(KEY_LIFETIME)).await?);
+        let environment = [
             ("LD_PRELOAD".into(), facility::faketime()?.into()),
             ("FAKETIME_TIMESTAMP_FILE".into(), self.offset.clone().into()),
             ("FAKETIME_NO_CACHE".into(), "1".into()),
             ("FAKETIME_DONT_FAKE_MONOTONIC".into(), "1".into()),
         ];
-        node.stop().await?;
-        node.start()?;
-        cluster.until_healthy().await?;
-        self.set("+1h")
+        self.restart(cluster, &environment).await?;
+        if self.target == Target::Leader {
+            // The node gave up its leadership for the restart.
+            Client::new(cluster.operator_options(0..cluster.nodes.len()))?
+                .transfer_leader(cluster.nodes[self.nodes[0]].id)
+                .await?;
+        }
+        self.set(&format!("+{}", JUMP.as_secs()))
     }
 
     async fn prove(&mut self, cluster: &mut Cluster) -> anyhow::Result<String> {
-        let ahead = self.until(cluster, |ahead| ahead + TOLERANCE >= JUMP).await?;
-        ensure!(ahead + TOLERANCE >= JUMP, "the node's clock is ahead by {ahead:?} only");
-        Ok(format!("the node says a time that is {} s ahead", ahead.as_secs()))
+        self.until_ahead(cluster, JUMP).await?;
+        Ok(format!("the date is 400 days ahead on {}", cluster.names(&self.nodes)))
     }
 
     async fn last(&mut self, _: &mut Cluster, time: Duration) -> anyhow::Result<()> {
         sleep(time / 2).await;
-        self.set("+0")?;
+        self.set("-365d")?;
         sleep(time / 2).await;
         Ok(())
     }
 
     async fn heal(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
-        let node = &mut cluster.nodes[self.node];
-        node.environment.clear();
-        node.stop().await?;
-        node.start()?;
-        cluster.until_healthy().await
+        self.restart(cluster, &[]).await
     }
 
     async fn prove_healed(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
-        let ahead = self.until(cluster, |ahead| ahead <= TOLERANCE).await?;
-        ensure!(ahead <= TOLERANCE, "the node's clock is still ahead by {ahead:?}");
-        Ok(())
+        if let Some(Tenant { operator, project, .. }) = &self.tenant {
+            let keys = operator.keys(ListKeysRequest::default()).await?;
+            ensure!(keys.iter().any(|key| key.project == *project), "a key with 90 days left has expired");
+        }
+        self.until_ahead(cluster, Duration::ZERO).await
     }
 }

@@ -1,4 +1,4 @@
-//! Fills a node's disk. The node may exit, and is then restarted after the space is freed.
+//! Fills a node's disk. The node must write again by itself after the space is freed.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -61,11 +61,11 @@ impl Fault for FullDisk {
     }
 
     async fn heal(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
-        fs::remove_file(self.ballast(cluster)).context("cannot remove the ballast")?;
-        cluster.recover(self.node).await
+        fs::remove_file(self.ballast(cluster)).context("cannot remove the ballast")
     }
 
     async fn prove_healed(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
-        cluster.disks[self.node].prove_writable()
+        cluster.disks[self.node].prove_writable()?;
+        cluster.until_it_writes(self.node).await
     }
 }

@@ -1,5 +1,4 @@
-//! Makes a node's syncs slow or fail, by strace's fault injection. After a failed sync the node may exit, and
-//! is then restarted.
+//! Makes a node's syncs slow or fail, by strace's fault injection. The node must recover by itself.
 
 use std::fs;
 use std::path::PathBuf;
@@ -19,7 +18,7 @@ const PROOF_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum SyncFault {
-    Slow,
+    Slow { delay_ms: u32 },
     Fail,
 }
 
@@ -51,7 +50,7 @@ impl FaultySyncs {
 impl Fault for FaultySyncs {
     async fn install(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
         let fault = match self.fault {
-            SyncFault::Slow => "inject=fsync,fdatasync:delay_enter=300000",
+            SyncFault::Slow { delay_ms } => &format!("inject=fsync,fdatasync:delay_enter={delay_ms}000"),
             SyncFault::Fail => "inject=fsync,fdatasync:error=EIO",
         };
         let _ = fs::remove_file(&self.log);
@@ -76,12 +75,12 @@ impl Fault for FaultySyncs {
         let affected = self.affected();
         ensure!(affected > 0, "the node did not sync within {PROOF_TIMEOUT:?}");
         Ok(match self.fault {
-            SyncFault::Slow => format!("{affected} syncs took 300 ms more already"),
+            SyncFault::Slow { delay_ms } => format!("{affected} syncs took {delay_ms} ms more already"),
             SyncFault::Fail => format!("{affected} syncs failed with EIO already"),
         })
     }
 
-    async fn heal(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
+    async fn heal(&mut self, _: &mut Cluster) -> anyhow::Result<()> {
         if let Some(mut strace) = self.strace.take() {
             // SIGTERM makes strace detach. It has already exited if the node has.
             if let Some(pid) = strace.id().and_then(|pid| Pid::from_raw(i32::try_from(pid).ok()?)) {
@@ -89,12 +88,12 @@ impl Fault for FaultySyncs {
             }
             strace.wait().await?;
         }
-        cluster.recover(self.node).await
+        Ok(())
     }
 
     async fn prove_healed(&mut self, cluster: &mut Cluster) -> anyhow::Result<()> {
         let status = fs::read_to_string(format!("/proc/{}/status", cluster.pid(self.node)?))?;
         ensure!(status.lines().any(|line| line == "TracerPid:\t0"), "strace still holds the node");
-        Ok(())
+        cluster.until_it_writes(self.node).await
     }
 }

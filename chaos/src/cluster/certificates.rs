@@ -1,0 +1,63 @@
+//! The certificate authority of a run. All nodes share one key and one certificate.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use anyhow::Context as _;
+use meridian_client::Tls;
+use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+
+use super::config::Founder;
+
+/// Outlasts any run.
+pub(crate) const LONG_LIFETIME: Duration = Duration::from_hours(24 * 365);
+
+pub(crate) struct Certificates {
+    authority: CertifiedIssuer<'static, KeyPair>,
+    key: KeyPair,
+    names: Vec<String>,
+    dir: PathBuf,
+}
+
+impl Certificates {
+    pub(super) fn create(dir: &Path, nodes: &[Founder]) -> anyhow::Result<Self> {
+        let mut params = CertificateParams::new([])?;
+        params.distinguished_name.push(DnType::CommonName, "chaos");
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let (authority, key) =
+            (CertifiedIssuer::self_signed(params, KeyPair::generate()?)?, KeyPair::generate()?);
+        fs::write(dir.join("ca.pem"), authority.pem())?;
+        fs::write(dir.join("key.pem"), key.serialize_pem())?;
+        let names =
+            nodes.iter().flat_map(|node| [format!("node-{}.chaos.meridian", node.id), node.ip.to_string()]);
+        let certificates = Self { authority, key, names: names.collect(), dir: dir.to_owned() };
+        certificates.issue(LONG_LIFETIME)?;
+        Ok(certificates)
+    }
+
+    /// Replaces the certificate. The nodes reload it by themselves.
+    pub(crate) fn issue(&self, lifetime: Duration) -> anyhow::Result<()> {
+        let mut params = CertificateParams::new(self.names.clone())?;
+        params.not_after = (SystemTime::now() + lifetime).into();
+        params.extended_key_usages = vec![ServerAuth, ClientAuth];
+        let next = self.dir.join("next.pem");
+        fs::write(&next, params.signed_by(&self.key, &self.authority)?.pem())?;
+        fs::rename(next, self.dir.join("node.pem")).context("cannot replace the certificate")
+    }
+
+    /// The lines for a node's configuration. Connections grow old within seconds, because a node must keep them
+    /// while its certificate is expired.
+    pub(super) fn settings(&self) -> String {
+        let dir = self.dir.display();
+        let files = format!(r#"certificate_file = "{dir}/node.pem", key_file = "{dir}/key.pem""#);
+        format!(
+            "limits.stream_age_ms = 10000\ntls = {{ {files} }}\npeer_tls = {{ {files}, ca_file = \"{dir}/ca.pem\" }}\n"
+        )
+    }
+
+    pub(super) fn trust(&self) -> Tls {
+        Tls { ca_pem: Some(self.authority.pem().into()), ..Tls::default() }
+    }
+}

@@ -1,0 +1,57 @@
+//! A project beside the workload, in which a fault publishes without disturbing the recorded history.
+
+use std::time::Duration;
+
+use meridian_client::proto::admin::{
+    CreateEnvironmentRequest, CreateKeyRequest, CreateProjectRequest, PublishRequest,
+};
+use meridian_client::proto::config::Format;
+use meridian_client::{Client, Error, Options, Published};
+
+use crate::cluster::Cluster;
+
+const ENVIRONMENT: &str = "live";
+
+/// A debug build takes seconds to check a large document.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(super) struct Tenant {
+    pub(super) operator: Client,
+    pub(super) project: String,
+    pub(super) key: String,
+}
+
+impl Tenant {
+    /// Creates the project, with one environment and one SDK key.
+    pub(super) async fn create(cluster: &Cluster, key_lifetime: Option<Duration>) -> anyhow::Result<Self> {
+        let options = cluster.operator_options(0..cluster.nodes.len());
+        let operator = Client::new(Options { deadline: TIMEOUT, attempt_timeout: TIMEOUT, ..options })?;
+        let id = uuid::Uuid::new_v4().simple();
+        let (project, key) = (|| format!("tenant-{id}"), format!("secret-{id}"));
+        operator.create_project(CreateProjectRequest { project: project(), ..Default::default() }).await?;
+        let environment = || ENVIRONMENT.to_owned();
+        let request =
+            CreateEnvironmentRequest { project: project(), environment: environment(), ..Default::default() };
+        operator.create_environment(request).await?;
+        let request = CreateKeyRequest {
+            project: project(),
+            environment: environment(),
+            secret: key.clone(),
+            valid_for_ms: key_lifetime.map(|lifetime| lifetime.as_secs() * 1_000),
+            ..Default::default()
+        };
+        operator.create_key(request).await?;
+        Ok(Self { operator, project: project(), key })
+    }
+
+    pub(super) async fn publish(&self, format: Format, document: String) -> Result<Published, Error> {
+        let request = PublishRequest {
+            project: self.project.clone(),
+            environment: ENVIRONMENT.to_owned(),
+            format: format.into(),
+            document: document.into(),
+            ..Default::default()
+        };
+        self.operator.publish(request).await
+    }
+}

@@ -33,6 +33,7 @@ use tower::{BoxError, ServiceExt as _};
 
 use crate::config::IpFilter;
 use crate::lifecycle::ServingState;
+use crate::tls::ServerTls;
 
 mod connection;
 mod connection_limits;
@@ -45,9 +46,6 @@ pub use metrics::{Counts, Metrics, Reason};
 
 use metrics::Summary;
 
-/// Called for each handshake, so that a renewed certificate needs no restart.
-pub type TlsSource = Arc<dyn Fn() -> Arc<rustls::ServerConfig> + Send + Sync>;
-
 #[derive(Clone)]
 pub struct Options {
     pub protocol: Protocol,
@@ -55,7 +53,7 @@ pub struct Options {
     /// Listeners that share these limits are limited together.
     pub places: ConnectionLimits,
     /// `None` for plaintext.
-    pub tls: Option<TlsSource>,
+    pub tls: Option<ServerTls>,
     /// Includes the wait for a handshake permit.
     pub handshake_timeout: Duration,
     /// Time from the handshake or the last response to the end of the next header. Also the grace for a body.

@@ -35,16 +35,26 @@ use settings::Settings;
 /// The TLS configuration of one listener. All clones see a reload.
 #[derive(Clone)]
 pub struct ServerTls {
-    config: Arc<ArcSwap<ServerConfig>>,
+    loaded: Arc<ArcSwap<Loaded>>,
+}
+
+struct Loaded {
+    config: Arc<ServerConfig>,
+    valid_until: Option<UnixTime>,
 }
 
 impl ServerTls {
-    fn new(config: ServerConfig) -> Self {
-        Self { config: Arc::new(ArcSwap::from_pointee(config)) }
+    fn new(loaded: Loaded) -> Self {
+        Self { loaded: Arc::new(ArcSwap::from_pointee(loaded)) }
     }
 
     pub fn current(&self) -> Arc<ServerConfig> {
-        self.config.load_full()
+        self.loaded.load().config.clone()
+    }
+
+    /// Whether a client that reconnects within a minute still finds valid certificates.
+    pub fn is_valid(&self) -> bool {
+        self.loaded.load().valid_until.is_none_or(|until| until.as_secs() > UnixTime::now().as_secs() + 60)
     }
 }
 
@@ -79,7 +89,7 @@ impl Listeners {
     fn replace(&self, server: &Server) -> Result<(), rustls::Error> {
         let configs = configs(server)?;
         for (listener, config) in [&self.grpc, &self.http, &self.admin].into_iter().zip(configs) {
-            listener.config.store(Arc::new(config));
+            listener.loaded.store(Arc::new(config));
         }
         Ok(())
     }
@@ -89,9 +99,12 @@ impl Listeners {
 ///
 /// The admin listener asks for no client certificate, because health probes have none. It offers only
 /// HTTP/1.1, because an HTTP/2 browser would hold one of its few connections.
-fn configs(server: &Server) -> Result<[ServerConfig; 3], rustls::Error> {
+fn configs(server: &Server) -> Result<[Loaded; 3], rustls::Error> {
     const BOTH: [&[u8]; 2] = [b"h2", b"http/1.1"];
-    Ok([server.config(&BOTH[..1], true)?, server.config(&BOTH, true)?, server.config(&BOTH[1..], false)?])
+    let valid_until = server.info.validities.iter().map(|(_, validity)| validity.until).min();
+    let configs =
+        [server.config(&BOTH[..1], true)?, server.config(&BOTH, true)?, server.config(&BOTH[1..], false)?];
+    Ok(configs.map(|config| Loaded { config: Arc::new(config), valid_until }))
 }
 
 /// Reads the files that the configuration names.

@@ -69,12 +69,12 @@ impl<S: Handler> ConnectionContext<S> {
         // Fails only on a broken socket, whose connection ends anyway.
         let _ = socket.set_nodelay(true);
         let (socket, guard) = GuardedSocket::new(socket);
-        let Some(source) = &self.options.tls else {
+        let Some(tls) = &self.options.tls else {
             return self.serve_http(socket, Origin { address, certified: false }, guard).await;
         };
         let handshake = tokio::time::timeout(self.options.handshake_timeout, async {
             let _permit = slot.handshake().await;
-            TlsAcceptor::from(source()).accept(socket).await
+            TlsAcceptor::from(tls.current()).accept(socket).await
         });
         // A shutdown does not wait for handshakes.
         let Some(handshake) = self.stopping.run_until_cancelled(handshake).await else { return Ok(()) };

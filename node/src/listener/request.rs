@@ -27,6 +27,7 @@ use super::metrics::{Counts, Reason};
 use super::socket::SocketGuard;
 use super::{Handler, Options, Origin, RequestBody};
 use crate::lifecycle::ServingState;
+use crate::tls::ServerTls;
 
 pub(super) fn handle<S: Handler>(
     state: Arc<ConnectionState>,
@@ -102,6 +103,7 @@ pub(super) struct ConnectionState {
     pub(super) counts: Counts,
     service: ServingState,
     expires_at: Instant,
+    tls: Option<ServerTls>,
     requests: AtomicU64,
     /// Requests a close at the next idle moment.
     close_requested: Notify,
@@ -123,6 +125,7 @@ impl ConnectionState {
             counts: options.counts.clone(),
             service: options.service.clone(),
             expires_at: Instant::now() + meridian_ratelimit::age::draw(options.age),
+            tls: options.tls.clone(),
             requests: AtomicU64::new(0),
             close_requested: Notify::new(),
             is_closing: AtomicBool::new(false),
@@ -142,9 +145,11 @@ impl ConnectionState {
         self.requests.load(Relaxed) > 0
     }
 
-    /// Whether the client should reconnect, because the node is leaving or the connection is old.
+    /// Whether the client should reconnect, because the node is leaving or the connection is old. An old
+    /// connection stays while the certificate is expired, because the client could not open another.
     pub(super) fn is_expired(&self) -> bool {
-        self.service.ready().is_err() || self.expires_at <= Instant::now()
+        let can_reconnect = || self.tls.as_ref().is_none_or(ServerTls::is_valid);
+        self.service.ready().is_err() || (self.expires_at <= Instant::now() && can_reconnect())
     }
 
     /// Called at the end of an HTTP/2 response. The connection stays while other streams are open, because

@@ -230,7 +230,7 @@ impl Frontend {
             protocol,
             ip_filter: ip_filter.clone(),
             places,
-            tls: tls.map(|tls| Arc::new(move || tls.current()) as listener::TlsSource),
+            tls,
             handshake_timeout: config.network.handshake_timeout,
             header_timeout: config.network.header_timeout,
             floor: config.limits.floor,

@@ -248,7 +248,7 @@ async fn serve(
         protocol,
         ip_filter: IpFilter::default(),
         places: ConnectionLimits::new(64, 64),
-        tls: Some(Arc::new(move || tls.current())),
+        tls: Some(tls),
         handshake_timeout: DEADLINE,
         header_timeout: DEADLINE,
         floor: MinThroughput { bytes_per_s: 16 << 10, grace: DEADLINE },

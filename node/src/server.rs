@@ -3,7 +3,7 @@
 //! Startup: bind the listeners, serve health and metrics, load the state, serve SDKs and operators.
 //!
 //! Shutdown: report not ready, hand over leadership while streams end one by one and reads continue, close
-//! the listeners, finish requests, stop Raft. A node whose storage failed writes nothing more.
+//! the listeners, finish requests, stop Raft.
 
 use std::convert::Infallible;
 use std::io;
@@ -236,7 +236,7 @@ pub async fn run(
         }
         failure = tasks.failed() => {
             health.failed(failure.to_string());
-            // After a failed write, the effect of another one is unknown.
+            // A node that the cluster rejects has nothing to hand over.
             (failure.task != REPLICATION, false)
         }
     };

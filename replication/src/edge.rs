@@ -16,6 +16,7 @@ mod sender;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
@@ -50,6 +51,7 @@ struct Inner {
     prover: Prover,
     /// The reason why there is no copy yet, for the readiness check.
     waits_for: Mutex<String>,
+    is_read_only: AtomicBool,
 }
 
 /// The writing side of an edge's copy.
@@ -105,6 +107,7 @@ pub fn open(
         prover: Prover::new(catalog.clone(), proofs),
         catalog,
         waits_for: Mutex::new("no upstream was asked yet".to_owned()),
+        is_read_only: AtomicBool::new(false),
     }));
     let receiver = Receiver {
         edge: edge.clone(),
@@ -177,6 +180,7 @@ impl Receiver {
         });
         match written.await {
             Ok((log, written)) => {
+                self.edge.0.is_read_only.store(log.is_behind(), Ordering::Relaxed);
                 self.log = Some(log);
                 if let Err(error) = written {
                     tracing::warn!(%error, "the copy on disk is behind: a restart without upstream would serve it");
@@ -219,6 +223,10 @@ impl Replica for EdgeReplica {
         }
         let why = self.0.waits_for.lock().clone();
         Readiness::NotReady(NotReady::NoCopy { why })
+    }
+
+    fn is_read_only(&self) -> bool {
+        self.0.is_read_only.load(Ordering::Relaxed)
     }
 
     fn staleness(&self) -> Option<Duration> {

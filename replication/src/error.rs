@@ -16,6 +16,15 @@ pub enum ProposeError {
     /// Not appended. Retry at the leader.
     #[error("this node does not lead{}", hint(.leader))]
     NotLeader { leader: Option<Leader> },
+    /// Not appended. Retry at another node.
+    #[error("{why}")]
+    Unavailable { why: String, leader: Option<Leader> },
+    /// Not appended. No node takes it until an operator has mended the disks.
+    #[error("too few voters can write: {0}")]
+    ReadOnly(String),
+    /// Not appended. Retry soon.
+    #[error("the leader's disk is slow: a write has waited {waited_ms} ms for its sync")]
+    SlowDisk { waited_ms: u64 },
     /// Not appended. Retry soon.
     #[error("too many changes are waiting for the log")]
     Busy,
@@ -42,9 +51,12 @@ fn hint(leader: &Option<Leader>) -> String {
 
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// The node stops, and restores its state from intact files at its next start.
+    /// The node restores its state from intact files.
     #[error("{0}")]
     Damaged(String),
+    /// Raft is suspended, or has not caught up with the view since.
+    #[error("this node is read-only: {0}; ask another node")]
+    ReadOnly(String),
     /// Another export or audit check is running.
     #[error("another one of these is under way, or the disk has too much to do: try again later")]
     Busy,
@@ -79,7 +91,7 @@ pub enum StartError {
 /// A running node cannot continue. The daemon must stop.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FatalError {
-    /// Never retried, because the kernel may have dropped the pages after a failed fsync.
+    /// Fatal only while the cluster is founded. Later it makes the node read-only.
     #[error("storage failed: {0}")]
     Storage(String),
     #[error("raft stopped: {0}")]

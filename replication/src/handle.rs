@@ -2,11 +2,12 @@
 
 use std::fs::File;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 use futures::future::BoxFuture;
 use meridian_model::{Command, Document, Mutation, Outcome, Release, RequestId, wire};
-use openraft::errors::{ClientWriteError, ForwardToLeader, RaftError};
+use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader, RaftError};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
@@ -22,11 +23,11 @@ use crate::reads::replica::Replica;
 use crate::state::compaction;
 use crate::storage;
 use crate::storage::metrics::{Flushes, StorageMetrics};
-use crate::time::now_ms;
+use crate::time::{millis, now_ms};
 use crate::trace::Step;
 use crate::types::{EncodedCommand, Reply, TypeConfig};
 
-/// Bounds the proposals that wait for the log, which blocks Raft itself at 64 MB of unsynced writes.
+/// Bounds the proposals that wait for the log.
 const MAX_PENDING_BYTES: usize = 32 << 20;
 
 /// The minimum share of [`MAX_PENDING_BYTES`], so that small proposals are bounded in number too.
@@ -98,9 +99,7 @@ impl Handle {
         if self.state.raft.is_stopping() {
             return Err(ProposeError::Stopping);
         }
-        if !self.state.raft.is_leader() {
-            return Err(ProposeError::NotLeader { leader: self.state.raft.other_leader() });
-        }
+        self.check_leader()?;
         if let version @ 2.. = mutation.state_version() {
             // Boxed, so that this rare path does not enlarge every proposal's future.
             Box::pin(state_version::require(&self.state.coordinator, version, deadline)).await?;
@@ -117,6 +116,7 @@ impl Handle {
             false => None,
         };
         let _permit = timeout_at(deadline, self.proposed.acquire_many(bytes)).await.map_err(busy)?;
+        self.wait_for_disk(body.len(), deadline).await?;
         let handed_over = step.map(|step| (step, SystemTime::now()));
         match timeout_at(deadline, self.state.raft.client_write(EncodedCommand(body))).await {
             Err(_) => Err(ProposeError::Unknown),
@@ -133,8 +133,30 @@ impl Handle {
         }
     }
 
+    /// Fails with the reason unless this node leads.
+    pub fn check_leader(&self) -> Result<(), ProposeError> {
+        if self.state.raft.is_leader() { Ok(()) } else { Err(self.state.refusal()) }
+    }
+
+    /// Keeps an entry out of Raft until the disk can take it.
+    async fn wait_for_disk(&self, bytes: usize, deadline: Instant) -> Result<(), ProposeError> {
+        let MemberState { store, supervision, .. } = &*self.state;
+        let (needed, free) = (bytes as u64, supervision.free_bytes.load(Ordering::Relaxed));
+        if free < needed {
+            let full = storage::Error::NoSpace { path: store.dirs.log.clone(), needed, free };
+            return Err(ProposeError::ReadOnly(format!("on node {}, which leads, {full}", self.node_id())));
+        }
+        let room = timeout_at(deadline, store.flushes.room()).await;
+        room.map_err(|_| ProposeError::SlowDisk { waited_ms: millis(store.flushes.longest_wait()) })
+    }
+
     fn refused(&self, error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> ProposeError {
         match error {
+            RaftError::APIError(ClientWriteError::ForwardToLeader(to))
+                if to.reason == ForwardReason::LeaseExpired =>
+            {
+                self.state.refusal()
+            }
             RaftError::APIError(ClientWriteError::ForwardToLeader(to)) => {
                 ProposeError::NotLeader { leader: leader(to) }
             }
@@ -150,7 +172,11 @@ impl Handle {
     /// Reads the document of a release from disk. `None` if the release is not kept any more.
     pub async fn document(&self, release: &Release) -> Result<Option<Document>, ReadError> {
         let (store, release) = (self.state.store.clone(), release.clone());
+        let before = self.check_store();
         let read = offload(move || store.document(&release)).await.map_err(|_| ReadError::Stopping)?;
+        if !matches!(read, Ok(Some(_))) {
+            before.and(self.check_store())?;
+        }
         read.map_err(|error| self.read_error(&error))
     }
 
@@ -161,18 +187,29 @@ impl Handle {
             return Err(ReadError::Empty);
         }
         let fresh_as_of_ms = self.catalog().view().fresh_as_of_ms();
-        let snapshot = compaction::snapshot(&self.state.raft, &self.state.store).await;
+        self.check_store()?;
+        let engine = self.state.raft.engine().map_err(|_| ReadError::Busy)?;
+        let snapshot = compaction::snapshot(&engine, &self.state.store).await;
         let snapshot = snapshot.map_err(|error| self.read_error(&error))?;
         let file = File::open(snapshot.path()).map_err(|error| ReadError::Machine(error.to_string()))?;
         Ok(Export { revision: snapshot.index(), fresh_as_of_ms, size_bytes: snapshot.size_bytes(), file })
     }
 
-    /// Damage also fails the member, because only a start switches to the older snapshot.
+    /// Fails while the store may lack a part of the view.
+    pub(crate) fn check_store(&self) -> Result<(), ReadError> {
+        let applied = self.state.raft.with_metrics(|metrics| metrics.last_applied.map_or(0, |id| id.index));
+        let is_behind = applied < self.state.supervision.restarted_at.load(Ordering::Acquire);
+        let cause =
+            self.state.raft.read_only().or_else(|| is_behind.then(|| "its log is catching up".to_owned()));
+        cause.map_or(Ok(()), |cause| Err(ReadError::ReadOnly(cause)))
+    }
+
+    /// Damage also restarts Raft, because only a start switches to the older snapshot.
     fn read_error(&self, error: &storage::Error) -> ReadError {
         if matches!(error, storage::Error::Closed) {
             ReadError::Stopping
         } else if error.is_damage() {
-            self.state.fatal.raise(FatalError::Storage(error.to_string()));
+            self.state.raft.suspend(error.to_string());
             ReadError::Damaged(error.to_string())
         } else {
             ReadError::Machine(error.with_cause())
@@ -205,12 +242,15 @@ impl Handle {
         timeout: Duration,
     ) -> Result<(Option<Outcome>, u64), BarrierError> {
         let deadline = Instant::now() + timeout;
-        self.barrier(timeout).await?;
-        let decided = self.state.raft.with_state_machine(move |machine| {
+        let revision = self.barrier(timeout).await?;
+        let engine = self.state.raft.engine().map_err(|_| BarrierError::NoLeader)?;
+        let decided = engine.with_state_machine(move |machine| {
             let decided = machine.decided(request);
             Box::pin(async move { decided })
         });
         match timeout_at(deadline, decided).await {
+            // After a restart of Raft the state machine may be behind the view.
+            Ok(Ok((None, applied))) if applied < revision => Err(BarrierError::TimedOut),
             Ok(Ok(decided)) => Ok(decided),
             Ok(Err(_)) => Err(BarrierError::Stopping),
             Err(_) => Err(BarrierError::TimedOut),
@@ -227,7 +267,7 @@ impl Handle {
     }
 
     pub fn flushes(&self) -> Flushes {
-        self.state.flushes.look()
+        self.state.store.flushes.look()
     }
 
     pub fn readiness(&self) -> Readiness {
@@ -239,7 +279,7 @@ impl Handle {
     }
 
     pub fn storage(&self) -> StorageMetrics {
-        self.state.store.metrics()
+        self.state.store.metrics(self.state.supervision.restarts.load(Ordering::Relaxed))
     }
 
     /// Returns once Raft's thread has run a new task, so never if it hangs. Does not touch the disk.
@@ -274,6 +314,10 @@ impl Replica for Handle {
 
     fn readiness(&self) -> Readiness {
         self.readiness()
+    }
+
+    fn is_read_only(&self) -> bool {
+        self.state.raft.read_only().is_some()
     }
 
     fn staleness(&self) -> Option<Duration> {
@@ -346,15 +390,6 @@ mod tests {
         handle.stop().await;
         let when_stopped = handle.staleness().unwrap();
         assert!(handle.staleness().unwrap() >= when_stopped);
-    }
-
-    /// openraft's core is a task, so a failed assertion in it leaves the process alive.
-    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn raft_panic_fails_member() {
-        let (handle, _dir) = start();
-        handle.state.raft.external_request(|_| panic!("as an assertion of openraft would")).await.unwrap();
-        let fatal = tokio::time::timeout(Duration::from_secs(10), handle.failed()).await.unwrap();
-        assert!(matches!(fatal, FatalError::Raft(_)), "{fatal}");
     }
 
     #[tokio::test]

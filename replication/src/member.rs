@@ -1,16 +1,18 @@
 //! Assembles a member from its parts, and starts and stops it.
 
 use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures::FutureExt as _;
 use meridian_proto::raft as proto;
-use openraft::Config;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
 
 use self::daemon::Daemon;
+use self::supervisor::Supervision;
 use crate::error::signal::FatalSignal;
 use crate::error::{FatalError, StartError};
 use crate::membership::join::{self, LocalNode};
@@ -21,24 +23,24 @@ use crate::network::acceptor::Acceptor;
 use crate::network::identity::LocalIdentity;
 use crate::network::peer::Peers;
 use crate::network::{keepalive, read_index};
-use crate::options::{Founder, Join, Options, Timing};
+use crate::options::{Founder, Join, Options};
 use crate::platform::{self, block_in_place};
-use crate::raft::{self, Raft, quorum_age};
-use crate::reads::catalog::Catalog;
+use crate::raft::{self, Engine, Raft, quorum_age};
+use crate::reads::catalog::{Catalog, View};
 use crate::reads::freshness::Prover;
 use crate::reads::readiness::{NotReady, Readiness};
-use crate::state::compaction;
-use crate::state::disk::Disk;
 use crate::state::machine::StateMachine;
 use crate::state::restart_floor::RestartFloor;
 use crate::state::store::Store;
+use crate::state::{compaction, disk};
 use crate::storage::identity::DataDir;
-use crate::storage::log::FlushTimes;
 use crate::time::{millis, now_ms};
 use crate::types::Member;
 
 pub(crate) mod daemon;
+mod outage;
 mod peer_service;
+mod supervisor;
 
 /// Raft has one thread of its own. Its tasks pass each entry to one another, and waking a second thread each
 /// time would cost a publish 0.1 ms. Blocking work runs on additional threads.
@@ -60,7 +62,9 @@ pub(crate) struct MemberState {
     pub(crate) verifying: Arc<Semaphore>,
     pub(crate) raft: Raft,
     pub(crate) peers: Peers,
-    pub(crate) flushes: FlushTimes,
+    pub(crate) supervision: Supervision,
+    /// See [`outage::survey`].
+    voters: Mutex<Vec<NodeStatus>>,
     pub(crate) store: Arc<Store>,
     pub(crate) fatal: FatalSignal,
     pub(crate) catalog: Arc<Catalog>,
@@ -149,6 +153,9 @@ impl MemberState {
         let vitals = reported.vitals.get_or_insert_default();
         vitals.clock_ms = now_ms();
         vitals.round_trips = self.peers.round_trips.shortest();
+        reported.read_only = self.raft.read_only().unwrap_or_default();
+        reported.snapshot_postponed = self.store.snapshot_error().unwrap_or_default();
+        reported.sync_ms = millis(self.store.flushes.latency());
         self.raft.with_metrics(|metrics| NodeStatus {
             node_id: self.identity.node_id,
             term: metrics.current_term,
@@ -245,12 +252,12 @@ async fn run(
     let mut stop = shutdown.stop.subscribe();
     let founders = options.founders.clone();
     let acceptor = Acceptor { tls: options.tls.clone(), admits: options.admits.clone() };
-    let member = open(options).await.and_then(|state| {
+    let member = open(options).await.and_then(|opened| {
         let listener =
             platform::adopt(listener).map_err(|source| io_error("use the peer listener", source))?;
-        Ok((state, listener))
+        Ok((opened, listener))
     });
-    let (state, listener) = match member {
+    let ((state, engine), listener) = match member {
         Ok(member) => member,
         Err(error) => {
             started(Err(error));
@@ -264,8 +271,7 @@ async fn run(
     tasks.spawn(failover::run(raft.clone(), state.append_stream_closed.clone()));
     tasks.spawn(promotion::run(coordinator.clone()));
     tasks.spawn(raft::tick(raft.clone()));
-    tasks.spawn(compact_log(state.clone()));
-    tasks.spawn(raft::watch(raft.clone(), state.fatal.clone()));
+    tasks.spawn(outage::survey(state.clone()));
     tasks.spawn(keepalive::run(raft.clone(), peers.clone()));
     tasks.spawn(prove_freshness(state.clone()));
     tasks.spawn(placement::run(coordinator.clone()));
@@ -274,13 +280,21 @@ async fn run(
     if !started(Ok(Running { state: state.clone(), shutdown, runtime: tokio::runtime::Handle::current() })) {
         return;
     }
-    // Dropping the last handle also stops the member.
-    let _ = stop.wait_for(|stop| *stop).await;
+    tokio::select! {
+        // Dropping the last handle also stops the member.
+        _ = stop.wait_for(|stop| *stop) => {}
+        _ = AssertUnwindSafe(supervisor::run(&state, engine)).catch_unwind() => {
+            state.fatal.raise(FatalError::Raft("its restart panicked; the log says where".to_owned()));
+        }
+    }
     state.raft.begin_stop();
     leadership::leave(coordinator).await;
-    let last_snapshot = compaction::prepare_stop(raft, &state.store).await;
-    if let Err(error) = state.raft.shutdown().await {
-        tracing::warn!(%error, "raft did not end in order");
+    let (engine, mut last_snapshot) = (raft.engine(), None);
+    if let Ok(engine) = &engine {
+        last_snapshot = compaction::prepare_stop(engine, &state.store).await;
+        if let Err(error) = engine.shutdown().await {
+            tracing::warn!(%error, "raft did not end in order");
+        }
     }
     // This closes the peer listener too.
     tasks.shutdown().await;
@@ -301,34 +315,43 @@ async fn stay_member(state: Arc<MemberState>, founders: BTreeMap<u64, Founder>) 
     state.fatal.raise(join::run(&state.local, &state.prover).await);
 }
 
-async fn compact_log(state: Arc<MemberState>) {
-    let damage = compaction::run(&state.raft, &state.store, || state.peers.sending.index()).await;
-    state.fatal.raise(FatalError::Storage(damage.to_string()));
-}
-
 async fn prove_freshness(state: Arc<MemberState>) {
-    state.fatal.raise(state.prover.run(|| state.mark_complete()).await);
+    loop {
+        state.raft.suspend(state.prover.run(|| state.mark_complete()).await.to_string());
+    }
 }
 
-/// Restores the state from the data directory, and starts Raft on it.
-async fn open(options: Options) -> Result<Arc<MemberState>, StartError> {
+/// Restores the state from the data directory, and starts Raft on it unless the disk is failing.
+async fn open(options: Options) -> Result<(Arc<MemberState>, Option<Engine>), StartError> {
     let Options { cluster_id, node_id, own, join, data_dir, timing, software_version, tls, .. } = options;
-    let config = config(&cluster_id, timing)?;
+    let config = supervisor::config(&cluster_id, timing)?;
     let region = own
         .region
         .parse()
         .map_err(|_| StartError::Founders(format!("{:?} is not a region name", own.region)))?;
-    let Disk { data_dir, log, store, applied } =
-        block_in_place(|| Disk::open(DataDir::open(&data_dir, &cluster_id, node_id)?))?;
-    store.remove_obsolete_files();
-    let (store, usage, flushes) = (Arc::new(store), log.usage(), log.flushes());
+    let mut data_dir = block_in_place(|| DataDir::open(&data_dir, &cluster_id, node_id))?;
+    let store = Arc::new(Store::new(&data_dir));
+    let (applied, fault) = block_in_place(|| match disk::restore(&mut data_dir, &store) {
+        Err(fault) if fault.is_disk_fault() => {
+            disk::restore_read_only(&store).map(|applied| (applied, Some(fault)))
+        }
+        restored => restored.map(|applied| (applied, None)),
+    })?;
+    let usage = store.usage.clone();
     let (committed, last_index) = (applied.last, usage.stats().last_index);
-    let (state_machine, catalog) = StateMachine::new(applied, region, store.clone())?;
+    let raft = Raft::new(node_id, config, applied.membership.clone());
+    let catalog = Arc::new(Catalog::new(region, View::default()));
+    let machine = StateMachine::new(applied, catalog.clone(), store.clone(), store.lock_machine().await)?;
 
     let identity = LocalIdentity { cluster_id, node_id, incarnation: data_dir.incarnation() };
     let peers = Peers::new(identity.clone(), tls);
-    let raft = openraft::Raft::new(node_id, config, peers.clone(), log, state_machine).await;
-    let raft = Raft::new(node_id, raft.map_err(|error| StartError::Storage(error.to_string()))?);
+    let engine = if let Some(fault) = fault {
+        raft.suspend(fault.with_cause());
+        None
+    } else {
+        store.remove_obsolete_files();
+        Some(supervisor::start(&raft, &peers, store.log()?, machine).await?)
+    };
     let Join { wants_vote, forget_after_ms, .. } = join;
     let member = Member { wants_vote, forget_after_ms, ..Member::founding(&own, identity.incarnation) };
     let coordinator = Arc::new(Coordinator::new(
@@ -342,7 +365,7 @@ async fn open(options: Options) -> Result<Arc<MemberState>, StartError> {
     let prover = Prover::new(catalog.clone(), read_index::proof_source(raft.clone(), peers.clone()));
     let initialized = AtomicBool::new(data_dir.initialized());
     let complete = AtomicBool::new(data_dir.was_complete());
-    Ok(Arc::new(MemberState {
+    let state = MemberState {
         identity,
         local: LocalNode { id: node_id, member, cluster: coordinator.clone(), waiting_for: Mutex::default() },
         coordinator,
@@ -350,7 +373,8 @@ async fn open(options: Options) -> Result<Arc<MemberState>, StartError> {
         verifying: Arc::new(Semaphore::new(1)),
         raft,
         peers,
-        flushes,
+        supervision: Supervision::default(),
+        voters: Mutex::default(),
         store,
         fatal: FatalSignal::new(),
         catalog,
@@ -362,31 +386,6 @@ async fn open(options: Options) -> Result<Arc<MemberState>, StartError> {
         append_stream_closed: Arc::default(),
         prover,
         daemon: Daemon::new(software_version),
-    }))
-}
-
-/// See the section "Timers" of docs/adr/0001 for the reasons.
-fn config(cluster_id: &str, timing: Timing) -> Result<Arc<Config>, StartError> {
-    let Timing { heartbeat_interval_ms, election_timeout_min_ms, election_timeout_max_ms } = timing;
-    let config = Config {
-        cluster_name: cluster_id.to_owned(),
-        heartbeat_interval: heartbeat_interval_ms,
-        election_timeout_min: election_timeout_min_ms,
-        election_timeout_max: election_timeout_max_ms,
-        // A node that cannot hear the leader must not depose it by campaigning.
-        enable_pre_vote: Some(true),
-        // A leader without a quorum must stop blocking an election. At least twice the maximum timeout.
-        quorum_loss_probe_interval: Some(election_timeout_max_ms * 3),
-        // A restarted leader asks to be elected again: its state machine may be a little behind its log.
-        enable_leader_restore: Some(false),
-        // Snapshots and purges are triggered by bytes, because entry counts say nothing about size.
-        snapshot_policy: openraft::SnapshotPolicy::Never,
-        max_in_snapshot_log_to_keep: u64::MAX,
-        // A snapshot is sent only if the log is purged.
-        replication_lag_threshold: u64::MAX,
-        // Only passed through to our own transfer, which has its own deadline.
-        install_snapshot_timeout: 60_000,
-        ..Config::default()
     };
-    Ok(Arc::new(config.validate().map_err(|error| StartError::Timing(error.to_string()))?))
+    Ok((Arc::new(state), engine))
 }

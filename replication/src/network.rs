@@ -10,6 +10,7 @@ pub(crate) mod acceptor;
 pub(crate) mod certificate;
 mod dial;
 pub(crate) mod drill;
+pub(crate) mod heartbeat;
 pub(crate) mod identify;
 pub(crate) mod identity;
 pub(crate) mod keepalive;

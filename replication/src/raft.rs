@@ -1,18 +1,20 @@
-//! The running openraft instance, with the queries that this crate needs from it.
+//! This node's Raft, with the queries that this crate needs from it.
+//!
+//! The handle outlives each openraft instance. Between two instances Raft is *suspended*: the node neither votes
+//! nor leads, and queries show the last membership.
 
-use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures::FutureExt as _;
+use arc_swap::ArcSwap;
 use meridian_model::{Command, Mutation, wire};
 use openraft::async_runtime::watch::WatchReceiver as _;
-use openraft::errors::Fatal as RaftFatal;
-use openraft::{Instant as _, RaftMetrics};
+use openraft::errors::{ClientWriteError, Fatal, RaftError};
+use openraft::raft::ClientWriteResponse;
+use openraft::{Config, Instant as _, RaftMetrics, ServerState};
 
-use crate::error::signal::FatalSignal;
-use crate::error::{FatalError, Leader};
+use crate::error::Leader;
 use crate::state::machine::StateMachine;
 use crate::time::{now_ms, ticker};
 use crate::types::{EncodedCommand, Member, StoredMembership, TypeConfig};
@@ -20,28 +22,74 @@ use crate::types::{EncodedCommand, Member, StoredMembership, TypeConfig};
 /// How often the leader commits its clock. The `fresh_as_of` of a response is older by up to this.
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a stopped Raft may go unnoticed.
-const WATCH_INTERVAL: Duration = Duration::from_millis(100);
+pub(crate) type Engine = openraft::Raft<TypeConfig, StateMachine>;
 
 /// A handle to this node's Raft. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Raft {
     pub(crate) id: u64,
-    inner: openraft::Raft<TypeConfig, StateMachine>,
+    config: Arc<Config>,
+    phase: Arc<ArcSwap<Phase>>,
     stopping: Arc<AtomicBool>,
 }
 
-impl Deref for Raft {
-    type Target = openraft::Raft<TypeConfig, StateMachine>;
-
-    fn deref(&self) -> &Self::Target {
-        &self.inner
-    }
+enum Phase {
+    Running(Engine),
+    Suspended { cause: String, metrics: Box<RaftMetrics<TypeConfig>> },
 }
 
 impl Raft {
-    pub(crate) fn new(id: u64, inner: openraft::Raft<TypeConfig, StateMachine>) -> Self {
-        Self { id, inner, stopping: Arc::default() }
+    /// Raft begins suspended.
+    pub(crate) fn new(id: u64, config: Arc<Config>, membership: StoredMembership) -> Self {
+        let mut metrics = Box::new(RaftMetrics::new_initial(id));
+        metrics.membership_config = Arc::new(membership);
+        let phase = Arc::new(ArcSwap::from_pointee(Phase::Suspended { cause: String::new(), metrics }));
+        Self { id, config, phase, stopping: Arc::default() }
+    }
+
+    pub(crate) fn config(&self) -> &Arc<Config> {
+        &self.config
+    }
+
+    /// Fails like a stopped openraft while Raft is suspended.
+    pub(crate) fn engine(&self) -> Result<Engine, Fatal<TypeConfig>> {
+        match &**self.phase.load() {
+            Phase::Running(engine) => Ok(engine.clone()),
+            Phase::Suspended { .. } => Err(Fatal::Stopped),
+        }
+    }
+
+    pub(crate) fn resume(&self, engine: Engine) {
+        self.phase.store(Arc::new(Phase::Running(engine)));
+    }
+
+    /// Makes the node read-only, or updates the cause. The supervisor stops the instance and starts the next.
+    pub(crate) fn suspend(&self, cause: String) {
+        if self.read_only().as_ref() != Some(&cause) {
+            tracing::error!(cause, "this node is read-only: it serves what it has, and does not vote");
+        }
+        let mut metrics = Box::new(self.with_metrics(Clone::clone));
+        (metrics.state, metrics.current_leader) = (ServerState::Shutdown, None);
+        self.phase.store(Arc::new(Phase::Suspended { cause, metrics }));
+    }
+
+    /// Returns the cause while Raft is suspended.
+    pub(crate) fn read_only(&self) -> Option<String> {
+        match &**self.phase.load() {
+            Phase::Running(_) => None,
+            Phase::Suspended { cause, .. } => Some(cause.clone()),
+        }
+    }
+
+    pub(crate) fn is_leader(&self) -> bool {
+        self.with_metrics(|metrics| metrics.state.is_leader())
+    }
+
+    pub(crate) async fn client_write(
+        &self,
+        command: EncodedCommand,
+    ) -> Result<ClientWriteResponse<TypeConfig>, RaftError<TypeConfig, ClientWriteError<TypeConfig>>> {
+        self.engine()?.client_write(command).await
     }
 
     /// Makes the node refuse new work. Raft keeps running, so that leadership can be transferred.
@@ -55,7 +103,10 @@ impl Raft {
 
     /// `read` holds a lock that Raft's core needs, so it must be short and must not query Raft again.
     pub(crate) fn with_metrics<T>(&self, read: impl FnOnce(&RaftMetrics<TypeConfig>) -> T) -> T {
-        read(&self.inner.metrics().borrow_watched())
+        match &**self.phase.load() {
+            Phase::Running(engine) => read(&engine.metrics().borrow_watched()),
+            Phase::Suspended { metrics, .. } => read(metrics),
+        }
     }
 
     /// Returns the newest membership in the log, which may be uncommitted.
@@ -129,23 +180,4 @@ pub(crate) async fn tick(raft: Raft) {
             tracing::debug!(error, "tick not committed");
         }
     }
-}
-
-/// Fails the member when openraft has stopped, which its handle does not show.
-pub(crate) async fn watch(raft: Raft, fatal: FatalSignal) {
-    // Polls, because the metrics change with each entry and would wake this task each time.
-    let mut interval = ticker(WATCH_INTERVAL);
-    let mut metrics = raft.metrics();
-    fatal.raise(loop {
-        interval.tick().await;
-        // A core that panics only drops the sender.
-        let panicked = matches!(metrics.changed().now_or_never(), Some(Err(_)));
-        match raft.with_metrics(|metrics| metrics.running_state.clone()) {
-            Ok(()) if panicked => break FatalError::Raft("it panicked; the log says where".to_owned()),
-            Ok(()) => {}
-            Err(RaftFatal::StorageError(error)) => break FatalError::Storage(error.to_string()),
-            Err(RaftFatal::Stopped) if raft.is_stopping() => return,
-            Err(error) => break FatalError::Raft(error.to_string()),
-        }
-    });
 }

@@ -410,11 +410,9 @@ async fn interrupted_change_is_finished_by_next_leader() {
     .await;
     let mut voters = [leader, staying, 4];
     voters.sort_unstable();
-    cluster.members(&voters, &[leaving]).await;
+    cluster.members(&voters, &[]).await;
     cluster.publish(&at, "2").await;
     cluster.start(leaving).await;
-    cluster.served(leaving, &at, "2").await;
-    cluster.change(Remove(vec![leaving]), false).await.unwrap();
     assert!(matches!(cluster.failed(leaving).await, FatalError::Removed { .. }));
     cluster.stop(leaving).await;
     cluster.agree().await;

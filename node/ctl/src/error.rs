@@ -227,10 +227,10 @@ impl From<Error> for CommandError {
                 // Rounded up, so that a script never retries too early.
                 let retry_after_ms = retry_after.map(|wait| millis(wait).saturating_add(1));
                 let when = match retry_after_ms {
-                    Some(ms) => format!("come back in {}", span(ms)),
-                    None => "wait a moment and repeat".to_owned(),
+                    Some(ms) => format!("come back in {}. `meridian limit show` lists the quotas", span(ms)),
+                    None => "wait a moment and repeat. `meridian status` lists the problems".to_owned(),
                 };
-                let hint = format!("nothing was changed; {when}. `meridian limit show` lists the quotas");
+                let hint = format!("nothing was changed; {when}");
                 Self { retry_after_ms, ..Self::new(Kind::Busy, message) }.hint(hint)
             }
             Error::Handshake { .. } => Self::new(Kind::Unavailable, message).hint(

@@ -6,6 +6,7 @@
 
 use std::borrow::Cow;
 use std::collections::VecDeque;
+use std::io::ErrorKind::{QuotaExceeded, ReadOnlyFilesystem, StorageFull};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -49,19 +50,27 @@ pub(super) struct Spool {
     waiting: VecDeque<Entry>,
 }
 
+/// The directory is private, because events hold users' data.
+fn create(directory: &Path) -> io::Result<()> {
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)
+}
+
 impl Spool {
     /// Picks up the chunks of an earlier run.
     pub(super) fn open(directory: &Path, capacity_bytes: u64) -> io::Result<Self> {
-        // Private, because events hold users' data.
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+        let files = match create(directory) {
+            // `put` tries again, because a full disk must not prevent a start.
+            Err(error) if matches!(error.kind(), StorageFull | QuotaExceeded | ReadOnlyFilesystem) => None,
+            created => Some(created.and_then(|()| fs::read_dir(directory))?),
+        };
         let mut waiting = Vec::new();
-        for file in fs::read_dir(directory)? {
+        for file in files.into_iter().flatten() {
             let file = file?;
             match Entry::parse(&file.file_name().to_string_lossy()) {
                 Some(entry) => waiting.push(Entry { bytes: file.metadata()?.len(), ..entry }),
-                // A crash left this partial file.
+                // A crash left this partial file. It does no harm if it stays.
                 None if file.path().extension().is_some_and(|end| end == PARTIAL_EXTENSION) => {
-                    fs::remove_file(file.path())?
+                    let _ = fs::remove_file(file.path());
                 }
                 None => {}
             }
@@ -99,6 +108,7 @@ impl Spool {
         let entry = Entry { number: chunk.number, events: chunk.events, bytes };
         let (path, part) =
             (self.path(&entry), self.directory.join(format!("{}.{PARTIAL_EXTENSION}", chunk.number)));
+        create(&self.directory)?;
         fs::write(&part, &chunk.compressed).and_then(|()| fs::rename(&part, path)).inspect_err(|_| {
             // The disk may be full.
             let _ = fs::remove_file(&part);

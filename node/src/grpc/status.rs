@@ -118,7 +118,11 @@ pub(super) fn propose(error: &ProposeError, id: RequestId) -> Status {
     let text = error.to_string();
     match error {
         ProposeError::NotLeader { leader } => not_leader(leader.as_ref()),
-        ProposeError::Busy => busy(text),
+        ProposeError::Unavailable { leader, .. } => redirect(text, leader.as_ref()),
+        // Has no retry delay, so that clients give up at once. Has no reason, because released clients take an
+        // unknown reason for a decision of the log.
+        ProposeError::ReadOnly(_) => Status::resource_exhausted(text),
+        ProposeError::Busy | ProposeError::SlowDisk { .. } => busy(text),
         ProposeError::Unknown => {
             Status::deadline_exceeded(format!("{text}, {}", uuid::Uuid::from_bytes(id.0).hyphenated()))
         }
@@ -129,7 +133,11 @@ pub(super) fn propose(error: &ProposeError, id: RequestId) -> Status {
 
 /// The request had no effect.
 pub(super) fn not_leader(leader: Option<&Leader>) -> Status {
-    let mut status = Status::unavailable(ProposeError::NotLeader { leader: leader.cloned() }.to_string());
+    redirect(ProposeError::NotLeader { leader: leader.cloned() }.to_string(), leader)
+}
+
+fn redirect(text: String, leader: Option<&Leader>) -> Status {
+    let mut status = Status::unavailable(text);
     // The text names the address even if it is not a valid header value.
     let hint = leader.and_then(|leader| MetadataValue::try_from(&leader.grpc_address).ok());
     if let Some(hint) = hint {
@@ -248,7 +256,9 @@ pub(super) fn nothing_published(environment: &meridian_model::EnvironmentRef) ->
 /// For a failed disk read, which may succeed on another node.
 pub(super) fn read(error: &ReadError) -> Status {
     match error {
-        ReadError::Damaged(_) | ReadError::Empty => Status::unavailable(error.to_string()),
+        ReadError::Damaged(_) | ReadError::ReadOnly(_) | ReadError::Empty => {
+            Status::unavailable(error.to_string())
+        }
         ReadError::Busy => busy(error.to_string()),
         ReadError::Machine(_) => Status::failed_precondition(error.to_string()),
         ReadError::Stopping => stopping(),

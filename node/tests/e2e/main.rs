@@ -14,6 +14,7 @@ mod bench;
 mod clock;
 mod collected;
 mod dev;
+mod disks;
 mod doctor;
 mod drills;
 mod edge;

@@ -959,6 +959,15 @@ pub struct StatusResponse {
     /// Forwarded to operators unchanged.
     #[prost(message, optional, tag = "22")]
     pub vitals: ::core::option::Option<super::super::admin::v1::Vitals>,
+    /// Why the node has suspended Raft. Empty while it takes part.
+    #[prost(string, tag = "30")]
+    pub read_only: ::prost::alloc::string::String,
+    /// Why its last snapshot was not written. Empty if it was.
+    #[prost(string, tag = "31")]
+    pub snapshot_postponed: ::prost::alloc::string::String,
+    /// The duration of its last sync of the log, or of a pending one that takes longer.
+    #[prost(uint64, tag = "32")]
+    pub sync_ms: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Drill {

@@ -12,7 +12,7 @@
 
 use std::collections::HashSet;
 use std::fs::{self, File, OpenOptions};
-use std::io::{BufRead as _, BufReader, BufWriter, Read as _, Seek as _, SeekFrom, Write as _};
+use std::io::{BufRead as _, BufReader, BufWriter, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -47,7 +47,9 @@ pub(super) struct EdgeLog {
     /// The size of the full copy at the start of the file.
     copy_bytes: u64,
     not_before: Option<Instant>,
-    _lock: File,
+    dir: PathBuf,
+    /// `None` while the disk refuses the lock file. No write happens without it.
+    lock: Option<File>,
 }
 
 impl EdgeLog {
@@ -58,8 +60,10 @@ impl EdgeLog {
         beginning: Beginning,
         scope: Scope,
     ) -> Result<(Self, Option<View>), Error> {
-        files::create_dir(dir)?;
-        let lock = identity::lock(dir)?;
+        let lock = match lock(dir) {
+            Err(error) if error.is_disk_fault() => None,
+            lock => Some(lock?),
+        };
         let path = dir.join("relayed");
         let mut log = Self {
             path,
@@ -69,7 +73,8 @@ impl EdgeLog {
             bytes: 0,
             copy_bytes: 0,
             not_before: None,
-            _lock: lock,
+            dir: dir.to_owned(),
+            lock,
         };
         if !log.path.exists() {
             return Ok((log, None));
@@ -79,7 +84,12 @@ impl EdgeLog {
             Err(damaged @ Error::Damaged { .. }) => {
                 tracing::error!(%damaged, "setting the copy on disk aside: this edge is ready once it has another one");
                 let aside = log.path.with_extension("damaged");
-                fs::rename(&log.path, &aside).map_err(Error::io("rename", &log.path))?;
+                // If this fails, the next copy replaces the file.
+                let _ = fs::rename(&log.path, &aside);
+                Ok((log, None))
+            }
+            Err(error) if error.is_disk_fault() => {
+                tracing::error!(error = error.with_cause(), "this edge is ready once it has another copy");
                 Ok((log, None))
             }
             Err(error) => Err(error),
@@ -87,7 +97,7 @@ impl EdgeLog {
     }
 
     fn load(&mut self) -> Result<Option<View>, Error> {
-        let file = OpenOptions::new().read(true).write(true).open(&self.path);
+        let file = File::open(&self.path);
         let mut reader = BufReader::new(file.map_err(Error::io("open", &self.path))?);
         let mut decoder = Decoder::with_documents_of(self.scope.region.clone(), &View::default());
         // `last` is the last complete view, with the offset of its end.
@@ -115,10 +125,9 @@ impl EdgeLog {
             }
         }
         let Some((view, whole)) = last else { return Ok(None) };
-        let mut file = reader.into_inner();
-        let cut = file.set_len(whole).and_then(|()| file.seek(SeekFrom::Start(whole)));
-        cut.map_err(Error::io("cut", &self.path))?;
-        (self.file, self.bytes) = (Some(file), whole);
+        // If the file cannot be continued, the next write begins a new one.
+        let file = self.lock.as_ref().and_then(|_| OpenOptions::new().append(true).open(&self.path).ok());
+        (self.file, self.bytes) = (file.filter(|file| file.set_len(whole).is_ok()), whole);
         Ok(Some(view))
     }
 
@@ -170,11 +179,21 @@ impl EdgeLog {
         written
     }
 
+    pub(super) fn is_behind(&self) -> bool {
+        self.not_before.is_some()
+    }
+
     /// Begins a new file with a whole copy.
     fn replace(&mut self, view: &View) -> Result<(), Error> {
+        if self.lock.is_none() {
+            self.lock = Some(lock(&self.dir)?);
+        }
+        files::require_free_space(&self.dir, self.copy_bytes)?;
         let temporary = files::temporary_beside(&self.path);
         let file = File::create(&temporary).map_err(Error::io("create", &temporary))?;
-        let bytes = self.append(&file, &temporary, None, view)?;
+        let bytes = self
+            .append(&file, &temporary, None, view)
+            .or_else(|error| files::remove_file(&temporary).and(Err(error)))?;
         fs::rename(&temporary, &self.path).map_err(Error::io("rename", &temporary))?;
         files::sync_parent(&self.path)?;
         (self.file, self.bytes, self.copy_bytes) = (Some(file), bytes, bytes);
@@ -203,4 +222,9 @@ impl EdgeLog {
         file.sync_data().map_err(Error::io("sync", path))?;
         Ok(bytes)
     }
+}
+
+fn lock(dir: &Path) -> Result<File, Error> {
+    files::create_dir(dir)?;
+    identity::lock(dir)
 }

@@ -22,15 +22,20 @@ use crate::network::acceptor::Acceptor;
 use crate::network::identity::{Caller, IdentityCheck};
 use crate::network::{
     CONNECTION_WINDOW_BYTES, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, MAX_MESSAGE_BYTES, STREAM_WINDOW_BYTES,
-    read_index, snapshot,
+    heartbeat, read_index, snapshot,
 };
 use crate::platform::TcpListener;
+use crate::raft::Engine;
 use crate::trace::Step;
 use crate::types::TypeConfig;
 use crate::wire::{MalformedError, Wire as _};
 
 /// Bounds the open calls on one connection. A healthy peer has three.
 const MAX_STREAMS_PER_CONNECTION: u32 = 64;
+
+/// The leader resets each heartbeat that times out. At h2's default of 20, a stall of 1.5 s would close the
+/// connection that votes use too.
+const MAX_PENDING_RESETS: usize = 1_024;
 
 pub(super) async fn serve(state: Arc<MemberState>, acceptor: Acceptor, listener: TcpListener) {
     let check = IdentityCheck::new(state.identity.clone(), acceptor.tls.is_some());
@@ -43,6 +48,7 @@ pub(super) async fn serve(state: Arc<MemberState>, acceptor: Acceptor, listener:
         .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
         .max_concurrent_streams(MAX_STREAMS_PER_CONNECTION)
+        .http2_max_pending_accept_reset_streams(Some(MAX_PENDING_RESETS))
         .add_service(InterceptedService::new(service, check));
     if let Err(error) = server.serve_with_incoming(acceptor.incoming(listener)).await {
         state.fatal.raise(FatalError::Raft(format!("the peer listener failed: {error}")));
@@ -109,14 +115,18 @@ impl Service {
         Ok(request)
     }
 
-    /// Must precede every vote and append, because the node may not lose its log after them.
-    fn mark_initialized(&self) -> Result<(), Status> {
-        self.state.mark_initialized().map_err(|error| {
-            let text = error.to_string();
-            // A failed write must not be retried by the next call.
-            self.state.fatal.raise(error);
-            Status::unavailable(text)
-        })
+    fn engine(&self) -> Result<Engine, Status> {
+        self.state.raft.engine().map_err(stopped)
+    }
+
+    /// For every vote and append, because the node may not lose its log after them.
+    fn initialized_engine(&self) -> Result<Engine, Status> {
+        let engine = self.engine()?;
+        self.state
+            .mark_initialized()
+            .inspect_err(|error| self.state.raft.suspend(error.to_string()))
+            .map_err(stopped)?;
+        Ok(engine)
     }
 }
 
@@ -157,23 +167,23 @@ impl PeerService for Service {
     async fn vote(&self, request: Request<proto::VoteRequest>) -> RpcResult<proto::VoteResponse> {
         self.check_raft_caller(&request)?;
         let vote = VoteRequest::from_message(request.into_inner()).map_err(malformed)?;
-        self.mark_initialized()?;
-        let answer = self.state.raft.vote(vote).await.map_err(stopped)?;
+        let engine = self.initialized_engine()?;
+        let answer = engine.vote(vote).await.map_err(stopped)?;
         Ok(Response::new(answer.into_message()))
     }
 
     async fn pre_vote(&self, request: Request<proto::VoteRequest>) -> RpcResult<proto::VoteResponse> {
         self.check_raft_caller(&request)?;
         let vote = VoteRequest::from_message(request.into_inner()).map_err(malformed)?;
-        let answer = self.state.raft.pre_vote(vote).await.map_err(stopped)?;
+        let answer = self.engine()?.pre_vote(vote).await.map_err(stopped)?;
         Ok(Response::new(answer.into_message()))
     }
 
     async fn append(&self, request: Request<proto::AppendRequest>) -> RpcResult<proto::AppendResponse> {
         self.check_raft_caller(&request)?;
         let append = self.append_request(request.into_inner())?;
-        self.mark_initialized()?;
-        let answer = self.state.raft.append_entries(append).await.map_err(stopped)?;
+        let engine = self.initialized_engine()?;
+        let answer = heartbeat::answer(&engine, append).await.map_err(stopped)?;
         Ok(Response::new(answer.into_message()))
     }
 
@@ -182,7 +192,7 @@ impl PeerService for Service {
         request: Request<Streaming<proto::AppendRequest>>,
     ) -> RpcResult<Self::AppendStreamStream> {
         self.check_raft_caller(&request)?;
-        self.mark_initialized()?;
+        let engine = self.initialized_engine()?;
         // A malformed request ends the stream with its error, after the earlier responses. If it were
         // skipped, the leader would wait for its response forever.
         let broken = Arc::new(Mutex::new(None));
@@ -200,8 +210,17 @@ impl PeerService for Service {
             });
             std::future::ready(request.ok())
         });
+        // A slow disk holds the leader back through flow control.
+        let flushes = self.state.store.flushes.clone();
+        let requests = requests.then(move |request| {
+            let flushes = flushes.clone();
+            async move {
+                flushes.room().await;
+                request
+            }
+        });
         let requests = requests.take_until(cut);
-        let answers = self.state.raft.stream_append(requests).map(|answer| match answer {
+        let answers = engine.stream_append(requests).map(|answer| match answer {
             Ok(result) => Ok(result.into_message()),
             Err(fatal) => Err(stopped(fatal)),
         });
@@ -220,7 +239,7 @@ impl PeerService for Service {
     ) -> RpcResult<proto::TransferLeaderResponse> {
         self.check_raft_caller(&request)?;
         let transfer = TransferLeaderRequest::from_message(request.into_inner()).map_err(malformed)?;
-        let answer = self.state.raft.handle_transfer_leader(transfer).await.map_err(stopped)?;
+        let answer = self.engine()?.handle_transfer_leader(transfer).await.map_err(stopped)?;
         let refused = answer.err().map(|error| error.to_string()).unwrap_or_default();
         Ok(Response::new(proto::TransferLeaderResponse { refused }))
     }
@@ -230,7 +249,7 @@ impl PeerService for Service {
         request: Request<Streaming<proto::SnapshotPart>>,
     ) -> RpcResult<Self::InstallSnapshotStream> {
         self.check_raft_caller(&request)?;
-        self.mark_initialized()?;
+        let engine = self.initialized_engine()?;
         let receiving = self.receiving.clone().try_lock_owned();
         let receiving = receiving.map_err(|_| Status::aborted("another snapshot is coming in"))?;
         let state = self.state.clone();
@@ -244,7 +263,7 @@ impl PeerService for Service {
                 let offset = received.file.size_bytes();
                 let snapshot =
                     crate::storage::snapshot::Snapshot { meta: received.meta, snapshot: received.file };
-                let installing = state.raft.install_full_snapshot(received.vote, snapshot);
+                let installing = engine.install_full_snapshot(received.vote, snapshot);
                 let answer = snapshot::with_progress(&progress, offset, installing).await.map_err(stopped)?;
                 Ok(proto::SnapshotProgress { offset, installed: Some(answer.vote.into_message()) })
             };
@@ -315,7 +334,7 @@ fn malformed(error: MalformedError) -> Status {
     Status::invalid_argument(error.to_string())
 }
 
-/// openraft fails a call only after it has stopped. The fatal signal has the reason.
+/// openraft fails a call only after it has stopped. The status has the reason.
 fn stopped(error: impl std::fmt::Display) -> Status {
     Status::unavailable(format!("raft has stopped: {error}"))
 }

@@ -120,7 +120,8 @@ fn complete(
 
 async fn found(node: &LocalNode, members: BTreeMap<u64, Member>) {
     let voters: Vec<u64> = members.keys().copied().collect();
-    match node.cluster.raft.initialize(members).await {
+    let Ok(engine) = node.cluster.raft.engine() else { return };
+    match engine.initialize(members).await {
         Ok(()) => tracing::info!(?voters, "the cluster is founded"),
         // The leader of a cluster founded meanwhile was faster.
         Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}

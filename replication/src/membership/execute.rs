@@ -30,6 +30,9 @@ const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The change is valid even if its journal note times out.
 const NOTE_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The `forget_after_ms` of a voter that a joint configuration removes. It tells the next leader how to finish.
+const LEAVING: Option<u64> = Some(0);
+
 #[derive(Clone, Debug)]
 pub(crate) struct ChangeRequest {
     pub(crate) change: MembershipChange,
@@ -127,16 +130,16 @@ fn allowed(violations: Vec<RuleError>, force: bool) -> Result<Vec<String>, Chang
 fn changes(roster: &Roster, goal: &Goal) -> Vec<Changes> {
     let voters = roster.voters();
     let mut changes = Vec::new();
-    // Leaving voters lose `wants_vote` too, because an interrupted change leaves them as learners.
-    let eager = roster.members.iter().filter(|(node, progress)| {
-        progress.member.wants_vote
-            && (goal.stay_learners.contains(node) || voters.contains(node) && goal.leaving.contains(node))
+    let marked = roster.members.iter().filter_map(|(node, progress)| {
+        let member = Member { wants_vote: false, ..progress.member.clone() };
+        if voters.contains(node) && goal.leaving.contains(node) {
+            return Some((*node, Member { forget_after_ms: LEAVING, ..member }));
+        }
+        (progress.member.wants_vote && goal.stay_learners.contains(node)).then_some((*node, member))
     });
-    let stay_learners: BTreeMap<u64, Member> = eager
-        .map(|(node, progress)| (*node, Member { wants_vote: false, ..progress.member.clone() }))
-        .collect();
-    if !stay_learners.is_empty() {
-        changes.push(ChangeMembers::SetNodes(stay_learners));
+    let marked: BTreeMap<u64, Member> = marked.collect();
+    if !marked.is_empty() {
+        changes.push(ChangeMembers::SetNodes(marked));
     }
     let learners: BTreeSet<u64> = goal.leaving.difference(&voters).copied().collect();
     if !learners.is_empty() {
@@ -206,16 +209,18 @@ pub(super) async fn begin(cluster: &Arc<Coordinator>, deadline: Instant) -> Resu
     if !lock.roster.joint {
         return Ok(lock);
     }
-    let guard = write(cluster, lock, finishing(), deadline).await?;
+    let step = finishing(&lock.roster);
+    let guard = write(cluster, lock, step, deadline).await?;
     Ok(ChangeLock { roster: settled(cluster, deadline).await?, guard })
 }
 
-/// Leaves the joint configuration of a lost leader. Outgoing voters become learners even if they were to be
-/// removed, which the operator's retry completes.
-fn finishing() -> Step {
+/// Leaves the joint configuration of a lost leader. Outgoing voters become learners unless they are [`LEAVING`].
+fn finishing(roster: &Roster) -> Step {
+    let removes =
+        roster.members.values().any(|progress| progress.voter && progress.member.forget_after_ms == LEAVING);
     Step {
         changes: vec![ChangeMembers::AddVoterIds(BTreeSet::new())],
-        retain: true,
+        retain: !removes,
         by: Actor::internal(CLUSTER),
         note: "members: finished a change whose leader was lost".to_owned(),
     }
@@ -224,7 +229,7 @@ fn finishing() -> Step {
 /// The actor of automatic changes.
 pub(crate) const CLUSTER: &str = "cluster";
 
-/// Waits until the membership is committed and this leader has applied all earlier terms, so that it knows
+/// Waits until the membership is committed and this leader has applied all earlier entries, so that it knows
 /// every retired node.
 async fn settled(cluster: &Coordinator, deadline: Instant) -> Result<Roster, ChangeError> {
     loop {
@@ -232,10 +237,11 @@ async fn settled(cluster: &Coordinator, deadline: Instant) -> Result<Roster, Cha
             return Err(not_leader(cluster));
         }
         let roster = cluster.roster();
-        let applied_own_term = cluster.raft.with_metrics(|metrics| {
-            metrics.last_applied.is_some_and(|applied| applied.leader_id.term == metrics.current_term)
+        // Compares leaders, because two of them can share a term.
+        let applied_own_entry = cluster.raft.with_metrics(|metrics| {
+            metrics.last_applied.is_some_and(|applied| applied.leader_id == metrics.vote.leader_id)
         });
-        if !roster.uncommitted && applied_own_term {
+        if !roster.uncommitted && applied_own_entry {
             return Ok(roster);
         }
         if Instant::now() + SETTLE_INTERVAL > deadline {
@@ -258,7 +264,8 @@ pub(super) async fn write(
         let Step { changes, retain, by, note } = step;
         let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: roster.log_id };
         let changes = ChangeMembers::Batch(changes);
-        match cluster.raft.change_membership_if(changes, retain, [unchanged]).await {
+        let engine = cluster.raft.engine().map_err(|_| not_leader(&cluster))?;
+        match engine.change_membership_if(changes, retain, [unchanged]).await {
             Ok(_) => tracing::info!(actor = by.actor, "{note}"),
             Err(error) => return Err(failed(&cluster, &roster, error)),
         }

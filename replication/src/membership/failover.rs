@@ -34,6 +34,7 @@ pub(crate) async fn run(raft: Raft, stream_closed: Arc<Notify>) {
 
 /// Returns early if the leader is heard again or an election has begun.
 async fn campaign_after_lease(raft: &Raft) -> Option<()> {
+    let raft = raft.engine().ok()?;
     let heartbeat = Duration::from_millis(raft.config().heartbeat_interval);
     let lease = Duration::from_millis(raft.config().election_timeout_max);
     let closed_at = Instant::now();

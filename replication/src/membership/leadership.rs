@@ -87,11 +87,12 @@ pub(crate) async fn transfer_to(
     let own_id = cluster.raft.id;
     let deadline = Instant::now() + timeout;
     follows(cluster, to).await.map_err(TransferError::Refused)?;
-    if let Err(error) = cluster.raft.trigger().transfer_leader(to).await {
+    let engine = cluster.raft.engine().map_err(|_| TransferError::NotLeader { leader: None })?;
+    if let Err(error) = engine.trigger().transfer_leader(to).await {
         tracing::warn!(%error, "leadership not handed over");
         return Err(TransferError::TimedOut);
     }
-    let wait = cluster.raft.wait(Some(deadline.saturating_duration_since(Instant::now())));
+    let wait = engine.wait(Some(deadline.saturating_duration_since(Instant::now())));
     let led_by_other = wait.metrics(
         |metrics| metrics.current_leader.is_some_and(|leader| leader != own_id),
         "leadership handed over",

@@ -69,12 +69,13 @@ async fn ask_leader(raft: &Raft, peers: &Peers, confirm: bool) -> Result<Proof, 
 
 async fn local_index(raft: &Raft, confirm: bool) -> Result<u64, BarrierError> {
     let option = if confirm { ReadPolicy::ReadIndex.into() } else { LinearizerOption::new(None, true) };
-    match raft.get_read_linearizer(option.with_wait_timeout(MAJORITY_TIMEOUT)).await {
+    let engine = raft.engine().map_err(|_| BarrierError::NoLeader)?;
+    match engine.get_read_linearizer(option.with_wait_timeout(MAJORITY_TIMEOUT)).await {
         Ok(linearizer) => Ok(linearizer.read_log_id().index()),
         Err(RaftError::APIError(
             LinearizableReadError::ForwardToLeader(_) | LinearizableReadError::QuorumNotEnough(_),
         )) => Err(BarrierError::TimedOut),
-        Err(RaftError::Fatal(_)) => Err(BarrierError::Stopping),
+        Err(RaftError::Fatal(_)) => Err(BarrierError::NoLeader),
     }
 }
 

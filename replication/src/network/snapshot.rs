@@ -231,7 +231,8 @@ async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, crate::storage::Error> + Send + 'static,
 ) -> Result<T, Status> {
     let done = offload(work).await.map_err(|error| Status::internal(error.to_string()))?;
-    done.map_err(|error| Status::internal(error.to_string()))
+    // This code makes the sender back off.
+    done.map_err(|error| Status::unavailable(error.to_string()))
 }
 
 fn stalled(_: tokio::time::error::Elapsed) -> Status {

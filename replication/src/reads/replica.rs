@@ -22,6 +22,9 @@ pub trait Replica: Debug + Send + Sync {
 
     fn readiness(&self) -> Readiness;
 
+    /// Whether the replica cannot write to its disk. It serves all the same.
+    fn is_read_only(&self) -> bool;
+
     /// Returns the time since the view was last known to be complete, normally about half a second. `None`
     /// before the first proof. Cheap enough for every request.
     fn staleness(&self) -> Option<Duration>;

@@ -27,6 +27,9 @@ const SNAPSHOT_AFTER_BYTES: u64 = 64 << 20;
 /// The same bound for small entries, such as ticks.
 const SNAPSHOT_AFTER_ENTRIES: u64 = 100_000;
 
+/// Each member draws its share of both bounds, so that equal members do not write snapshots together.
+const THRESHOLD_PERCENT: std::ops::RangeInclusive<u64> = 70..=100;
+
 /// The bound while a follower receives a snapshot. It is higher because a new snapshot restarts the transfer.
 const SNAPSHOT_AFTER_BYTES_SENDING: u64 = 1 << 30;
 
@@ -44,9 +47,10 @@ const MIN_PURGE_BYTES: u64 = 16 << 20;
 
 /// Keeps the log within its bounds. `sending` gives the index of the snapshot that a follower is receiving.
 ///
-/// Returns only if a document on disk is damaged. The member must restart then, from the older snapshot.
+/// Returns only if a document on disk is damaged. Raft must restart then, from the older snapshot.
 pub(crate) async fn run(raft: &Raft, store: &Arc<Store>, sending: impl Fn() -> Option<u64>) -> Error {
     let mut retry_at = Instant::now();
+    let percent = fastrand::u64(THRESHOLD_PERCENT);
     loop {
         sleep(CHECK_INTERVAL).await;
         let newest = newest_index(store);
@@ -60,8 +64,8 @@ pub(crate) async fn run(raft: &Raft, store: &Arc<Store>, sending: impl Fn() -> O
         {
             let _ = raft.trigger().purge_log(upto).await;
         }
-        let is_due = bytes > SNAPSHOT_AFTER_BYTES
-            || entries > SNAPSHOT_AFTER_ENTRIES
+        let is_due = bytes > SNAPSHOT_AFTER_BYTES * percent / 100
+            || entries > SNAPSHOT_AFTER_ENTRIES * percent / 100
             || !store.has_fallback()
             || store.snapshot_error().is_some();
         if is_due && entries > 0 && sending.is_none() && Instant::now() >= retry_at {

@@ -1,15 +1,16 @@
 //! Finds the document of each kept release on disk: in the newest snapshot, or in the log after it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use meridian_model::state::Changes;
 use meridian_model::{Digest, Document, Mutation, wire};
 
 use crate::storage::Error;
-use crate::storage::log::LogStore;
+use crate::storage::log::{LogFiles, LogStore};
 use crate::storage::snapshot::SnapshotFile;
-use crate::types::EntryPayload;
+use crate::types::{Entry, EntryPayload};
 
 /// The locations of all documents at one position of the log.
 #[derive(Clone, Default)]
@@ -26,6 +27,22 @@ pub(crate) struct DocumentIndex {
 struct Logged {
     index: u64,
     bytes: u64,
+}
+
+/// The source of log entries.
+#[derive(Clone)]
+pub(crate) enum Log {
+    Open(LogStore),
+    ReadOnly(Arc<LogFiles>),
+}
+
+impl Log {
+    fn entry(&self, index: u64) -> Result<Option<Entry>, Error> {
+        match self {
+            Self::Open(log) => log.entry(index),
+            Self::ReadOnly(files) => files.entry(index),
+        }
+    }
 }
 
 pub(crate) enum Location {
@@ -80,7 +97,7 @@ impl DocumentIndex {
 
 impl Location {
     /// Reads the document as a snapshot stores it. `None` if it is not there any more.
-    pub(crate) fn read(&self, digest: &Digest, log: &LogStore) -> Result<Option<Bytes>, Error> {
+    pub(crate) fn read(&self, digest: &Digest, log: &Log) -> Result<Option<Bytes>, Error> {
         match self {
             Self::Snapshot(file) => file.document(digest),
             Self::Log { index } => {

@@ -12,6 +12,7 @@ use futures::{Stream, StreamExt as _};
 use meridian_model::{Digest, Document, EnvironmentRef, Mutation, Name, Outcome, Release, RequestId};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
+use tokio::sync::OwnedMutexGuard;
 
 use super::applied::AppliedState;
 use super::documents::missing;
@@ -31,6 +32,8 @@ pub(crate) struct StateMachine {
     view: View,
     catalog: Arc<Catalog>,
     store: Arc<Store>,
+    /// See [`Store::lock_machine`].
+    _lock: OwnedMutexGuard<()>,
 }
 
 /// The changes of the entries that are applied and not yet in the view.
@@ -49,12 +52,25 @@ impl StateMachine {
     /// Reads the served documents from disk and publishes the first view.
     pub(crate) fn new(
         applied: AppliedState,
-        region: Name,
+        catalog: Arc<Catalog>,
         store: Arc<Store>,
-    ) -> Result<(Self, Arc<Catalog>), Error> {
-        let view = view_of(&applied, &region, &store)?;
-        let catalog = Arc::new(Catalog::new(region, view.clone()));
-        Ok((Self { applied, view, catalog: catalog.clone(), store }, catalog))
+        lock: OwnedMutexGuard<()>,
+    ) -> Result<Self, Error> {
+        let view = view_of(&applied, catalog.region(), &store)?;
+        let machine = Self { applied, view, catalog, store, _lock: lock };
+        machine.replace_view();
+        Ok(machine)
+    }
+
+    /// After a restart of Raft the catalog may show entries that never reached this disk.
+    fn is_behind_catalog(&self) -> bool {
+        self.view.revision < self.catalog.revision()
+    }
+
+    fn replace_view(&self) {
+        if !self.is_behind_catalog() {
+            self.catalog.replace(self.view.clone());
+        }
     }
 
     /// The outcome of a request, and the index up to which that answer holds.
@@ -95,6 +111,7 @@ impl StateMachine {
     }
 
     fn publish(&mut self, mut batch: Batch) -> Result<(), Error> {
+        let was_behind = self.is_behind_catalog();
         self.view.revision = self.applied.index();
         self.view.directory = self.applied.state.directory().clone();
         batch.touched.sort_unstable();
@@ -117,6 +134,10 @@ impl StateMachine {
             };
             self.view.served.insert_mut(at.clone(), Arc::new(Served::new(release, document)));
         }
+        if was_behind {
+            self.replace_view();
+            return Ok(());
+        }
         let touched = batch.touched.into_iter().map(|at| (batch.causes.remove(&at), at));
         self.catalog.publish(self.view.clone(), touched, batch.row_keys.iter().map(Vec::as_slice));
         self.catalog.arrived(&arrived);
@@ -127,7 +148,7 @@ impl StateMachine {
         self.applied = AppliedState::load(file)?;
         self.store.install(file)?;
         self.view = view_of(&self.applied, self.catalog.region(), &self.store)?;
-        self.catalog.replace(self.view.clone());
+        self.replace_view();
         Ok(())
     }
 }

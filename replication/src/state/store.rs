@@ -8,14 +8,14 @@ use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 
 use super::applied::AppliedState;
-use super::documents::{DocumentIndex, missing};
-use crate::storage::identity::GroupDirs;
-use crate::storage::log::{LogStore, LogUsage};
+use super::documents::{DocumentIndex, Log, missing};
+use crate::storage::identity::{DataDir, GroupDirs};
+use crate::storage::log::{FlushTimes, LogFiles, LogStore, LogUsage};
 use crate::storage::metrics::StorageMetrics;
 use crate::storage::snapshot::{SnapshotDir, SnapshotFile};
 use crate::storage::{Error, files};
 
-/// Disk space that a snapshot leaves free, because a log that cannot be written stops the member.
+/// Disk space that a snapshot leaves free, because a member without room for its log is read-only.
 const LOG_RESERVE_BYTES: u64 = 64 << 20;
 
 /// A generous average of a row in a snapshot file, for estimating the size of the file.
@@ -25,12 +25,14 @@ pub(crate) struct Store {
     pub(crate) dirs: GroupDirs,
     pub(crate) snapshots: SnapshotDir,
     pub(crate) usage: LogUsage,
+    pub(crate) flushes: FlushTimes,
     /// `None` after [`Store::close`], because a clone of the log keeps its directory locked.
-    log: Mutex<Option<LogStore>>,
+    log: Mutex<Option<Log>>,
     documents: Mutex<DocumentIndex>,
     /// Index of the snapshot before the newest one.
     previous: Mutex<Option<u64>>,
     snapshot_lock: Arc<tokio::sync::Mutex<()>>,
+    machine_lock: Arc<tokio::sync::Mutex<()>>,
     snapshot_error: Mutex<Option<String>>,
 }
 
@@ -41,26 +43,55 @@ pub(crate) struct Capture {
 }
 
 impl Store {
-    pub(crate) fn new(
-        dirs: GroupDirs,
-        snapshots: SnapshotDir,
-        log: LogStore,
-        documents: DocumentIndex,
-    ) -> Result<Self, Error> {
-        Ok(Self {
-            previous: Mutex::new(snapshots.previous_index()?),
-            usage: log.usage(),
-            log: Mutex::new(Some(log)),
-            documents: Mutex::new(documents),
-            snapshot_lock: Arc::default(),
-            snapshot_error: Mutex::default(),
+    /// The store is empty until [`super::disk`] has read the directory.
+    pub(crate) fn new(data_dir: &DataDir) -> Self {
+        let dirs = data_dir.dirs();
+        Self {
+            snapshots: SnapshotDir::at(&dirs.snapshots, data_dir.cluster_id()),
             dirs,
-            snapshots,
-        })
+            usage: LogUsage::default(),
+            flushes: FlushTimes::default(),
+            log: Mutex::default(),
+            documents: Mutex::default(),
+            previous: Mutex::default(),
+            snapshot_lock: Arc::default(),
+            machine_lock: Arc::default(),
+            snapshot_error: Mutex::default(),
+        }
+    }
+
+    pub(super) fn attach(&self, log: Log, documents: DocumentIndex) -> Result<(), Error> {
+        *self.previous.lock() = self.snapshots.previous_index()?;
+        *self.log.lock() = Some(log);
+        *self.documents.lock() = documents;
+        Ok(())
+    }
+
+    /// Gives up the open log, and reads documents from its files instead. Blocks.
+    pub(crate) fn detach_log(&self) -> Option<LogStore> {
+        let (log, mut files) = (self.log().ok()?, LogFiles::default());
+        let next = self.newest_snapshot().map_or(0, |file| file.index() + 1);
+        if let Err(error) = files.scan(&self.dirs.log, next, |_| Ok(())) {
+            tracing::warn!(error = error.with_cause(), "some older releases cannot be read for now");
+        }
+        *self.log.lock() = Some(Log::ReadOnly(Arc::new(files)));
+        Some(log)
     }
 
     pub(crate) fn log(&self) -> Result<LogStore, Error> {
+        match self.entries()? {
+            Log::Open(log) => Ok(log),
+            Log::ReadOnly(_) => Err(Error::Closed),
+        }
+    }
+
+    fn entries(&self) -> Result<Log, Error> {
         self.log.lock().clone().ok_or(Error::Closed)
+    }
+
+    /// A state machine holds the guard for life, because it may still apply entries after its Raft has stopped.
+    pub(crate) async fn lock_machine(&self) -> OwnedMutexGuard<()> {
+        self.machine_lock.clone().lock_owned().await
     }
 
     pub(crate) fn newest_snapshot(&self) -> Option<SnapshotFile> {
@@ -86,7 +117,7 @@ impl Store {
     pub(crate) fn document(&self, release: &Release) -> Result<Option<Document>, Error> {
         let digest = &release.digest;
         let Some(location) = self.documents.lock().locate(digest) else { return Ok(None) };
-        let Some(encoded) = location.read(digest, &self.log()?)? else { return Ok(None) };
+        let Some(encoded) = location.read(digest, &self.entries()?)? else { return Ok(None) };
         let document = wire::decode_document(encoded)
             .map_err(|error| Error::refused(format!("document {digest}"), error.to_string()))?;
         // Releases in different formats share a document if their bytes are equal.
@@ -127,7 +158,7 @@ impl Store {
         let encoded = |digest: &Digest| {
             let location = documents.locate(digest).ok_or_else(|| missing(digest))?;
             // Asks for the log each time, so that `close` ends a long write.
-            location.read(digest, &self.log()?)?.ok_or_else(|| missing(digest))
+            location.read(digest, &self.entries()?)?.ok_or_else(|| missing(digest))
         };
         let file = applied.save(&self.snapshots, encoded)?;
         tracing::info!(index = file.index(), bytes = file.size_bytes(), "snapshot written");
@@ -166,7 +197,7 @@ impl Store {
         }
     }
 
-    pub(crate) fn metrics(&self) -> StorageMetrics {
+    pub(crate) fn metrics(&self, raft_restarts: u64) -> StorageMetrics {
         let (log, snapshot_postponed) = (self.usage.stats(), self.snapshot_error().is_some());
         let documents = self.documents.lock();
         StorageMetrics {
@@ -175,6 +206,7 @@ impl Store {
             snapshot_index: documents.snapshot().map_or(0, SnapshotFile::index),
             snapshot_bytes: documents.snapshot().map_or(0, SnapshotFile::size_bytes),
             snapshot_postponed,
+            raft_restarts,
             documents: documents.count,
             document_bytes: documents.bytes,
         }
@@ -183,7 +215,7 @@ impl Store {
     /// Syncs the commit index, ends a snapshot that is being written, and releases the log.
     pub(crate) async fn close(&self) {
         let log = self.log.lock().take();
-        if let Some(log) = log
+        if let Some(Log::Open(log)) = log
             && let Err(error) = log.sync().await
         {
             tracing::warn!(%error, "the commit index is not synced; the next start learns it from the leader");

@@ -12,7 +12,7 @@ use openraft::storage::RaftLogStorage as _;
 use super::disk::Disk;
 use crate::storage::identity::DataDir;
 use crate::storage::snapshot::newest_first;
-use crate::{Handle, Options, StartError};
+use crate::{Handle, Options, ProposeError, StartError};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -154,6 +154,74 @@ async fn older_snapshot_does_not_replace_a_newer_one() {
     handle.state.store.install(&older).unwrap();
     assert_eq!(handle.storage().snapshot_index, newer);
     assert_releases(&handle, 1).await;
+    handle.stop().await;
+}
+
+#[tokio::test]
+async fn raft_panic_leaves_the_member_ready_and_restarts_raft() {
+    let temp = tempfile::tempdir().unwrap();
+    let handle = with_environment(temp.path()).await;
+    publish(&handle, 100, 1).await;
+    until("the member is ready", || handle.readiness().is_ready()).await;
+    let engine = handle.state.raft.engine().unwrap();
+    engine.external_request(|_| panic!("as an assertion of openraft would")).await.unwrap();
+    until("Raft restarts", || {
+        assert!(handle.readiness().is_ready() && handle.catalog().view().served(&shop()).is_some());
+        handle.storage().raft_restarts == 1
+    })
+    .await;
+    publish(&handle, 100, 1).await;
+    assert_releases(&handle, 2).await;
+    handle.stop().await;
+}
+
+#[tokio::test]
+async fn damage_found_while_running_is_repaired_from_the_log() {
+    let temp = tempfile::tempdir().unwrap();
+    let handle = with_environment(temp.path()).await;
+    publish(&handle, 100, 1).await;
+    handle.export().await.unwrap();
+    fs::write(handle.state.store.newest_snapshot().unwrap().path(), "damaged").unwrap();
+    let view = handle.catalog().view();
+    handle.document(view.directory.release(&shop(), 1).unwrap()).await.unwrap_err();
+    until("Raft restarts", || handle.storage().raft_restarts == 1).await;
+    assert_releases(&handle, 1).await;
+    handle.stop().await;
+}
+
+/// A follower applies committed entries before its own sync, so its view can be ahead of its disk.
+#[tokio::test]
+async fn view_ahead_of_the_disk_never_goes_back() {
+    let temp = tempfile::tempdir().unwrap();
+    let handle = with_environment(temp.path()).await;
+    handle.state.raft.suspend("a sync failed".to_owned());
+    let stopped = handle.state.store.lock_machine().await;
+    let mut view = (*handle.catalog().view()).clone();
+    view.revision += 20;
+    handle.catalog().replace(view.clone());
+    drop(stopped);
+    for _ in 0..20 {
+        publish(&handle, 100, 1).await;
+        assert!(handle.catalog().revision() >= view.revision);
+    }
+    assert_releases(&handle, 20).await;
+    handle.stop().await;
+}
+
+#[tokio::test]
+async fn proposal_behind_a_full_backlog_is_refused_and_ticks_continue() {
+    let temp = tempfile::tempdir().unwrap();
+    let handle = with_environment(temp.path()).await;
+    // Each write that ends takes one of these off the backlog.
+    (0..1_000).for_each(|_| handle.state.store.flushes.enqueue(std::time::Instant::now(), 1 << 20));
+    let (id, timeout) = (RequestId([1; 16]), Duration::from_millis(50));
+    let refused = handle.propose(id, String::new(), String::new(), Mutation::Settle, timeout).await;
+    assert!(matches!(refused, Err(ProposeError::SlowDisk { .. })), "{refused:?}");
+    let revision = handle.catalog().revision();
+    until("a tick is applied", || handle.catalog().revision() > revision).await;
+    assert_eq!(handle.outcome(id, TIMEOUT).await.unwrap().0, None);
+    (0..1_000).for_each(|_| handle.state.store.flushes.dequeue());
+    publish(&handle, 100, 1).await;
     handle.stop().await;
 }
 

@@ -62,6 +62,13 @@ impl Error {
         matches!(self, Error::Damaged { .. } | Error::LogDamaged { .. })
     }
 
+    /// Whether the disk is full, read-only or failing, as opposed to a wrong path or permission.
+    pub(crate) fn is_disk_fault(&self) -> bool {
+        use io::ErrorKind::{AlreadyExists, IsADirectory, NotADirectory, NotFound, PermissionDenied};
+        let mistakes = [AlreadyExists, IsADirectory, NotADirectory, NotFound, PermissionDenied];
+        matches!(self, Error::Io { source, .. } if !mistakes.contains(&source.kind()))
+    }
+
     /// The message, followed by the operating system's.
     pub(crate) fn with_cause(&self) -> String {
         std::error::Error::source(self).map_or_else(|| self.to_string(), |source| format!("{self}: {source}"))

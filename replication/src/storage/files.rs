@@ -9,6 +9,9 @@ use super::Error;
 /// Suffix of temporary files. The owner of a directory removes them when it opens the directory.
 pub(crate) const TEMPORARY: &str = ".tmp";
 
+/// Room for the largest log entry.
+pub(crate) const WORKING_SPACE_BYTES: u64 = 16 << 20;
+
 /// Replaces `path` by `bytes`: after a crash at any moment the file holds either the old bytes or the new ones.
 /// On return the change is durable.
 pub(crate) fn replace(path: &Path, bytes: &[u8]) -> Result<(), Error> {
@@ -84,8 +87,17 @@ pub(crate) fn remove_matching(dir: &Path, matches: impl Fn(&str) -> bool) -> Res
     names(dir)?.iter().filter(|name| matches(name)).try_for_each(|name| remove_file(&dir.join(name)))
 }
 
-pub(crate) fn require_free_space(dir: &Path, needed: u64) -> Result<(), Error> {
+/// Fails unless the file system has `needed` bytes free. Returns how many it has.
+pub(crate) fn require_free_space(dir: &Path, needed: u64) -> Result<u64, Error> {
     let disk = rustix::fs::statvfs(dir).map_err(|error| Error::io("measure", dir)(error.into()))?;
     let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-    if free < needed { Err(Error::NoSpace { path: dir.to_owned(), needed, free }) } else { Ok(()) }
+    if free < needed { Err(Error::NoSpace { path: dir.to_owned(), needed, free }) } else { Ok(free) }
+}
+
+/// Checks that `dir` has [`WORKING_SPACE_BYTES`] free, and that a new file in it can be synced.
+pub(crate) fn probe(dir: &Path) -> Result<(), Error> {
+    require_free_space(dir, WORKING_SPACE_BYTES)?;
+    let path = temporary_beside(&dir.join("probe"));
+    let written = File::create(&path).and_then(|mut file| file.write_all(&[1; 4096]).and(file.sync_data()));
+    written.map_err(Error::io("write in", dir)).and(remove_file(&path))
 }

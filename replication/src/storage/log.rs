@@ -6,13 +6,14 @@
 //! Damage is an error at open, except for a torn tail, which is cut off because it was never reported
 //! durable.
 //!
-//! Callers bound how much is proposed at once, because `append` blocks its thread when 64 MB or 1,024 writes
-//! wait for the disk. A file that is cut between two records looks like a complete one.
+//! Callers wait for [`FlushTimes::room`], because `append` blocks its thread when too many writes wait for the
+//! disk. A file that is cut between two records looks like a complete one.
 
 mod codec;
 mod completion;
 mod flushes;
 mod group_commit;
+mod open;
 mod read;
 mod scan;
 #[cfg(feature = "simulation")]
@@ -41,20 +42,20 @@ use self::group_commit::UnsyncedWrites;
 #[cfg(feature = "simulation")]
 use self::simulated::RaftLog;
 use self::usage::Extent;
-use super::{Error, files};
+use super::Error;
 use crate::failpoint::planted;
 use crate::trace::Step;
 use crate::types::{Entry, EntryPayload, LogId, TypeConfig, Vote};
 
 pub(crate) use self::flushes::FlushTimes;
-pub(crate) use self::scan::scan;
+pub(crate) use self::scan::{LogFiles, scan};
 #[cfg(feature = "simulation")]
 pub(crate) use self::simulated::durable;
 #[cfg(feature = "simulation")]
 pub use self::simulated::{DurableLog, Written};
 pub(crate) use self::usage::{LogStats, LogUsage};
 
-/// Largest encoded command. A larger one stops the node here, so refuse it before it is proposed.
+/// Largest encoded command. A larger one stops Raft here, so refuse it before it is proposed.
 pub(crate) const MAX_ENTRY_BYTES: usize = 16 << 20;
 
 /// The payload cache usually reaches its bound in bytes first.
@@ -68,12 +69,9 @@ const COMMIT_DELAY: Duration = Duration::from_millis(50);
 /// alone after a power cut replays up to that index. Longer than a tick, so a working cluster pays no extra sync.
 const COMMIT_SYNC_DELAY: Duration = Duration::from_millis(1_500);
 
-/// Allocated only while the log opens.
-const READ_BUFFER_BYTES: usize = 8 << 20;
-
 /// Sizes that tests make smaller.
 #[derive(Clone, Copy, Debug)]
-struct Bounds {
+pub(crate) struct Bounds {
     /// Not larger, because purging frees whole chunks and the open chunk stays in memory. Not smaller,
     /// because each new chunk syncs the directory during an append.
     chunk_bytes: usize,
@@ -96,7 +94,9 @@ pub(crate) struct LogStore {
 
 #[derive(Debug)]
 struct Shared {
-    engine: RwLock<Engine>,
+    /// `None` after [`LogStore::discard_unsynced`].
+    engine: RwLock<Option<Engine>>,
+    durable_end: Arc<AtomicU64>,
     usage: LogUsage,
     flushes: FlushTimes,
     dir: PathBuf,
@@ -125,51 +125,6 @@ impl Drop for Engine {
 }
 
 impl LogStore {
-    /// Opens the log in `dir`, creating it if it is not there, and replays it: about 3 s for 1 GB. Blocks.
-    ///
-    /// # Errors
-    /// [`Error::Locked`] if another process has it open; [`Error::LogDamaged`] if a record can't be read back, in
-    /// which case the vote may be lost too; [`Error::Io`] if the operating system refuses.
-    pub(crate) fn open(dir: &Path) -> Result<Self, Error> {
-        Self::open_with(dir, Bounds::default())
-    }
-
-    fn open_with(dir: &Path, bounds: Bounds) -> Result<Self, Error> {
-        files::create_dir(dir)?;
-        let utf8 =
-            dir.to_str().ok_or_else(|| Error::refused(dir.display().to_string(), "the path is not UTF-8"))?;
-        let mut config = raft_log::Config::new(utf8);
-        // The default waits 1 ms for company before each sync, also where there is none.
-        config.wal.flush_batch_wait = Some(Duration::ZERO);
-        config.wal.chunk_max_size = Some(bounds.chunk_bytes);
-        config.wal.read_buffer_size = Some(READ_BUFFER_BYTES);
-        config.wal.truncate_incomplete_record = Some(true);
-        config.log_cache_capacity = Some(bounds.cache_bytes);
-        config.log_cache_max_items = Some(CACHE_ENTRIES);
-
-        let log = RaftLog::open(Arc::new(config)).map_err(|error| read_error(dir, error))?;
-        check_first(&log).map_err(|error| read_error(dir, error))?;
-
-        let usage = LogUsage::default();
-        restore_usage(&usage, &log);
-        let engine = RwLock::new(Engine {
-            log,
-            unsynced: UnsyncedWrites::default(),
-            commit_waits: false,
-            failed: false,
-        });
-        let flushes = FlushTimes::default();
-        let shared = Shared {
-            engine,
-            usage,
-            flushes,
-            dir: dir.to_owned(),
-            keep_from: 0.into(),
-            cache_bytes: bounds.cache_bytes,
-        };
-        Ok(Self { shared: Arc::new(shared) })
-    }
-
     pub(crate) fn usage(&self) -> LogUsage {
         self.shared.usage.clone()
     }
@@ -193,7 +148,7 @@ impl LogStore {
         write: impl FnOnce(&mut Engine) -> io::Result<Option<Segment>>,
     ) -> io::Result<()> {
         let (sender, durable) = TypeConfig::oneshot();
-        let done = Completion::new(IOFlushed::signal(sender), self.flushes());
+        let done = Completion::new(IOFlushed::signal(sender), self.flushes(), 0);
         self.write(|engine| {
             let written = write(engine)?;
             engine.unsynced.add(done, 0);
@@ -205,12 +160,10 @@ impl LogStore {
 
     /// Runs one write; `None` says that there was nothing to do. No write follows a failed one.
     fn write(&self, write: impl FnOnce(&mut Engine) -> io::Result<Option<Segment>>) -> io::Result<()> {
-        let stopped = || io::Error::other("the log stopped after a failed write: restart the node");
+        let stopped = || io::Error::other("the log stopped after a failed write");
         let mut engine = self.shared.engine.write().map_err(|_poisoned| stopped())?;
-        if engine.failed {
-            return Err(stopped());
-        }
-        match write(&mut engine) {
+        let engine = engine.as_mut().filter(|engine| !engine.failed).ok_or_else(stopped)?;
+        match write(engine) {
             Ok(None) => Ok(()),
             Ok(Some(last_record)) => {
                 self.shared.usage.advance(extent(&engine.log, last_record.end().0));
@@ -239,7 +192,7 @@ impl LogStore {
     fn read<T>(&self, read: impl FnOnce(&RaftLog<Types>) -> io::Result<T>) -> io::Result<T> {
         let engine =
             self.shared.engine.read().map_err(|_| io::Error::other("a panic interrupted a log write"))?;
-        read(&engine.log)
+        read(&engine.as_ref().ok_or(ErrorKind::NotConnected)?.log)
     }
 }
 
@@ -301,36 +254,6 @@ fn read_error(dir: &Path, error: io::Error) -> Error {
     }
 }
 
-/// raft-log notices a missing file between two others, but not a missing oldest one.
-fn check_first(log: &RaftLog<Types>) -> io::Result<()> {
-    let Extent { first_index, next_index, .. } = extent(log, 0);
-    if first_index == next_index {
-        return Ok(());
-    }
-    match log.read(first_index, first_index + 1).next() {
-        Some(entry) => entry.map(drop),
-        None => {
-            Err(io::Error::new(ErrorKind::InvalidData, format!("entry {first_index}, the first, is missing")))
-        }
-    }
-}
-
-#[cfg(feature = "simulation")]
-fn restore_usage(usage: &LogUsage, log: &RaftLog<Types>) {
-    usage.restore(extent(log, log.on_disk_size()), 0, std::iter::empty());
-}
-
-#[cfg(not(feature = "simulation"))]
-fn restore_usage(usage: &LogUsage, log: &RaftLog<Types>) {
-    let stat = log.stat();
-    let start = stat.closed_chunks.first().map_or(stat.open_chunk.global_start, |chunk| chunk.global_start);
-    let chunks = stat
-        .closed_chunks
-        .iter()
-        .map(|chunk| (chunk.global_end, Types::next_log_index(chunk.log_state.last())));
-    usage.restore(extent(log, stat.open_chunk.global_end), start, chunks);
-}
-
 fn extent(log: &RaftLog<Types>, end_offset: u64) -> Extent {
     let state = log.log_state();
     let first_index = Types::next_log_index(state.purged());
@@ -384,14 +307,15 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let mut done = Completion::new(flushed, self.flushes());
+        let entries = Vec::from_iter(entries);
+        let bytes = entries.iter().map(|entry| codec::payload_bytes(&entry.payload)).sum();
+        let mut done = Completion::new(flushed, self.flushes(), bytes);
         // An entry that fails to encode would leave half a record in raft-log's buffer: sizes are checked before.
         let entries = entries.into_iter().map(storable).collect::<io::Result<Vec<_>>>()?;
         done.follow(entries.iter().filter_map(|(_, Stored(payload))| match payload {
             EntryPayload::Normal(command) => Step::of_command("write log", &command.0),
             EntryPayload::Blank | EntryPayload::Membership(_) => None,
         }));
-        let bytes = entries.iter().map(|(_, Stored(payload))| codec::payload_bytes(payload)).sum();
         self.write(|engine| {
             let written = engine.log.append(entries)?;
             if planted("skip-fsync") {
@@ -422,11 +346,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             let why = format!("refusing to purge the log up to {upto}: no snapshot covers entry {keep_from}");
             return Err(io::Error::new(ErrorKind::InvalidInput, why));
         }
-        self.write(|Engine { log, .. }| {
+        self.write(|Engine { log, unsynced, .. }| {
             drop_contradicted(log, upto)?;
             let written = log.purge(Stored(upto))?;
             // Only a synced flush lets raft-log delete the files.
-            log.flush(true, None)?;
+            unsynced.sync(log)?;
             Ok(Some(written))
         })
     }

@@ -24,6 +24,8 @@ pub struct StorageMetrics {
     pub snapshot_bytes: u64,
     /// The last attempt to write a snapshot failed.
     pub snapshot_postponed: bool,
+    /// How often Raft was started again in this process.
+    pub raft_restarts: u64,
     /// Documents of all kept releases.
     pub documents: u64,
     /// Their compressed size.

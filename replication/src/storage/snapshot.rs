@@ -77,7 +77,12 @@ impl SnapshotDir {
     pub(crate) fn open(dir: &Path, cluster_id: &str) -> Result<Self, Error> {
         files::create_dir(dir)?;
         files::remove_matching(dir, |name| name.ends_with(files::TEMPORARY))?;
-        Ok(Self { dir: dir.to_owned(), cluster_id: cluster_id.to_owned() })
+        Ok(Self::at(dir, cluster_id))
+    }
+
+    /// Does not touch the disk.
+    pub(crate) fn at(dir: &Path, cluster_id: &str) -> Self {
+        Self { dir: dir.to_owned(), cluster_id: cluster_id.to_owned() }
     }
 
     /// Writes a snapshot. Rows come in key order and documents in digest order. A failure leaves no file.
@@ -145,7 +150,7 @@ impl SnapshotDir {
     }
 
     /// Reads the whole file, and compares it with its name and with the cluster id.
-    fn verify(&self, path: &Path) -> Result<SnapshotFile, Error> {
+    pub(crate) fn verify(&self, path: &Path) -> Result<SnapshotFile, Error> {
         let file = SnapshotFile::open(path)?;
         if file.cluster_id() != self.cluster_id {
             let why = format!("is a snapshot of cluster {:?}, not {:?}", file.cluster_id(), self.cluster_id);

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_model::credential::Role;
-use meridian_model::{KeyHash, KeyId, Name};
+use meridian_model::{KeyHash, KeyId, Name, RequestId};
+use meridian_replication::Handle;
 use meridian_replication::reads::catalog::View;
-use meridian_replication::{Handle, Leader};
 use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Status};
@@ -87,14 +87,8 @@ impl Caller {
 
     /// Refuses on a follower, whose state may be too old to check a request against.
     pub(super) fn check_leader(&self) -> Result<(), Status> {
-        let leader = self.handle().leader();
-        if leader == Some(self.handle().node_id()) {
-            return Ok(());
-        }
-        let listed = self.handle().members().into_iter().find(|listed| Some(listed.node_id) == leader);
-        let leader =
-            listed.map(|listed| Leader { node_id: listed.node_id, grpc_address: listed.member.grpc_address });
-        Err(status::not_leader(leader.as_ref()))
+        // Only an unknown outcome names the request id.
+        self.handle().check_leader().map_err(|error| status::propose(&error, RequestId([0; 16])))
     }
 
     /// Checks that the token is still valid. Long calls repeat this check.

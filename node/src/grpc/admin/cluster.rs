@@ -78,6 +78,7 @@ fn node(report: &NodeReport, leader: Option<u64>, longest_log: u64) -> Node {
         Err(problem) => return Node { problem: problem.clone(), ..known },
     };
     let problem = match (status.ready, status.leader) {
+        _ if !status.read_only.is_empty() => format!("read-only: {}", status.read_only),
         (false, _) => status.problem.clone(),
         (true, 0) => "knows no leader: changes wait, reads are served".to_owned(),
         (true, _) => String::new(),

@@ -44,6 +44,8 @@ fn serving(out: &mut Scrape<'_>, health: &Health) -> fmt::Result {
     };
     out.gauge("meridian_service_state", "0 serving, 1 draining, 2 drained, 3 stopping", state)?;
     let Some(replica) = health.replica() else { return Ok(()) };
+    let help = "1 while the node or edge cannot write to its disk and serves from memory, else 0";
+    out.gauge("meridian_read_only", help, replica.is_read_only().into())?;
     let staleness = replica.staleness().map_or(f64::INFINITY, |staleness| staleness.as_secs_f64());
     let help = "Time for which the node may have missed commits; infinite until it hears from a leader";
     out.gauge("meridian_staleness_seconds", help, staleness)?;
@@ -85,6 +87,8 @@ fn storage(out: &mut Scrape<'_>, handle: &Handle) -> fmt::Result {
     out.gauge("meridian_snapshot_bytes", "Size of the newest snapshot file", storage.snapshot_bytes as f64)?;
     let help = "1 while the node cannot write a snapshot and its log keeps growing";
     out.gauge("meridian_snapshot_postponed", help, storage.snapshot_postponed.into())?;
+    let help = "Restarts of Raft within this process, after a disk fault or a panic";
+    out.counter("meridian_raft_restarts", help, storage.raft_restarts as f64)?;
     out.gauge("meridian_catalog_bytes", "Always 0; kept for existing dashboards", 0.0)?;
     out.gauge("meridian_documents", "Documents of current and old releases", storage.documents as f64)?;
     let help = "Compressed size of the documents";

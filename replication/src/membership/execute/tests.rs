@@ -22,10 +22,12 @@ fn goal_translates_to_openraft_changes() {
     check(Demote(vec![2, 3]), &[voters(&[1])], true);
     // A demoted learner must not be promoted automatically.
     check(Demote(vec![4]), &[ChangeMembers::SetNodes([(4, node_4)].into())], true);
-    check(Remove(vec![3]), &[voters(&[1, 2])], false);
+    let node_3 = Member { forget_after_ms: LEAVING, ..roster("abc", "").members[&3].member.clone() };
+    let mark = || ChangeMembers::SetNodes([(3, node_3.clone())].into());
+    check(Remove(vec![3]), &[mark(), voters(&[1, 2])], false);
     check(Remove(vec![4]), &[ChangeMembers::RemoveNodes([4].into())], false);
-    check(Remove(vec![3, 4]), &[ChangeMembers::RemoveNodes([4].into()), voters(&[1, 2])], false);
-    check(Replace { old: 3, new: 5 }, &[voters(&[1, 2, 5])], false);
+    check(Remove(vec![3, 4]), &[mark(), ChangeMembers::RemoveNodes([4].into()), voters(&[1, 2])], false);
+    check(Replace { old: 3, new: 5 }, &[mark(), voters(&[1, 2, 5])], false);
 }
 
 #[test]

@@ -53,7 +53,7 @@ impl Stopped {
             let log = &mut self.disk.log;
             vote(log, node_id, term).await?;
             let incarnation = self.disk.data_dir.renew_incarnation()?;
-            let alone = crate::Member { incarnation, wants_vote: false, ..own };
+            let alone = crate::Member { incarnation, wants_vote: false, forget_after_ms: None, ..own };
             let membership = sole_voter(node_id, alone)?;
             // The only node must serve. For a node that is not drained this changes nothing.
             let undrain = Mutation::Drain { nodes: vec![node_id], undrain: true };

@@ -22,8 +22,10 @@ pub(super) struct Completion {
 }
 
 impl Completion {
-    pub(super) fn new(flushed: IOFlushed<TypeConfig>, times: FlushTimes) -> Self {
-        Self { flushed: Some(flushed), steps: Vec::new(), begun: Instant::now(), times }
+    pub(super) fn new(flushed: IOFlushed<TypeConfig>, times: FlushTimes, bytes: usize) -> Self {
+        let begun = Instant::now();
+        times.enqueue(begun, bytes as u64);
+        Self { flushed: Some(flushed), steps: Vec::new(), begun, times }
     }
 
     pub(super) fn follow(&mut self, steps: impl Iterator<Item = Step>) {
@@ -42,6 +44,7 @@ impl Completion {
 
 impl Drop for Completion {
     fn drop(&mut self) {
+        self.times.dequeue();
         if let Some(flushed) = self.flushed.take() {
             flushed.io_completed(Err(io::Error::other("the log stopped before this write was durable")));
         }

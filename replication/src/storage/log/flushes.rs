@@ -1,10 +1,20 @@
-//! A histogram of the time until a log write is durable. Each publish and each vote waits that long.
+//! Measures the time until a log write is durable, and the writes that wait for the disk.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use crate::storage::metrics::{FLUSH_MICROS, Flushes};
+
+/// New entries wait outside of Raft while this much is not durable, because a full queue of raft-log blocks
+/// Raft's thread.
+const MAX_BACKLOG_BYTES: u64 = 32 << 20;
+
+/// Short compared with the time that a disk needs for the backlog.
+const BACKLOG_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Clones share the counts.
 #[derive(Clone, Debug, Default)]
@@ -15,14 +25,47 @@ struct Inner {
     /// One for each of [`FLUSH_MICROS`], and one for those that take longer.
     counts: [AtomicU64; FLUSH_MICROS.len() + 1],
     sum_micros: AtomicU64,
+    last_micros: AtomicU64,
+    /// The start and the size of each write that is not durable yet, oldest first.
+    backlog: Mutex<VecDeque<(Instant, u64)>>,
+    backlog_bytes: AtomicU64,
 }
 
 impl FlushTimes {
+    pub(crate) fn enqueue(&self, begun: Instant, bytes: u64) {
+        self.0.backlog_bytes.fetch_add(bytes, Relaxed);
+        self.0.backlog.lock().push_back((begun, bytes));
+    }
+
+    /// Writes end in the order in which they began.
+    pub(crate) fn dequeue(&self) {
+        let bytes = self.0.backlog.lock().pop_front().map_or(0, |(_, bytes)| bytes);
+        self.0.backlog_bytes.fetch_sub(bytes, Relaxed);
+    }
+
+    /// The age of the oldest write that is not durable yet.
+    pub(crate) fn longest_wait(&self) -> Duration {
+        self.0.backlog.lock().front().map_or(Duration::ZERO, |(begun, _)| begun.elapsed())
+    }
+
+    /// The duration of the last write, or of a pending one that takes longer.
+    pub(crate) fn latency(&self) -> Duration {
+        self.longest_wait().max(Duration::from_micros(self.0.last_micros.load(Relaxed)))
+    }
+
+    /// Waits until the log takes more entries without blocking.
+    pub(crate) async fn room(&self) {
+        while self.0.backlog_bytes.load(Relaxed) >= MAX_BACKLOG_BYTES {
+            tokio::time::sleep(BACKLOG_POLL_INTERVAL).await;
+        }
+    }
+
     pub(super) fn note(&self, took: Duration) {
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         let place = FLUSH_MICROS.partition_point(|bound| *bound < micros);
         self.0.counts[place].fetch_add(1, Relaxed);
         self.0.sum_micros.fetch_add(micros, Relaxed);
+        self.0.last_micros.store(micros, Relaxed);
     }
 
     /// Since the process started.

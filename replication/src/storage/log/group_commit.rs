@@ -2,8 +2,11 @@
 //!
 //! raft-log syncs once for each write that asks for it, so concurrent publishes would queue for a sync each.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::{fmt, io, mem};
 
+use codeq::OffsetSize as _;
 use raft_log::Callback;
 #[cfg(not(feature = "simulation"))]
 use raft_log::api::raft_log_writer::RaftLogWriter as _;
@@ -25,11 +28,15 @@ pub(super) struct UnsyncedWrites {
     pub(super) has_sync_task: bool,
     /// Syncs requested since the log was opened.
     pub(super) syncs: u64,
+    /// The offset up to which a sync has succeeded.
+    pub(super) durable_end: Arc<AtomicU64>,
 }
 
 /// Reports the writes of one sync, in their order.
 pub(super) struct Synced {
     writes: Vec<Completion>,
+    end: u64,
+    durable_end: Arc<AtomicU64>,
     /// Dropped when the writes are reported or abandoned.
     _over: oneshot::Sender<()>,
 }
@@ -59,7 +66,8 @@ impl UnsyncedWrites {
         let (over, ended) = oneshot::channel();
         self.bytes = 0;
         self.syncs += 1;
-        log.flush(true, Some(Synced { writes: mem::take(&mut self.writes), _over: over }))?;
+        let (end, durable_end) = (end_offset(log)?, self.durable_end.clone());
+        log.flush(true, Some(Synced { writes: mem::take(&mut self.writes), end, durable_end, _over: over }))?;
         Ok(ended)
     }
 
@@ -69,8 +77,16 @@ impl UnsyncedWrites {
     }
 }
 
+/// An empty append writes nothing, and returns the position of the last record.
+pub(super) fn end_offset(log: &mut RaftLog<Types>) -> io::Result<u64> {
+    Ok(log.append(Vec::new())?.end().0)
+}
+
 impl Callback for Synced {
     fn send(self, result: io::Result<()>) {
+        if result.is_ok() {
+            self.durable_end.fetch_max(self.end, Ordering::AcqRel);
+        }
         for write in self.writes {
             let result = result.as_ref().map_err(|error| io::Error::new(error.kind(), error.to_string()));
             write.end(result.copied());

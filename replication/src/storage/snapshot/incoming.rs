@@ -57,6 +57,7 @@ impl Incoming {
             file.set_len(0).map_err(Error::io("empty", &path))?;
             offset = 0;
         }
+        files::require_free_space(&snapshots.dir, size_bytes - offset + files::WORKING_SPACE_BYTES)?;
         Ok(Incoming { name, snapshots, path, file, size_bytes, offset })
     }
 

@@ -212,6 +212,13 @@ fn cluster(runbooks: &str) -> Vec<Rule> {
             "voters that do not answer the leader: {{ $value }}",
         ),
         alert(
+            "MeridianReadOnly",
+            "max_over_time(meridian_read_only[1m]) == 1",
+            "2m",
+            PAGE,
+            "{{ $labels.instance }} cannot write to its disk, and serves from memory",
+        ),
+        alert(
             "MeridianSnapshotPostponed",
             "meridian_snapshot_postponed == 1",
             "5m",

@@ -19,6 +19,12 @@ const MAX_CLOCK_SKEW_MS: u64 = 1_000;
 /// From this skew on, credentials and certificates expire at noticeably wrong times.
 const HARMFUL_CLOCK_SKEW_MS: u64 = 60_000;
 
+/// A sync that takes this long uses up much of the deadline of a publish.
+const SLOW_SYNC_MS: u64 = 2_000;
+
+/// A sync that takes this long can prevent an election, because a vote is synced before it is granted.
+const SLOW_VOTE_SYNC_MS: u64 = 100;
+
 pub(super) struct ClusterFacts<'a> {
     pub(super) reports: &'a [NodeReport],
     /// The leader of the newest term, if any node leads.
@@ -29,7 +35,8 @@ pub(super) struct ClusterFacts<'a> {
 
 /// Returns the problems of each subject, or one line that it is fine. The most urgent subjects come first.
 pub(super) fn diagnoses(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
-    [differences(seen), quorum(seen), drills(seen), leadership(seen), clocks(seen), votes(seen)].concat()
+    [differences(seen), disks(seen), quorum(seen), drills(seen), leadership(seen), clocks(seen), votes(seen)]
+        .concat()
 }
 
 /// Equal index means equal state (invariant I3).
@@ -54,10 +61,30 @@ fn differences(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
     problems_or(described.collect(), || Some(Subject::State.ok("no two nodes differ in what they hold")))
 }
 
+fn disks(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
+    const MEND: &str = "free space or mend the disk; the node tries again by itself";
+    let slow_ms = if seen.leader.is_some() { SLOW_SYNC_MS } else { SLOW_VOTE_SYNC_MS };
+    let answers = seen.reports.iter().filter_map(|report| report.status.as_ref().ok());
+    let findings =
+        answers.filter_map(|NodeStatus { node_id, read_only, snapshot_postponed, sync_ms, .. }| {
+            if !read_only.is_empty() {
+                Some(Subject::Disk.needs_human(format!("node {node_id} is read-only: {read_only}"), MEND))
+            } else if !snapshot_postponed.is_empty() {
+                let seen = format!("node {node_id} postpones its snapshot: {snapshot_postponed}");
+                Some(Subject::Disk.needs_human(seen, MEND))
+            } else {
+                let seen = format!("the disk of node {node_id} is slow: a sync takes {sync_ms} ms");
+                (*sync_ms >= slow_ms)
+                    .then(|| Subject::Disk.warning(seen, "give the node a faster disk of its own"))
+            }
+        });
+    findings.collect()
+}
+
 fn quorum(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
     let voters = seen.reports.iter().filter(|report| report.voter);
     let (answering, silent): (Vec<&NodeReport>, Vec<&NodeReport>) =
-        voters.partition(|report| report.status.is_ok());
+        voters.partition(|report| report.status.as_ref().is_ok_and(|status| status.read_only.is_empty()));
     let (answering, silent) = (answering.len(), Vec::from_iter(silent.iter().map(|it| it.node_id)));
     let voters = answering + silent.len();
     let majority = voters / 2 + 1;
@@ -265,6 +292,17 @@ mod tests {
             &["!no majority has answered it for 9 s"],
         );
         check(|_| {}, &[1], &["!node 1 is drained and leads all the same"]);
+        check(
+            |nodes| status(&mut nodes[1], |status| status.read_only = "full".into()),
+            &[],
+            &["!node 2 is read-only: full", "!no further voter may be lost"],
+        );
+        check(
+            |nodes| status(&mut nodes[1], |status| status.snapshot_postponed = "full".into()),
+            &[],
+            &["!node 2 postpones its snapshot: full"],
+        );
+        check(|nodes| status(&mut nodes[1], |status| status.sync_ms = 2_000), &[], &["node 2 is slow"]);
         check(|_| {}, &[2], &[]);
         check(
             |nodes| status(&mut nodes[1], |status| status.state_digest = vec![1; 16].into()),

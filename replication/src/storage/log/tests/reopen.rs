@@ -160,7 +160,7 @@ async fn commit_index_is_synced_within_two_seconds_without_another_write() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = open(dir.path());
     append(&mut store, entries(1, 0..=9, 200)).await.unwrap();
-    let syncs = |store: &LogStore| store.shared.engine.read().unwrap().unsynced.syncs;
+    let syncs = |store: &LogStore| store.shared.engine.read().unwrap().as_ref().unwrap().unsynced.syncs;
     let before = syncs(&store);
     tokio::time::pause();
     for index in [4, 9] {
@@ -188,4 +188,25 @@ async fn scan_yields_committed_entries_and_skips_truncated_ones() {
     };
     scan(dir.path(), 5, collect).unwrap();
     assert_eq!(found, [entries(1, 5..=19, 200), entries(2, 20..=34, 200)].concat());
+}
+
+#[tokio::test]
+async fn discard_keeps_exactly_the_writes_that_were_reported_durable() {
+    for unsynced in [1, 50] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut store = open(dir.path());
+        append(&mut store, entries(1, 0..=99, 200)).await.unwrap();
+        store.save_vote(&vote(2, 3, false)).await.unwrap();
+        store.purge(id(1, 49)).await.unwrap();
+        // These reach the files without a report, as after a failed sync.
+        let lost = entries(1, 100..=99 + unsynced, 200).into_iter().map(|entry| storable(entry).unwrap());
+        store.write(|engine| engine.log.append(lost).map(Some)).unwrap();
+
+        store.discard_unsynced().unwrap();
+        let mut reopened = open(dir.path());
+        assert_eq!(all(&reopened).await, entries(1, 50..=99, 200));
+        assert_eq!(reopened.read_vote().await.unwrap(), Some(vote(2, 3, false)));
+        append(&mut store, entries(1, 100..=100, 200)).await.unwrap_err();
+        append(&mut reopened, entries(2, 100..=100, 200)).await.unwrap();
+    }
 }

@@ -160,7 +160,7 @@ async fn dead_writer_fails_all_queued_writes() {
 #[tokio::test]
 async fn dropped_completion_reports_failure() {
     let (sender, durable) = TypeConfig::oneshot();
-    drop(Completion::new(IOFlushed::signal(sender), FlushTimes::default()));
+    drop(Completion::new(IOFlushed::signal(sender), FlushTimes::default(), 0));
     durable.await.unwrap().unwrap_err();
 }
 

@@ -1,0 +1,169 @@
+//! Nodes and edges on full, read-only, failing and slow disks.
+
+use std::fs::{self, File};
+use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+
+use meridian_ctl::exit;
+
+use super::support::{ManualCluster, Node, OPERATOR_TOKEN, http_get_with, until};
+
+/// Killed on drop.
+struct Tool(Child);
+
+impl Drop for Tool {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// A file system for one node. A shell holds it in a mount namespace, and the node reaches it through `/proc`.
+struct SmallDisk {
+    shell: Tool,
+    root: PathBuf,
+}
+
+impl SmallDisk {
+    fn of(node: &Node) -> Option<Self> {
+        let mount = node.data_dir.with_extension("disk");
+        fs::create_dir(&mount).unwrap();
+        let mut shell = Command::new("unshare");
+        shell.args(["-rm", "sh", "-e"]).env("DISK", &mount).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let shell = Tool(shell.spawn().ok()?);
+        let mut disk = Self { root: format!("/proc/{}/root{}", shell.0.id(), mount.display()).into(), shell };
+        disk.mount("-t tmpfs -o size=32m tmpfs")?;
+        fs::create_dir(disk.root.join("data")).ok()?;
+        std::os::unix::fs::symlink(disk.root.join("data"), &node.data_dir).unwrap();
+        Some(disk)
+    }
+
+    fn mount(&mut self, options: &str) -> Option<()> {
+        writeln!(self.shell.0.stdin.as_mut()?, "mount {options} \"$DISK\"; echo").ok()?;
+        BufReader::new(self.shell.0.stdout.as_mut()?).lines().next().map(drop)
+    }
+
+    fn fill(&self) {
+        let full = io::copy(&mut io::repeat(1), &mut File::create(self.root.join("ballast")).unwrap());
+        assert_eq!(full.unwrap_err().kind(), io::ErrorKind::StorageFull);
+    }
+
+    fn free(&self) {
+        fs::remove_file(self.root.join("ballast")).unwrap();
+    }
+}
+
+/// Injects a fault into the syncs of the log that is open now.
+fn inject(node: &Node, fault: &str) -> Option<Tool> {
+    let mut threads = fs::read_dir(format!("/proc/{}/task", node.pid())).ok()?.flatten();
+    let is_writer = |name: String| name.starts_with("chunked_wal");
+    let writer = threads.find(|thread| fs::read_to_string(thread.path().join("comm")).is_ok_and(is_writer));
+    let mut strace = Command::new("strace");
+    strace.args(["-o", "/dev/null", "-e", &format!("inject=fdatasync:{fault}"), "-p"]);
+    let mut strace = Tool(strace.arg(writer.unwrap().file_name()).stderr(Stdio::piped()).spawn().ok()?);
+    let line = BufReader::new(strace.0.stderr.as_mut()?).lines().next()?.ok()?;
+    line.ends_with("attached").then_some(strace)
+}
+
+fn first_release(node: &Node) -> String {
+    let (path, token) =
+        ("/v1/projects/shop/environments/live/versions/1", format!("authorization: Bearer {OPERATOR_TOKEN}"));
+    http_get_with(&node.listen.http.to_string(), path, &[&token]).unwrap().1
+}
+
+fn wait_read_only(node: &Node, expected: bool) {
+    until("the metric follows the disk", || node.metric("meridian_read_only") == Some(expected.into()));
+}
+
+#[test]
+fn full_disks_refuse_publishes_serve_reads_and_recover() {
+    let cluster = ManualCluster::new(3);
+    let Some(disks) = cluster.nodes.iter().map(SmallDisk::of).collect::<Option<Vec<_>>>() else {
+        return println!("SKIPPED: cannot mount a file system in a user namespace");
+    };
+    let mut cluster = cluster.start();
+    cluster.seed_release("1");
+    cluster.nodes.iter().for_each(|node| node.wait_serves("1"));
+
+    // A read-only leader gives way, and names its successor.
+    let leader = cluster.leader();
+    disks[leader].fill();
+    wait_read_only(&cluster.nodes[leader], true);
+    cluster.nodes[leader].meridian(&["project", "create", "other", "--deadline", "20s"]).ok();
+
+    disks.iter().for_each(SmallDisk::fill);
+    cluster.nodes.iter().for_each(|node| wait_read_only(node, true));
+    cluster.publish("2").fails(exit::BUSY.into(), &["too few voters can write", "free space"]);
+    assert!(cluster.meridian(&["status"]).ok().contains("PROBLEM: node 2 is read-only"));
+    cluster.nodes[0].kill();
+    cluster.nodes[0].start_ready();
+    cluster.nodes.iter().for_each(|node| node.wait_serves("1"));
+
+    disks.iter().for_each(SmallDisk::free);
+    cluster.nodes.iter().for_each(|node| wait_read_only(node, false));
+    until("a publish works", || cluster.publish("3").code == 0);
+    cluster.nodes.iter().for_each(|node| node.wait_serves("3"));
+    cluster.wait_equal();
+}
+
+#[test]
+fn node_and_edge_start_on_read_only_disks_and_recover() {
+    let cluster = ManualCluster::new(1);
+    let Some(disk) = SmallDisk::of(&cluster.nodes[0]) else {
+        return println!("SKIPPED: cannot mount a file system in a user namespace");
+    };
+    let mut cluster = cluster.start();
+    cluster.seed_release("1");
+    cluster.publish("2").ok();
+    let token = cluster.meridian(&["operator", "create", "edge", "--role", "edge"]).ok();
+    let mut edge = cluster.edge(0, &cluster.endpoints(), token.trim());
+    let mut disks = [disk, SmallDisk::of(&edge).unwrap()];
+    edge.start_ready();
+    edge.kill();
+    cluster.nodes[0].stop();
+
+    disks.iter_mut().for_each(|disk| disk.mount("-o remount,bind,ro").unwrap());
+    edge.start_ready();
+    cluster.nodes[0].start_ready();
+    cluster.nodes[0].wait_serves("2");
+    assert_eq!(first_release(&cluster.nodes[0]), "1");
+    cluster.publish("3").fails(exit::BUSY.into(), &["Read-only file system"]);
+
+    disks[0].mount("-o remount,bind,rw").unwrap();
+    wait_read_only(&cluster.nodes[0], false);
+    cluster.publish("4").ok();
+    wait_read_only(&edge, true);
+    assert!(edge.is_ready());
+}
+
+#[test]
+fn failed_sync_restarts_raft_and_loses_no_publish() {
+    let cluster = ManualCluster::seeded(1, "1");
+    let node = &cluster.nodes[0];
+    let Some(_strace) = inject(node, "error=EIO") else { return println!("SKIPPED: strace cannot attach") };
+    until("Raft restarts", || {
+        assert_eq!(node.meridian(&["get", "shop/live"]).ok(), "1");
+        node.metric("meridian_raft_restarts_total") == Some(1.0)
+    });
+    cluster.publish("2").ok();
+    assert_eq!(first_release(node), "1");
+}
+
+#[test]
+fn stalled_disks_keep_the_leader_and_acknowledge_no_publish() {
+    // A busy machine must not cause an election.
+    let cluster = ManualCluster::new(3).start_with(&[
+        ("MERIDIAN_RAFT__HEARTBEAT_INTERVAL_MS", "400"),
+        ("MERIDIAN_RAFT__ELECTION_TIMEOUT_MIN_MS", "1400"),
+        ("MERIDIAN_RAFT__ELECTION_TIMEOUT_MAX_MS", "1500"),
+    ]);
+    cluster.seed_release("1");
+    let stalls: Option<Vec<_>> = cluster.nodes.iter().map(|node| inject(node, "delay_enter=60s")).collect();
+    let Some(stalls) = stalls else { return println!("SKIPPED: strace cannot attach") };
+    until("status names the disks", || cluster.meridian(&["status"]).ok().matches("is slow").count() == 3);
+    assert_eq!(cluster.meridian(&["get", "shop/live", "--linearizable"]).ok(), "1");
+    cluster.publish_within("2", "1s").fails(exit::OUTCOME_UNKNOWN.into(), &[]);
+    drop(stalls);
+    cluster.publish("3").ok();
+}

@@ -1,0 +1,188 @@
+//! Suspends Raft when the disk or openraft fails, and starts it again from the disk (ADR 0024).
+//!
+//! The peers see a crash and a restart. Readers see neither, because the catalog and the listeners stay.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use openraft::Config;
+use openraft::async_runtime::watch::WatchReceiver as _;
+use tokio::time::{Instant, sleep};
+
+use super::MemberState;
+use crate::error::StartError;
+use crate::network::peer::Peers;
+use crate::options::Timing;
+use crate::platform::{block_in_place, offload};
+use crate::raft::{Engine, Raft};
+use crate::state::machine::StateMachine;
+use crate::state::{compaction, disk};
+use crate::storage::log::LogStore;
+use crate::storage::{Error, files};
+
+/// How long a stopped Raft may go unnoticed.
+const WATCH_INTERVAL: Duration = Duration::from_millis(100);
+
+const SPACE_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Raft is suspended before a write fails, because a failed write leaves the outcome of a publish unknown.
+const MIN_FREE_BYTES: u64 = 1 << 20;
+
+/// A disk that takes longer has failed. raft-log's queue of 1,024 writes would block Raft after about 50 s.
+const MAX_SYNC_TIME: Duration = Duration::from_secs(20);
+
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The pause before a start doubles while starts do not last, because each one reads the whole state.
+const MIN_PAUSE: Duration = Duration::from_secs(1);
+const MAX_PAUSE: Duration = Duration::from_secs(30);
+
+/// A Raft that ran this long has written several ticks, so its start has lasted.
+const STABLE_AFTER: Duration = Duration::from_secs(5);
+
+/// The supervisor's observations, for the handle.
+pub(crate) struct Supervision {
+    pub(crate) restarts: AtomicU64,
+    pub(crate) free_bytes: AtomicU64,
+    /// The catalog's revision at the last restart. The store lacks a part of it until Raft has applied it again.
+    pub(crate) restarted_at: AtomicU64,
+}
+
+impl Default for Supervision {
+    fn default() -> Self {
+        Self { restarts: 0.into(), free_bytes: u64::MAX.into(), restarted_at: 0.into() }
+    }
+}
+
+pub(super) async fn start(
+    raft: &Raft,
+    peers: &Peers,
+    log: LogStore,
+    machine: StateMachine,
+) -> Result<Engine, StartError> {
+    let started = async {
+        let engine = Engine::new(raft.id, raft.config().clone(), peers.clone(), log, machine).await?;
+        // The metrics lack the membership until the core runs.
+        engine.with_raft_state(|_| ()).await.map(|()| engine)
+    };
+    let engine = started.await.map_err(|error| StartError::Storage(error.to_string()))?;
+    raft.resume(engine.clone());
+    Ok(engine)
+}
+
+/// Never returns. `engine` is `None` if the member has started read-only.
+pub(super) async fn run(state: &MemberState, mut engine: Option<Engine>) {
+    let MemberState { raft, store, .. } = state;
+    // A new instance has forgotten the lease that the old one granted to the leader.
+    let lease = Duration::from_millis(raft.config().election_timeout_max);
+    let (mut pause, mut old_log) = (MIN_PAUSE, None);
+    loop {
+        if let Some(engine) = engine.take() {
+            let began = Instant::now();
+            raft.suspend(tokio::select! {
+                cause = engine_failure(state, &engine) => cause,
+                cause = lack_of_space(state) => cause,
+                damage = compaction::run(&engine, store, || state.peers.sending.index()) => damage.to_string(),
+            });
+            if began.elapsed() >= STABLE_AFTER {
+                pause = MIN_PAUSE;
+            }
+            // The cause is reported already. The sync saves the commit index if the log still works.
+            let _ = engine.shutdown().await;
+            if let Ok(log) = store.log() {
+                let _ = log.sync().await;
+            }
+        }
+        sleep(pause.max(lease)).await;
+        pause = (pause * 2).min(MAX_PAUSE);
+        while let Err(error) = block_in_place(|| files::probe(&store.dirs.log)) {
+            raft.suspend(error.with_cause());
+            sleep(PROBE_INTERVAL).await;
+        }
+        engine = restart(state, &mut old_log).await.map_err(|error| raft.suspend(error.to_string())).ok();
+    }
+}
+
+/// `old_log` keeps a log whose unsynced records are not discarded yet for the next attempt.
+async fn restart(state: &MemberState, old_log: &mut Option<LogStore>) -> Result<Engine, StartError> {
+    let MemberState { raft, peers, store, catalog, supervision, .. } = state;
+    let (machine_lock, _snapshots) = (store.lock_machine().await, store.lock_snapshots().await);
+    supervision.restarted_at.store(catalog.revision(), Ordering::Release);
+    supervision.free_bytes.store(u64::MAX, Ordering::Relaxed);
+    let machine = block_in_place(|| {
+        *old_log = old_log.take().or_else(|| store.detach_log());
+        old_log.iter().try_for_each(LogStore::discard_unsynced)?;
+        *old_log = None;
+        let applied = disk::restore(state.data_dir.lock().as_mut().ok_or(Error::Closed)?, store)?;
+        StateMachine::new(applied, catalog.clone(), store.clone(), machine_lock)
+    })?;
+    let engine = start(raft, peers, store.log()?, machine).await?;
+    supervision.restarts.fetch_add(1, Ordering::Relaxed);
+    tracing::info!("this node takes part again");
+    Ok(engine)
+}
+
+/// Polls, because the metrics change with each entry and would wake this task each time.
+async fn engine_failure(state: &MemberState, engine: &Engine) -> String {
+    let mut metrics = engine.metrics();
+    let sync_hangs = || state.store.flushes.longest_wait() > MAX_SYNC_TIME;
+    loop {
+        // Checked twice, because a process that was paused has not seen the end of its sync yet.
+        let sync_hung = sync_hangs();
+        sleep(WATCH_INTERVAL).await;
+        // A core that panics only drops the sender.
+        let has_ended = matches!(metrics.changed().now_or_never(), Some(Err(_)));
+        let error = metrics.borrow_watched().running_state.clone().err();
+        if let Some(cause) = state.raft.read_only().or(error.map(|error| error.to_string())) {
+            return cause;
+        } else if has_ended {
+            return "raft panicked; the log says where".to_owned();
+        } else if sync_hung && sync_hangs() {
+            return format!("the disk has not completed a sync for {MAX_SYNC_TIME:?}");
+        }
+    }
+}
+
+async fn lack_of_space(state: &MemberState) -> String {
+    loop {
+        let dir = state.store.dirs.log.clone();
+        if let Ok(Ok(free)) = offload(move || files::require_free_space(&dir, 0)).await {
+            if free < MIN_FREE_BYTES {
+                let path = state.store.dirs.log.clone();
+                return Error::NoSpace { path, needed: files::WORKING_SPACE_BYTES, free }.to_string();
+            }
+            state.supervision.free_bytes.store(free, Ordering::Relaxed);
+        }
+        sleep(SPACE_INTERVAL).await;
+    }
+}
+
+/// See the section "Timers" of docs/adr/0001 for the reasons.
+pub(super) fn config(cluster_id: &str, timing: Timing) -> Result<Arc<Config>, StartError> {
+    let Timing { heartbeat_interval_ms, election_timeout_min_ms, election_timeout_max_ms } = timing;
+    let config = Config {
+        cluster_name: cluster_id.to_owned(),
+        heartbeat_interval: heartbeat_interval_ms,
+        election_timeout_min: election_timeout_min_ms,
+        // Also the lease. With `network::piggyback` an acknowledgement may count for an append that was sent up
+        // to a one-way trip and 1 ms later. A campaign without a closed stream waits a further election timeout.
+        election_timeout_max: election_timeout_max_ms,
+        // A node that cannot hear the leader must not depose it by campaigning.
+        enable_pre_vote: Some(true),
+        // A leader without a quorum must stop blocking an election. At least twice the maximum timeout.
+        quorum_loss_probe_interval: Some(election_timeout_max_ms * 3),
+        // A restarted leader asks to be elected again: its state machine may be a little behind its log.
+        enable_leader_restore: Some(false),
+        // Snapshots and purges are triggered by bytes, because entry counts say nothing about size.
+        snapshot_policy: openraft::SnapshotPolicy::Never,
+        max_in_snapshot_log_to_keep: u64::MAX,
+        // A snapshot is sent only if the log is purged.
+        replication_lag_threshold: u64::MAX,
+        // Only passed through to our own transfer, which has its own deadline.
+        install_snapshot_timeout: 60_000,
+        ..Config::default()
+    };
+    Ok(Arc::new(config.validate().map_err(|error| StartError::Timing(error.to_string()))?))
+}

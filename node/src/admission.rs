@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
+use arc_swap::ArcSwap;
 use axum::http::Uri;
 use axum::http::request::Parts;
 use futures::FutureExt as _;
@@ -49,7 +50,7 @@ pub struct Admission(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     limits: limiter::Limiter<Name, KeyId>,
-    config: Limits,
+    config: ArcSwap<Limits>,
     deliveries: ByteBudget<Name>,
     shedder: LoadShedder,
     retry_after: RetryAfter,
@@ -114,7 +115,7 @@ impl Admission {
         };
         Self(Arc::new(Inner {
             limits: limiter::Limiter::new(options, retry_after.clone()),
-            config: config.clone(),
+            config: ArcSwap::from_pointee(config.clone()),
             deliveries: ByteBudget::new(budget, retry_after.clone()),
             shedder: LoadShedder::new(config.shed_fetches_after, config.shed_streams_after),
             retry_after,
@@ -203,17 +204,24 @@ impl Admission {
 
     /// Draws the maximum age of a new stream.
     pub fn stream_age(&self) -> Duration {
-        age::draw(self.0.config.stream_age)
+        age::draw(self.config().stream_age)
     }
 
     /// Shorter than the stream age, so that an expired stream reopens on a new connection.
     pub fn connection_age(&self) -> Duration {
-        self.0.config.stream_age.mul_f64(1.0 - age::JITTER)
+        self.config().stream_age.mul_f64(1.0 - age::JITTER)
     }
 
     /// The configured limits, without the overrides of projects and keys.
-    pub fn config(&self) -> &Limits {
-        &self.0.config
+    pub fn config(&self) -> Arc<Limits> {
+        self.0.config.load_full()
+    }
+
+    /// Applies the rate limits and stream limits of a new configuration. Open streams stay.
+    pub(crate) fn reload(&self, config: &Limits) {
+        let Limits { total, peer, project, key, streams, streams_per_key, tracked_keys: keys, .. } = *config;
+        self.0.limits.set_defaults(&limiter::Options { total, peer, project, key, keys });
+        self.0.config.rcu(|old| Limits { total, peer, project, key, streams, streams_per_key, ..**old });
     }
 
     /// Records how late a timer of the serving runtime fired.

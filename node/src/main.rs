@@ -10,7 +10,7 @@ use meridian::commands::{
 };
 use meridian::config::{self, ConfigError, Loaded, Log, LogFormat, Sources};
 use meridian::observability::telemetry;
-use meridian::server::{self, Process};
+use meridian::server::{self, Load, Process, Reloader};
 use meridian_ctl::OutputFormat;
 use meridian_ctl::exit::{FAILED, USAGE};
 use tokio::runtime::Runtime;
@@ -81,27 +81,34 @@ fn block_on<T>(command: BoxFuture<'_, T>) -> io::Result<T> {
 type CommandResult = anyhow::Result<ExitCode>;
 
 fn run_node(args: Serve) -> CommandResult {
-    let loaded = config::load(Sources::of_process(args.config, args.overrides.set));
-    let until_stdin_closes = args.until_stdin_closes;
-    run_process(loaded, |config| &config.log, |config| server::process(config, until_stdin_closes))
+    let sources = Sources::of_process(args.config, args.overrides.set);
+    let process = |config, reloader| server::process(config, reloader, args.until_stdin_closes);
+    run_process(config::load(sources.clone()), config::load, sources, |config| &config.log, process)
 }
 
 fn run_edge(args: Edge, as_json: bool) -> CommandResult {
     let mut flags = args.overrides.set;
     flags.extend(args.upstream.map(|endpoints| ("upstream.endpoints".to_owned(), endpoints)));
-    let loaded = config::edge::load(Sources::of_process(args.config, flags));
+    let sources = Sources::of_process(args.config, flags);
+    let loaded = config::edge::load(sources.clone());
     if args.check {
         return report_check(&loaded, as_json);
     }
-    let until_stdin_closes = args.until_stdin_closes;
-    run_process(loaded, |edge| &edge.common.log, |edge| server::edge::process(edge, until_stdin_closes))
+    let reload = |sources| {
+        let Loaded { config, settings, warnings } = config::edge::load(sources)?;
+        Ok(Loaded { config: config.common, settings, warnings })
+    };
+    let process = |edge, reloader| server::edge::process(edge, reloader, args.until_stdin_closes);
+    run_process(loaded, reload, sources, |edge| &edge.common.log, process)
 }
 
 /// Runs a node or an edge until it stops.
 fn run_process<C>(
     loaded: Result<Loaded<C>, ConfigError>,
+    reload: Load,
+    sources: Sources,
     log: fn(&C) -> &Log,
-    process: impl FnOnce(C) -> Process,
+    process: impl FnOnce(C, Reloader) -> Process,
 ) -> CommandResult {
     let loaded = loaded?;
     telemetry::start(log(&loaded.config));
@@ -110,7 +117,8 @@ fn run_process<C>(
     }
     let log_format = log(&loaded.config).format;
     let runtime = server::runtime()?;
-    let served = runtime.block_on(process(loaded.config));
+    let reloader = runtime.block_on(async { Reloader::new(reload, sources, loaded.settings) })?;
+    let served = runtime.block_on(process(loaded.config, reloader));
     // Does not wait for leftover tasks, because the process is about to exit.
     runtime.shutdown_background();
     let Err(error) = served else { return Ok(ExitCode::SUCCESS) };

@@ -37,11 +37,13 @@ mod drain;
 pub mod edge;
 pub mod edge_upstream;
 mod frontend;
+mod reload;
 mod signals;
 pub mod supervisor;
 pub mod systemd;
 
 pub use frontend::Frontend;
+pub use reload::{Load, Reloader};
 pub use signals::{Stop, asked_to_stop};
 
 /// The task that reports a fatal replication error.
@@ -136,11 +138,11 @@ pub fn runtime() -> io::Result<Runtime> {
 
 /// Runs a node until a signal arrives or stdin closes.
 #[cfg(not(feature = "simulation"))]
-pub fn process(config: Config, until_stdin_closes: bool) -> Process {
+pub fn process(config: Config, reloader: Reloader, until_stdin_closes: bool) -> Process {
     Box::pin(async move {
         let stop = asked_to_stop(until_stdin_closes)?;
         let listeners = Listeners::bind(&config.listen)?;
-        run(config, listeners, stop).await
+        run_with(config, listeners, stop, Some(reloader)).await
     })
 }
 
@@ -153,6 +155,15 @@ pub async fn run(
     config: Config,
     listeners: Listeners,
     stop: impl Future<Output = Stop>,
+) -> anyhow::Result<()> {
+    run_with(config, listeners, stop, None).await
+}
+
+async fn run_with(
+    config: Config,
+    listeners: Listeners,
+    stop: impl Future<Output = Stop>,
+    reloader: Option<Reloader>,
 ) -> anyhow::Result<()> {
     let (frontend, mut metrics) = Frontend::new(&config, raise_descriptor_limit())?;
     let levels = slo::ServiceLevels::new(config.region.to_string(), config.objectives);
@@ -218,6 +229,9 @@ pub async fn run(
     let shared = telemetry::gossip(frontend.requests.clone(), handle.clone(), stopping.clone());
     tasks.spawn("shared samples", Policy::Dispensable, shared);
     frontend.push_metrics(&config, metrics, &tasks)?;
+    if let Some(reloader) = reloader {
+        reloader.spawn(&config, &frontend, &tasks);
+    }
     if let Some(config) = config.backup {
         let schedule = backup::schedule::run(handle.clone(), config, backup_metrics, stopping.clone());
         tasks.spawn("backup schedule", Policy::Dispensable, schedule.map(Ok::<(), Infallible>));

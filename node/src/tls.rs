@@ -70,6 +70,7 @@ pub struct Tls {
     peers: Option<PeerTls>,
     admin_uses_tls: bool,
     watched: Vec<Watched>,
+    poll_requested: Arc<tokio::sync::Notify>,
 }
 
 /// The listeners that share the public certificate.
@@ -111,7 +112,13 @@ fn configs(server: &Server) -> Result<[Loaded; 3], rustls::Error> {
 pub fn open(config: &Settings) -> Result<Tls, FileError> {
     let now = UnixTime::now();
     let admin_uses_tls = !config.admin_is_loopback;
-    let mut tls = Tls { listeners: None, peers: None, admin_uses_tls, watched: Vec::new() };
+    let mut tls = Tls {
+        listeners: None,
+        peers: None,
+        admin_uses_tls,
+        watched: Vec::new(),
+        poll_requested: Arc::default(),
+    };
     if let Some(files) = &config.tls {
         tls.open_listeners(files, now)?;
     }

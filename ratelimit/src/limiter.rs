@@ -88,14 +88,22 @@ impl<P: Hash + Eq, K: Hash + Eq> Limiter<P, K> {
         admitted.inspect_err(|_| self.total.refund())
     }
 
+    /// Replaces the default quotas. The tables keep their size.
+    pub fn set_defaults(&self, options: &Options) {
+        self.total.quota.store(Arc::new(options.total));
+        self.peers.set_default(options.peer);
+        self.projects.set_default(options.project);
+        self.keys.set_default(options.key);
+    }
+
     /// Replaces all project overrides. Spent tokens stay spent, up to an empty bucket of the new quota plus
     /// one second, so that a raised quota takes effect at once.
     pub fn set_project_overrides(&self, overrides: HashMap<P, Quota>) {
-        self.projects.overrides.store(Arc::new(overrides));
+        self.projects.set_overrides(Arc::new(overrides));
     }
 
     pub fn set_key_overrides(&self, overrides: HashMap<K, Quota>) {
-        self.keys.overrides.store(Arc::new(overrides));
+        self.keys.set_overrides(Arc::new(overrides));
     }
 
     /// The counters of all limits, in the order of the chain.
@@ -152,25 +160,30 @@ impl Counters {
 #[derive(Debug)]
 struct SharedLimit {
     limit: Limit,
-    quota: Option<Quota>,
+    quota: ArcSwap<Option<Quota>>,
     bucket: Bucket,
     counters: Counters,
 }
 
 impl SharedLimit {
     fn new(limit: Limit, quota: Option<Quota>) -> Self {
-        Self { limit, quota, bucket: Bucket::default(), counters: Counters::default() }
+        Self {
+            limit,
+            quota: ArcSwap::from_pointee(quota),
+            bucket: Bucket::default(),
+            counters: Counters::default(),
+        }
     }
 
     fn take(&self, now: Nanos, retry_after: &RetryAfter) -> Result<(), LimitError> {
-        let Some(quota) = &self.quota else { return Ok(()) };
-        let decision = self.bucket.take(quota, now, retry_after);
+        let Some(quota) = **self.quota.load() else { return Ok(()) };
+        let decision = self.bucket.take(&quota, now, retry_after);
         self.counters.count(decision.map_err(|delay| LimitError::new(self.limit, delay, None)))
     }
 
     fn refund(&self) {
-        if let Some(quota) = &self.quota {
-            self.bucket.refund(quota);
+        if let Some(quota) = **self.quota.load() {
+            self.bucket.refund(&quota);
             self.counters.given_back.fetch_add(1, Relaxed);
         }
     }
@@ -184,33 +197,45 @@ impl SharedLimit {
 #[derive(Debug)]
 struct KeyedLimit<K> {
     limit: Limit,
-    quota: Option<Quota>,
-    overrides: ArcSwap<HashMap<K, Quota>>,
+    quotas: ArcSwap<Quotas<K>>,
     table: Table,
     /// Keys that do not fit into the table share this bucket, with the quota of one key.
     overflow: Bucket,
     counters: Counters,
 }
 
+#[derive(Debug)]
+struct Quotas<K> {
+    default: Option<Quota>,
+    overrides: Arc<HashMap<K, Quota>>,
+}
+
 impl<K: Hash + Eq> KeyedLimit<K> {
     fn new(limit: Limit, quota: Option<Quota>, keys: usize) -> Self {
         Self {
             limit,
-            quota,
-            overrides: ArcSwap::default(),
+            quotas: ArcSwap::from_pointee(Quotas { default: quota, overrides: Arc::default() }),
             table: Table::new(keys),
             overflow: Bucket::default(),
             counters: Counters::default(),
         }
     }
 
+    fn set_default(&self, default: Option<Quota>) {
+        self.quotas.rcu(|old| Quotas { default, overrides: old.overrides.clone() });
+    }
+
+    fn set_overrides(&self, overrides: Arc<HashMap<K, Quota>>) {
+        self.quotas.rcu(|old| Quotas { default: old.default, overrides: overrides.clone() });
+    }
+
     fn quota_of(&self, key: &K) -> Option<Quota> {
-        let overrides = self.overrides.load();
+        let Quotas { default, overrides } = &**self.quotas.load();
         // Most clusters have no overrides. This saves them a hash.
         if overrides.is_empty() {
-            return self.quota;
+            return *default;
         }
-        overrides.get(key).copied().or(self.quota)
+        overrides.get(key).copied().or(*default)
     }
 
     fn take(&self, key: &K, now: Nanos, retry_after: &RetryAfter) -> Result<(), LimitError> {
@@ -218,7 +243,7 @@ impl<K: Hash + Eq> KeyedLimit<K> {
         let decision =
             self.table.with(key, now, |bucket| bucket.take(&quota, now, retry_after)).unwrap_or_else(|| {
                 self.counters.overflowed.fetch_add(1, Relaxed);
-                self.overflow.take(self.quota.as_ref().unwrap_or(&quota), now, retry_after)
+                self.overflow.take(&self.quotas.load().default.unwrap_or(quota), now, retry_after)
             });
         self.counters.count(decision.map_err(|delay| LimitError::new(self.limit, delay, Some(quota))))
     }

@@ -2,14 +2,16 @@
 
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use ipnet::{IpNet, Ipv4Net};
 
 use super::parse::ListItem;
 use super::reader::Table;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Network {
     pub grpc: IpFilter,
     pub peer: IpFilter,
@@ -22,21 +24,29 @@ pub struct Network {
     pub header_timeout: Duration,
 }
 
-/// The addresses that may connect to a listener. The default allows all.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct IpFilter {
-    /// An empty list allows all addresses.
-    pub allow: Vec<IpNet>,
-    /// Overrides `allow`.
-    pub deny: Vec<IpNet>,
+/// The addresses that may connect to a listener. The default allows all. Clones share their lists, so that a
+/// reload reaches the listener.
+#[derive(Clone, Debug, Default)]
+pub struct IpFilter(Arc<ArcSwap<Lists>>);
+
+#[derive(Debug, Default)]
+struct Lists {
+    allow: Vec<IpNet>,
+    deny: Vec<IpNet>,
 }
 
 impl IpFilter {
+    /// An empty `allow` allows all addresses. `deny` overrides it.
+    pub fn new(allow: Vec<IpNet>, deny: Vec<IpNet>) -> Self {
+        Self(Arc::new(ArcSwap::from_pointee(Lists { allow, deny })))
+    }
+
     /// Treats an IPv4-mapped IPv6 address as IPv4.
     pub fn admits(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
         let holds = |networks: &[IpNet]| networks.iter().any(|network| network.contains(&address));
-        !holds(&self.deny) && (self.allow.is_empty() || holds(&self.allow))
+        let lists = self.0.load();
+        !holds(&lists.deny) && (lists.allow.is_empty() || holds(&lists.allow))
     }
 }
 
@@ -44,11 +54,19 @@ impl IpFilter {
 const TIMEOUT_MS: RangeInclusive<u64> = 100..=600_000;
 
 impl Network {
+    /// Applies the lists of a new configuration. Open connections stay.
+    pub(crate) fn reload(&self, new: &Self) {
+        let Self { grpc, peer, http, admin, handshake_timeout: _, header_timeout: _ } = new;
+        for (own, new) in [(&self.grpc, grpc), (&self.peer, peer), (&self.http, http), (&self.admin, admin)] {
+            own.0.store(new.0.load_full());
+        }
+    }
+
     pub(super) fn read(root: &mut Table<'_>) -> Self {
         let mut table = root.table("network");
         let mut ip_filter = |key| {
             let mut table = table.table(key);
-            IpFilter { allow: table.or("allow", Vec::new()), deny: table.or("deny", Vec::new()) }
+            IpFilter::new(table.or("allow", Vec::new()), table.or("deny", Vec::new()))
         };
         let (grpc, peer, http, admin) =
             (ip_filter("grpc"), ip_filter("peer"), ip_filter("http"), ip_filter("admin"));
@@ -96,7 +114,7 @@ mod tests {
 
     fn ip_filter(allow: &[&str], deny: &[&str]) -> IpFilter {
         let networks = |texts: &[&str]| texts.iter().map(|text| IpNet::parse(text).unwrap()).collect();
-        IpFilter { allow: networks(allow), deny: networks(deny) }
+        IpFilter::new(networks(allow), networks(deny))
     }
 
     #[test]

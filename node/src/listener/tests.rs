@@ -251,7 +251,9 @@ async fn trickling_header_times_out() {
 
 #[tokio::test]
 async fn denied_network_is_closed() {
-    let served = start(|options| options.ip_filter.deny.push("127.0.0.0/8".parse().unwrap())).await;
+    let served =
+        start(|options| options.ip_filter = IpFilter::new(vec![], vec!["127.0.0.0/8".parse().unwrap()]))
+            .await;
     assert_eq!(served.exchange(GET).await, b"");
     assert_eq!(served.refused("Denied"), 1);
 }

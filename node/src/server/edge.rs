@@ -10,6 +10,7 @@ use meridian_client::Client;
 use meridian_replication::platform;
 
 use super::frontend::Frontend;
+use super::reload::Reloader;
 #[cfg(not(feature = "simulation"))]
 use super::{Process, asked_to_stop};
 use super::{
@@ -45,19 +46,24 @@ impl Listeners {
 
 /// Runs an edge until a signal arrives or stdin closes.
 #[cfg(not(feature = "simulation"))]
-pub fn process(edge: Edge, until_stdin_closes: bool) -> Process {
+pub fn process(edge: Edge, reloader: Reloader, until_stdin_closes: bool) -> Process {
     Box::pin(async move {
         let stop = asked_to_stop(until_stdin_closes)?;
         let listeners = Listeners::bind(&edge.common.listen)?;
-        run(edge, listeners, stop).await
+        run_with(edge, listeners, stop, Some(reloader)).await
     })
 }
 
 /// Runs an edge until `stop` resolves or a task fails. Needs a multi-threaded runtime.
-pub async fn run(
+pub async fn run(edge: Edge, listeners: Listeners, stop: impl Future<Output = Stop>) -> anyhow::Result<()> {
+    run_with(edge, listeners, stop, None).await
+}
+
+async fn run_with(
     Edge { common: config, upstream }: Edge,
     listeners: Listeners,
     stop: impl Future<Output = Stop>,
+    reloader: Option<Reloader>,
 ) -> anyhow::Result<()> {
     let (frontend, mut metrics) = Frontend::new(&config, raise_descriptor_limit())?;
     let edge_metrics = edge_upstream::Metrics::register(metrics.registry());
@@ -79,6 +85,9 @@ pub async fn run(
     tasks.spawn("admin listener", Policy::Essential, unless_stopping(stopping.clone(), admin));
     frontend.start_listeners(&config, state, &access, (listeners.grpc, listeners.http), &console, &tasks)?;
     frontend.push_metrics(&config, metrics, &tasks)?;
+    if let Some(reloader) = reloader {
+        reloader.spawn(&config, &frontend, &tasks);
+    }
     tasks.spawn("follower", Policy::Essential, follower.run(stopping.clone()));
     let proving = async move { replica.keep_proving().await };
     let proving = unless_stopping::<std::convert::Infallible>(stopping.clone(), proving.map(Ok));

@@ -134,6 +134,11 @@ impl Watched {
 }
 
 impl Tls {
+    /// Makes [`Self::watch`] read the files at once.
+    pub(crate) fn poll_now(&self) {
+        self.poll_requested.notify_one();
+    }
+
     /// Reloads changed certificates until cancelled.
     pub async fn watch(self, metrics: Metrics, stopping: CancellationToken) -> Result<(), Infallible> {
         self.watch_every(POLL_INTERVAL, metrics, stopping).await
@@ -152,11 +157,15 @@ impl Tls {
             }
         }
         let mut ticks = tokio::time::interval(interval);
-        while stopping.run_until_cancelled(ticks.tick()).await.is_some() {
+        loop {
+            tokio::select! {
+                () = stopping.cancelled() => return Ok(()),
+                () = self.poll_requested.notified() => {}
+                _ = ticks.tick() => {}
+            }
             for part in &mut watched {
                 part.poll(&metrics, UnixTime::now());
             }
         }
-        Ok(())
     }
 }

@@ -179,7 +179,13 @@ impl Node {
             key_file: folder.path().join("node.key"),
             clients: clients(folder.path()),
         };
-        let mut tls = Tls { listeners: None, peers: None, admin_uses_tls: true, watched: Vec::new() };
+        let mut tls = Tls {
+            poll_requested: Arc::default(),
+            listeners: None,
+            peers: None,
+            admin_uses_tls: true,
+            watched: Vec::new(),
+        };
         tls.open_listeners(&files, UnixTime::now()).unwrap();
         let (stopping, health, mut registry) =
             (CancellationToken::new(), HealthReporter::new(), Registry::default());

@@ -27,6 +27,7 @@ mod recovery;
 mod reference;
 mod regions;
 mod released;
+mod reload;
 mod restart;
 mod secrets;
 mod statsig;

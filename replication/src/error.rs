@@ -28,6 +28,9 @@ pub enum ProposeError {
     /// Not appended. Retry soon.
     #[error("too many changes are waiting for the log")]
     Busy,
+    /// Not appended. A retry cannot help.
+    #[error("{0}")]
+    TooLarge(String),
     /// It may or may not take effect. Repeat it with the same request id.
     #[error("the outcome is unknown: repeat the request with the same id")]
     Unknown,

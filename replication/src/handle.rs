@@ -21,6 +21,7 @@ use crate::reads::leader_clock::Reading;
 use crate::reads::readiness::Readiness;
 use crate::reads::replica::Replica;
 use crate::state::compaction;
+use crate::storable::{self, Proposal};
 use crate::storage;
 use crate::storage::metrics::{Flushes, StorageMetrics};
 use crate::time::{millis, now_ms};
@@ -107,6 +108,7 @@ impl Handle {
         let command = Command { request_id: Some(request_id), actor, origin, time_ms: now_ms(), mutation };
         let step = Step::begin("propose");
         let body = wire::encode_traced(&command, step.as_ref().map(Step::traceparent).unwrap_or_default());
+        storable::check(Proposal::Command(&command, &body)).map_err(ProposeError::TooLarge)?;
         drop(command);
         let bytes = body.len().clamp(MIN_PROPOSAL_BYTES, MAX_PENDING_BYTES);
         let bytes = u32::try_from(bytes).expect("the bound is below 4 GB");

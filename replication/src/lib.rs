@@ -24,6 +24,7 @@ pub mod reads;
 #[cfg(feature = "simulation")]
 pub mod simulation;
 mod state;
+mod storable;
 mod storage;
 mod time;
 mod trace;

@@ -16,6 +16,7 @@ use openraft::{Config, Instant as _, RaftMetrics, ServerState};
 
 use crate::error::Leader;
 use crate::state::machine::StateMachine;
+use crate::storable::{self, Proposal};
 use crate::time::{now_ms, ticker};
 use crate::types::{EncodedCommand, Member, StoredMembership, TypeConfig};
 
@@ -148,7 +149,9 @@ impl Raft {
         timeout: Duration,
     ) -> Result<(), String> {
         let command = Command { origin: origin.to_owned(), ..Command::by_cluster(actor, mutation, now_ms()) };
-        let written = self.client_write(EncodedCommand(wire::encode_command(&command)));
+        let encoded = wire::encode_command(&command);
+        storable::check(Proposal::Command(&command, &encoded))?;
+        let written = self.client_write(EncodedCommand(encoded));
         match tokio::time::timeout(timeout, written).await {
             Ok(written) => written.map(drop).map_err(|error| error.to_string()),
             Err(_) => Err(format!("not committed within {timeout:?}")),

@@ -123,6 +123,7 @@ pub(super) fn propose(error: &ProposeError, id: RequestId) -> Status {
         // unknown reason for a decision of the log.
         ProposeError::ReadOnly(_) => Status::resource_exhausted(text),
         ProposeError::Busy | ProposeError::SlowDisk { .. } => busy(text),
+        ProposeError::TooLarge(_) => Status::invalid_argument(text),
         ProposeError::Unknown => {
             Status::deadline_exceeded(format!("{text}, {}", uuid::Uuid::from_bytes(id.0).hyphenated()))
         }

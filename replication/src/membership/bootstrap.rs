@@ -15,7 +15,8 @@ use super::join::LocalNode;
 use crate::error::FatalError;
 use crate::network::peer::member_of;
 use crate::options::Founder;
-use crate::types::Member;
+use crate::storable::{self, Proposal};
+use crate::types::{Member, Membership};
 
 /// Operators start nodes by hand, so faster polling would only fill the log.
 const ROUND_INTERVAL: Duration = Duration::from_millis(200);
@@ -54,6 +55,9 @@ pub(crate) async fn run(
         }
         *node.waiting_for.lock() = missing;
         if let Some(members) = complete(node, &founders, &answers) {
+            let first = Membership::new(vec![members.keys().copied().collect()], members.clone());
+            let first = first.expect("each founder is a voter and a node");
+            storable::check(Proposal::Membership(&first)).map_err(FatalError::NotLetIn)?;
             mark_initialized()?;
             found(node, members).await;
         }

@@ -4,7 +4,6 @@
 //! constant time. The leader calls its address back, so that the membership never holds the address of
 //! another node.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,10 +19,10 @@ use super::execute::{self, Actor, CLUSTER, ChangeLock, ChangeRequest, Step};
 use super::roster::Roster;
 use crate::network::identify::{IdentifyError, identify_peer};
 use crate::network::identity::Caller;
-use crate::raft;
-use crate::storage::snapshot::{MAX_MEMBERSHIP_BYTES, Meta};
-use crate::types::{Member, Membership, StoredMembership};
+use crate::storage::snapshot::MAX_MEMBERSHIP_BYTES;
+use crate::types::Member;
 use crate::wire::Wire as _;
+use crate::{raft, storable};
 
 /// The node retries after this timeout and the next.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -230,6 +229,7 @@ fn classify(roster: &Roster, fleet: &Fleet, node_id: u64, member: &Member) -> Re
         // These two count only when the node joins. Operators decide afterwards.
         let (wants_vote, forget_after_ms) = (known.wants_vote, known.forget_after_ms);
         let now = Member { wants_vote, forget_after_ms, ..member.clone() };
+        check_room(roster, node_id, &now)?;
         return Ok(if now == *known { Verdict::In } else { Verdict::Moved(now) });
     }
     let regions = &fleet.placement().regions;
@@ -241,24 +241,24 @@ fn classify(roster: &Roster, fleet: &Fleet, node_id: u64, member: &Member) -> Re
             known.join(", ")
         )));
     }
-    let bytes = membership_bytes(roster, node_id, member);
-    if bytes + RESERVED_BYTES > MAX_MEMBERSHIP_BYTES {
+    check_room(roster, node_id, member)?;
+    Ok(Verdict::New)
+}
+
+/// Refuses an entry that grows the membership into [`RESERVED_BYTES`].
+fn check_room(roster: &Roster, node_id: u64, member: &Member) -> Result<(), JoinError> {
+    let bytes = |changes: &[_]| {
+        let membership = execute::largest_membership(roster, changes).map_err(JoinError::Retry)?;
+        Ok::<_, JoinError>(storable::membership_bytes(&membership))
+    };
+    let after = bytes(&[ChangeMembers::SetNodes([(node_id, member.clone())].into())])?;
+    if after + RESERVED_BYTES > MAX_MEMBERSHIP_BYTES && after > bytes(&[])? {
         let members = roster.members.len();
         return Err(JoinError::Final(format!(
             "the cluster is full with {members} members: remove one first"
         )));
     }
-    Ok(Verdict::New)
-}
-
-fn membership_bytes(roster: &Roster, node_id: u64, member: &Member) -> usize {
-    let members = roster.members.iter().map(|(node_id, progress)| (*node_id, progress.member.clone()));
-    let members = members.chain([(node_id, member.clone())]);
-    let voters: BTreeSet<u64> = roster.voters();
-    let membership = Membership::new(vec![voters], members.collect::<BTreeMap<_, _>>());
-    membership.map_or(usize::MAX, |membership| {
-        Meta::encode_membership(&StoredMembership::new(roster.log_id, membership)).len()
-    })
+    Ok(())
 }
 
 /// Bounds and parses a node's description of itself.

@@ -19,7 +19,8 @@ use super::change::{ChangeError, ListedMember, MembersChanged, MembershipChange}
 use super::roster::Roster;
 use super::rules::{self, Goal, RuleError};
 use super::{Coordinator, enrollment, leadership, list_ids};
-use crate::types::{Member, TypeConfig};
+use crate::storable::{self, Proposal};
+use crate::types::{Member, Membership, TypeConfig};
 
 /// About one round trip.
 const SETTLE_INTERVAL: Duration = Duration::from_millis(20);
@@ -258,6 +259,12 @@ pub(super) async fn write(
     step: Step,
     deadline: Instant,
 ) -> Result<OwnedMutexGuard<()>, ChangeError> {
+    // A step that only removes learners or leaves a joint configuration makes the membership smaller.
+    if step.changes.iter().any(|change| !matches!(change, Changes::RemoveNodes(_))) && !lock.roster.joint {
+        let checked = largest_membership(&lock.roster, &step.changes)
+            .and_then(|largest| storable::check(Proposal::Membership(&largest)));
+        checked.map_err(|why| ChangeError::Refused(vec![why]))?;
+    }
     let cluster = cluster.clone();
     let written = tokio::spawn(async move {
         let ChangeLock { roster, guard } = lock;
@@ -277,6 +284,22 @@ pub(super) async fn write(
         // Still under way, or ended with the runtime.
         Ok(Err(_)) | Err(_) => Err(ChangeError::Unknown),
     }
+}
+
+/// The largest membership on the way of these changes: the joint one if the voters change.
+pub(super) fn largest_membership(roster: &Roster, changes: &[Changes]) -> Result<Membership, String> {
+    let mut nodes: BTreeMap<_, _> =
+        roster.members.iter().map(|(id, progress)| (*id, progress.member.clone())).collect();
+    let mut voters = vec![roster.voters()];
+    for change in changes {
+        match change {
+            Changes::AddNodes(set) | Changes::SetNodes(set) => nodes.extend(set.clone()),
+            Changes::RemoveNodes(removed) => nodes.retain(|id, _| !removed.contains(id)),
+            Changes::ReplaceAllVoters(next) => voters.push(next.clone()),
+            other => return Err(format!("the size of the membership after {other:?} is unknown")),
+        }
+    }
+    Membership::new(voters, nodes).map_err(|error| error.to_string())
 }
 
 fn failed(

@@ -129,7 +129,7 @@ impl Store {
     }
 
     /// The state machine calls this between two entries, so that both parts are of the same position.
-    pub(super) fn capture(&self, applied: &AppliedState) -> Capture {
+    pub(crate) fn capture(&self, applied: &AppliedState) -> Capture {
         Capture { applied: applied.clone(), documents: self.documents.lock().clone() }
     }
 

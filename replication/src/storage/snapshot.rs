@@ -19,7 +19,7 @@ use meridian_model::Digest;
 use rustix::io::Errno;
 
 use self::format::Writer;
-pub(crate) use self::format::{MAX_MEMBERSHIP_BYTES, Meta, Reader, Record};
+pub(crate) use self::format::{MAX_MEMBERSHIP_BYTES, MAX_ROW_BYTES, Meta, Reader, Record};
 pub(crate) use self::incoming::Incoming;
 use super::{Error, files};
 use crate::types::TypeConfig;

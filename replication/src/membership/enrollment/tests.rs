@@ -64,6 +64,12 @@ fn join_is_refused_when_membership_is_full() {
     };
     let JoinError::Final(why) = refused else { panic!("{refused:?}") };
     assert!(why.contains("full") && node > 100, "{why} at {node}");
+
+    let moves_to = |grpc_address: String| {
+        classify(&roster, &fleet(&[], &[]), 3, &Member { grpc_address, ..progress.member.clone() })
+    };
+    assert!(matches!(moves_to("x".repeat(260)), Err(JoinError::Final(why)) if why.contains("full")));
+    assert!(matches!(moves_to("x:1".to_owned()), Ok(Verdict::Moved(_))));
 }
 
 #[test]

@@ -39,7 +39,7 @@ const DOCUMENT: u8 = 2;
 const MAX_CLUSTER_ID_BYTES: usize = 256;
 
 /// Largest row with its key. Released nodes refuse larger ones.
-pub(super) const MAX_ROW_BYTES: usize = 48 << 10;
+pub(crate) const MAX_ROW_BYTES: usize = 48 << 10;
 
 /// Largest encoded document: that of the largest log entry.
 pub(super) const MAX_DOCUMENT_BYTES: usize = 16 << 20;

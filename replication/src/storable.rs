@@ -1,0 +1,56 @@
+//! The check that every log entry passes before it is proposed.
+//!
+//! A committed entry that the log, a message or a snapshot refuses would fail on all members, and again at each
+//! start.
+
+use meridian_model::{Command, Mutation};
+
+use crate::storage::log::MAX_ENTRY_BYTES;
+use crate::storage::snapshot::{MAX_MEMBERSHIP_BYTES, MAX_ROW_BYTES, Meta};
+use crate::types::{LeaderId, LogId, Membership, StoredMembership};
+
+/// Leaves room for the append request around the entry, which has the same bound as the log.
+const MAX_COMMAND_BYTES: usize = MAX_ENTRY_BYTES - (1 << 10);
+
+/// Bounds the part of a command that can end up in rows. A row holds texts of two commands at most, such as
+/// the label of a key and the prefix of its successor.
+const MAX_FIELD_BYTES: usize = MAX_ROW_BYTES / 3;
+
+#[derive(Clone, Copy)]
+pub(crate) enum Proposal<'a> {
+    /// A command and its encoding.
+    Command(&'a Command, &'a [u8]),
+    Membership(&'a Membership),
+}
+
+pub(crate) fn check(proposal: Proposal<'_>) -> Result<(), String> {
+    let within = |what: &str, bytes: usize, limit: usize, remedy: &str| match bytes <= limit {
+        true => Ok(()),
+        false => Err(format!("{what} would take {bytes} bytes, and at most {limit} can be stored: {remedy}")),
+    };
+    match proposal {
+        Proposal::Command(command, encoded) => {
+            within("the change", encoded.len(), MAX_COMMAND_BYTES, "split it")?;
+            let fields = encoded.len().saturating_sub(document_bytes(&command.mutation));
+            within("the names and texts of the change", fields, MAX_FIELD_BYTES, "shorten or split it")
+        }
+        Proposal::Membership(membership) => {
+            let remedy = "remove members, or shorten their addresses";
+            within("the membership", membership_bytes(membership), MAX_MEMBERSHIP_BYTES, remedy)
+        }
+    }
+}
+
+/// The size of a membership in a snapshot, at any position of the log.
+pub(crate) fn membership_bytes(membership: &Membership) -> usize {
+    let last = LogId { leader_id: LeaderId { term: u64::MAX, node_id: u64::MAX }, index: u64::MAX };
+    Meta::encode_membership(&StoredMembership::new(Some(last), membership.clone())).len()
+}
+
+/// The part of a command that is stored outside of rows.
+fn document_bytes(mutation: &Mutation) -> usize {
+    if let Mutation::Publish { document, .. } = mutation { document.stored.len() } else { 0 }
+}
+
+#[cfg(test)]
+mod tests;

@@ -2,30 +2,33 @@
 //!
 //! SDKs fail silently: a Statsig SDK drops a whole project for one malformed condition, and a flagd provider
 //! wipes its flags on `{}`. Such documents are refused here, with findings that give place and reason.
+//! A mistake that affects only one rule is a warning, so that it cannot block an urgent change of another flag.
 //! Unknown keys are accepted wherever SDKs ignore them, because a later version of the format may add them.
 //!
-//! A check is pure and never panics. It builds no tree, so time and memory grow with the document's length. A
-//! real project of 4 MB takes 90 ms, so call it where blocking is allowed.
+//! A check is pure and never panics. Its time and memory grow in proportion to the document's length. A large
+//! project takes a core for a noticeable time, so call it where blocking is allowed.
 
+pub mod change;
+mod findings;
 mod flagd;
 mod json;
+mod not_json;
 mod path;
 mod shape;
 mod statsig;
 
-use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::bounds::MAX_DOCUMENT_BYTES;
 use crate::document::Format;
+use change::Accepted;
+use findings::Findings;
+use json::{Kind, Node};
 use path::Path;
 
 /// Room for `has_updates`, `time` and `checksum`, which the server adds to a Statsig document. It has slack
 /// for one more member, because raising it would make published documents too large to serve.
 pub const STATSIG_ENVELOPE_BYTES: usize = 128;
-
-/// Further findings are only counted, because an author fixes a few and checks again.
-const MAX_FINDINGS_PER_SEVERITY: usize = 50;
 
 /// The longest document of this format that may be published, in bytes.
 pub const fn max_document_bytes(format: Format) -> usize {
@@ -35,9 +38,22 @@ pub const fn max_document_bytes(format: Format) -> usize {
     }
 }
 
+#[derive(Clone, Copy)]
+pub struct Options<'a> {
+    pub accepted: &'a Accepted,
+    /// Asked between the items of a document. Once true, it must stay true.
+    pub is_cancelled: &'a dyn Fn() -> bool,
+}
+
 /// Checks a document. An oversized one is not parsed.
 pub fn check(format: Format, document: &[u8]) -> Report {
-    let mut findings = Findings::default();
+    let options = Options { accepted: &Accepted::default(), is_cancelled: &|| false };
+    check_with(format, document, options).expect("the check is never cancelled")
+}
+
+/// Like [`check`]. Returns `None` if it was cancelled.
+pub fn check_with(format: Format, document: &[u8], options: Options<'_>) -> Option<Report> {
+    let mut findings = Findings::new(options);
     let limit = max_document_bytes(format);
     if document.len() > limit {
         let text = format_args!(
@@ -50,18 +66,40 @@ pub fn check(format: Format, document: &[u8]) -> Report {
     } else if let Some(root) = json::parse(document, &mut findings) {
         match format {
             Format::Json => {}
+            _ if let Some(kind) = other_format(format, root) => {
+                findings.error(rule::DOCUMENT_OTHER_FORMAT, &Path::Root, format_args!("this is {kind}"));
+            }
             Format::Statsig => statsig::check(root, &mut findings),
             Format::Flagd => flagd::check(root, &mut findings),
         }
     }
-    findings.report()
+    (!findings.is_cancelled()).then(|| findings.report())
+}
+
+/// Names a document of another format, in which the rules would find only missing keys.
+fn other_format(format: Format, root: Node<'_>) -> Option<&'static str> {
+    let members = root.members();
+    let kind = |key: &str| members.iter().find(|(name, _)| name == key).map(|(_, value)| value.kind());
+    match (format, kind("feature_gates"), kind(flagd::FLAGS)) {
+        (Format::Flagd, Some(_), None) => Some("a Statsig project: publish it in the format statsig"),
+        (Format::Statsig, None, Some(_)) => Some("a flagd flag set: publish it in the format flagd"),
+        (Format::Statsig, Some(Kind::Array), _) => {
+            Some("version 1 of Statsig's config specs: download them from /v2/download_config_specs")
+        }
+        _ => None,
+    }
 }
 
 /// The values of [`Finding::rule`].
 pub mod rule {
     crate::names! {
+        CHANGE_EMPTIED = "change/emptied";
+        CHANGE_FORMAT = "change/format";
+        CHANGE_NONE = "change/none";
         DOCUMENT_MORE = "document/more";
+        DOCUMENT_OTHER_FORMAT = "document/other-format";
         DOCUMENT_TOO_LARGE = "document/too-large";
+        FLAGD_DUPLICATE_KEY = "flagd/duplicate-key";
         FLAGD_EMPTY_KEY = "flagd/empty-key";
         FLAGD_EVALUATOR_TEXT = "flagd/evaluator-text";
         FLAGD_MISSING_KEY = "flagd/missing-key";
@@ -74,15 +112,18 @@ pub mod rule {
         FLAGD_UNKNOWN_OPERATOR = "flagd/unknown-operator";
         FLAGD_UNKNOWN_VALUE = "flagd/unknown-value";
         FLAGD_UNKNOWN_VARIANT = "flagd/unknown-variant";
+        FLAGD_WRONG_ARGUMENT = "flagd/wrong-argument";
         FLAGD_WRONG_TYPE = "flagd/wrong-type";
         JSON_DUPLICATE_KEY = "json/duplicate-key";
         JSON_INVALID = "json/invalid";
         JSON_NOT_UTF8 = "json/not-utf8";
         STATSIG_DISABLED_WITH_RULES = "statsig/disabled-with-rules";
+        STATSIG_GATE_CYCLE = "statsig/gate-cycle";
         STATSIG_MISSING_KEY = "statsig/missing-key";
         STATSIG_NO_CONDITIONS = "statsig/no-conditions";
         STATSIG_OUT_OF_RANGE = "statsig/out-of-range";
         STATSIG_UNKNOWN_CONDITION = "statsig/unknown-condition";
+        STATSIG_UNKNOWN_REFERENCE = "statsig/unknown-reference";
         STATSIG_UNKNOWN_VALUE = "statsig/unknown-value";
         STATSIG_WRONG_TYPE = "statsig/wrong-type";
     }
@@ -114,13 +155,19 @@ pub struct Finding {
     pub severity: Severity,
 }
 
+impl Finding {
+    fn at_root(severity: Severity, rule: &'static str, message: String) -> Self {
+        Self { path: Path::Root.to_string(), rule, message, severity }
+    }
+}
+
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} at {}: {} ({})", self.severity, self.path, self.message, self.rule)
     }
 }
 
-/// The findings of a check, errors first, at most 50 of each severity. A final `document/more` finding counts
+/// The findings of a check, errors first, at most ten for each rule. A final `document/more` finding counts
 /// the rest.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
@@ -143,75 +190,6 @@ impl Report {
 
     pub fn warnings(&self) -> impl Iterator<Item = &Finding> {
         self.findings.iter().filter(|finding| finding.severity == Severity::Warning)
-    }
-}
-
-/// Collects findings, and only counts those past the bound.
-#[derive(Default)]
-struct Findings {
-    errors: Kept,
-    warnings: Kept,
-    /// The occurrences of each deduplicated warning, by its index in `warnings`.
-    places: BTreeMap<usize, usize>,
-}
-
-#[derive(Default)]
-struct Kept {
-    findings: Vec<Finding>,
-    left_out: usize,
-}
-
-impl Findings {
-    fn error(&mut self, rule: &'static str, path: &Path<'_>, message: fmt::Arguments<'_>) {
-        self.errors.add(Severity::Error, rule, path, message);
-    }
-
-    fn warning(&mut self, rule: &'static str, path: &Path<'_>, message: fmt::Arguments<'_>) {
-        self.warnings.add(Severity::Warning, rule, path, message);
-    }
-
-    /// Keeps only the first of equal warnings, so that a mistake in every flag does not hide other findings.
-    fn warning_once(&mut self, rule: &'static str, path: &Path<'_>, message: fmt::Arguments<'_>) {
-        let text = message.to_string();
-        let mut kept = self.warnings.findings.iter();
-        match kept.position(|finding| finding.rule == rule && finding.message == text) {
-            Some(nth) => *self.places.entry(nth).or_insert(1) += 1,
-            None => self.warning(rule, path, message),
-        }
-    }
-
-    fn report(mut self) -> Report {
-        for (nth, places) in self.places {
-            self.warnings.findings[nth].message += &format!(" ({places} places)");
-        }
-        self.errors.close(Severity::Error);
-        self.warnings.close(Severity::Warning);
-        let mut findings = self.errors.findings;
-        findings.append(&mut self.warnings.findings);
-        Report { findings }
-    }
-}
-
-impl Kept {
-    fn add(&mut self, severity: Severity, rule: &'static str, path: &Path<'_>, message: fmt::Arguments<'_>) {
-        if self.findings.len() < MAX_FINDINGS_PER_SEVERITY {
-            let finding = Finding { path: path.to_string(), rule, message: message.to_string(), severity };
-            self.findings.push(finding);
-        } else {
-            self.left_out += 1;
-        }
-    }
-
-    fn close(&mut self, severity: Severity) {
-        if self.left_out > 0 {
-            let message = format!("{} more of this severity", self.left_out);
-            self.findings.push(Finding {
-                path: "$".to_owned(),
-                rule: rule::DOCUMENT_MORE,
-                message,
-                severity,
-            });
-        }
     }
 }
 

@@ -4,14 +4,21 @@
 //! flags of all. Anything that a provider rejects or skips is an error. Tested with the Python and Node
 //! providers.
 
+mod evaluators;
+mod expression;
 mod logic;
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use super::json::{Kind, Node};
 use super::path::{Path, Quoted};
 use super::shape::{Field, OBJECT, Rules, SCALAR, STRING, Shape, optional, required};
 use super::{Findings, rule};
+use evaluators::Evaluators;
+use expression::Expression;
+
+pub(super) const FLAGS: &str = "flags";
 
 const RULES: Rules = Rules {
     missing_key: rule::FLAGD_MISSING_KEY,
@@ -21,7 +28,7 @@ const RULES: Rules = Rules {
 };
 
 static FLAG_SET: [Field; 3] = [
-    required("flags", Shape::Map(&Shape::Record(&FLAG))),
+    required(FLAGS, Shape::Of(&[Kind::Object, Kind::Array])),
     optional("$evaluators", OBJECT),
     optional("metadata", Shape::Map(&SCALAR)),
 ];
@@ -34,12 +41,24 @@ static FLAG: [Field; 5] = [
     optional("metadata", Shape::Map(&SCALAR)),
 ];
 
+/// What a flag has besides when `flags` is a list.
+static LISTED_FLAG: [Field; 1] = [required("key", STRING)];
+
 /// Null is not a value of any type that an application can request.
 const VARIANT: Shape = Shape::Of(&[Kind::Bool, Kind::Number, Kind::String, Kind::Array, Kind::Object]);
 
-/// The Python provider rejects the whole set for any other member of a flag.
-const FLAG_MEMBERS: [&str; 7] =
-    ["state", "variants", "defaultVariant", "targeting", "metadata", "source", "selector"];
+/// Any other member of a flag may be a misspelling of these.
+const FLAG_MEMBERS: [&str; 9] = [
+    "state",
+    "variants",
+    "defaultVariant",
+    "targeting",
+    "metadata",
+    "source",
+    "selector",
+    "key",
+    "description",
+];
 
 pub(super) fn check(root: Node<'_>, findings: &mut Findings) {
     RULES.check(&Shape::Record(&FLAG_SET), root, &Path::Root, findings);
@@ -48,11 +67,13 @@ pub(super) fn check(root: Node<'_>, findings: &mut Findings) {
         findings.error(RULES.wrong_type, &Path::Root.key("metadata"), text);
     }
     check_metadata(root, &Path::Root, findings);
-    let evaluators = check_evaluators(root, findings);
+    let mut evaluators = Evaluators::of(root);
+    for (name, (rule, _)) in findings.until_cancelled(&evaluators.by_name) {
+        logic::check(rule, &Path::Root.key("$evaluators").key(name), &evaluators, findings);
+    }
 
-    let Some(flags) = root.member("flags").filter(|flags| flags.kind() == Kind::Object) else { return };
-    let path = &Path::Root.key("flags");
-    let flags = flags.members();
+    let Some(flags) = root.member(FLAGS) else { return };
+    let path = &Path::Root.key(FLAGS);
     if flags.is_empty() {
         findings.warning(
             rule::FLAGD_NO_FLAGS,
@@ -60,17 +81,61 @@ pub(super) fn check(root: Node<'_>, findings: &mut Findings) {
             format_args!("no flags: every client falls back to its own defaults"),
         );
     }
-    for (name, flag) in flags {
-        let path = &path.key(&name);
-        for (member, _) in flag.members().iter().filter(|(member, _)| !FLAG_MEMBERS.contains(&&**member)) {
-            let text = format_args!("no member of a flag: the whole set is rejected for it");
-            findings.error(rule::FLAGD_UNKNOWN_KEY, &path.key(member), text);
+    for (name, flag) in findings.until_cancelled(flags.members()) {
+        check_name(&name, &path.key(&name), findings);
+        check_flag(flag, &path.key(&name), &mut evaluators, findings);
+    }
+    if flags.kind() == Kind::Array {
+        if root.member("$schema").and_then(Node::string).is_some_and(|schema| schema.ends_with("/flags.json"))
+        {
+            let text =
+                format_args!("is a list, which the $schema flags.json does not allow: name flagd.json there");
+            findings.warning(RULES.wrong_type, path, text);
         }
-        check_metadata(flag, path, findings);
-        check_variants(flag, path, findings);
-        if let Some(targeting) = flag.member("targeting") {
-            logic::check(targeting, &path.key("targeting"), &evaluators, findings);
+        check_list(flags, path, &mut evaluators, findings);
+    }
+}
+
+fn check_list(flags: Node<'_>, path: &Path<'_>, evaluators: &mut Evaluators<'_>, findings: &mut Findings) {
+    let mut keys = BTreeSet::new();
+    for (index, flag) in findings.until_cancelled(flags.items()).enumerate() {
+        let path = &path.index(index);
+        check_flag(flag, path, evaluators, findings);
+        if flag.kind() == Kind::Object {
+            RULES.check(&Shape::Record(&LISTED_FLAG), flag, path, findings);
         }
+        let Some(key) = flag.member("key").and_then(Node::string) else { continue };
+        check_name(&key, &path.key("key"), findings);
+        if let Some(key) = keys.replace(key) {
+            let text =
+                format_args!("{} is in the list twice: give each flag set its own environment", Quoted(&key));
+            findings.error(rule::FLAGD_DUPLICATE_KEY, &path.key("key"), text);
+        }
+    }
+}
+
+fn check_flag(flag: Node<'_>, path: &Path<'_>, evaluators: &mut Evaluators<'_>, findings: &mut Findings) {
+    RULES.check(&Shape::Record(&FLAG), flag, path, findings);
+    for (member, _) in flag.members().iter().filter(|(member, _)| !FLAG_MEMBERS.contains(&&**member)) {
+        let text = format_args!("{} is not a member of a flag: providers do not get it", Quoted(member));
+        findings.warning(rule::FLAGD_UNKNOWN_KEY, &path.key(member), text);
+    }
+    check_metadata(flag, path, findings);
+    let variants = check_variants(flag, path, findings);
+    if let Some(targeting) = flag.member("targeting").map(Expression::of) {
+        let path = &path.key("targeting");
+        logic::check(&targeting, path, evaluators, findings);
+        if evaluators.fit(&targeting, path, findings)
+            && let Some(variants) = variants
+        {
+            logic::check_results(&targeting, path, &variants, evaluators, findings);
+        }
+    }
+}
+
+fn check_name(name: &str, path: &Path<'_>, findings: &mut Findings) {
+    if name.is_empty() {
+        findings.warning(rule::FLAGD_EMPTY_KEY, path, format_args!("the name is empty"));
     }
 }
 
@@ -81,47 +146,17 @@ fn check_metadata(of: Node<'_>, path: &Path<'_>, findings: &mut Findings) {
     }
 }
 
-/// Returns the evaluators' names. Providers substitute evaluators into the flags' text in order, by regular
-/// expression.
-fn check_evaluators<'a>(root: Node<'a>, findings: &mut Findings) -> Vec<Cow<'a, str>> {
-    let path = &Path::Root.key("$evaluators");
-    let evaluators = root.member("$evaluators").map_or_else(Vec::new, Node::members);
-    let names: Vec<_> = evaluators.iter().map(|(name, _)| name.clone()).collect();
-    for (index, (name, rule)) in evaluators.iter().enumerate() {
-        let path = &path.key(name);
-        if !survives_replacing(rule.text()) {
-            let text = format_args!(
-                "has a character that providers stumble over in $evaluators: use printable ASCII without a backslash, and \
-                 no $ before one of $ & ` ', or write the rule into the flags"
-            );
-            findings.error(rule::FLAGD_EVALUATOR_TEXT, path, text);
-        }
-        logic::check(*rule, path, &names[index + 1..], findings);
-    }
-    names
-}
-
-/// Whether a rule is safe as a regex replacement. The Python provider treats backslashes as escapes, also
-/// those that it generates for non-ASCII text, and then stops listening for good. The Node provider expands
-/// some `$` patterns.
-fn survives_replacing(rule: &str) -> bool {
-    let bytes = rule.as_bytes();
-    let is_special = |pair: &[u8]| match pair {
-        [b'\\', after] => !b"\"/".contains(after),
-        [b'$', after] => b"$&`'".contains(after),
-        _ => false,
-    };
-    bytes.iter().all(|byte| byte.is_ascii() && *byte != 0x7f) && !bytes.windows(2).any(is_special)
-}
-
-fn check_variants(flag: Node<'_>, path: &Path<'_>, findings: &mut Findings) {
-    let Some(variants) = flag.member("variants").filter(|variants| variants.kind() == Kind::Object) else {
-        return;
-    };
-    let variants = variants.members();
+/// Returns their names, if the flag has variants.
+fn check_variants<'a>(
+    flag: Node<'a>,
+    path: &Path<'_>,
+    findings: &mut Findings,
+) -> Option<BTreeSet<Cow<'a, str>>> {
+    let variants = flag.member("variants").filter(|variants| variants.kind() == Kind::Object)?.members();
     let Some((_, first)) = variants.first() else {
         let text = format_args!("a flag has at least one variant");
-        return findings.error(rule::FLAGD_NO_VARIANTS, &path.key("variants"), text);
+        findings.error(rule::FLAGD_NO_VARIANTS, &path.key("variants"), text);
+        return None;
     };
     if let Some((name, other)) = variants.iter().find(|(_, value)| value.kind() != first.kind()) {
         let text = format_args!(
@@ -131,9 +166,12 @@ fn check_variants(flag: Node<'_>, path: &Path<'_>, findings: &mut Findings) {
         );
         findings.error(rule::FLAGD_MIXED_VARIANTS, &path.key("variants").key(name), text);
     }
+    let names: BTreeSet<_> = variants.into_iter().map(|(name, _)| name).collect();
+    names.iter().for_each(|name| check_name(name, &path.key("variants").key(name), findings));
     let chosen = flag.member("defaultVariant").and_then(Node::string);
-    if let Some(chosen) = chosen.filter(|chosen| variants.iter().all(|(name, _)| name != chosen)) {
+    if let Some(chosen) = chosen.filter(|chosen| !names.contains(chosen)) {
         let text = format_args!("{} is not among the variants", Quoted(&chosen));
         findings.error(rule::FLAGD_UNKNOWN_VARIANT, &path.key("defaultVariant"), text);
     }
+    Some(names)
 }

@@ -6,70 +6,44 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::Deserialize;
-use serde::de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde::de::{DeserializeSeed, Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
 use super::path::{Path, Quoted};
-use super::{Findings, rule};
+use super::{Findings, not_json, rule};
 
 /// Checks for UTF-8, JSON of at most 127 levels, and unique keys. `None` if the document is not JSON.
 pub(super) fn parse<'a>(document: &'a [u8], findings: &mut Findings) -> Option<Node<'a>> {
-    let text = match std::str::from_utf8(document) {
-        Ok(text) => text,
-        Err(error) => {
-            let at = error.valid_up_to();
-            findings.error(rule::JSON_NOT_UTF8, &Path::Root, format_args!("not UTF-8 from byte {at} on"));
-            return None;
-        }
-    };
-    let walked = walk(text, &Path::Root, |path, event| {
-        // Parsers disagree about which of two equal keys counts.
-        if let Event::DuplicateKey(key) = event {
-            let text = format_args!("{} is in this object twice", Quoted(key));
-            findings.error(rule::JSON_DUPLICATE_KEY, path, text);
-        }
-    });
-    match walked {
-        Ok(()) => Some(Node(text.trim_ascii())),
-        Err(error) => {
-            findings.error(rule::JSON_INVALID, &Path::Root, format_args!("{error}"));
-            None
-        }
-    }
-}
-
-pub(super) enum Event<'a> {
-    DuplicateKey(&'a str),
-    /// The key of an object with exactly one member, reported after its value.
-    SoleKey(&'a str),
-    String(&'a str),
-}
-
-/// Visits every value of `text` in one pass. `path` is its place in the document.
-pub(super) fn walk(
-    text: &str,
-    path: &Path<'_>,
-    mut report: impl FnMut(&Path<'_>, Event<'_>),
-) -> serde_json::Result<()> {
+    let text = not_json::text(document)
+        .map_err(|cause| findings.error(rule::JSON_NOT_UTF8, &Path::Root, format_args!("{cause}")))
+        .ok()?;
     let mut reader = serde_json::Deserializer::from_str(text);
-    Walk { path, report: &mut report }.deserialize(&mut reader)?;
-    reader.end()
+    let walked = Walk { path: &Path::Root, findings }.deserialize(&mut reader);
+    if let Err(error) = walked.and_then(|()| reader.end()) {
+        findings.error(rule::JSON_INVALID, &Path::Root, format_args!("{}", not_json::explain(text, &error)));
+        return None;
+    }
+    Some(Node(text.trim_ascii()))
 }
 
-struct Walk<'s, F> {
+/// Visits every value in one pass.
+struct Walk<'s, 'f> {
     path: &'s Path<'s>,
-    report: &'s mut F,
+    findings: &'s mut Findings<'f>,
 }
 
-impl<'de, F: FnMut(&Path<'_>, Event<'_>)> DeserializeSeed<'de> for Walk<'_, F> {
+impl<'de> DeserializeSeed<'de> for Walk<'_, '_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        if self.findings.is_cancelled() {
+            return Err(D::Error::custom("cancelled"));
+        }
         deserializer.deserialize_any(self)
     }
 }
 
-impl<'de, F: FnMut(&Path<'_>, Event<'_>)> Visitor<'de> for Walk<'_, F> {
+impl<'de> Visitor<'de> for Walk<'_, '_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -79,18 +53,17 @@ impl<'de, F: FnMut(&Path<'_>, Event<'_>)> Visitor<'de> for Walk<'_, F> {
     fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<(), A::Error> {
         // The first key stays outside of the set, so that an object with one member allocates nothing.
         let Some(Key(first)) = object.next_key()? else { return Ok(()) };
-        object.next_value_seed(Walk { path: &self.path.key(&first), report: &mut *self.report })?;
+        object.next_value_seed(Walk { path: &self.path.key(&first), findings: self.findings })?;
         let mut others = BTreeSet::new();
         while let Some(Key(key)) = object.next_key()? {
             let path = self.path.key(&key);
             if key == first || others.contains(&key) {
-                (self.report)(&path, Event::DuplicateKey(&key));
+                // Parsers disagree about which of two equal keys counts.
+                let text = format_args!("{} is in this object twice", Quoted(&key));
+                self.findings.error(rule::JSON_DUPLICATE_KEY, &path, text);
             }
-            object.next_value_seed(Walk { path: &path, report: &mut *self.report })?;
+            object.next_value_seed(Walk { path: &path, findings: self.findings })?;
             others.insert(key);
-        }
-        if others.is_empty() {
-            (self.report)(&self.path.key(&first), Event::SoleKey(&first));
         }
         Ok(())
     }
@@ -98,15 +71,14 @@ impl<'de, F: FnMut(&Path<'_>, Event<'_>)> Visitor<'de> for Walk<'_, F> {
     fn visit_seq<A: SeqAccess<'de>>(self, mut array: A) -> Result<(), A::Error> {
         for index in 0.. {
             let path = self.path.index(index);
-            if array.next_element_seed(Walk { path: &path, report: &mut *self.report })?.is_none() {
+            if array.next_element_seed(Walk { path: &path, findings: self.findings })?.is_none() {
                 break;
             }
         }
         Ok(())
     }
 
-    fn visit_str<E>(self, text: &str) -> Result<(), E> {
-        (self.report)(self.path, Event::String(text));
+    fn visit_str<E>(self, _: &str) -> Result<(), E> {
         Ok(())
     }
 
@@ -133,7 +105,7 @@ impl<'de, F: FnMut(&Path<'_>, Event<'_>)> Visitor<'de> for Walk<'_, F> {
 
 /// A key that borrows from the document unless it has escapes.
 #[derive(Deserialize)]
-struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
+pub(super) struct Key<'a>(#[serde(borrow)] pub(super) Cow<'a, str>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -163,6 +135,17 @@ impl fmt::Display for Kind {
 pub(super) struct Node<'a>(&'a str);
 
 impl<'a> Node<'a> {
+    /// The root of a document that passed [`parse`] earlier. Any other text has no members.
+    pub(super) fn checked(document: &'a [u8]) -> Self {
+        Self(std::str::from_utf8(document).unwrap_or_default().trim_ascii())
+    }
+
+    /// Whether this is `{}`, `[]` or `""`.
+    pub(super) fn is_empty(self) -> bool {
+        let inside = self.0.strip_prefix(['{', '[']);
+        inside.map_or(self.0 == "\"\"", |inside| inside.trim_ascii_start().len() == 1)
+    }
+
     /// The source text.
     pub(super) fn text(self) -> &'a str {
         self.0
@@ -213,9 +196,7 @@ impl<'a> Node<'a> {
     }
 
     fn read<T: Deserialize<'a>>(self, kind: Kind) -> Option<T> {
-        (self.kind() == kind).then(|| {
-            serde_json::from_str(self.0).expect("the whole document was read before, its parts are JSON")
-        })
+        (self.kind() == kind).then(|| serde_json::from_str(self.0).ok())?
     }
 }
 

@@ -11,6 +11,8 @@ use super::path::{Path, Quoted};
 pub(super) enum Shape {
     /// One of these types.
     Of(&'static [Kind]),
+    /// One of these types. SDKs read all of them, but any after the first gets a warning.
+    Preferably(&'static [Kind]),
     /// A number in this inclusive range.
     Number(f64, f64),
     /// A number in this inclusive range, without fraction and exponent.
@@ -84,7 +86,14 @@ impl Rules {
             return findings.error(self.wrong_type, path, text);
         }
         match *shape {
-            Shape::Of(_) => {}
+            Shape::Preferably([usual, ..]) if node.kind() != *usual => {
+                findings.warning(
+                    self.wrong_type,
+                    path,
+                    format_args!("should be {usual}, is {}", node.kind()),
+                );
+            }
+            Shape::Of(_) | Shape::Preferably(_) => {}
             Shape::Number(min, max) => {
                 if node.number().is_none_or(|number| !(min..=max).contains(&number)) {
                     findings.error(self.out_of_range, path, format_args!("must be from {min} to {max}"));
@@ -112,12 +121,12 @@ impl Rules {
                 }
             }
             Shape::List(shape) => {
-                for (index, item) in node.items().into_iter().enumerate() {
+                for (index, item) in findings.until_cancelled(node.items()).enumerate() {
                     self.check(shape, item, &path.index(index), findings);
                 }
             }
             Shape::Map(shape) => {
-                for (key, value) in node.members() {
+                for (key, value) in findings.until_cancelled(node.members()) {
                     self.check(shape, value, &path.key(&key), findings);
                 }
             }
@@ -136,8 +145,9 @@ impl Rules {
     }
 
     fn check_fields(&self, fields: &[Field], node: Node<'_>, path: &Path<'_>, findings: &mut Findings) {
-        let members = node.members();
+        let (members, outer) = (node.members(), findings.field);
         for field in fields {
+            findings.field = field.name;
             let path = path.key(field.name);
             match members.iter().find(|(key, _)| key == field.name) {
                 Some((_, value)) if !field.required && value.kind() == Kind::Null => {}
@@ -148,13 +158,14 @@ impl Rules {
                 None => {}
             }
         }
+        findings.field = outer;
     }
 }
 
 impl Shape {
     fn kinds(&self) -> &'static [Kind] {
         match self {
-            Self::Of(kinds) => kinds,
+            Self::Of(kinds) | Self::Preferably(kinds) => kinds,
             Self::Number(..) | Self::Integer(..) => &[Kind::Number],
             Self::OneOf(_) | Self::Known(_) => &[Kind::String],
             Self::List(_) => &[Kind::Array],

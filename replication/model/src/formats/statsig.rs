@@ -4,15 +4,17 @@
 //! They silently drop a malformed gate or config. Both are errors here. The top-level `has_updates`, `time`
 //! and `checksum` are not checked, because the server overwrites them.
 
-use std::borrow::Cow;
-use std::collections::BTreeSet;
+mod references;
 
 use super::json::{Kind, Node};
-use super::path::{Path, Quoted};
+use super::path::Path;
 use super::shape::{
     ANY, BOOL, Field, Form, I64, NUMBER, OBJECT, Rules, STRING, STRINGS, Shape, U32, U64, optional, required,
 };
 use super::{Findings, rule};
+
+/// The members of a project that applications evaluate.
+pub(super) const SPECS: [&str; 3] = ["feature_gates", "dynamic_configs", "layer_configs"];
 
 const RULES: Rules = Rules {
     missing_key: rule::STATSIG_MISSING_KEY,
@@ -71,7 +73,7 @@ const fn spec(value: Shape, rules: Shape) -> [Field; 16] {
     ]
 }
 
-static GATE_RULE: [Field; 11] = rule(BOOL);
+static GATE_RULE: [Field; 11] = rule(Shape::Preferably(&[Kind::Bool, Kind::Object]));
 static CONFIG_RULE: [Field; 11] = rule(OBJECT);
 static OVERRIDE_RULE: [Field; 11] = rule(RETURNABLE);
 
@@ -247,68 +249,5 @@ static REPLAY_TRIGGER: [Field; 3] =
 
 pub(super) fn check(root: Node<'_>, findings: &mut Findings) {
     RULES.check(&Shape::Record(&PROJECT), root, &Path::Root, findings);
-
-    let members = root.members();
-    let known = members
-        .iter()
-        .filter(|(key, _)| key == "condition_map")
-        .flat_map(|(_, conditions)| conditions.members())
-        .map(|(name, _)| name)
-        .collect();
-    for (key, part) in &members {
-        let path = Path::Root.key(key);
-        match &**key {
-            "feature_gates" | "dynamic_configs" | "layer_configs" => {
-                for (name, spec) in part.members() {
-                    check_spec(spec, &known, &path.key(&name), findings);
-                }
-            }
-            "override_rules" => {
-                for (name, rule) in part.members() {
-                    check_conditions(rule, &known, &path.key(&name), findings);
-                }
-            }
-            _ => {}
-        }
-    }
-}
-
-fn check_spec(spec: Node<'_>, known: &BTreeSet<Cow<'_, str>>, path: &Path<'_>, findings: &mut Findings) {
-    let path = &path.key("rules");
-    let rules = spec.member("rules").map_or_else(Vec::new, Node::items);
-    if !rules.is_empty() && spec.member("enabled").is_some_and(Node::is_false) {
-        let text =
-            format_args!("disabled: served without its {} rules, so all get the default value", rules.len());
-        findings.warning(rule::STATSIG_DISABLED_WITH_RULES, path, text);
-    }
-    for (index, rule) in rules.into_iter().enumerate() {
-        check_conditions(rule, known, &path.index(index), findings);
-    }
-}
-
-fn check_conditions(
-    rule: Node<'_>,
-    known: &BTreeSet<Cow<'_, str>>,
-    path: &Path<'_>,
-    findings: &mut Findings,
-) {
-    let Some(conditions) = rule.member("conditions").filter(|node| node.kind() == Kind::Array) else {
-        return;
-    };
-    let path = &path.key("conditions");
-    let conditions = conditions.items();
-    if conditions.is_empty() {
-        findings.warning(
-            rule::STATSIG_NO_CONDITIONS,
-            path,
-            format_args!("a rule without conditions passes everyone"),
-        );
-    }
-    for (index, name) in conditions.into_iter().enumerate() {
-        if let Some(name) = name.string().filter(|name| !known.contains(name)) {
-            let text =
-                format_args!("{} is not in condition_map: SDKs give up on the whole spec", Quoted(&name));
-            findings.error(rule::STATSIG_UNKNOWN_CONDITION, &path.index(index), text);
-        }
-    }
+    references::check(root, findings);
 }

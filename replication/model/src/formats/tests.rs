@@ -4,7 +4,12 @@
 use proptest::prelude::*;
 use serde_json::{Map, Value};
 
+use super::findings::MAX_CAUSES_PER_RULE;
 use super::*;
+
+mod documents;
+mod flagd;
+mod references;
 
 /// A project with one of everything that is checked. Valid, without warnings.
 const PROJECT: &str = r#"{
@@ -17,7 +22,7 @@ const PROJECT: &str = r#"{
   "layer_configs": {},
   "condition_map": {"c": {"type": "user_field", "idType": "userID", "field": "email", "operator": "any",
     "targetValue": ["a", 1], "additionalValues": {}}},
-  "experiment_to_layer": {"d": "l"},
+  "experiment_to_layer": {},
   "company_id": null, "sdk_flags": {"f": true}, "diagnostics": {"dcs": 1000},
   "param_stores": {"p": {"parameters": {"a": {"ref_type": "static", "param_type": "array", "value": null}}}},
   "override_rules": {"o": {"name": "o", "id": "o", "passPercentage": 0, "returnValue": {}, "conditions": ["c"],
@@ -146,6 +151,7 @@ fn statsig_rules_report_expected_findings() {
         ("/feature_gates/g/rules/0", "[]", &["error statsig/wrong-type @"]),
         ("/feature_gates/g/rules/0/id", "-", &["error statsig/missing-key @"]),
         ("/feature_gates/g/rules/0/returnValue", "1", &["error statsig/wrong-type @"]),
+        ("/feature_gates/g/rules/0/returnValue", "{}", &["warning statsig/wrong-type @"]),
         ("/feature_gates/g/rules/0/passPercentage", "100", &[]),
         ("/feature_gates/g/rules/0/passPercentage", "100.5", &["error statsig/out-of-range @"]),
         ("/feature_gates/g/rules/0/passPercentage", "-0.1", &["error statsig/out-of-range @"]),
@@ -170,10 +176,7 @@ fn statsig_rules_report_expected_findings() {
         (
             "/condition_map",
             "{}",
-            &[
-                "error statsig/unknown-condition $.feature_gates.g.rules[0].conditions[0]",
-                "error statsig/unknown-condition $.override_rules.o.conditions[0]",
-            ],
+            &["error statsig/unknown-condition $.feature_gates.g.rules[0].conditions[0]"],
         ),
         ("/condition_map/c/type", "-", &["error statsig/missing-key @"]),
         ("/condition_map/c/type", "1", &["error statsig/wrong-type @"]),
@@ -203,70 +206,6 @@ fn statsig_rules_report_expected_findings() {
 }
 
 #[test]
-fn flagd_rules_report_expected_findings() {
-    let rows: &[(&str, &str, &[&str])] = &[
-        ("/flags", "-", &["error flagd/missing-key @"]),
-        ("/flags", "[]", &["error flagd/wrong-type @"]),
-        ("/flags", "{}", &["warning flagd/no-flags @"]),
-        ("/flags/f", "null", &["error flagd/wrong-type @"]),
-        ("/flags/f/state", "-", &["error flagd/missing-key @"]),
-        ("/flags/f/state", "\"on\"", &["error flagd/unknown-value @"]),
-        ("/flags/f/state", "true", &["error flagd/wrong-type @"]),
-        ("/flags/f/state", "\"DISABLED\"", &[]),
-        ("/flags/f/variants", "-", &["error flagd/missing-key @"]),
-        ("/flags/f/variants", "[]", &["error flagd/wrong-type @"]),
-        ("/flags/f/variants", "{}", &["error flagd/no-variants @"]),
-        ("/flags/f/variants/on", "true", &["error flagd/mixed-variants @"]),
-        ("/flags/f/defaultVariant", "-", &[]),
-        ("/flags/f/defaultVariant", "null", &[]),
-        ("/flags/f/defaultVariant", "true", &["error flagd/wrong-type @"]),
-        ("/flags/f/defaultVariant", "\"On\"", &["error flagd/unknown-variant @"]),
-        ("/flags/f/targeting", "\"on\"", &["error flagd/wrong-type @"]),
-        ("/flags/f/targeting", "{}", &[]),
-        ("/flags/f/metadata/team", "[]", &["error flagd/wrong-type @"]),
-        ("/flags/f/metadata", "1", &["error flagd/wrong-type @"]),
-        ("/$evaluators", "[]", &["error flagd/wrong-type @"]),
-        ("/metadata/team", "{}", &["error flagd/wrong-type @"]),
-        ("/$schema", "\"https://example.org\"", &[]),
-        // A provider rejects these, or crashes.
-        ("/metadata", "null", &["error flagd/wrong-type @"]),
-        ("/metadata/", "1", &["error flagd/empty-key $.metadata[\"\"]"]),
-        ("/flags/f/metadata/", "1", &["error flagd/empty-key $.flags.f.metadata[\"\"]"]),
-        ("/flags/f/description", "\"\"", &["error flagd/unknown-key @"]),
-        ("/flags/f/source", "\"a.json\"", &[]),
-        ("/flags/f/variants", "{\"on\": null}", &["error flagd/wrong-type @.on"]),
-        ("/$evaluators/e/in/0", "\"\\\"x\\\"/ $5 $ \"", &[]),
-        ("/$evaluators/e/in/0", "\"é\"", &["error flagd/evaluator-text $.$evaluators.e"]),
-        ("/$evaluators/e/in/0", "\"a\\nb\"", &["error flagd/evaluator-text $.$evaluators.e"]),
-        ("/$evaluators/e/in/0", "\"a\\\\b\"", &["error flagd/evaluator-text $.$evaluators.e"]),
-        ("/$evaluators/e/in/0", "\"$&\"", &["error flagd/evaluator-text $.$evaluators.e"]),
-        // Providers return the application's default for these.
-        ("/flags/f/targeting/if/0", "{\"$ref\": \"e\"}", &[]),
-        (
-            "/flags/f/targeting/if/0",
-            "{\"!\": [{\"$ref\": \"gone\"}]}",
-            &["error flagd/unknown-evaluator @[\"!\"][0].$ref"],
-        ),
-        ("/$evaluators/d", "{\"!\": {\"$ref\": \"e\"}}", &[]),
-        ("/$evaluators/f", "{\"!\": {\"$ref\": \"e\"}}", &["error flagd/unknown-evaluator @[\"!\"].$ref"]),
-        (
-            "/flags/f/targeting/if/0",
-            "{\"startswith\": [\"ab\", \"a\"]}",
-            &["warning flagd/unknown-operator @.startswith"],
-        ),
-        ("/flags/f/targeting/if/0", "{\"==\": [{\"a\": 1, \"b\": 2}, null]}", &[]),
-        // The Go provider crashes on this.
-        (
-            "/flags/f/targeting",
-            "{\"?:\": [{\"var\": \"vip\"}, \"on\", \"off\"]}",
-            &["warning flagd/unknown-operator @[\"?:\"]"],
-        ),
-    ];
-    check_edits(Format::Flagd, FLAGS, rows);
-    assert_eq!(found(Format::Flagd, b"{}"), ["error flagd/missing-key $.flags"]);
-}
-
-#[test]
 fn size_bound_includes_server_envelope() {
     for format in Format::ALL {
         let limit = max_document_bytes(format);
@@ -281,18 +220,17 @@ fn size_bound_includes_server_envelope() {
 
 #[test]
 fn many_findings_are_counted_not_kept() {
-    let (open, close) = PROJECT.split_once(r#""layer_configs": {}"#).unwrap();
-    let gates: Vec<_> = (0..200).map(|gate| format!("\"{gate}\": 0")).collect();
-    let document = format!("{open}\"layer_configs\": {{{}}}{close}", gates.join(","));
-    let document = document.replace(r#""conditions": ["c"]"#, r#""conditions": []"#);
+    let names: Vec<_> = (0..200).map(|number| number.to_string()).collect();
+    let document = edited(PROJECT, "/feature_gates/g/rules/0/conditions", Some(&format!("{names:?}")));
+    let document = edited(&document, "/override_rules/o/conditions", Some("[]"));
 
     let report = super::check(Format::Statsig, document.as_bytes());
-    assert_eq!(report.errors().count(), 51);
+    assert_eq!(report.errors().count(), MAX_CAUSES_PER_RULE + 1);
     assert_eq!(
         report.errors().last().unwrap().to_string(),
-        "error at $: 150 more of this severity (document/more)"
+        "error at $: 190 more of this severity (document/more)"
     );
-    assert_eq!(report.warnings().count(), 2, "errors do not push warnings out");
+    assert_eq!(report.warnings().count(), 1, "one rule does not push another out");
     assert!(!report.is_accepted());
 }
 
@@ -335,7 +273,7 @@ fn finding_text_has_path_reason_and_rule() {
          whole spec (statsig/unknown-condition)"
     );
     let report = super::check(Format::Flagd, b"{\"flags\": 1}");
-    assert_eq!(report.findings()[0].message, "must be an object, is a number");
+    assert_eq!(report.findings()[0].message, "must be an object or an array, is a number");
     let report = super::check(Format::Json, b"{\n  \"a\" 1}");
     assert_eq!(report.findings()[0].message, "expected `:` at line 2 column 7");
 }
@@ -366,6 +304,11 @@ fn any_json() -> impl Strategy<Value = Value> {
         "variants",
         "defaultVariant",
         "state",
+        "targeting",
+        "$evaluators",
+        "$ref",
+        "if",
+        "fractional",
         "",
     ];
     let key = prop_oneof![3 => proptest::sample::select(KEYS).prop_map(str::to_owned), 1 => ".{0,4}"];
@@ -382,8 +325,7 @@ fn any_json() -> impl Strategy<Value = Value> {
 fn survives(document: &[u8]) -> Result<(), TestCaseError> {
     for format in Format::ALL {
         let report = super::check(format, document);
-        prop_assert!(report.errors().count() <= MAX_FINDINGS_PER_SEVERITY + 1);
-        prop_assert!(report.warnings().count() <= MAX_FINDINGS_PER_SEVERITY + 1);
+        prop_assert!(report.findings().len() <= MAX_CAUSES_PER_RULE * rule::ALL.len());
     }
     Ok(())
 }

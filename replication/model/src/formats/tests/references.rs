@@ -1,0 +1,25 @@
+//! The references in a Statsig project.
+
+use super::*;
+
+#[test]
+fn statsig_reference_without_target_is_reported() {
+    let holdout = r#"{"type": "feature_gate", "entity": "holdout", "salt": "", "enabled": true,
+        "defaultValue": false, "idType": "userID", "rules": []}"#;
+    let asks = r#"{"type": "pass_gate", "targetValue": "h", "idType": "userID"}"#;
+    let project = edited(&edited(PROJECT, "/feature_gates/h", Some(holdout)), "/condition_map/c", Some(asks));
+    let group = r#"{"type": "experiment_group", "field": "gone", "idType": "userID"}"#;
+    let parameter = r#"{"ref_type": "layer", "param_type": "string", "layer_name": "d", "param_name": "p"}"#;
+    let misspelt = asks.replace("pass", "fail").replace("\"h\"", "\"hh\"");
+    let rows: &[(&str, &str, &[&str])] = &[
+        ("/condition_map/c", &misspelt, &["warning statsig/unknown-reference @.targetValue"]),
+        ("/condition_map/c/targetValue", "-", &["warning statsig/unknown-reference @"]),
+        ("/condition_map/c/targetValue", "\"g\"", &["warning statsig/gate-cycle $.feature_gates.g"]),
+        ("/condition_map/c", group, &["warning statsig/unknown-reference @.field"]),
+        ("/experiment_to_layer/d", "\"gone\"", &["warning statsig/unknown-reference @"]),
+        ("/param_stores/p/parameters/a", parameter, &["warning statsig/unknown-reference @.layer_name"]),
+        // Its only rule asks a holdout, and is served.
+        ("/feature_gates/g/enabled", "false", &[]),
+    ];
+    check_edits(Format::Statsig, &project, rows);
+}

@@ -29,6 +29,7 @@ mod lookup;
 mod methods;
 pub mod reason;
 mod response;
+mod shares;
 mod status;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -90,10 +91,7 @@ impl Backend {
 }
 
 /// Fits the largest document, with enough margin to tell a client by how much its document is too large.
-const MAX_ADMIN_REQUEST_BYTES: usize = 8 << 20;
-
-/// Fits the digests of 20,000 documents.
-const MAX_EDGE_REQUEST_BYTES: usize = 1 << 20;
+const MAX_UPLOAD_BYTES: usize = 8 << 20;
 
 /// Fits a few names and a key. Also applies to calls without a credential.
 const MAX_SDK_REQUEST_BYTES: usize = 16 << 10;
@@ -134,9 +132,7 @@ pub fn service(services: Services) -> anyhow::Result<Calls> {
     let sdks = sdk_services(&foreign);
     let offered: Vec<_> = sdks.iter().map(|service| service.name).chain(OTHER_SERVICES).collect();
     let edges = edge::EdgeService { access: access.clone(), state: state.clone() };
-    let edges = RelayServiceServer::new(edges)
-        .max_decoding_message_size(MAX_EDGE_REQUEST_BYTES)
-        .max_encoding_message_size(MAX_RESPONSE_BYTES);
+    let edges = RelayServiceServer::new(edges).max_encoding_message_size(MAX_RESPONSE_BYTES);
 
     let descriptor_sets = [meridian_proto::FILE_DESCRIPTOR_SET, tonic_health::pb::FILE_DESCRIPTOR_SET];
     let mut reflection = tonic_reflection::server::Builder::configure();
@@ -150,7 +146,8 @@ pub fn service(services: Services) -> anyhow::Result<Calls> {
 
     // Authenticates before the body is read, so that anonymous clients cannot claim 8 MB each.
     let interceptor = admin::OperatorsOnly(access.clone());
-    let routes = Routes::new(InterceptedService::new(edges, interceptor.clone()))
+    let bodies = admin::Bodies::new(access.clone());
+    let routes = Routes::new(InterceptedService::new(bodies.guard(edges), interceptor.clone()))
         .add_service(
             HealthServer::new(HealthService::from_health_reporter(health))
                 .max_decoding_message_size(MAX_SDK_REQUEST_BYTES),
@@ -160,9 +157,9 @@ pub fn service(services: Services) -> anyhow::Result<Calls> {
     let routes = match state {
         Backend::Member(handle) => {
             let admin = AdminServiceServer::new(admin::Admin::new(handle, access.clone()))
-                .max_decoding_message_size(MAX_ADMIN_REQUEST_BYTES)
+                .max_decoding_message_size(MAX_UPLOAD_BYTES)
                 .max_encoding_message_size(MAX_RESPONSE_BYTES);
-            routes.add_service(InterceptedService::new(admin, interceptor))
+            routes.add_service(InterceptedService::new(bodies.guard(admin), interceptor))
         }
         Backend::Edge(_, followed) => routes.add_service(edge_admin_stub::EdgeAdminStub(followed)),
     };

@@ -28,6 +28,11 @@ pub const INSPECTION: u32 = 1;
 /// A client's cache file with the last known config.
 pub const CONFIG_CACHE: u32 = 1;
 
+/// Drops the mark that Windows programs put before UTF-8. JSON parsers refuse it, and editors do not show it.
+pub fn without_byte_order_mark(file: &[u8]) -> &[u8] {
+    file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file)
+}
+
 /// How a document is validated and rendered.
 ///
 /// To add a format, add it here, to [`Self::ALL`], and to `Format` in `config.proto` and `command.proto`. The

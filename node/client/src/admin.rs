@@ -1,5 +1,6 @@
 //! The admin API, with one method of [`Client`](crate::Client) per RPC.
 
+pub(crate) mod accept;
 pub(crate) mod backup;
 pub(crate) mod catalog;
 pub(crate) mod cluster;

@@ -8,8 +8,15 @@ use meridian_proto::config::Freshness;
 use crate::tls;
 
 /// Refusal reasons that a node gives before the change reaches the log.
-const REFUSED_BEFORE_LOG: [&str; 6] =
-    ["configured-operator", "edge", "invalid-document", "none-would-serve", "unknown-node", "unknown-region"];
+const REFUSED_BEFORE_LOG: [&str; 7] = [
+    "configured-operator",
+    "edge",
+    "invalid-document",
+    "none-would-serve",
+    "unaccepted-change",
+    "unknown-node",
+    "unknown-region",
+];
 
 /// The failure of a call.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]

@@ -141,8 +141,8 @@ fn planted(bug: &str) -> bool {
 
 // New public structs and enums are `#[non_exhaustive]`. Released ones never change, because applications
 // construct and match them, as `tests/released.rs` does.
+pub use admin::accept::Accept;
 pub use admin::backup::Backup;
-pub use admin::catalog::Accept;
 pub use admin::events::LiveEvents;
 pub use client::{Client, Counts, NodeHealth};
 pub use dial::Keepalive;

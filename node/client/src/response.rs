@@ -54,6 +54,11 @@ pub struct Published {
     pub revision: u64,
 }
 
+impl Published {
+    /// The rule of the warning that the document was served already. The release is then the existing one.
+    pub const UNCHANGED: &str = "change/none";
+}
+
 /// The outcome of a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
@@ -140,7 +145,7 @@ impl TryFrom<RollbackResponse> for Published {
 
     fn try_from(response: RollbackResponse) -> Result<Self, Error> {
         let release = required(response.release)?;
-        Ok(Self { release, warnings: Vec::new(), revision: response.revision })
+        Ok(Self { release, warnings: response.warnings, revision: response.revision })
     }
 }
 

@@ -364,7 +364,7 @@ mod tests {
             ("publish shop/live f.json", "--format"),
             ("publish shop/live f.json --format yaml", "[possible values: json, statsig, flagd]"),
             ("publish shop/live f.json --format json --expect-version -1", "unexpected argument"),
-            ("publish shop/live f.json --format json --accept all", "[possible values: format]"),
+            ("publish shop/live f.json --format json --accept all", "[possible values: format, emptied"),
             ("publish shop/live f.json --format json --request-id 7", "--request-id"),
             ("status --endpoints nonsense", "write host:port"),
             ("status --deadline 0", "10s, 500ms, 2m"),

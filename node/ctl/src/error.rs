@@ -191,7 +191,12 @@ impl From<Error> for CommandError {
                             "correct the document; `meridian publish … --validate-only` checks it without publishing";
                         (Kind::DocumentRefused, hint.to_owned())
                     }
-                    "format-change" => (Kind::Failed, "`--accept format` accepts it".to_owned()),
+                    "unaccepted-change" => {
+                        let names: Vec<_> = findings.iter().filter_map(|it| it.rule.rsplit('/').next()).collect();
+                        // The log refuses a concurrent change of the format without findings.
+                        let names = if names.is_empty() { "format".to_owned() } else { names.join(",") };
+                        (Kind::DocumentRefused, format!("if that is intended, add `--accept {names}`"))
+                    }
                     "no-earlier-version" => {
                         let hint = "`meridian history PROJECT/ENV` shows what there is; name a version with `--to`";
                         (Kind::Failed, hint.to_owned())
@@ -311,7 +316,7 @@ mod tests {
             (refused("invalid-document", vec![finding("$", Severity::Error)]), exit::DOCUMENT_REFUSED),
             (refused("exists", vec![]), exit::FAILED),
             (refused("placement-conflict", vec![]), exit::VERSION_CONFLICT),
-            (refused("format-change", vec![]), exit::FAILED),
+            (refused("unaccepted-change", vec![]), exit::DOCUMENT_REFUSED),
             (refused("member-rules", vec![finding("", Severity::Error)]), exit::FAILED),
             (Error::NotFound { reason: text(), message: text() }, exit::NOT_FOUND),
             (Error::Invalid { message: text() }, exit::FAILED),

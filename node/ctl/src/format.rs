@@ -14,8 +14,17 @@ pub(crate) fn format_name(number: i32) -> &'static str {
     DocumentFormat::from_proto(number).map_or("unknown", DocumentFormat::as_str)
 }
 
+/// The files that the command converts to JSON.
+const FLAGD_YAML_ENDINGS: [&str; 2] = [".flagd.yaml", ".flagd.yml"];
+
 pub(crate) fn file_endings() -> String {
-    DocumentFormat::ALL.map(DocumentFormat::file_ending).join(" or ")
+    [&DocumentFormat::ALL.map(DocumentFormat::file_ending)[..], &FLAGD_YAML_ENDINGS].concat().join(" or ")
+}
+
+/// Splits a file name into its stem and its format.
+pub(crate) fn split_file_name(name: &str) -> Option<(&str, DocumentFormat)> {
+    let stem = FLAGD_YAML_ENDINGS.iter().find_map(|ending| name.strip_suffix(ending));
+    stem.map(|stem| (stem, DocumentFormat::Flagd)).or_else(|| DocumentFormat::split_file_name(name))
 }
 
 pub(crate) fn serialize<S: Serializer>(format: &DocumentFormat, serializer: S) -> Result<S::Ok, S::Error> {

@@ -1,10 +1,13 @@
 //! Bounded reads from files and stdin.
 
+mod yaml;
+
 use std::fs::File;
 use std::io::{self, Read};
 
 use bytes::Bytes;
 use meridian_client::Secret;
+use meridian_client::proto::formats::{DocumentFormat, without_byte_order_mark};
 
 use crate::error::{CommandError, Kind};
 
@@ -17,15 +20,24 @@ const MAX_SECRET_BYTES: u64 = 1_024;
 /// Holds a few dozen of the largest documents: a file given by mistake does not fill the memory.
 const MAX_PLAN_BYTES: u64 = 256 << 20;
 
-/// The document in this file, or on stdin for `-`.
-pub(crate) fn document(path: &str) -> Result<Bytes, CommandError> {
-    let document = file(path, MAX_DOCUMENT_BYTES)?;
-    document.map(Bytes::from).ok_or_else(|| {
-        let message =
-            format!("{path:?} holds more than {MAX_DOCUMENT_BYTES} bytes, which is the limit of a document");
-        let error = CommandError::new(Kind::DocumentRefused, message).reason("invalid-document");
-        error.hint("split it over several projects or environments")
-    })
+/// The document in this file, or on stdin for `-`, as the cluster will store it.
+pub(crate) fn document(path: &str, format: DocumentFormat) -> Result<Bytes, CommandError> {
+    let refused = |message| CommandError::new(Kind::DocumentRefused, message).reason("invalid-document");
+    let too_large = || {
+        refused(format!(
+            "{path:?} holds more than {MAX_DOCUMENT_BYTES} bytes, which is the limit of a document"
+        ))
+        .hint("split it over several projects or environments")
+    };
+    let document = file(path, MAX_DOCUMENT_BYTES)?.ok_or_else(too_large)?;
+    match std::str::from_utf8(&document) {
+        Ok(text) if format == DocumentFormat::Flagd && yaml::is_flag_set(path, text) => {
+            let json = yaml::to_json(text)
+                .map_err(|cause| refused(format!("the YAML in {path:?} is refused: {cause}")))?;
+            (json.len() as u64 <= MAX_DOCUMENT_BYTES).then(|| json.into()).ok_or_else(too_large)
+        }
+        _ => Ok(document.into()),
+    }
 }
 
 /// Reads the output of `plan --output json` from a file, or from stdin for `-`.
@@ -33,6 +45,10 @@ pub(crate) fn plan<T: serde::de::DeserializeOwned>(path: &str) -> Result<T, Comm
     let text = file(path, MAX_PLAN_BYTES)?.ok_or_else(|| {
         CommandError::local(format!("{path:?} is over {MAX_PLAN_BYTES} bytes: is it a plan?"))
     })?;
+    if text.starts_with(b"\xff\xfe") {
+        let message = format!("{path:?} is UTF-16, as `>` writes it in Windows PowerShell");
+        return Err(CommandError::local(message).hint("save it as UTF-8"));
+    }
     serde_json::from_slice(&text).map_err(|error| {
         CommandError::local(format!("{path:?} is not a plan: {error}")).hint(
             "make one with `meridian plan DIR --output json`; it says nothing when the command line is wrong",
@@ -68,7 +84,7 @@ pub(crate) fn secret(given: &Secret) -> Result<Secret, CommandError> {
 fn take(from: impl Read, limit: u64) -> io::Result<Option<Vec<u8>>> {
     let mut bytes = Vec::new();
     from.take(limit + 1).read_to_end(&mut bytes)?;
-    Ok((bytes.len() as u64 <= limit).then_some(bytes))
+    Ok((bytes.len() as u64 <= limit).then(|| without_byte_order_mark(&bytes).to_vec()))
 }
 
 #[cfg(test)]
@@ -84,7 +100,7 @@ mod tests {
         let path = path.to_str().unwrap();
         for (size, fits) in [(0, true), (MAX_DOCUMENT_BYTES, true), (MAX_DOCUMENT_BYTES + 1, false)] {
             std::fs::write(path, vec![b' '; size as usize]).unwrap();
-            match document(path) {
+            match document(path, DocumentFormat::Json) {
                 Ok(document) => assert!(fits && document.len() as u64 == size, "{size}"),
                 Err(problem) => assert!(!fits && problem.exit_code() == exit::DOCUMENT_REFUSED, "{size}"),
             }
@@ -97,7 +113,7 @@ mod tests {
         let absent = folder.path().join("absent.json");
         for path in [absent.as_path(), folder.path()] {
             let path = path.to_str().unwrap();
-            let problem = document(path).unwrap_err();
+            let problem = document(path, DocumentFormat::Json).unwrap_err();
             assert_eq!(problem.exit_code(), exit::FAILED);
             assert!(problem.text().contains(path), "{}", problem.text());
         }

@@ -109,7 +109,9 @@ fn read_file(path: &Path) -> Result<Layer, ConfigError> {
             format!("is over {MAX_FILE_BYTES} bytes: is it the configuration?"),
         ));
     }
-    let parsed = if is_json(path, &text) { parse_json(&text) } else { parse_toml(&text) };
+    // Windows programs begin a file with a byte order mark.
+    let text = text.trim_start_matches('\u{feff}');
+    let parsed = if is_json(path, text) { parse_json(text) } else { parse_toml(text) };
     let settings = parsed.map_err(|problem| ConfigError::source(&shown, problem))?;
     Layer::new(Metadata::from(shown.to_string(), path), settings)
 }

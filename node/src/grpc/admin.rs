@@ -2,8 +2,8 @@
 //!
 //! Handlers validate only the request itself: names, sizes and the document. Checks against the state are
 //! left to the log, because only the log recognizes a retry. An early check would refuse a retried publish as
-//! a conflict with itself, and a lagging node would miss objects that exist. [`publish`] has two exceptions,
-//! which first look up the request id. Any ready node serves reads from its view.
+//! a conflict with itself, and a lagging node would miss objects that exist. [`review`] is the exception,
+//! and first looks up the request id. Any ready node serves reads from its view.
 
 use std::sync::Arc;
 
@@ -21,6 +21,7 @@ use crate::reads::access::Access;
 
 mod audit;
 mod backup;
+mod bodies;
 mod caller;
 mod change;
 mod cluster;
@@ -38,6 +39,10 @@ mod projects;
 mod publish;
 mod quotas;
 mod releases;
+mod review;
+mod validation;
+
+pub(super) use bodies::Bodies;
 
 pub(super) struct Admin {
     shared: Arc<Shared>,
@@ -48,6 +53,8 @@ struct Shared {
     access: Arc<Access>,
     /// Bounds the validation of large documents, each of which takes a core for tens of milliseconds.
     checks: Arc<Semaphore>,
+    /// Bounds the validation of dry runs, apart from that of publishes.
+    dry_runs: Arc<Semaphore>,
     /// Bounds concurrent backups, which load the disk and the network.
     backups: Arc<Semaphore>,
     /// Bounds event streams, each of which queries every node once a second.
@@ -55,6 +62,8 @@ struct Shared {
 }
 
 const MAX_VALIDATIONS: usize = 2;
+
+const MAX_DRY_RUNS: usize = 1;
 
 const MAX_BACKUPS: usize = 2;
 
@@ -75,9 +84,9 @@ fn acquire(slots: &Arc<Semaphore>, reason: &'static str, text: &str) -> Result<O
 
 impl Admin {
     pub(super) fn new(handle: Handle, access: Arc<Access>) -> Self {
-        let [checks, backups, tails] =
-            [MAX_VALIDATIONS, MAX_BACKUPS, MAX_TAILS].map(|most| Arc::new(Semaphore::new(most)));
-        Self { shared: Arc::new(Shared { handle, access, checks, backups, tails }) }
+        let [checks, dry_runs, backups, tails] = [MAX_VALIDATIONS, MAX_DRY_RUNS, MAX_BACKUPS, MAX_TAILS]
+            .map(|most| Arc::new(Semaphore::new(most)));
+        Self { shared: Arc::new(Shared { handle, access, checks, dry_runs, backups, tails }) }
     }
 }
 

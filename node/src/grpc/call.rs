@@ -26,7 +26,7 @@ use tower::Service as _;
 
 use super::methods::{Method, Methods, Metrics, code_name};
 use super::response::{BodySource, CallRecorder, ResponseBody};
-use super::unauthenticated_streams::UnauthenticatedStreams;
+use super::unauthenticated_streams::{UnauthenticatedStreams, WATCH, refused_watch};
 use super::{lookup, status, web};
 use crate::admission::Class;
 use crate::auth::{self, Credential, DeniedError, Holder, Reason};
@@ -77,6 +77,7 @@ impl Calls {
                 let call = AdmittedCall { calls: self.0.clone(), method, class, from, reader };
                 Either::Right(call.respond(head, body).boxed())
             }
+            Err(_) if head.uri.path() == WATCH => Either::Left(ready(refused_watch().into_http())),
             Err(refused) => Either::Left(ready(meridian_ratelimit::grpc::response(&refused))),
         }
     }
@@ -132,11 +133,16 @@ impl AdmittedCall {
         let response = {
             let mut work = pin!(async {
                 let Some(handler) = method.handler else {
-                    let permit = calls.unauthenticated.permit(head.uri.path())?;
+                    let permit = calls.unauthenticated.permit(head.uri.path(), from.address.ip().into())?;
                     answering.attach_to(&mut head.extensions);
                     head.extensions.insert(from);
                     let Ok(response) = calls.others.clone().call(Request::from_parts(head, body)).await;
-                    return Ok(response.map(|body| BodySource::Other { body, _permit: permit }));
+                    return Ok(response.map(|body| {
+                        BodySource::Other(match permit {
+                            Some(permit) => permit.hold(body, calls.access.admission.stream_age()),
+                            None => body,
+                        })
+                    }));
                 };
                 let (headers, from) = (&head.headers, from.address);
                 let caller = Caller {

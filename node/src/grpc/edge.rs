@@ -41,7 +41,7 @@ impl RelayService for EdgeService {
 
     async fn follow(&self, request: Request<FollowRequest>) -> Result<Response<Self::FollowStream>, Status> {
         let (metadata, extensions, request) = request.into_parts();
-        let operator = self.edge(&extensions)?;
+        let operator = authorize(&self.access, &extensions)?;
         self.access.serves(CallKind::Stream)?;
         let region = lookup::name("region", &request.region)?;
         let catalog = self.access.replica.catalog();
@@ -73,7 +73,7 @@ impl RelayService for EdgeService {
     }
 
     async fn prove(&self, request: Request<ProveRequest>) -> Result<Response<ProveResponse>, Status> {
-        self.edge(request.extensions())?;
+        authorize(&self.access, request.extensions())?;
         self.access.ready()?;
         let replica = &self.access.replica;
         let address = || auth::origin(request.extensions()).map(|at| at.ip().to_string()).unwrap_or_default();
@@ -93,19 +93,17 @@ impl RelayService for EdgeService {
     }
 }
 
-impl EdgeService {
-    /// The operator that the interceptor authenticated, if it has the edge role.
-    fn edge<'a>(&self, extensions: &'a Extensions) -> Result<&'a Operator, Status> {
-        let shown = extensions.get::<Operator>();
-        let operator = shown.ok_or_else(|| Status::unauthenticated("following takes an operator token"))?;
-        operator.must_somewhere(Role::Edge).map_err(|lack| {
-            self.access.auth.denials().note(lack.reason(), auth::origin(extensions), Some(operator));
-            Status::permission_denied(format!(
-                "{lack}; make a token with `meridian operator create NAME --role edge`"
-            ))
-        })?;
-        Ok(operator)
-    }
+/// The operator that the interceptor authenticated, if it has the edge role.
+pub(super) fn authorize<'a>(access: &Access, extensions: &'a Extensions) -> Result<&'a Operator, Status> {
+    let shown = extensions.get::<Operator>();
+    let operator = shown.ok_or_else(|| Status::unauthenticated("following takes an operator token"))?;
+    operator.must_somewhere(Role::Edge).map_err(|lack| {
+        access.auth.denials().note(lack.reason(), auth::origin(extensions), Some(operator));
+        Status::permission_denied(format!(
+            "{lack}; make a token with `meridian operator create NAME --role edge`"
+        ))
+    })?;
+    Ok(operator)
 }
 
 struct EdgeStream {

@@ -14,7 +14,6 @@ meridian_model::names! {
     EDGE = "edge";
     EVENTS_WATCHED = "events-watched";
     EXISTS = "exists";
-    FORMAT_CHANGE = "format-change";
     INVALID_DOCUMENT = "invalid-document";
     LIMIT_REACHED = "limit-reached";
     MEMBER_RULES = "member-rules";
@@ -25,6 +24,7 @@ meridian_model::names! {
     OTHER_DRILL = "other-drill";
     PLACEMENT_CONFLICT = "placement-conflict";
     REQUEST_ID_REUSED = "request-id-reused";
+    UNACCEPTED_CHANGE = "unaccepted-change";
     UNKNOWN_ENVIRONMENT = "unknown-environment";
     UNKNOWN_KEY = "unknown-key";
     UNKNOWN_NODE = "unknown-node";

@@ -19,7 +19,6 @@ use futures::stream::BoxStream;
 use http_body::{Body, Frame, SizeHint};
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::{Code, Status};
 
@@ -209,17 +208,13 @@ fn ok() -> HeaderMap {
 
 pub(super) enum BodySource {
     Sdk(SdkBody),
-    Other {
-        body: tonic::body::Body,
-        /// Held by streams without a credential.
-        _permit: Option<OwnedSemaphorePermit>,
-    },
+    Other(tonic::body::Body),
 }
 
 /// The empty body of a refusal, whose status is in the headers.
 impl Default for BodySource {
     fn default() -> Self {
-        Self::Other { body: tonic::body::Body::empty(), _permit: None }
+        Self::Other(tonic::body::Body::empty())
     }
 }
 
@@ -278,7 +273,7 @@ impl Body for ResponseBody {
         let Some(active) = recorder else { return Poll::Ready(None) };
         let frame = match source {
             BodySource::Sdk(replies) => Pin::new(replies).poll_frame(context),
-            BodySource::Other { body, .. } => Pin::new(body).poll_frame(context),
+            BodySource::Other(body) => Pin::new(body).poll_frame(context),
         };
         let frame = match frame {
             Poll::Ready(frame) => frame,
@@ -313,7 +308,7 @@ impl Body for ResponseBody {
     fn is_end_stream(&self) -> bool {
         let has_ended = || match &self.source {
             BodySource::Sdk(replies) => replies.is_end_stream(),
-            BodySource::Other { body, .. } => body.is_end_stream(),
+            BodySource::Other(body) => body.is_end_stream(),
         };
         self.recorder.is_none() || has_ended()
     }
@@ -321,7 +316,7 @@ impl Body for ResponseBody {
     fn size_hint(&self) -> SizeHint {
         match &self.source {
             BodySource::Sdk(replies) => replies.size_hint(),
-            BodySource::Other { body, .. } => body.size_hint(),
+            BodySource::Other(body) => body.size_hint(),
         }
     }
 }

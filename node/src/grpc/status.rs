@@ -216,7 +216,7 @@ pub(super) fn reason(refusal: &Refusal) -> (Code, &'static str, u64) {
         Refusal::VersionConflict { current, .. } => {
             (Code::FailedPrecondition, reason::VERSION_CONFLICT, *current)
         }
-        Refusal::FormatChange { .. } => (Code::FailedPrecondition, reason::FORMAT_CHANGE, 0),
+        Refusal::FormatChange { .. } => (Code::FailedPrecondition, reason::UNACCEPTED_CHANGE, 0),
         Refusal::LimitReached { .. } => (Code::ResourceExhausted, reason::LIMIT_REACHED, 0),
         Refusal::PlacementConflict { current, .. } => {
             (Code::FailedPrecondition, reason::PLACEMENT_CONFLICT, *current)
@@ -243,6 +243,13 @@ pub(super) fn invalid_document(errors: &[Finding]) -> Status {
         }
     }
     with_findings(Code::InvalidArgument, reason::INVALID_DOCUMENT, text, errors)
+}
+
+/// Refuses a change for findings that the operator can accept.
+pub(super) fn unaccepted(at: &meridian_model::EnvironmentRef, errors: &[Finding]) -> Status {
+    let causes: Vec<&str> = errors.iter().map(|finding| &*finding.message).collect();
+    let text = format!("{at} is left as it is, because {}", causes.join("; "));
+    with_findings(Code::FailedPrecondition, reason::UNACCEPTED_CHANGE, text, errors)
 }
 
 fn with_findings(code: Code, reason: &str, text: String, findings: &[Finding]) -> Status {

@@ -270,7 +270,8 @@ where
             };
             state.guard.on_body_frame(bytes);
             if let Some(wait) = wait {
-                wait.due += state.floor.allowed(bytes);
+                // Capped, because a fast start would otherwise buy minutes of silence.
+                wait.due = (wait.due + state.floor.allowed(bytes)).min(Instant::now() + state.header_timeout);
             }
             return Poll::Ready(frame.map(|frame| frame.map_err(Into::into)));
         }

@@ -49,7 +49,8 @@ const row = (table, name) => page.getByRole("table", { name: table }).getByRole(
 async function publish(version, ...flags) {
   const document = await meridian("get", "demo/production", "--version", "1");
   const child = run(binary, ["publish", "demo/production", "-", "--format", "statsig", ...flags], { env });
-  child.child.stdin.end(document);
+  // Equal bytes would make no version.
+  child.child.stdin.end(document + "\n".repeat(version));
   await child;
   return version;
 }

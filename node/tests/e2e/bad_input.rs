@@ -190,6 +190,14 @@ fn start_with_unknown_config_key_fails() {
 }
 
 #[test]
+fn json_config_with_byte_order_mark_is_read() {
+    let node = &ManualCluster::new(1).nodes[0];
+    let settings: serde_json::Value = toml::from_str(&fs::read_to_string(&node.config).unwrap()).unwrap();
+    let config = file(format!("\u{feff}{settings}"));
+    meridian(&["check-config", config.path().to_str().unwrap()]).ok();
+}
+
+#[test]
 fn start_with_port_in_use_fails() {
     let node = &ManualCluster::new(1).nodes[0];
     for (key, address) in node.listen.by_key() {

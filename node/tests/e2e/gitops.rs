@@ -57,7 +57,7 @@ fn apply_makes_cluster_match_directory() {
     write(r#"{"checkout": {"enabled": false}}"#);
     let planned = run(&["plan", directory, "--output", "json"]);
     assert_eq!(planned.code, 2);
-    cluster.publish("shop/production", "json", "{}", &["--message", "oops"]).ok();
+    cluster.publish("shop/production", "json", "[1]", &["--message", "oops"]).ok();
     let stale = file(&planned.stdout);
     run(&["apply", "--plan", stale.path().to_str().unwrap()])
         .fails(4, &["shop/production is at version 2, no longer at 1", "nothing was changed"]);
@@ -99,18 +99,46 @@ fn format_change_requires_accept_flag() {
 
     let planned = cluster.meridian(&["plan", directory]);
     assert_eq!(planned.code, 2, "{planned:?}");
-    assert!(planned.stdout.contains("format: statsig, becomes json"), "{planned:?}");
-    let change = format!("{environment}: format: statsig, becomes json");
-    cluster.meridian(&["apply", directory]).fails(1, &[&change, ".statsig.json", "--accept format"]);
+    assert!(planned.stdout.contains("is statsig and becomes json"), "{planned:?}");
+    let change = format!("{environment} needs");
+    cluster.meridian(&["apply", directory]).fails(5, &[&change, ".statsig.json", "--accept format"]);
     let publish = ["publish", &environment, original, "--format", "json"];
-    cluster.meridian(&publish).fails(1, &["--accept format"]);
+    cluster.meridian(&publish).fails(5, &["--accept format"]);
     assert_eq!(cluster.version(&environment), 1);
 
     assert!(cluster.meridian(&["apply", directory, "--accept", "format"]).ok().contains("version 2 (json"));
-    cluster.meridian(&["rollback", &environment]).ok();
+    cluster.meridian(&["rollback", &environment, "--accept", "format"]).ok();
     assert_eq!(cluster.meridian(&["drift", directory]).code, 2, "the bytes are the same, the format is not");
     let accepted = [&publish[..], &["--accept", "format"]].concat();
     assert!(cluster.meridian(&accepted).ok().contains("version 4 (json"));
+}
+
+#[test]
+fn yaml_saved_on_windows_is_applied_once_and_not_emptied_unasked() {
+    let cluster = shared();
+    let environment = cluster.environment("yaml");
+    let copy = tempfile::tempdir().unwrap();
+    let (directory, path) =
+        (copy.path().to_str().unwrap(), copy.path().join(format!("{environment}.flagd.yaml")));
+    fs::create_dir(path.parent().unwrap()).unwrap();
+    let yaml = "\u{feff}flags:\r\n  grün: # ours\r\n    state: ENABLED\r\n    variants: {on: true}\r\n";
+    fs::write(&path, yaml).unwrap();
+    cluster.meridian(&["apply", directory]).ok();
+    let served = json!({"flags": {"grün": {"state": "ENABLED", "variants": {"on": true}}}});
+    assert_eq!(cluster.meridian(&["get", &environment]).json(), served);
+    cluster.meridian(&["drift", directory]).ok();
+    let again = cluster.publish(&environment, "flagd", yaml, &["--output", "json"]).json();
+    assert_eq!((&again["version"], &again["unchanged"]), (&json!(1), &json!(true)));
+
+    fs::write(&path, "flags: {}").unwrap();
+    cluster.meridian(&["apply", directory]).fails(5, &["--accept emptied"]);
+    cluster.publish(&environment, "json", "null", &[]).fails(5, &["becomes null", "--accept format,emptied"]);
+    let plan = file(cluster.meridian(&["plan", directory, "--accept", "emptied", "--output", "json"]).stdout);
+    assert!(cluster.meridian(&["apply", "--plan", plan.path().to_str().unwrap()]).ok().contains("version 2"));
+
+    let dangling = format!("{yaml}    targeting: {{$ref: gone}}");
+    cluster.publish(&environment, "flagd", &dangling, &[]).fails(5, &["flagd/unknown-evaluator"]);
+    cluster.publish(&environment, "flagd", &dangling, &["--accept", "unknown-evaluator"]).ok();
 }
 
 #[test]

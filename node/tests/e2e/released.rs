@@ -41,7 +41,7 @@ const COMMANDS: [&str; 53] = [
     "limit show",
     "limit clear shop",
     "publish shop/live {dir}/document --format json --message why --show-trace",
-    "publish shop/live {dir}/document --format json --request-id 3f1c2f4e-8a53-4b5e-9d0c-2f9f8a1b7c66",
+    "publish shop/live {dir}/second --format json --request-id 3f1c2f4e-8a53-4b5e-9d0c-2f9f8a1b7c66",
     "outcome 3f1c2f4e-8a53-4b5e-9d0c-2f9f8a1b7c66",
     "plan {configs}",
     "apply {configs}",
@@ -237,6 +237,7 @@ impl Interface {
         let files = tempfile::tempdir().unwrap();
         let directory = files.path().to_str().unwrap();
         fs::write(files.path().join("document"), "1").unwrap();
+        fs::write(files.path().join("second"), "2").unwrap();
         let signing = format!("{directory}/signing.pem");
         let made = ["bundle", "key", &signing, "--new", "--output", "json"];
         let signer = self.command(&made, &meridian(&made));

@@ -7,13 +7,13 @@ use tonic::Code::{
 };
 
 use crate::client::*;
-use crate::node::{KEY, Node, accepting_format, bearing, operator, publish, refusal};
+use crate::node::{KEY, Node, accepting_all, bearing, operator, publish, refusal};
 use crate::statsig::PROJECT;
 
 /// Repeats a change under one id.
-const ID: &str = "67e55044-10b1-426f-9247-bb680e5fe0c8";
+pub(crate) const ID: &str = "67e55044-10b1-426f-9247-bb680e5fe0c8";
 
-fn rollback(to_version: u64) -> RollbackRequest {
+pub(crate) fn rollback(to_version: u64) -> RollbackRequest {
     RollbackRequest { project: shop(), environment: live(), to_version, ..Default::default() }
 }
 
@@ -107,14 +107,14 @@ async fn default_rollback_skips_rolled_back_releases() {
         node.publish(Format::Json, &format!("\"{document}\"")).await;
     }
     let back = admin.rollback(operator(rollback(0))).await.unwrap().into_inner().release.unwrap();
-    assert_eq!((back.version, back.rollback_of), (4, 1));
+    assert_eq!((back.version, back.rollback_of), (3, 1));
     let again = admin.rollback(operator(rollback(0))).await.unwrap_err();
     assert_eq!((again.code(), &*refusal(&again).reason), (FailedPrecondition, "no-earlier-version"));
     node.publish(Format::Json, "\"broken too\"").await;
     let back = admin.rollback(operator(rollback(0))).await.unwrap().into_inner().release.unwrap();
-    assert_eq!((back.version, back.rollback_of), (6, 4));
+    assert_eq!((back.version, back.rollback_of), (5, 3));
     let named = admin.rollback(operator(rollback(2))).await.unwrap().into_inner().release.unwrap();
-    assert_eq!((named.version, named.rollback_of), (7, 2), "an explicit version is restored");
+    assert_eq!((named.version, named.rollback_of), (6, 2), "an explicit version is restored");
     node.stop().await;
 }
 
@@ -127,13 +127,16 @@ async fn format_change_requires_accept_metadata() {
     for validate_only in [true, false] {
         let json = || PublishRequest { validate_only, ..publish(Format::Json, PROJECT) };
         let refused = admin.publish(operator(json())).await.unwrap_err();
-        assert_eq!((refused.code(), &*refusal(&refused).reason), (FailedPrecondition, "format-change"));
-        assert!(refused.message().contains("format statsig, and this document is json"), "{refused}");
-        let accepted = admin.publish(accepting_format(operator(json()))).await.unwrap().into_inner();
+        assert_eq!((refused.code(), &*refusal(&refused).reason), (FailedPrecondition, "unaccepted-change"));
+        assert!(refused.message().contains("is statsig and becomes json"), "{refused}");
+        let accepted = admin.publish(accepting_all(operator(json()))).await.unwrap().into_inner();
         assert_eq!(accepted.release.unwrap().version, 2);
     }
     assert_eq!(admin.publish(operator(first())).await.unwrap().into_inner().release, made, "a repeat");
-    let back = admin.rollback(operator(rollback(0))).await.unwrap().into_inner().release.unwrap();
+    let refused = admin.rollback(operator(rollback(0))).await.unwrap_err();
+    assert_eq!(refusal(&refused).findings[0].rule, "change/format");
+    let back =
+        admin.rollback(accepting_all(operator(rollback(0)))).await.unwrap().into_inner().release.unwrap();
     assert_eq!((back.version, back.format()), (3, Format::Statsig), "the same bytes as they were meant");
     node.stop().await;
 }

@@ -15,7 +15,7 @@ use meridian_proto::statsig::statsig_forward_proxy_client::StatsigForwardProxyCl
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status, Streaming};
 
-use crate::node::{KEY, accepting_format, bearing, next, operator, publish};
+use crate::node::{KEY, accepting_all, bearing, next, operator, publish};
 
 /// Each call opens its own connection.
 pub(crate) trait GrpcServer {
@@ -66,9 +66,9 @@ pub(crate) trait GrpcServer {
         made.unwrap().into_inner().operator.unwrap()
     }
 
-    /// Publishes to `shop/live`, accepting a change of format.
+    /// Publishes to `shop/live`, accepting another format and an empty document.
     async fn publish(&self, format: Format, document: &str) -> Release {
-        let request = accepting_format(operator(publish(format, document)));
+        let request = accepting_all(operator(publish(format, document)));
         self.admin().publish(request).await.unwrap().into_inner().release.unwrap()
     }
 

@@ -5,6 +5,7 @@
 mod admin;
 mod admission;
 mod bundle;
+mod callers;
 mod client;
 mod config;
 mod consistency;
@@ -23,6 +24,7 @@ mod listener;
 mod node;
 mod operators;
 mod patches;
+mod review;
 mod roles;
 mod slo;
 mod statsig;

@@ -126,8 +126,8 @@ pub(crate) fn operator<T>(message: T) -> Request<T> {
     bearing(message, OPERATOR)
 }
 
-pub(crate) fn accepting_format(mut request: Request<PublishRequest>) -> Request<PublishRequest> {
-    request.metadata_mut().insert("meridian-accept", "format".parse().unwrap());
+pub(crate) fn accepting_all<T>(mut request: Request<T>) -> Request<T> {
+    request.metadata_mut().insert("meridian-accept", "format, emptied".parse().unwrap());
     request
 }
 

@@ -164,7 +164,8 @@ async fn admin_calls_enforce_role_and_scope() {
             let refused = answer.expect_err(&shown);
             assert_eq!(refused.code(), Code::PermissionDenied, "{shown}");
             let name = |role: Role| role.as_str_name().trim_start_matches("ROLE_").to_lowercase();
-            for part in [name(row.role), name(role)] {
+            // An edge is refused before the body says which role this request takes.
+            for part in [name(row.role), name(role)].into_iter().skip(usize::from(role == Role::Edge)) {
                 assert!(refused.message().contains(&part), "{part} is not said: {shown}");
             }
         }

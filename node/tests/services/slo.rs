@@ -25,7 +25,7 @@ async fn any_node_reports_service_levels_of_all_regions() {
     until("a release is counted, and reads of it", async || {
         let mut leader = cluster.leader_node().await.admin();
         // Leadership may have moved.
-        let _ = leader.publish(operator(publish(Format::Json, "1"))).await;
+        let _ = leader.publish(operator(publish(Format::Json, &fastrand::u64(..).to_string()))).await;
         let [of_a, of_b] = [&cluster.nodes[0], &cluster.nodes[1]];
         of_a.read(KEY).await.is_ok()
             && level(of_b, "reads", "a", Some("shop")).await["good"].as_u64() > Some(5)

@@ -45,7 +45,7 @@ async fn statsig_stream_sends_project_then_changes() {
         assert_eq!(client.get_config_spec(ask(since_time)).await.unwrap().into_inner(), expected);
     }
 
-    let second = node.publish(Format::Statsig, PROJECT).await.time_ms;
+    let second = node.publish(Format::Statsig, &format!("{PROJECT}\n")).await.time_ms;
     assert!(second > first);
     assert_eq!(next(&mut early).await.unwrap(), rendered(second));
     node.stop().await;

@@ -60,7 +60,7 @@ async fn statsig_poll_returns_each_project_once() {
     ] {
         assert_eq!(poll(node, since_time).await, expected, "since {since_time}");
     }
-    let second = cluster.publish(Format::Statsig, PROJECT).await.time_ms;
+    let second = cluster.publish(Format::Statsig, &format!("{PROJECT}\n")).await.time_ms;
     assert_eq!(poll(node, first).await, (rendered(second), Some(second), false));
     // An SDK keeps its project when the format changes.
     cluster.publish(Format::Json, "{}").await;

@@ -504,12 +504,14 @@ pub struct RollbackRequest {
     #[prost(string, tag = "6")]
     pub request_id: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RollbackResponse {
     #[prost(message, optional, tag = "1")]
     pub release: ::core::option::Option<super::super::config::v1::Release>,
     #[prost(uint64, tag = "2")]
     pub revision: u64,
+    #[prost(message, repeated, tag = "3")]
+    pub warnings: ::prost::alloc::vec::Vec<Finding>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetOutcomeRequest {
@@ -1875,8 +1877,9 @@ pub mod admin_service_client {
                 .insert(GrpcMethod::new("meridian.admin.v1.AdminService", "ListLimits"));
             self.inner.unary(req, path, codec).await
         }
-        /// Refused with the reason `format-change` if the newest release has another format, unless the metadata
-        /// `meridian-accept: format` accepts that.
+        /// Refused with the reason `unaccepted-change` if it changes the format or empties the document, unless the metadata
+        /// `meridian-accept: format,emptied` accepts that. The document that is served already makes no version: the response
+        /// has its release and the warning `change/none`. Send the metadata `meridian-dry-run: true` with `validate_only`.
         pub async fn publish(
             &mut self,
             request: impl tonic::IntoRequest<super::PublishRequest>,
@@ -1952,7 +1955,7 @@ pub mod admin_service_client {
                 .insert(GrpcMethod::new("meridian.admin.v1.AdminService", "GetRelease"));
             self.inner.unary(req, path, codec).await
         }
-        /// Publishes a new release with the document of an old one.
+        /// Publishes a new release with the document of an old one. The `change/` rules of `Publish` apply.
         pub async fn rollback(
             &mut self,
             request: impl tonic::IntoRequest<super::RollbackRequest>,
@@ -2464,8 +2467,9 @@ pub mod admin_service_server {
             tonic::Response<super::ListLimitsResponse>,
             tonic::Status,
         >;
-        /// Refused with the reason `format-change` if the newest release has another format, unless the metadata
-        /// `meridian-accept: format` accepts that.
+        /// Refused with the reason `unaccepted-change` if it changes the format or empties the document, unless the metadata
+        /// `meridian-accept: format,emptied` accepts that. The document that is served already makes no version: the response
+        /// has its release and the warning `change/none`. Send the metadata `meridian-dry-run: true` with `validate_only`.
         async fn publish(
             &self,
             request: tonic::Request<super::PublishRequest>,
@@ -2485,7 +2489,7 @@ pub mod admin_service_server {
             tonic::Response<super::GetReleaseResponse>,
             tonic::Status,
         >;
-        /// Publishes a new release with the document of an old one.
+        /// Publishes a new release with the document of an old one. The `change/` rules of `Publish` apply.
         async fn rollback(
             &self,
             request: tonic::Request<super::RollbackRequest>,

@@ -54,6 +54,11 @@ impl ServedPointer {
         self.everywhere == version || self.by_region.values().any(|v| *v == version)
     }
 
+    /// Whether all regions serve this version.
+    pub fn is_everywhere(&self, version: Version) -> bool {
+        self.everywhere == version && self.by_region.values().all(|v| *v == version)
+    }
+
     /// Lets every region serve this version.
     pub(crate) fn move_everywhere(&mut self, version: Version) {
         self.everywhere = version;

@@ -83,7 +83,11 @@ fn request_id_from_proto(id: &[u8]) -> Result<Option<RequestId>, DecodeError> {
 /// A short checksum of a mutation. A document is represented by its digest.
 pub(crate) fn fingerprint(mutation: &Mutation) -> [u8; 8] {
     let mut mutation = mutation_to_proto(mutation);
-    if let pb::command::Mutation::Publish(pb::Publish { document: Some(document), .. }) = &mut mutation {
+    if let pb::command::Mutation::Publish(pb::Publish { document: Some(document), keep_format, .. }) =
+        &mut mutation
+    {
+        // The leader sets it by the state version, which may rise between two attempts.
+        *keep_format = false;
         document.stored = Bytes::new();
     }
     let asked = pb::Command { mutation: Some(mutation), ..Default::default() };

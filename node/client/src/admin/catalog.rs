@@ -8,22 +8,15 @@ use meridian_proto::admin::{
 use tonic::Request;
 use tonic::metadata::MetadataValue;
 
+use super::accept::Accept;
 use crate::change::Effect;
 use crate::read::ReadMode;
 use crate::response::{Answer, required};
 use crate::stubs::Stubs;
 use crate::{Client, Published, StoredRelease};
 
-/// The metadata key that carries [`Accept`].
-const ACCEPT: &str = "meridian-accept";
-
-/// An effect that a publish has only if the caller accepts it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Accept {
-    /// It changes the format of the environment: clients that expect the old one get no more updates.
-    Format,
-}
+/// Metadata that keeps a dry run out of the node's byte budget for publishes.
+const DRY_RUN: &str = "meridian-dry-run";
 
 impl Client {
     /// All projects with their environments.
@@ -117,25 +110,39 @@ impl Client {
         mut message: PublishRequest,
         accepted: &[Accept],
     ) -> Answer<'_, Published> {
-        let accepts_format = accepted.contains(&Accept::Format);
+        let accepted = accepted.to_vec();
         Box::pin(async move {
             let id = request_id(&mut message.request_id);
             let effect = if message.validate_only { Effect::None } else { Effect::Change(&id) };
-            let send = move |stubs: Stubs, mut request: Request<PublishRequest>| async move {
-                if accepts_format {
-                    request.metadata_mut().insert(ACCEPT, MetadataValue::from_static("format"));
+            let send = move |stubs: Stubs, mut request: Request<PublishRequest>| {
+                accepted.iter().for_each(|accept| accept.add_to(&mut request));
+                if request.get_ref().validate_only {
+                    request.metadata_mut().insert(DRY_RUN, MetadataValue::from_static("true"));
                 }
-                stubs.admin().publish(request).await
+                async move { stubs.admin().publish(request).await }
             };
             self.caller.change(effect, message, send).await?.try_into()
         })
     }
 
     /// Publishes the document of an old release again.
-    pub fn rollback(&self, mut message: RollbackRequest) -> Answer<'_, Published> {
+    pub fn rollback(&self, message: RollbackRequest) -> Answer<'_, Published> {
+        self.rollback_accepting(message, &[])
+    }
+
+    /// Like [`Client::rollback`], but allows the listed effects.
+    pub fn rollback_accepting(
+        &self,
+        mut message: RollbackRequest,
+        accepted: &[Accept],
+    ) -> Answer<'_, Published> {
+        let accepted = accepted.to_vec();
         Box::pin(async move {
             let id = request_id(&mut message.request_id);
-            let send = |stubs: Stubs, request| async move { stubs.admin().rollback(request).await };
+            let send = move |stubs: Stubs, mut request: Request<RollbackRequest>| {
+                accepted.iter().for_each(|accept| accept.add_to(&mut request));
+                async move { stubs.admin().rollback(request).await }
+            };
             self.caller.change(Effect::Change(&id), message, send).await?.try_into()
         })
     }

@@ -23,7 +23,7 @@ use super::history::{self, unified};
 use super::publish::{Accepted, Change, ChangeKind};
 use super::quota::QuotaOverride;
 use crate::error::{CommandError, FindingView, Kind};
-use crate::format::{DocumentFormat, file_endings, format_name};
+use crate::format::file_endings;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::{exit, input};
@@ -37,6 +37,8 @@ const MAX_HISTORY: u32 = 1_000;
 pub struct PlanArgs {
     #[command(flatten)]
     pub configs: Configs,
+    #[command(flatten)]
+    pub accepted: Accepted,
     /// A message for the history
     #[arg(long, default_value = "", hide_default_value = true)]
     pub message: String,
@@ -64,7 +66,8 @@ pub struct Configs {
 }
 
 pub(crate) async fn plan(client: &Client, args: PlanArgs, output: Output) -> Result<(), Exit> {
-    let plan = make_plan(client, &args.configs.directory, args.message, output).await?;
+    let plan =
+        make_plan(client, &args.configs.directory, args.message, &args.accepted.accept, output).await?;
     output.show(&plan)?;
     if plan.is_empty() { Ok(()) } else { Err(Exit::Code(exit::DIFFERENT)) }
 }
@@ -74,7 +77,7 @@ pub(crate) async fn drift(client: &Client, args: Configs, output: Output) -> Res
     let state = ClusterState::of(client).await?;
     let (mut drifted, mut unchanged) = (Vec::new(), 0);
     for file in configs {
-        let digest = digest(&input::document(&file.path.to_string_lossy())?);
+        let digest = digest(&input::document(&file.path.to_string_lossy(), file.format)?);
         let head = state.head(&file.environment);
         if head.digest == digest && head.format() == Format::from(file.format) {
             unchanged += 1;
@@ -95,7 +98,9 @@ pub(crate) async fn drift(client: &Client, args: Configs, output: Output) -> Res
 pub(crate) async fn apply(client: &Client, args: Apply, output: Output) -> Result<(), Exit> {
     let plan = match (args.plan, args.directory) {
         (Some(file), _) => input::plan(&file)?,
-        (None, Some(directory)) => make_plan(client, &directory, args.message, output).await?,
+        (None, Some(directory)) => {
+            make_plan(client, &directory, args.message, &args.accepted.accept, output).await?
+        }
         (None, None) => return Err(CommandError::local("neither a directory nor a plan was given").into()),
     };
     let state = ClusterState::of(client).await?;
@@ -103,10 +108,9 @@ pub(crate) async fn apply(client: &Client, args: Apply, output: Output) -> Resul
     let Plan { message, mut changes, mut limits, .. } = plan;
     // Skips changes that an earlier run has applied.
     changes.retain(|change| !state.has(change));
-    let accepted = args.accepted.accept;
-    if !accepted.contains(&Accept::Format) {
-        must_keep_formats(&state, &mut changes)?;
-    }
+    let mut accepted = args.accepted.accept;
+    accepted.extend(plan.accepted.iter().filter_map(|name| Accept::of_rule(name)));
+    must_be_accepted(&changes, &accepted)?;
     limits.retain(|limit| state.limits.get(&limit.project) != Some(&limit.directory));
     if changes.is_empty() && limits.is_empty() {
         output.note("nothing to do: the cluster is as it should be");
@@ -122,21 +126,20 @@ pub(crate) async fn apply(client: &Client, args: Apply, output: Output) -> Resul
     Ok(())
 }
 
-/// Checks all formats before the first publish, because the cluster would refuse only midway.
-fn must_keep_formats(state: &ClusterState, changes: &mut [PlannedRelease]) -> Result<(), CommandError> {
-    let changed = changes.iter_mut().filter_map(|change| {
-        change.format_now = state.other_format(&change.name(), change.format);
-        Some(format!("{}: {}", change.name(), change.format_change()?))
-    });
-    let changed: Vec<String> = changed.collect();
-    if changed.is_empty() {
+/// Checks all changes before the first publish, because the cluster would refuse only midway.
+fn must_be_accepted(changes: &[PlannedRelease], accepted: &[Accept]) -> Result<(), CommandError> {
+    let is_accepted = |name: &String| accepted.iter().any(|accept| accept.as_str() == name);
+    let refused = changes.iter().filter(|change| !change.needs.iter().all(is_accepted));
+    let refused: Vec<_> = refused
+        .map(|change| format!("{} needs `--accept {}`", change.name(), change.needs.join(",")))
+        .collect();
+    if refused.is_empty() {
         return Ok(());
     }
-    let message = format!("nothing was changed, because a format would be: {}", changed.join("; "));
-    Err(CommandError::local(message).reason("format-change").hint(
-        "give the file the ending of its format, such as production.statsig.json; or accept the change with \
-         `--accept format`",
-    ))
+    let message = format!("nothing was changed, because {}", refused.join("; "));
+    Err(CommandError::new(Kind::DocumentRefused, message)
+        .reason("unaccepted-change")
+        .hint("`meridian plan` shows why. The ending of a file is its format, as in production.statsig.json"))
 }
 
 struct ClusterState {
@@ -204,12 +207,6 @@ impl ClusterState {
         head.is_some_and(|head| head.digest == change.digest && head.format() == change.format.into())
     }
 
-    /// The current format, if it differs from this one.
-    fn other_format(&self, name: &str, format: DocumentFormat) -> Option<String> {
-        let head = self.environments.get(name).filter(|head| head.version > 0)?;
-        (head.format() != format.into()).then(|| format_name(head.format).to_owned())
-    }
-
     /// Checks that each item is unchanged since the plan or already applied, which makes a second run safe.
     fn must_be_as_planned(&self, plan: &Plan) -> Result<(), CommandError> {
         if self.cluster_id != plan.cluster_id {
@@ -239,18 +236,24 @@ impl ClusterState {
 }
 
 /// Reports every invalid document, not only the first.
-async fn make_plan(client: &Client, directory: &Path, message: String, output: Output) -> Result<Plan, Exit> {
+async fn make_plan(
+    client: &Client,
+    directory: &Path,
+    message: String,
+    accepted: &[Accept],
+    output: Output,
+) -> Result<Plan, Exit> {
     let Directory { configs, limits } = directory::read(directory)?;
     let state = ClusterState::of(client).await?;
     let (mut changes, mut refused, mut unchanged) = (Vec::new(), None, 0);
     for file in configs {
-        let document = input::document(&file.path.to_string_lossy())?;
+        let document = input::document(&file.path.to_string_lossy(), file.format)?;
         let head = state.head(&file.environment);
         if head.digest == digest(&document) && head.format() == Format::from(file.format) {
             unchanged += 1;
             continue;
         }
-        match plan_release(client, &state, file, document, &head).await {
+        match plan_release(client, &state, file, document, &head, accepted).await {
             Ok(change) => changes.push(change),
             Err(problem) => {
                 if let Some(earlier) = refused.replace(problem) {
@@ -263,7 +266,8 @@ async fn make_plan(client: &Client, directory: &Path, message: String, output: O
         return Err(problem.into());
     }
     let (limits, kept) = state.changed_quotas(limits);
-    Ok(Plan { cluster_id: state.cluster_id, message, changes, limits, unchanged: unchanged + kept })
+    let accepted = accepted.iter().map(|accept| accept.as_str().to_owned()).collect();
+    Ok(Plan { cluster_id: state.cluster_id, message, accepted, changes, limits, unchanged: unchanged + kept })
 }
 
 async fn plan_release(
@@ -272,6 +276,7 @@ async fn plan_release(
     ConfigFile { environment, format, path }: ConfigFile,
     document: Bytes,
     head: &Environment,
+    accepted: &[Accept],
 ) -> Result<PlannedRelease, CommandError> {
     let path = path.display().to_string();
     let about = |error: Error| CommandError::from(error).about(&path);
@@ -286,15 +291,16 @@ async fn plan_release(
         ..PublishRequest::default()
     };
     let is_there = state.environments.contains_key(&environment.to_string());
-    // The plan reports a format change instead of failing on it.
-    let warnings = match client.publish_accepting(dry_run, &[Accept::Format]).await {
-        Ok(published) => {
-            published.warnings.into_iter().map(|finding| FindingView::from(finding).text()).collect()
-        }
+    // The plan reports these changes instead of failing on them.
+    let accepted = [accepted, &[Accept::Format, Accept::Emptied]].concat();
+    let warnings = match client.publish_accepting(dry_run, &accepted).await {
+        Ok(published) => published.warnings,
         // Nodes validate first, so the document is valid. `apply` creates the environment.
         Err(Error::NotFound { .. }) if !is_there => Vec::new(),
         Err(error) => return Err(about(error)),
     };
+    let needs: BTreeSet<_> =
+        warnings.iter().filter_map(|finding| Accept::of_rule(&finding.rule)).map(Accept::as_str).collect();
     let keys = match is_there {
         true => {
             let message = ListKeysRequest { project: project.clone(), environment: name.clone() };
@@ -316,13 +322,13 @@ async fn plan_release(
         environment: name,
         expect_version: head.version,
         format,
-        format_now: state.other_format(&environment.to_string(), format),
+        needs: needs.into_iter().map(str::to_owned).collect(),
         digest,
         document,
         request_id: Uuid::new_v4().to_string(),
         readers: Readers { regions: state.regions.clone(), sdk_keys: keys },
         diff,
-        warnings,
+        warnings: warnings.into_iter().map(|finding| FindingView::from(finding).text()).collect(),
     })
 }
 

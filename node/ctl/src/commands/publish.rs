@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use clap::Args;
-use clap::builder::{PossibleValuesParser, TypedValueParser as _};
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use meridian_client::proto::admin::{PublishRequest, RollbackRequest};
 use meridian_client::proto::config::Format;
 use meridian_client::{Accept, Client, Options, Published};
@@ -25,7 +25,7 @@ pub struct Publish {
     /// The environment
     #[arg(value_name = "PROJECT/ENV")]
     pub environment: EnvironmentName,
-    /// The document, or - for stdin
+    /// The document, or - for stdin. A flagd flag set may be YAML
     #[arg(value_name = "FILE|-")]
     pub file: String,
     /// The document's format, which selects its validation rules
@@ -68,15 +68,22 @@ pub struct Rollback {
     #[arg(long, default_value = "", hide_default_value = true)]
     pub message: String,
     #[command(flatten)]
+    pub accepted: Accepted,
+    #[command(flatten)]
     pub retry: Retry,
 }
 
 #[derive(Clone, Debug, Args)]
 pub struct Accepted {
-    /// Allow a change that is refused by default. `format` changes an environment's format, which stops
-    /// updates for clients that expect the old one
-    #[arg(long, value_name = "WHAT", value_parser = PossibleValuesParser::new(["format"]).map(|_| Accept::Format))]
+    /// Allow changes that are refused by default, each named by the last part of its rule. `format` stops
+    /// updates for clients that expect the old format, and `emptied` takes all values from clients
+    #[arg(long, value_name = "WHAT", value_delimiter = ',', value_parser = accept_parser())]
     pub accept: Vec<Accept>,
+}
+
+fn accept_parser() -> impl TypedValueParser<Value = Accept> {
+    let names = PossibleValuesParser::new(Accept::ALL.iter().map(|accept| accept.as_str()));
+    names.try_map(|name| Accept::of_rule(&name).ok_or("unknown rule"))
 }
 
 pub(crate) async fn publish(global: &Global, publish: Publish, output: Output) -> Result<(), Exit> {
@@ -89,7 +96,7 @@ pub(crate) async fn publish(global: &Global, publish: Publish, output: Output) -
         project: environment.project.to_string(),
         environment: environment.environment.to_string(),
         format: Format::from(format).into(),
-        document: input::document(&file)?,
+        document: input::document(&file, format)?,
         expect_version,
         message,
         validate_only,
@@ -106,7 +113,7 @@ pub(crate) async fn publish(global: &Global, publish: Publish, output: Output) -
 }
 
 pub(crate) async fn rollback(client: &Client, rollback: Rollback, output: Output) -> Result<(), Exit> {
-    let Rollback { environment, to, expect_version, message, retry } = rollback;
+    let Rollback { environment, to, expect_version, message, accepted, retry } = rollback;
     let message = RollbackRequest {
         project: environment.project.to_string(),
         environment: environment.environment.to_string(),
@@ -115,7 +122,8 @@ pub(crate) async fn rollback(client: &Client, rollback: Rollback, output: Output
         message,
         request_id: retry.id(),
     };
-    output.show(&Change::new(ChangeKind::Rollback, &environment, client.rollback(message).await?))
+    let published = client.rollback_accepting(message, &accepted.accept).await?;
+    output.show(&Change::new(ChangeKind::Rollback, &environment, published))
 }
 
 #[derive(Serialize)]
@@ -129,6 +137,8 @@ pub(crate) struct Change {
     /// A node whose revision is at least this serves the release.
     revision: u64,
     validate_only: bool,
+    /// The document was served already, so the release is the existing one.
+    unchanged: bool,
     warnings: Vec<FindingView>,
     #[serde(skip_serializing_if = "Option::is_none")]
     trace_id: Option<String>,
@@ -143,9 +153,11 @@ pub(crate) enum ChangeKind {
 
 impl Change {
     pub(crate) fn new(kind: ChangeKind, named: &EnvironmentName, published: Published) -> Self {
-        let Published { release, warnings, revision } = published;
+        let Published { release, mut warnings, revision } = published;
+        let unchanged = warnings.extract_if(.., |warning| warning.rule == Published::UNCHANGED).count() > 0;
         let (version, rollback_of) = (release.version, release.rollback_of);
         let headline = match kind {
+            _ if unchanged => format!("unchanged: {named} serves this document as version {version}"),
             ChangeKind::Publish => format!("published {named} version {version}"),
             ChangeKind::DryRun => format!("valid: {named} would be at version {version}"),
             ChangeKind::Rollback => format!("rolled {named} back to {rollback_of}, as version {version}"),
@@ -157,6 +169,7 @@ impl Change {
             release: release.into(),
             revision,
             validate_only: kind == ChangeKind::DryRun,
+            unchanged,
             warnings: warnings.into_iter().map(FindingView::from).collect(),
             trace_id: None,
         }
@@ -197,17 +210,17 @@ mod tests {
             &change(ChangeKind::Publish, made(0, vec![warning])),
             "published shop/live version 43 (statsig, 430 KB, 9f86d081884c)\n\
              warning: $.x: looks odd (statsig/odd)\n",
-            r#"{"project":"shop","environment":"live","version":43,"digest":"9f86d081884c7d659a2feaa0c55ad015","format":"statsig","size_bytes":430000,"author":"alice","message":"","time_ms":1727999995000,"rollback_of":0,"revision":99,"validate_only":false,"warnings":[{"severity":"warning","path":"$.x","rule":"statsig/odd","message":"looks odd"}]}"#,
+            r#"{"project":"shop","environment":"live","version":43,"digest":"9f86d081884c7d659a2feaa0c55ad015","format":"statsig","size_bytes":430000,"author":"alice","message":"","time_ms":1727999995000,"rollback_of":0,"revision":99,"validate_only":false,"unchanged":false,"warnings":[{"severity":"warning","path":"$.x","rule":"statsig/odd","message":"looks odd"}]}"#,
         );
         check(
             &change(ChangeKind::DryRun, made(0, vec![])),
             "valid: shop/live would be at version 43 (statsig, 430 KB, 9f86d081884c)\n",
-            r#"{"project":"shop","environment":"live","version":43,"digest":"9f86d081884c7d659a2feaa0c55ad015","format":"statsig","size_bytes":430000,"author":"alice","message":"","time_ms":1727999995000,"rollback_of":0,"revision":99,"validate_only":true,"warnings":[]}"#,
+            r#"{"project":"shop","environment":"live","version":43,"digest":"9f86d081884c7d659a2feaa0c55ad015","format":"statsig","size_bytes":430000,"author":"alice","message":"","time_ms":1727999995000,"rollback_of":0,"revision":99,"validate_only":true,"unchanged":false,"warnings":[]}"#,
         );
         check(
             &change(ChangeKind::Rollback, made(41, vec![])),
             "rolled shop/live back to 41, as version 43 (statsig, 430 KB, 9f86d081884c)\n",
-            r#"{"project":"shop","environment":"live","version":43,"digest":"9f86d081884c7d659a2feaa0c55ad015","format":"statsig","size_bytes":430000,"author":"alice","message":"","time_ms":1727999995000,"rollback_of":41,"revision":99,"validate_only":false,"warnings":[]}"#,
+            r#"{"project":"shop","environment":"live","version":43,"digest":"9f86d081884c7d659a2feaa0c55ad015","format":"statsig","size_bytes":430000,"author":"alice","message":"","time_ms":1727999995000,"rollback_of":41,"revision":99,"validate_only":false,"unchanged":false,"warnings":[]}"#,
         );
     }
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_model::credential::Role;
+use meridian_model::formats::change::Accepted;
 use meridian_model::{KeyHash, KeyId, Name, RequestId};
 use meridian_replication::Handle;
 use meridian_replication::reads::catalog::View;
@@ -17,7 +18,7 @@ use tonic::{Request, Status};
 
 use super::change;
 use super::permission::{AdminRequest, Permission};
-use super::{Admin, Shared, publish};
+use super::{Admin, Shared, review};
 use crate::auth::{self, Operator, PermissionError, Reason};
 use crate::grpc::{call, lookup, status};
 use crate::observability::telemetry;
@@ -34,8 +35,7 @@ pub(super) struct Caller {
     pub(super) operator: Operator,
     origin: Option<SocketAddr>,
     deadline: Instant,
-    /// Whether a publish may change the format of its environment.
-    pub(super) accepts_format: bool,
+    pub(super) accepted: Accepted,
     pub(super) shared: Arc<Shared>,
 }
 
@@ -50,7 +50,7 @@ impl Admin {
             operator: shown.clone(),
             origin: auth::origin(&extensions),
             deadline: Instant::now() + timeout(&metadata)?,
-            accepts_format: publish::accepts_format(&metadata),
+            accepted: review::accepted(&metadata),
             shared: self.shared.clone(),
         };
         caller.check_token()?;

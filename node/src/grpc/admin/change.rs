@@ -15,6 +15,7 @@ use crate::grpc::status;
 const VALIDITY_MS: RangeInclusive<u64> = 1_000..=10 * 366 * 24 * 3_600 * 1_000;
 
 /// A change before it is proposed.
+#[derive(Clone, Copy)]
 pub(super) struct Change<'a> {
     /// Retries carry the same id.
     pub(super) id: RequestId,

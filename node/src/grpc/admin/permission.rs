@@ -7,6 +7,11 @@ use meridian_model::Name;
 use meridian_model::credential::Role::{self, Admin, Publisher, Reader};
 use meridian_proto::admin::*;
 
+use crate::auth::{self, PermissionError};
+
+/// The calls that carry megabytes. A reader may send them as dry runs.
+pub(super) const UPLOADS: &[&str] = &["Publish"];
+
 /// A role and its scope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Permission<'a> {
@@ -25,6 +30,17 @@ pub(super) enum Permission<'a> {
 use Permission::{Cluster, OfKey, OfOperator, Project, Projects, Somewhere};
 
 impl Permission<'_> {
+    /// Checks the role alone, because the scope depends on the request.
+    fn check_role(self, operator: &auth::Operator) -> Result<(), PermissionError> {
+        match self {
+            Cluster(role) => operator.must_somewhere(role).or_else(|_| operator.must(role, None)),
+            Somewhere(role) | Project(role, _) | Projects(role, _) | OfKey(role, _) => {
+                operator.must_somewhere(role)
+            }
+            OfOperator(..) => operator.must_somewhere(Reader),
+        }
+    }
+
     /// The one project that the request is about, if it is about one.
     pub(super) fn project(&self) -> Option<Name> {
         let Self::Project(_, project) = self else { return None };
@@ -45,6 +61,18 @@ macro_rules! table {
                 $permission
             }
         })*
+
+        /// Refuses a token whose role suffices for no request of this method. An empty request needs the
+        /// least role, except for a dry run.
+        pub(super) fn check_role(operator: &auth::Operator, method: &str) -> Result<(), PermissionError> {
+            if UPLOADS.contains(&method) {
+                return operator.must_somewhere(Reader);
+            }
+            $(if stringify!($request).strip_suffix("Request") == Some(method) {
+                return <$request>::default().permission().check_role(operator);
+            })*
+            operator.must_somewhere(Reader)
+        }
     };
 }
 

@@ -40,6 +40,8 @@ async fn request_body_below_min_throughput_times_out() {
         (vec![(11, 1)], Err(BodyTimeoutError)),
         // A body at the minimum throughput has no deadline.
         (vec![(9, 9_000); 10], Ok(90_000)),
+        // A fast start earns no silence.
+        (vec![(1, 1_000_000), (11, 1)], Err(BodyTimeoutError)),
         // A trickle times out.
         (vec![(3, 1); 10], Err(BodyTimeoutError)),
     ] {

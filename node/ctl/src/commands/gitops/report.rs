@@ -19,6 +19,9 @@ pub(crate) struct Plan {
     pub(crate) cluster_id: String,
     /// The message for each new release.
     pub(crate) message: String,
+    /// The values of `--accept`, so that approving a plan approves them too.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) accepted: Vec<String>,
     pub(crate) changes: Vec<PlannedRelease>,
     pub(crate) limits: Vec<ChangedQuota>,
     /// The number of environments and quotas that match the directory.
@@ -34,9 +37,9 @@ pub(crate) struct PlannedRelease {
     pub(crate) expect_version: u64,
     #[serde(with = "crate::format")]
     pub(crate) format: DocumentFormat,
-    /// The current format, if it changes. Plans from older versions lack this field.
+    /// The values of `--accept` that this change needs. Plans from older versions lack this field.
     #[serde(default)]
-    pub(crate) format_now: Option<String>,
+    pub(crate) needs: Vec<String>,
     /// SHA-256 of the document.
     pub(crate) digest: String,
     pub(crate) document: String,
@@ -75,10 +78,6 @@ impl PlannedRelease {
     pub(crate) fn name(&self) -> String {
         format!("{}/{}", self.project, self.environment)
     }
-
-    pub(crate) fn format_change(&self) -> Option<String> {
-        self.format_now.as_ref().map(|now| format!("format: {now}, becomes {}", self.format))
-    }
 }
 
 impl Plan {
@@ -101,12 +100,12 @@ impl View for Plan {
             for warning in &change.warnings {
                 writeln!(to, "{warning}")?;
             }
-            let format_change = change.format_change();
-            if let Some(format_change) = &format_change {
-                writeln!(to, "{} (apply it with --accept format)", clean(format_change))?;
+            for name in &change.needs {
+                let verb = if self.accepted.contains(name) { "has" } else { "needs" };
+                writeln!(to, "{verb} --accept {name}")?;
             }
             match change.diff.as_str() {
-                "" if format_change.is_some() => {}
+                "" if !change.needs.is_empty() => {}
                 "" => writeln!(to, "(only layout or order of keys differ)")?,
                 diff => to.write_all(diff.as_bytes())?,
             }
@@ -198,26 +197,26 @@ mod tests {
 
     #[test]
     fn plan_matches_golden_and_round_trips() {
-        let change =
-            |environment: &str, expect_version, format_now: Option<&str>, diff: &str| PlannedRelease {
-                project: "shop".into(),
-                environment: environment.into(),
-                expect_version,
-                format: DocumentFormat::Json,
-                format_now: format_now.map(str::to_owned),
-                digest: "9f86".into(),
-                document: "[ ]".into(),
-                request_id: "r".into(),
-                readers: Readers { regions: vec!["a".into(), "b".into()], sdk_keys: 1 },
-                diff: diff.into(),
-                warnings: vec!["warning: $: odd".into()],
-            };
+        let change = |environment: &str, expect_version, needs: Option<&str>, diff: &str| PlannedRelease {
+            project: "shop".into(),
+            environment: environment.into(),
+            expect_version,
+            format: DocumentFormat::Json,
+            needs: Vec::from_iter(needs.map(str::to_owned)),
+            digest: "9f86".into(),
+            document: "[ ]".into(),
+            request_id: "r".into(),
+            readers: Readers { regions: vec!["a".into(), "b".into()], sdk_keys: 1 },
+            diff: diff.into(),
+            warnings: vec!["warning: $: odd".into()],
+        };
         let plan = Plan {
             cluster_id: "acme".into(),
             message: "why".into(),
+            accepted: Vec::new(),
             changes: vec![
                 change("live", 41, None, ""),
-                change("next", 7, Some("statsig"), ""),
+                change("next", 7, Some("format"), ""),
                 change("test", 0, None, "--- a\n+++ b\n"),
             ],
             limits: vec![limit(None)],
@@ -225,9 +224,9 @@ mod tests {
         };
         let json = concat!(
             r#"{"cluster_id":"acme","message":"why","changes":["#,
-            r#"{"project":"shop","environment":"live","expect_version":41,"format":"json","format_now":null,"digest":"9f86","document":"[ ]","request_id":"r","readers":{"regions":["a","b"],"sdk_keys":1},"diff":"","warnings":["warning: $: odd"]},"#,
-            r#"{"project":"shop","environment":"next","expect_version":7,"format":"json","format_now":"statsig","digest":"9f86","document":"[ ]","request_id":"r","readers":{"regions":["a","b"],"sdk_keys":1},"diff":"","warnings":["warning: $: odd"]},"#,
-            r#"{"project":"shop","environment":"test","expect_version":0,"format":"json","format_now":null,"digest":"9f86","document":"[ ]","request_id":"r","readers":{"regions":["a","b"],"sdk_keys":1},"diff":"--- a\n+++ b\n","warnings":["warning: $: odd"]}],"#,
+            r#"{"project":"shop","environment":"live","expect_version":41,"format":"json","needs":[],"digest":"9f86","document":"[ ]","request_id":"r","readers":{"regions":["a","b"],"sdk_keys":1},"diff":"","warnings":["warning: $: odd"]},"#,
+            r#"{"project":"shop","environment":"next","expect_version":7,"format":"json","needs":["format"],"digest":"9f86","document":"[ ]","request_id":"r","readers":{"regions":["a","b"],"sdk_keys":1},"diff":"","warnings":["warning: $: odd"]},"#,
+            r#"{"project":"shop","environment":"test","expect_version":0,"format":"json","needs":[],"digest":"9f86","document":"[ ]","request_id":"r","readers":{"regions":["a","b"],"sdk_keys":1},"diff":"--- a\n+++ b\n","warnings":["warning: $: odd"]}],"#,
             r#""limits":[{"project":"shop","now":null,"directory":{"requests_per_second":5.0,"burst":9}}],"unchanged":7}"#,
         );
         check(
@@ -240,7 +239,7 @@ mod tests {
              shop/next: version 8, after 7\n\
              read with 1 SDK key in a, b\n\
              warning: $: odd\n\
-             format: statsig, becomes json (apply it with --accept format)\n\
+             needs --accept format\n\
              \n\
              shop/test: the first version\n\
              read with 1 SDK key in a, b\n\
@@ -254,7 +253,7 @@ mod tests {
         );
         let read: Plan = serde_json::from_str(json).unwrap();
         assert_eq!(serde_json::to_string(&read).unwrap(), json);
-        let earlier = json.replace(r#""format_now":null,"#, "");
+        let earlier = json.replace(r#""needs":[],"#, "");
         assert!(serde_json::from_str::<Plan>(&earlier).is_ok(), "a plan of an earlier version");
     }
 

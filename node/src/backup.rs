@@ -7,13 +7,20 @@ mod retention;
 pub mod schedule;
 mod target;
 
+use std::fs::{self, File};
+use std::io::{self, IsTerminal as _};
+use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 use meridian_replication::offline::recovery::{self, Archive};
+use rustix::fs::{Access, access};
 use tempfile::NamedTempFile;
 
 pub use target::Target;
+
+/// The name of stdout as a destination, and of stdin as a source.
+pub(crate) const STDIO: &str = "-";
 
 /// Verifies a local backup file, stores it at `target`, and reads it back from there.
 pub(crate) async fn store(file: &Path, target: &Target) -> anyhow::Result<Archive> {
@@ -26,15 +33,39 @@ pub(crate) async fn store(file: &Path, target: &Target) -> anyhow::Result<Archiv
     Ok(archive)
 }
 
-/// Verifies a backup. A remote one is downloaded to a temporary file in `spool`, which the caller must keep
-/// while it uses the archive.
-pub async fn verified(target: &Target, spool: &Path) -> anyhow::Result<(Archive, Option<NamedTempFile>)> {
-    if let Some(path) = target.local() {
-        return Ok((verify(path).await?, None));
-    }
-    let fetched = temporary_file(spool)?;
-    target.fetch(fetched.path()).await?;
+/// Verifies a backup. One from a pipe or a bucket is copied to a temporary file in `spool`, which the caller
+/// must keep while it uses the archive.
+pub async fn verified(source: &str, spool: &Path) -> anyhow::Result<(Archive, Option<NamedTempFile>)> {
+    let fetched = if source == STDIO {
+        ensure!(!io::stdin().is_terminal(), "stdin is a terminal: pipe a backup into it, or name a file");
+        spooled(io::stdin(), spool)?
+    } else if fs::metadata(source).is_ok_and(|found| found.file_type().is_fifo()) {
+        spooled(File::open(source).with_context(|| format!("cannot open {source}"))?, spool)?
+    } else {
+        let target = Target::file(source)?;
+        if let Some(path) = target.local() {
+            return Ok((verify(path).await?, None));
+        }
+        let fetched = temporary_file(spool)?;
+        target.fetch(fetched.path()).await?;
+        fetched
+    };
     Ok((verify(fetched.path().to_owned()).await?, Some(fetched)))
+}
+
+fn spooled(mut pipe: impl io::Read, spool: &Path) -> anyhow::Result<NamedTempFile> {
+    let mut file = temporary_file(spool)?;
+    io::copy(&mut pipe, &mut file)
+        .with_context(|| format!("cannot copy the backup to {}", spool.display()))?;
+    Ok(file)
+}
+
+/// Returns `preferred` if it is writable, or else a temporary directory. `/var/tmp` comes before `/tmp`,
+/// because many systems keep `/tmp` in memory.
+pub(crate) fn spool_directory(preferred: Option<&Path>) -> PathBuf {
+    let on_disk = std::env::var_os("TMPDIR").is_none().then_some(Path::new("/var/tmp"));
+    let writable = preferred.into_iter().chain(on_disk).find(|path| access(*path, Access::WRITE_OK).is_ok());
+    writable.map_or_else(std::env::temp_dir, Path::to_owned)
 }
 
 pub(crate) fn temporary_file(directory: &Path) -> anyhow::Result<NamedTempFile> {

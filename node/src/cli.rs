@@ -238,6 +238,10 @@ pub(crate) struct Doctor {
     /// Override one key, as for `serve`
     #[arg(long, value_name = "KEY=VALUE", value_parser = setting, requires = "config")]
     pub(crate) set: Vec<(String, String)>,
+
+    /// Print why this user cannot use a path. Root runs this as the node's user
+    #[arg(long, hide = true)]
+    pub(crate) try_access: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]

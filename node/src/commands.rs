@@ -5,6 +5,7 @@ pub mod backup;
 pub mod bench;
 pub mod bundle;
 pub mod cert;
+mod continuation;
 pub mod dev;
 pub mod doctor;
 pub mod init;

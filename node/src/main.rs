@@ -13,6 +13,8 @@ use meridian::observability::telemetry;
 use meridian::server::{self, Load, Process, Reloader};
 use meridian_ctl::OutputFormat;
 use meridian_ctl::exit::{FAILED, USAGE};
+use rustix::fs::Mode;
+use rustix::process::umask;
 use tokio::runtime::Runtime;
 
 mod cli;
@@ -42,11 +44,15 @@ fn main() -> ExitCode {
 
 fn run(Cli { global, command }: Cli) -> CommandResult {
     let as_json = global.output == OutputFormat::Json;
+    restrict_new_files(&command);
     match command {
         Command::Serve(args) => return run_node(args),
         Command::Edge(args) => return run_edge(args, as_json),
         Command::CheckConfig(args) => return check(args, as_json),
-        Command::Doctor(Doctor { config: Some(file), set }) => {
+        Command::Doctor(Doctor { try_access: Some(path), .. }) => {
+            print(&doctor::permissions::obstacle(&path).unwrap_or_default())?;
+        }
+        Command::Doctor(Doctor { config: Some(file), set, .. }) => {
             let diagnoses = doctor::examine(Sources::of_process(file, set));
             return Ok(meridian_ctl::diagnosed(diagnoses, global.output));
         }
@@ -60,8 +66,10 @@ fn run(Cli { global, command }: Cli) -> CommandResult {
         Command::Init(args) => print(&init::run(args, as_json)?)?,
         Command::Cert(command) => print(&cert::run(command, as_json)?)?,
         Command::Bundle(command) => print(&bundle::run(command, as_json)?)?,
-        Command::Backup(command) => print(&block_on(backup::run(global, command))??)?,
-        Command::Restore(args) => return run_restore(args),
+        Command::Backup(command) => {
+            block_on(backup::run(global, command))??.as_deref().map_or(Ok(()), print)?
+        }
+        Command::Restore(args) => return run_restore(args, as_json),
         Command::Recover(command) => print(&recover::run(command, as_json)?)?,
         Command::Interface { settings: true } => print(&interface::settings())?,
         Command::Interface { settings: false } => {
@@ -70,6 +78,19 @@ fn run(Cli { global, command }: Cli) -> CommandResult {
         Command::Completions { shell } => print(&manual::completions(shell))?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Makes data and backups readable by their owner alone. Only the umask also covers the files that libraries
+/// create.
+fn restrict_new_files(command: &Command) {
+    umask(match command {
+        Command::Serve(_) | Command::Edge(_) | Command::Backup(_) | Command::Recover(_) => {
+            Mode::RWXG | Mode::RWXO
+        }
+        // The node's user must be able to pass through the parent directories that root creates.
+        Command::Restore(_) => Mode::RGRP | Mode::WGRP | Mode::ROTH | Mode::WOTH,
+        _ => return,
+    });
 }
 
 /// Takes a boxed future, because an `async fn` is compiled where it is awaited, and the binary would compile
@@ -142,9 +163,9 @@ fn report_check<C>(loaded: &Result<Loaded<C>, ConfigError>, as_json: bool) -> Co
     Ok(if loaded.is_ok() { ExitCode::SUCCESS } else { USAGE.into() })
 }
 
-fn run_restore(args: Restore) -> CommandResult {
+fn run_restore(args: Restore, as_json: bool) -> CommandResult {
     let loaded = config::load(Sources::of_process(args.config, args.overrides.set))?;
-    print(&block_on(restore::run(args.source, &loaded.config))??)?;
+    print(&block_on(restore::run(args.source, &loaded.config, as_json))??)?;
     Ok(ExitCode::SUCCESS)
 }
 

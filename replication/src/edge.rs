@@ -104,7 +104,7 @@ pub fn open(
     let catalog = Arc::new(Catalog::new(region.clone(), view));
     let edge = EdgeReplica(Arc::new(Inner {
         cluster_id: cluster_id.to_string(),
-        prover: Prover::new(catalog.clone(), proofs),
+        prover: Prover::new(catalog.clone(), covering(catalog.clone(), proofs)),
         catalog,
         waits_for: Mutex::new("no upstream was asked yet".to_owned()),
         is_read_only: AtomicBool::new(false),
@@ -117,6 +117,19 @@ pub fn open(
         marked_at: Instant::now(),
     };
     Ok((edge, receiver))
+}
+
+/// Refuses a proof for an earlier revision than the served one, because the upstream may have lost the history
+/// that this edge serves.
+fn covering(catalog: Arc<Catalog>, proofs: ProofSource) -> ProofSource {
+    Box::new(move |request| {
+        let (served, proof) = (catalog.revision(), proofs(request));
+        Box::pin(async move {
+            let behind =
+                || BarrierError::Upstream("it has an earlier state than this edge serves".to_owned());
+            Some(proof.await?).filter(|proof| proof.revision >= served).ok_or_else(behind)
+        })
+    })
 }
 
 impl Receiver {

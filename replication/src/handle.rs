@@ -1,6 +1,7 @@
 //! The handle through which the daemon reads and changes the replicated state.
 
 use std::fs::File;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
@@ -13,7 +14,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::error::{FatalError, Leader, ProposeError, ReadError};
 use crate::member::{MemberState, NodeStatus, Running, Shutdown};
-use crate::membership::state_version;
+use crate::membership::{state_version, ticks};
 use crate::platform::offload;
 use crate::reads::barrier::BarrierError;
 use crate::reads::catalog::Catalog;
@@ -24,7 +25,7 @@ use crate::state::compaction;
 use crate::storable::{self, Proposal};
 use crate::storage;
 use crate::storage::metrics::{Flushes, StorageMetrics};
-use crate::time::{millis, now_ms};
+use crate::time::millis;
 use crate::trace::Step;
 use crate::types::{EncodedCommand, Reply, TypeConfig};
 
@@ -66,6 +67,8 @@ pub struct Export {
     pub size_bytes: u64,
     /// Stays readable when newer snapshots replace it.
     pub file: File,
+    /// Valid until newer snapshots replace the file.
+    pub path: PathBuf,
 }
 
 impl Handle {
@@ -84,6 +87,11 @@ impl Handle {
 
     pub fn node_id(&self) -> u64 {
         self.state.identity.node_id
+    }
+
+    /// Unix milliseconds, as a majority of the voters' clocks have them.
+    pub fn now_ms(&self) -> u64 {
+        self.state.raft.clock.now_ms()
     }
 
     /// Appends a change, stamped with the leader's clock, and waits for its outcome. `actor` and its address
@@ -105,7 +113,9 @@ impl Handle {
             // Boxed, so that this rare path does not enlarge every proposal's future.
             Box::pin(state_version::require(&self.state.coordinator, version, deadline)).await?;
         }
-        let command = Command { request_id: Some(request_id), actor, origin, time_ms: now_ms(), mutation };
+        ticks::agree_on_time(&self.state.coordinator).await;
+        let command =
+            Command { request_id: Some(request_id), actor, origin, time_ms: self.now_ms(), mutation };
         let step = Step::begin("propose");
         let body = wire::encode_traced(&command, step.as_ref().map(Step::traceparent).unwrap_or_default());
         storable::check(Proposal::Command(&command, &body)).map_err(ProposeError::TooLarge)?;
@@ -193,8 +203,15 @@ impl Handle {
         let engine = self.state.raft.engine().map_err(|_| ReadError::Busy)?;
         let snapshot = compaction::snapshot(&engine, &self.state.store).await;
         let snapshot = snapshot.map_err(|error| self.read_error(&error))?;
-        let file = File::open(snapshot.path()).map_err(|error| ReadError::Machine(error.to_string()))?;
-        Ok(Export { revision: snapshot.index(), fresh_as_of_ms, size_bytes: snapshot.size_bytes(), file })
+        let path = snapshot.path().to_owned();
+        let file = File::open(&path).map_err(|error| ReadError::Machine(error.to_string()))?;
+        Ok(Export {
+            revision: snapshot.index(),
+            fresh_as_of_ms,
+            size_bytes: snapshot.size_bytes(),
+            file,
+            path,
+        })
     }
 
     /// Fails while the store may lack a part of the view.
@@ -356,6 +373,7 @@ mod tests {
 
     use super::*;
     use crate::options::Options;
+    use crate::time::now_ms;
 
     fn start() -> (Handle, tempfile::TempDir) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -17,7 +17,7 @@ use crate::error::signal::FatalSignal;
 use crate::error::{FatalError, StartError};
 use crate::membership::join::{self, LocalNode};
 use crate::membership::{
-    Coordinator, bootstrap, failover, leadership, placement, promotion, repair, undrain,
+    Coordinator, bootstrap, failover, leadership, placement, promotion, repair, ticks, undrain,
 };
 use crate::network::acceptor::Acceptor;
 use crate::network::identity::LocalIdentity;
@@ -25,7 +25,7 @@ use crate::network::peer::Peers;
 use crate::network::{keepalive, read_index};
 use crate::options::{Founder, Join, Options};
 use crate::platform::{self, block_in_place};
-use crate::raft::{self, Engine, Raft, quorum_age};
+use crate::raft::{Engine, Raft, quorum_age};
 use crate::reads::catalog::{Catalog, View};
 use crate::reads::freshness::Prover;
 use crate::reads::readiness::{NotReady, Readiness};
@@ -270,7 +270,7 @@ async fn run(
     tasks.spawn(stay_member(state.clone(), founders));
     tasks.spawn(failover::run(raft.clone(), state.append_stream_closed.clone()));
     tasks.spawn(promotion::run(coordinator.clone()));
-    tasks.spawn(raft::tick(raft.clone()));
+    tasks.spawn(ticks::run(coordinator.clone()));
     tasks.spawn(outage::survey(state.clone()));
     tasks.spawn(keepalive::run(raft.clone(), peers.clone()));
     tasks.spawn(prove_freshness(state.clone()));

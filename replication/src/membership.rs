@@ -25,6 +25,7 @@ pub(crate) mod rules;
 pub(crate) mod state_version;
 #[cfg(test)]
 mod testing;
+pub(crate) mod ticks;
 pub(crate) mod undrain;
 
 /// Bounds concurrent join requests, because the leader calls each joining node back.

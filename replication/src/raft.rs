@@ -14,14 +14,11 @@ use openraft::errors::{ClientWriteError, Fatal, RaftError};
 use openraft::raft::ClientWriteResponse;
 use openraft::{Config, Instant as _, RaftMetrics, ServerState};
 
+use crate::clock::Clock;
 use crate::error::Leader;
 use crate::state::machine::StateMachine;
 use crate::storable::{self, Proposal};
-use crate::time::{now_ms, ticker};
 use crate::types::{EncodedCommand, Member, StoredMembership, TypeConfig};
-
-/// How often the leader commits its clock. The `fresh_as_of` of a response is older by up to this.
-const TICK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) type Engine = openraft::Raft<TypeConfig, StateMachine>;
 
@@ -29,6 +26,7 @@ pub(crate) type Engine = openraft::Raft<TypeConfig, StateMachine>;
 #[derive(Clone)]
 pub(crate) struct Raft {
     pub(crate) id: u64,
+    pub(crate) clock: Arc<Clock>,
     config: Arc<Config>,
     phase: Arc<ArcSwap<Phase>>,
     stopping: Arc<AtomicBool>,
@@ -45,7 +43,7 @@ impl Raft {
         let mut metrics = Box::new(RaftMetrics::new_initial(id));
         metrics.membership_config = Arc::new(membership);
         let phase = Arc::new(ArcSwap::from_pointee(Phase::Suspended { cause: String::new(), metrics }));
-        Self { id, config, phase, stopping: Arc::default() }
+        Self { id, clock: Arc::default(), config, phase, stopping: Arc::default() }
     }
 
     pub(crate) fn config(&self) -> &Arc<Config> {
@@ -148,7 +146,10 @@ impl Raft {
         mutation: Mutation,
         timeout: Duration,
     ) -> Result<(), String> {
-        let command = Command { origin: origin.to_owned(), ..Command::by_cluster(actor, mutation, now_ms()) };
+        let command = Command {
+            origin: origin.to_owned(),
+            ..Command::by_cluster(actor, mutation, self.clock.now_ms())
+        };
         let encoded = wire::encode_command(&command);
         storable::check(Proposal::Command(&command, &encoded))?;
         let written = self.client_write(EncodedCommand(encoded));
@@ -170,17 +171,4 @@ pub(crate) fn quorum_age(metrics: &RaftMetrics<TypeConfig>) -> Option<Duration> 
         return Some(Duration::ZERO);
     }
     metrics.last_quorum_acked.map(|acked| acked.elapsed())
-}
-
-/// Commits the leader's clock. A failed tick is not repeated, because the next one replaces it.
-pub(crate) async fn tick(raft: Raft) {
-    let mut interval = ticker(TICK_INTERVAL);
-    loop {
-        interval.tick().await;
-        if raft.is_leader()
-            && let Err(error) = raft.commit("", "", Mutation::Tick, TICK_INTERVAL).await
-        {
-            tracing::debug!(error, "tick not committed");
-        }
-    }
 }

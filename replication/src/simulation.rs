@@ -24,6 +24,8 @@ pub struct Seen {
     pub leads: bool,
     /// Two sets during a joint configuration.
     pub voters: Vec<BTreeSet<u64>>,
+    /// The number of valid SDK keys.
+    pub keys: usize,
 }
 
 pub(crate) fn register(state: &Arc<MemberState>) {
@@ -40,7 +42,8 @@ pub fn nodes() -> Vec<Seen> {
     let up = running.values().filter_map(Weak::upgrade);
     let seen = |state: Arc<MemberState>| {
         let voters = state.raft.membership().membership().get_joint_config().clone();
-        Seen { status: state.status(), leads: state.raft.is_leader(), voters }
+        let keys = state.catalog.view().directory.key_count();
+        Seen { status: state.status(), leads: state.raft.is_leader(), voters, keys }
     };
     up.map(seen).collect()
 }

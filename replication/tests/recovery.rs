@@ -40,7 +40,7 @@ async fn on_disk<T: Send + 'static>(dir: &Path, work: impl FnOnce(Stopped) -> T 
 }
 
 async fn recover(dir: &Path, verdict: Verdict) {
-    on_disk(dir, move |stopped| stopped.recover(&verdict).unwrap()).await;
+    on_disk(dir, move |stopped| stopped.recover(&verdict, 0).unwrap()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -77,6 +77,8 @@ async fn cluster_recovers_from_the_newest_survivor() {
     cluster.publish(&at, "3").await;
     cluster.served(1, &at, "3").await;
     let view = cluster.up[&1].catalog().view();
+    let lost_ms = first.heads[0].time_ms;
+    assert!(view.directory.environment(&at).unwrap().head > lost_ms && view.revision > lost_ms);
     let journal: Vec<String> = view.directory.fleet().events().map(|(_, event)| event.text.clone()).collect();
     assert!(journal.iter().any(|text| text.contains("recovered from node 1 alone")), "{journal:?}");
     for id in 2..=5 {
@@ -104,6 +106,31 @@ async fn an_interrupted_recovery_is_repeated() {
     assert_eq!(judge(&half, &[]).unwrap(), verdict);
     recover(cluster.disk(1), verdict).await;
     cluster.start(1).await;
+    cluster.publish(&at, "2").await;
+    cluster.served(1, &at, "2").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn recovery_interrupted_after_its_snapshot_is_finished_by_a_start() {
+    let (mut cluster, at) = with_shop(3).await;
+    cluster.publish(&at, "1").await;
+    cluster.served(1, &at, "1").await;
+    cluster.stop_all().await;
+    let verdict = judge(&inspect(cluster.disk(1)).await, &[]).unwrap();
+    let (log, saved) = (cluster.disk(1).join("group-1/log"), TempDir::new().unwrap());
+    // A directory in place of the new identity file ends the first attempt after its vote.
+    let obstacle = cluster.disk(1).join("identity.tmp");
+    fs::create_dir(&obstacle).unwrap();
+    let first = verdict.clone();
+    on_disk(cluster.disk(1), move |stopped| stopped.recover(&first, 0).unwrap_err()).await;
+    fs::remove_dir(obstacle).unwrap();
+    copy(&log, saved.path());
+    recover(cluster.disk(1), verdict).await;
+    fs::remove_dir_all(&log).unwrap();
+    copy(saved.path(), &log);
+
+    cluster.start(1).await;
+    cluster.served(1, &at, "1").await;
     cluster.publish(&at, "2").await;
     cluster.served(1, &at, "2").await;
 }
@@ -196,12 +223,22 @@ async fn backup() -> (TempDir, PathBuf, EnvironmentRef) {
 }
 
 fn into(data_dir: &Path, node_id: u64, own: Founder) -> Restore {
-    Restore { cluster_id: "test".to_owned(), from_cluster: None, node_id, own, data_dir: data_dir.to_owned() }
+    Restore {
+        cluster_id: "test".to_owned(),
+        from_cluster: None,
+        node_id,
+        own,
+        data_dir: data_dir.to_owned(),
+        min_version: 0,
+    }
 }
 
 async fn restored(path: PathBuf, plan: Restore) -> Result<(), String> {
     let done = tokio::task::spawn_blocking(move || {
-        verify(&path).and_then(|archive| restore(&archive, &plan)).map_err(|error| error.to_string())
+        verify(&path)
+            .and_then(|archive| restore(&archive, &plan))
+            .map(drop)
+            .map_err(|error| error.to_string())
     });
     done.await.unwrap()
 }
@@ -221,7 +258,7 @@ async fn restored_backup_starts_a_cluster() {
     cluster.publish(&at, "3").await;
     cluster.served(1, &at, "3").await;
     let view = cluster.up[&1].catalog().view();
-    assert_eq!(view.directory.environment(&at).unwrap().head, 3, "versions go on");
+    assert_eq!(view.directory.environment(&at).unwrap().head, view.directory.version_floor());
     let old = view.directory.release(&at, 1).unwrap().clone();
     let document = cluster.up[&1].document(&old).await.unwrap().unwrap();
     assert_eq!(document.open().unwrap(), "1");

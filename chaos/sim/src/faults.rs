@@ -28,13 +28,15 @@ pub(crate) enum Fault {
     Heal,
     /// A node's wall clock is wrong from now on.
     Clock { node: usize, ahead_ms: i64 },
+    /// All wall clocks are 400 days ahead from now on.
+    AllClocks,
 }
 
 impl Fault {
     pub(crate) fn draw(random: &mut Random, nodes: usize) -> Self {
         let node = random.below(nodes);
         let other = (node + 1 + random.below(nodes - 1)) % nodes;
-        match random.below(16) {
+        match random.below(17) {
             0..=3 => Self::Crash { node, down_ms: random.within(10..4_000) },
             4 => Self::PowerCut { down_ms: random.within(10..2_000) },
             5..=6 => {
@@ -45,6 +47,7 @@ impl Fault {
             9 => Self::Hold { one: node, other },
             10 => Self::Slow { one: node, other, latency_ms: random.within(100..600) },
             11 => Self::Clock { node, ahead_ms: random.within(0..7_200_000) as i64 - 3_600_000 },
+            12 => Self::AllClocks,
             _ => Self::Heal,
         }
     }
@@ -86,6 +89,9 @@ impl Faults {
             }
             Fault::Heal => self.heal(sim, plan),
             Fault::Clock { node, ahead_ms } => machine::set_wall_clock(*node, *ahead_ms),
+            Fault::AllClocks => {
+                (0..plan.nodes()).for_each(|node| machine::set_wall_clock(node, 400 * 86_400_000));
+            }
         }
     }
 

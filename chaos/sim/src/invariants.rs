@@ -9,6 +9,7 @@ use crate::history::History;
 
 mod committed;
 mod equal_states;
+mod keys;
 mod log_matching;
 mod votes;
 
@@ -19,6 +20,7 @@ const LOGS_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) struct Invariants {
     committed: committed::Committed,
     states: equal_states::States,
+    keys: keys::Keys,
     logs: log_matching::Logs,
     votes: votes::Votes,
     logs_due: Duration,
@@ -30,6 +32,7 @@ impl Invariants {
     pub(crate) fn check(&mut self, now: Duration, history: &History) -> anyhow::Result<()> {
         let nodes = simulation::nodes();
         self.states.check(&nodes)?;
+        self.keys.check(&nodes)?;
         let summary = nodes.iter().map(summary).collect::<Vec<_>>().join(", ");
         if summary != self.last {
             history.note(now, &summary);

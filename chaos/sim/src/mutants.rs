@@ -11,7 +11,7 @@ use crate::soak;
 /// Names the bug that nodes and clients enable.
 const VARIABLE: &str = "MERIDIAN_PLANTED";
 
-const BUGS: [(&str, &str); 8] = [
+const BUGS: [(&str, &str); 9] = [
     ("ack-before-quorum", "a leader takes entries for written that no follower was sent"),
     ("skip-fsync", "the log says that entries are durable before they are"),
     ("forget-votes", "a node forgets at its start what it voted for"),
@@ -19,6 +19,7 @@ const BUGS: [(&str, &str); 8] = [
     ("local-is-linearizable", "linearizable reads are answered from whatever a node holds"),
     ("hand-out-older", "a reader is given an older version after it changed nodes"),
     ("drop-wake-ups", "watches are not told of every release"),
+    ("expire-on-jump", "a tick that jumps ends the credentials that expire within the jump"),
     ("ignore-limits", "quotas are not enforced"),
 ];
 

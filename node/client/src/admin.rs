@@ -5,5 +5,6 @@ pub(crate) mod backup;
 pub(crate) mod catalog;
 pub(crate) mod cluster;
 pub(crate) mod events;
+mod expired;
 pub(crate) mod operators;
 pub(crate) mod quota;

@@ -114,6 +114,9 @@ impl Cache {
             Some(parent) if parent != Path::new("") => parent,
             _ => Path::new("."),
         };
+        if fs::metadata(&self.path).is_ok_and(|found| !found.is_file()) {
+            return Err(io::Error::other("it is not a regular file"));
+        }
         fs::create_dir_all(directory)?;
         // Always the same name, so that crashes leave at most one behind.
         let mut temporary = self.path.clone().into_os_string();

@@ -7,8 +7,8 @@ use clap::Subcommand;
 
 use crate::commands::drain::Goal;
 use crate::commands::{
-    drain, drill, events, get, gitops, history, journal, keys, members, operators, outcome, placement,
-    projects, publish, quota, slo, status,
+    drain, drill, events, expired, get, gitops, history, journal, keys, members, operators, outcome,
+    placement, projects, publish, quota, slo, status,
 };
 use crate::exit::examples;
 use crate::global::Global;
@@ -32,6 +32,10 @@ pub enum Command {
     /// Create, list, rotate and revoke operator tokens
     #[command(subcommand)]
     Operator(operators::OperatorCommand),
+
+    /// List and reinstate expired keys and tokens
+    #[command(subcommand)]
+    Expired(expired::ExpiredCommand),
 
     /// Show the operator and role of the current token
     #[command(name = "whoami", after_help = examples!("meridian whoami"))]
@@ -217,6 +221,7 @@ async fn dispatch(global: Global, command: Command, output: Output) -> Result<()
         Command::Env(command) => projects::environment(client, command, output).await,
         Command::Key(command) => keys::run(client, command, output).await,
         Command::Operator(command) => operators::run(client, command, output).await,
+        Command::Expired(command) => expired::run(client, command, output).await,
         Command::WhoAmI => output.show(&operators::identity(client.who_am_i().await?)),
         Command::Limit(command) => quota::run(client, command, output).await,
         Command::Publish(args) => publish::publish(&global, args, output).await,

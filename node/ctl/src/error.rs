@@ -197,6 +197,7 @@ impl From<Error> for CommandError {
                         let names = if names.is_empty() { "format".to_owned() } else { names.join(",") };
                         (Kind::DocumentRefused, format!("if that is intended, add `--accept {names}`"))
                     }
+                    "lifetime-over" => (Kind::Failed, "pass a lifetime, such as `--expires 7d`".to_owned()),
                     "no-earlier-version" => {
                         let hint = "`meridian history PROJECT/ENV` shows what there is; name a version with `--to`";
                         (Kind::Failed, hint.to_owned())
@@ -214,6 +215,7 @@ impl From<Error> for CommandError {
             Error::NotFound { reason, .. } => {
                 let hint = match reason.as_str() {
                     "nothing-published" => "publish something with `meridian publish`",
+                    "not-expired" => "`meridian expired list` shows what there is",
                     "unknown-key" => "`meridian key list` shows what there is",
                     "unknown-operator" => "`meridian operator list` shows what there is",
                     "unknown-version" => "`meridian history PROJECT/ENV` shows what there is",

@@ -1,5 +1,6 @@
 //! The file names and the retention of scheduled backups.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// `<cluster>-<time>-<revision>.meridian`. Ordered by revision first, because a node's clock can be wrong.
@@ -32,12 +33,23 @@ impl BackupName {
         ages_ms.all(|age_ms| Duration::from_millis(age_ms) >= interval)
     }
 
-    /// Returns the oldest backups beyond `keep`. Never includes `written`, whatever its revision.
-    pub(super) fn surplus(mut kept: Vec<Self>, written: &Self, keep: usize) -> Vec<Self> {
+    /// Returns the oldest backups beyond `keep`, except the last one of each of the newest `keep_daily` days
+    /// that have one. Never includes `written`, whatever its revision. Ages play no part, because a wrong
+    /// clock would make all backups old at once.
+    pub(super) fn surplus(mut kept: Vec<Self>, written: &Self, keep: usize, keep_daily: usize) -> Vec<Self> {
+        const DAY_MS: u64 = 86_400_000;
         kept.retain(|kept| kept != written);
         kept.sort();
-        kept.truncate((kept.len() + 1).saturating_sub(keep));
-        kept
+        kept.push(written.clone());
+        let (mut days, mut surplus) = (BTreeSet::new(), Vec::new());
+        for (newer, backup) in kept.into_iter().rev().enumerate() {
+            let is_daily = days.len() < keep_daily && days.insert(backup.at_ms / DAY_MS);
+            if newer >= keep && !is_daily {
+                surplus.push(backup);
+            }
+        }
+        surplus.reverse();
+        surplus
     }
 
     /// Accepts only the exact output of [`BackupName::name`].
@@ -98,6 +110,19 @@ mod tests {
     }
 
     #[test]
+    fn backup_retention_keeps_last_of_each_day_despite_clock_jump() {
+        let mut kept = Vec::new();
+        for hour in 0..120 {
+            let clock_hours = if hour == 119 { 400 * 24 } else { hour };
+            let written = BackupName::new("acme", clock_hours * 3_600_000, hour);
+            kept.push(written.clone());
+            let surplus = BackupName::surplus(kept.clone(), &written, 3, 4);
+            kept.retain(|backup| !surplus.contains(backup));
+        }
+        assert_eq!(Vec::from_iter(kept.iter().map(|backup| backup.revision)), [71, 95, 117, 118, 119]);
+    }
+
+    #[test]
     fn backup_retention_removes_oldest_revisions_but_not_newest_file() {
         // Times and revisions.
         let check = |before: &[(u64, u64)], written: (u64, u64), keep, removed: &[(u64, u64)]| {
@@ -105,7 +130,11 @@ mod tests {
             let written = named(&written);
             let kept = before.iter().map(named).chain([written.clone()]).collect();
             let removed: Vec<BackupName> = removed.iter().map(named).collect();
-            assert_eq!(BackupName::surplus(kept, &written, keep), removed, "{before:?}, {written:?}, {keep}");
+            assert_eq!(
+                BackupName::surplus(kept, &written, keep, 0),
+                removed,
+                "{before:?}, {written:?}, {keep}"
+            );
         };
         check(&[], (100, 1), 1, &[]);
         check(&[(100, 1)], (200, 2), 2, &[]);

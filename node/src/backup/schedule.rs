@@ -4,8 +4,8 @@
 //! interval old. No node takes more than one backup per interval of monotonic time, so a clock jump cannot
 //! rotate the history away. Old backups are removed only after a new one is verified.
 
-use std::env::temp_dir;
-use std::io;
+use std::fs;
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -18,9 +18,9 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::retention::BackupName;
-use super::{Target, blocking, store};
+use super::{Target, store};
+use crate::config;
 use crate::observability::telemetry::with_causes;
-use crate::{config, now_ms};
 
 /// Shorter than most backup intervals, so that frequent leader changes do not postpone a backup.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
@@ -93,7 +93,7 @@ async fn take_if_due(
     }
     let place = Target::place(&config.url)?;
     let cluster_id = handle.cluster_id();
-    let at_ms = now_ms();
+    let at_ms = handle.now_ms();
     if !BackupName::is_next_due(&BackupName::among(&place.names().await?, cluster_id), at_ms, config.interval)
     {
         return Ok(());
@@ -101,14 +101,14 @@ async fn take_if_due(
 
     let export = handle.export().await.context("this node wrote no backup")?;
     let (revision, size_bytes) = (export.revision, export.size_bytes);
-    let file = local_copy(export.file).await?;
+    let file = pin(&export.path)?;
     let written = BackupName::new(cluster_id, at_ms, revision);
     let target = place.child(&written.name())?;
     store(file.path(), &target).await?;
     *last = Some(began);
 
     let kept = BackupName::among(&place.names().await?, cluster_id);
-    for old in BackupName::surplus(kept, &written, config.keep) {
+    for old in BackupName::surplus(kept, &written, config.keep, config.keep_daily) {
         place.child(&old.name())?.remove().await?;
     }
     tracing::info!(backup = target.to_string(), bytes = size_bytes, "backup taken and verified");
@@ -117,8 +117,13 @@ async fn take_if_due(
     Ok(())
 }
 
-/// Verification needs a path, which the exported file does not keep.
-async fn local_copy(mut from: std::fs::File) -> anyhow::Result<NamedTempFile> {
-    let copy = move || NamedTempFile::new().and_then(|mut to| io::copy(&mut from, &mut to).map(|_| to));
-    blocking(copy).await.with_context(|| format!("cannot write a temporary file in {}", temp_dir().display()))
+/// Gives a snapshot a second name, because the node may remove the first one during the backup. The link takes
+/// no space, and a start removes it by its suffix.
+fn pin(snapshot: &Path) -> anyhow::Result<NamedTempFile<()>> {
+    let directory = snapshot.parent().expect("a snapshot is in a directory");
+    let link = |path: &Path| {
+        fs::hard_link(snapshot, path).or_else(|_unsupported| fs::copy(snapshot, path).map(drop))
+    };
+    let pinned = tempfile::Builder::new().suffix(".tmp").make_in(directory, link);
+    pinned.with_context(|| format!("cannot make a temporary file in {}", directory.display()))
 }

@@ -99,7 +99,12 @@ impl Target {
         self.local.clone()
     }
 
+    /// Fails for a device, pipe, link or directory, because a backup must not replace it.
     pub(crate) async fn exists(&self) -> anyhow::Result<bool> {
+        if self.local.as_ref().is_some_and(|path| path.symlink_metadata().is_ok_and(|found| !found.is_file()))
+        {
+            bail!("{self} is not a regular file: name a file, or write to stdout with `meridian backup -`");
+        }
         match self.store.head(&self.path).await {
             Ok(_) => Ok(true),
             Err(object_store::Error::NotFound { .. }) => Ok(false),

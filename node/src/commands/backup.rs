@@ -1,17 +1,17 @@
 //! `meridian backup`: takes or verifies one backup.
 
-use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::io::{self, IsTerminal as _, Write};
+use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 use clap::{Args, Subcommand};
 use futures::future::BoxFuture;
 use meridian_ctl::Global;
+use meridian_proto::admin::BackupHeader;
 use meridian_replication::offline::recovery::Archive;
 use serde_json::json;
-use tempfile::NamedTempFile;
 
-use crate::backup::{Target, store, temporary_file, verified};
+use crate::backup::{STDIO, Target, spool_directory, store, temporary_file, verified};
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
@@ -19,7 +19,7 @@ pub struct Backup {
     #[command(subcommand)]
     verify: Option<BackupCommand>,
 
-    /// Destination: a path, file:///path, or s3://bucket/key with credentials from the AWS_… variables
+    /// Destination: a path, - for stdout, file:///path, or s3://bucket/key with credentials from the AWS_… variables
     #[arg(value_name = "FILE|URL", required = true)]
     target: Option<String>,
 
@@ -32,56 +32,75 @@ pub struct Backup {
 enum BackupCommand {
     /// Read a whole backup and report its content or its damage
     Verify {
-        /// The backup
+        /// The backup, or - for stdin
         #[arg(value_name = "FILE|URL")]
         target: String,
     },
 }
 
-pub fn run(global: Global, command: Backup) -> BoxFuture<'static, anyhow::Result<String>> {
+/// Returns the text to print, unless the backup itself went to stdout.
+pub fn run(global: Global, command: Backup) -> BoxFuture<'static, anyhow::Result<Option<String>>> {
     Box::pin(execute(global, command))
 }
 
-async fn execute(global: Global, command: Backup) -> anyhow::Result<String> {
+async fn execute(global: Global, command: Backup) -> anyhow::Result<Option<String>> {
     let as_json = global.output == meridian_ctl::OutputFormat::Json;
     if let Some(BackupCommand::Verify { target }) = command.verify {
-        let target = Target::file(&target)?;
-        let (archive, _fetched) = verified(&target, &std::env::temp_dir()).await?;
-        return Ok(describe("verified", &archive, &target, as_json));
+        let (archive, fetched) = verified(&target, &spool_directory(None)).await?;
+        let shown = if fetched.is_some() { target } else { archive.path.display().to_string() };
+        return Ok(Some(describe("verified", &archive, &shown, as_json)));
     }
-    let target = Target::file(&command.target.unwrap_or_default())?;
+    let target = command.target.unwrap_or_default();
+    if target == STDIO {
+        return stream(global, as_json).await.map(|()| None);
+    }
+    let target = Target::file(&target)?;
     ensure!(
-        command.overwrite || !target.exists().await?,
+        !target.exists().await? || command.overwrite,
         "{target} exists: choose another name, or pass --overwrite"
     );
-    let received = receive(global, &spool(&target)).await?;
+    // The directory of a local backup must have room for the file anyway.
+    let mut received = temporary_file(&spool_directory(target.local().as_deref().and_then(Path::parent)))?;
+    receive(global, &mut received).await?;
     let archive = store(received.path(), &target).await?;
-    Ok(describe("backed up", &archive, &target, as_json))
+    Ok(Some(describe("backed up", &archive, &target.to_string(), as_json)))
 }
 
-/// Prefers the directory of a local backup, because it must have room for the file anyway.
-fn spool(target: &Target) -> PathBuf {
-    let beside = target.local().and_then(|path| path.parent().map(Path::to_owned));
-    beside.unwrap_or_else(std::env::temp_dir)
+/// Uses no temporary file, so that a backup that is piped into encryption never rests on a disk in plain.
+async fn stream(global: Global, as_json: bool) -> anyhow::Result<()> {
+    ensure!(
+        !io::stdout().is_terminal(),
+        "stdout is a terminal: pipe the backup into a program, or name a file"
+    );
+    let BackupHeader { cluster_id, revision, size_bytes, .. } = receive(global, io::stdout()).await?;
+    let summary = match as_json {
+        true => {
+            json!({ "cluster_id": cluster_id, "revision": revision, "size_bytes": size_bytes }).to_string()
+        }
+        false => format!(
+            "sent cluster {cluster_id} at revision {revision} to stdout: check the stored copy with `meridian backup verify`"
+        ),
+    };
+    // A closed stderr does not harm the backup.
+    let _ = writeln!(io::stderr(), "{summary}");
+    Ok(())
 }
 
-const NOT_SENT: &str = "the cluster sent no backup";
-
-async fn receive(global: Global, spool: &Path) -> anyhow::Result<NamedTempFile> {
+async fn receive(global: Global, mut to: impl Write) -> anyhow::Result<BackupHeader> {
+    const NOT_SENT: &str = "the cluster sent no backup";
     let client = global.client().context(NOT_SENT)?;
-    let mut file = temporary_file(spool)?;
     let mut backup = client.backup().await.context(NOT_SENT)?;
     while let Some(chunk) = backup.next().await.context(NOT_SENT)? {
-        file.write_all(&chunk).with_context(|| format!("cannot write {}", file.path().display()))?;
+        to.write_all(&chunk).and_then(|()| to.flush()).context("cannot write the backup")?;
     }
-    Ok(file)
+    Ok(backup.header().clone())
 }
 
-fn describe(done: &str, archive: &Archive, target: &Target, as_json: bool) -> String {
+fn describe(done: &str, archive: &Archive, target: &str, as_json: bool) -> String {
     let Archive { cluster_id, revision, fresh_as_of_ms, environments, documents, .. } = archive;
     if as_json {
         let facts = json!({
-            "target": target.to_string(),
+            "target": target,
             "cluster_id": cluster_id,
             "revision": revision,
             "fresh_as_of_ms": fresh_as_of_ms,

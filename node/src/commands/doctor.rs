@@ -12,6 +12,8 @@ use crate::observability::host_checks::{NodeFacts, diagnose};
 use crate::observability::host_status;
 use crate::server;
 
+pub mod permissions;
+
 /// Returns diagnoses, most urgent first. An invalid configuration yields only its problems.
 pub fn examine(sources: Sources) -> Vec<Diagnosis> {
     let Loaded { config, warnings, .. } = match config::load(sources) {
@@ -31,7 +33,7 @@ pub fn examine(sources: Sources) -> Vec<Diagnosis> {
     let warnings = warnings.into_iter().filter(|warning| !is_judged(warning)).collect();
     // Includes the warnings about joining, which a running member leaves out.
     vitals.configuration_warnings = warnings;
-    let mut diagnoses = vec![listeners(&config)];
+    let mut diagnoses = vec![listeners(&config), permissions::diagnose(&config)];
     let told = NodeFacts { who: "this machine".to_owned(), votes: false, vitals: &vitals };
     diagnoses.extend(diagnose(&[told], crate::now_ms()));
     sort_by_severity(&mut diagnoses);

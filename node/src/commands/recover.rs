@@ -10,6 +10,8 @@ use anyhow::{Context as _, bail, ensure};
 use clap::{Args, Subcommand};
 use meridian_replication::offline::recovery::{Inspection, Recovered, Stopped, Verdict, judge};
 
+use super::continuation::{self, Floor};
+
 mod text;
 
 #[derive(Debug, Args)]
@@ -29,6 +31,9 @@ pub struct Recover {
     /// The confirmation phrase, for use without a terminal
     #[arg(long, value_name = "PHRASE")]
     confirm: Option<String>,
+
+    #[command(flatten)]
+    floor: Floor,
 }
 
 #[derive(Debug, Subcommand)]
@@ -55,10 +60,13 @@ pub fn run(command: Recover, as_json: bool) -> anyhow::Result<String> {
     let verdict = judge(stopped.inspection(), &survivors)?;
     let warning = text::warning(stopped.inspection(), &verdict);
     confirm(&verdict, &warning, command.confirm.as_deref())?;
-    let Recovered { node_id, at } = stopped.recover(&verdict)?;
+    let Recovered { node_id, at, continuation } = stopped.recover(&verdict, command.floor.min_version)?;
     Ok(match as_json {
-        true => serde_json::json!({ "node_id": node_id, "term": at.term, "index": at.index }).to_string(),
-        false => text::recovered(&verdict),
+        true => serde_json::json!({
+            "node_id": node_id, "term": at.term, "index": at.index, "continuation": continuation,
+        })
+        .to_string(),
+        false => format!("{}\n{}", text::recovered(&verdict), continuation::text(continuation)),
     })
 }
 

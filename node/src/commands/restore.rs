@@ -1,37 +1,37 @@
 //! `meridian restore`: starts a new cluster from a backup, in the empty data directory of a stopped node.
 
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
 
 use clap::Args;
 use futures::future::BoxFuture;
 use meridian_replication::offline::recovery::{self, Restore};
 
-use crate::backup::{Target, blocking, verified};
+use super::continuation::{self, Floor};
+use crate::backup::{blocking, spool_directory, verified};
 use crate::config::Config;
 
 #[derive(Debug, Args)]
 pub struct Source {
-    /// The backup: a path, file:///path, or s3://bucket/key with credentials from AWS_… in the environment
+    /// The backup: a path, - for stdin, file:///path, or s3://bucket/key with credentials from AWS_… in the environment
     #[arg(value_name = "FILE|URL")]
     target: String,
 
     /// Accept a backup of this other cluster, and restore it under the configured cluster_id
     #[arg(long, value_name = "CLUSTER")]
     from_cluster: Option<String>,
+
+    #[command(flatten)]
+    floor: Floor,
 }
 
 /// Verifies and restores the backup, and returns the text to print.
-pub fn run(source: Source, config: &Config) -> BoxFuture<'_, anyhow::Result<String>> {
-    Box::pin(restored(source, config))
+pub fn run(source: Source, config: &Config, as_json: bool) -> BoxFuture<'_, anyhow::Result<String>> {
+    Box::pin(restored(source, config, as_json))
 }
 
-async fn restored(source: Source, config: &Config) -> anyhow::Result<String> {
-    let target = Target::file(&source.target)?;
+async fn restored(source: Source, config: &Config, as_json: bool) -> anyhow::Result<String> {
     // Downloads next to the data directory, because that disk must have room for the data anyway.
-    let beside = config.data_dir.parent().filter(|parent| parent.is_dir()).map(Path::to_owned);
-    let spool = beside.unwrap_or_else(std::env::temp_dir);
-    let (archive, fetched) = verified(&target, &spool).await?;
+    let (archive, fetched) = verified(&source.target, &spool_directory(config.data_dir.parent())).await?;
     let options = config.replication();
     let restore = Restore {
         cluster_id: options.cluster_id,
@@ -39,11 +39,18 @@ async fn restored(source: Source, config: &Config) -> anyhow::Result<String> {
         node_id: options.node_id,
         own: options.own,
         data_dir: options.data_dir,
+        min_version: source.floor.min_version,
     };
     let (node_id, cluster_id) = (restore.node_id, restore.cluster_id.clone());
     let revision = archive.revision;
-    blocking(move || recovery::restore(&archive, &restore)).await?;
+    let continuation = blocking(move || recovery::restore(&archive, &restore)).await?;
     drop(fetched);
+    if as_json {
+        let facts = serde_json::json!({
+            "cluster_id": cluster_id, "node_id": node_id, "revision": revision, "continuation": continuation,
+        });
+        return Ok(facts.to_string());
+    }
     let data_dir = config.data_dir.display();
     let roots = match std::fs::metadata(&config.data_dir) {
         Ok(found) if found.uid() == 0 => format!(
@@ -53,6 +60,7 @@ async fn restored(source: Source, config: &Config) -> anyhow::Result<String> {
     };
     Ok(format!(
         "restored cluster {cluster_id} at revision {revision} on node {node_id}, its only voter. start it, then let the \
-         others join: empty data directories, and `join.seeds` with this node's peer address{roots}"
+         others join: empty data directories, and `join.seeds` with this node's peer address\n{}{roots}",
+        continuation::text(continuation)
     ))
 }

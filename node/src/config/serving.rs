@@ -59,6 +59,8 @@ pub struct Backup {
     pub url: String,
     pub interval: Duration,
     pub keep: usize,
+    /// The number of days whose last backup is kept too.
+    pub keep_daily: usize,
 }
 
 /// The HTTP endpoint to which SDK events are forwarded.
@@ -142,6 +144,7 @@ impl Backup {
         let url = table.find::<String>("url");
         let interval = table.ms("interval_ms", 3_600_000, INTERVAL_MS);
         let keep = table.count("keep", 24, BACKUPS_KEPT, "backups");
+        let keep_daily = table.count("keep_daily", 0, 0..=*BACKUPS_KEPT.end(), "days");
         let url = url?;
         if !is_url(&url) {
             table.refuse(
@@ -150,7 +153,7 @@ impl Backup {
                  environment of the process",
             );
         }
-        Some(Self { url, interval, keep })
+        Some(Self { url, interval, keep, keep_daily })
     }
 }
 

@@ -28,6 +28,7 @@ mod cluster;
 pub mod console;
 mod drill;
 mod events;
+mod expired;
 mod fleet;
 mod keys;
 mod last_use;
@@ -170,6 +171,8 @@ calls! {
     rotate_operator(RotateOperatorRequest) -> RotateOperatorResponse:
         |caller, asked| caller.rotate_operator(asked).await;
     get_last_use(GetLastUseRequest) -> GetLastUseResponse: |caller, asked| caller.get_last_use(asked).await;
+    list_expired(ListExpiredRequest) -> ListExpiredResponse: |caller, asked| caller.list_expired(&asked);
+    reinstate(ReinstateRequest) -> ReinstateResponse: |caller, asked| caller.reinstate(asked).await;
     set_limit(SetLimitRequest) -> SetLimitResponse: |caller, asked| caller.set_limit(asked).await;
     list_limits(ListLimitsRequest) -> ListLimitsResponse: |caller, _| caller.list_limits();
     publish(PublishRequest) -> PublishResponse: |caller, asked| caller.publish(asked).await;

@@ -15,11 +15,13 @@ meridian_model::names! {
     EVENTS_WATCHED = "events-watched";
     EXISTS = "exists";
     INVALID_DOCUMENT = "invalid-document";
+    LIFETIME_OVER = "lifetime-over";
     LIMIT_REACHED = "limit-reached";
     MEMBER_RULES = "member-rules";
     NO_EARLIER_VERSION = "no-earlier-version";
     NO_MAJORITY = "no-majority";
     NONE_WOULD_SERVE = "none-would-serve";
+    NOT_EXPIRED = "not-expired";
     NOTHING_PUBLISHED = "nothing-published";
     OTHER_DRILL = "other-drill";
     PLACEMENT_CONFLICT = "placement-conflict";

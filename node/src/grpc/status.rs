@@ -221,6 +221,8 @@ pub(super) fn reason(refusal: &Refusal) -> (Code, &'static str, u64) {
         Refusal::PlacementConflict { current, .. } => {
             (Code::FailedPrecondition, reason::PLACEMENT_CONFLICT, *current)
         }
+        Refusal::NotExpired(_) => (Code::NotFound, reason::NOT_EXPIRED, 0),
+        Refusal::LifetimeOver(_) => (Code::FailedPrecondition, reason::LIFETIME_OVER, 0),
         Refusal::Abandoned => (Code::Aborted, reason::ABANDONED, 0),
         Refusal::RequestIdReused => (Code::InvalidArgument, reason::REQUEST_ID_REUSED, 0),
     }

@@ -287,11 +287,11 @@ impl Context {
     }
 
     /// Rejects a version that never existed, because the client would wait forever. Accepts it if no leader
-    /// is reachable, because this node may be lagging.
+    /// is reachable, because this node may be lagging, and if a restore may have lost it.
     async fn check_since(&self, since: Version, at: &EnvironmentRef) -> Result<(), Refusal> {
         let newest = || {
             let view = self.access.replica.catalog().view();
-            view.directory.environment(at).map_or(0, |environment| environment.head)
+            view.directory.environment(at).map_or(0, |environment| environment.next_version() - 1)
         };
         if since <= newest() || self.access.checker.catch_up().await.is_err() {
             return Ok(());

@@ -18,6 +18,8 @@ pub(crate) enum Subject {
     Configuration,
     /// Addresses of a node that does not run.
     Listeners,
+    /// Files of a node that does not run.
+    Permissions,
     Certificates,
     Disk,
     /// Round trips between voters.
@@ -40,6 +42,7 @@ impl Subject {
             Self::Versions => ("versions", "draining-and-rolling-restarts.md"),
             Self::Configuration => ("configuration", "running-a-node.md#configuration"),
             Self::Listeners => ("listeners", "running-a-node.md#ports-and-who-may-reach-them"),
+            Self::Permissions => ("permissions", "doctor.md#a-node-does-not-start"),
             Self::Certificates => ("certificates", "security.md#renew"),
             Self::Disk => ("disk", "doctor.md#disk"),
             Self::Latency => ("latency", "doctor.md#latency"),
@@ -113,7 +116,7 @@ mod tests {
     fn each_subject_has_unique_name_and_existing_runbook() {
         use Subject::*;
         let of_cluster = [State, Quorum, Drill, Leader, Clocks, Votes, Members, Versions];
-        let of_host = [Configuration, Listeners, Certificates, Disk, Latency, Limits];
+        let of_host = [Configuration, Listeners, Permissions, Certificates, Disk, Latency, Limits];
         let mut names = BTreeSet::new();
         let pages = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operations");
         for subject in of_cluster.into_iter().chain(of_host) {

@@ -19,8 +19,10 @@ use crate::config::Config;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// An upstream that sent invalid state, or that of another cluster, would send it again at once.
-const INVALID_STATE_BACKOFF: Duration = Duration::from_secs(1);
+/// An upstream that sent invalid state, or that of another cluster, would send it again at once. The pause
+/// doubles up to the maximum, because each attempt transfers all rows.
+const MIN_INVALID_STATE_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_INVALID_STATE_BACKOFF: Duration = Duration::from_secs(60);
 
 /// Caps the backoff between switches while all upstreams are stale. Each switch transfers all rows.
 const MAX_STAY: Duration = Duration::from_secs(300);
@@ -63,6 +65,7 @@ pub(crate) struct UpstreamSync {
     stale_after: Duration,
     /// The minimum time on an upstream, even a stale one.
     stay: Duration,
+    invalid_state_backoff: Duration,
     connected_at: Option<Instant>,
     /// Whether the lag of this upstream was logged.
     logged_behind: bool,
@@ -87,6 +90,7 @@ pub(crate) async fn open(
         metrics,
         stale_after,
         stay: stale_after,
+        invalid_state_backoff: MIN_INVALID_STATE_BACKOFF,
         connected_at: None,
         logged_behind: false,
     };
@@ -147,6 +151,7 @@ impl UpstreamSync {
                 match self.receiver.take(*message).await {
                     Ok(Taken::Part) => {}
                     Ok(Taken::Shown(_)) => {
+                        self.invalid_state_backoff = MIN_INVALID_STATE_BACKOFF;
                         if self.replica.staleness().is_some_and(|staleness| staleness <= self.stale_after) {
                             self.stay = self.stale_after;
                         }
@@ -154,7 +159,9 @@ impl UpstreamSync {
                     Ok(Taken::Behind { told, shown }) => self.note_behind(told, shown),
                     Err(error) => {
                         self.leave(&error.to_string());
-                        sleep(INVALID_STATE_BACKOFF).await;
+                        sleep(self.invalid_state_backoff).await;
+                        self.invalid_state_backoff =
+                            (self.invalid_state_backoff * 2).min(MAX_INVALID_STATE_BACKOFF);
                     }
                 }
             }
@@ -171,7 +178,7 @@ impl UpstreamSync {
                 told,
                 shown,
                 "the upstream has an earlier state than this edge serves: ignored until it has caught up; if \
-                 the cluster was restored from a backup, empty this edge's data_dir"
+                 the cluster was founded anew, empty this edge's data_dir"
             );
         }
     }

@@ -85,6 +85,6 @@ start_node --set "data_dir=$work/restored"
 "$binary" get shop/live | cmp - "$work/6.json"
 "$binary" get shop/live --version 1 | cmp - "$work/1.json"
 until_ok "$binary" publish shop/live "$work/1.json" --format json --message "after the restore"
-"$binary" history shop/live --limit 1 --output json | grep -q '"version":7'
+"$binary" history shop/live --limit 1 --output json | grep -qE '"version":[0-9]{13},'
 stop_node
 echo "OK: backups in S3"

@@ -1,9 +1,10 @@
-//! One node's wall clock jumps by an hour in each direction.
+//! Wrong wall clocks, and the way back from an expiry.
 
 use std::path::Path;
+use std::time::UNIX_EPOCH;
 use std::{env, fs};
 
-use super::support::{ManualCluster, Node, SOON, eventually};
+use super::support::{CommandOutput, ManualCluster, Node, SOON, eventually, meridian_with, until};
 
 const LIBRARIES: [&str; 3] = [
     "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1",
@@ -21,7 +22,10 @@ fn clock_jump_affects_neither_freshness_nor_order() {
     };
     let directory = tempfile::tempdir().unwrap();
     let offset = directory.path().join("offset");
-    let jump = |by: &str| fs::write(&offset, by).unwrap();
+    let jump = |by: &str| {
+        let next = offset.with_extension("next");
+        fs::write(&next, by).and_then(|()| fs::rename(next, &offset)).unwrap();
+    };
     jump("+0");
     let variables = [
         ("LD_PRELOAD", library.as_str()),
@@ -38,37 +42,90 @@ fn clock_jump_affects_neither_freshness_nor_order() {
     cluster.nodes.iter().for_each(Node::wait_ready);
     cluster.seed_release("0");
 
-    // Followers measure propagation against the leader's clock, which they sample once a second.
-    cluster.meridian(&["leader", "transfer", "--to", "1"]).ok();
-    cluster.nodes[1].wait_counted("meridian_propagation_seconds_count");
-    jump("+1h");
-    cluster.nodes[1].wait_counted("meridian_clock_jumps_total");
+    let secrets = key_and_token(&cluster).map(|(_, secret)| secret);
 
     let mut version = 1;
-    for by in ["+1h", "-1h", "+0"] {
-        jump(by);
-        // The node with the wrong clock first follows, then leads.
-        for leader in ["2", "1"] {
-            cluster.meridian(&["leader", "transfer", "--to", leader]).ok();
-            version += 1;
-            cluster.publish(&version.to_string()).ok();
-            for node in &cluster.nodes {
-                let told = eventually("each node proves that it is fresh", SOON, || {
-                    let ran = node.meridian(&["get", "shop/live", "--linearizable", "--output", "json"]);
-                    (ran.code == 0).then(|| ran.json())
-                });
-                assert_eq!(told["version"], version, "node {} after {by}", node.id);
-                let fresh =
-                    node.meridian(&["get", "shop/live", "--max-staleness", "5s", "--output", "json"]).json();
-                assert_eq!(fresh["degraded"], "", "node {} after {by}", node.id);
-            }
+    let mut publish_and_read = || {
+        version += 1;
+        cluster.publish(&version.to_string()).ok();
+        for (node, secret) in cluster.nodes.iter().zip(secrets.iter().cycle()) {
+            let line = ["get", "shop/live", "--linearizable", "--output", "json"];
+            let told = eventually("each node proves that it is fresh", SOON, || {
+                let ran = with_secret(node, secret, &line);
+                (ran.code == 0).then(|| ran.json())
+            });
+            assert_eq!(told["version"], version, "node {}", node.id);
         }
+    };
+    let now_ms = || UNIX_EPOCH.elapsed().unwrap().as_millis() as u64;
+    let began_ms = now_ms();
+    for by in ["+400d", "-365d"] {
+        jump("+0");
+        until("node 1 leads", || cluster.meridian(&["leader", "transfer", "--to", "1"]).code == 0);
+        jump(by);
+        let jumped_ms = now_ms();
+        publish_and_read();
+        until("the leader hands over", || cluster.leader() != 0);
+        until("three seconds are committed", || {
+            publish_and_read();
+            cluster.status()[1]["fresh_as_of"].as_u64() > Some(jumped_ms + 3_000)
+        });
     }
     let history = cluster.meridian(&["history", "shop/live", "--output", "json"]).json();
-    let releases = history["releases"].as_array().unwrap().iter();
-    let times: Vec<u64> = releases.map(|release| release["time_ms"].as_u64().unwrap()).collect();
-    assert!(times.windows(2).all(|pair| pair[0] > pair[1]), "newest first: {times:?}");
-    // `status --check` could still report the jump, because the cluster's clock never goes back.
-    let status = cluster.status();
-    assert!(status.iter().all(|node| node["healthy"] == true), "{status:?}");
+    let releases = history["releases"].as_array().unwrap().iter().filter(|release| release["version"] != 1);
+    let times = releases.map(|release| release["time_ms"].as_u64().unwrap());
+    let times: Vec<u64> = [now_ms() + 5_000].into_iter().chain(times).chain([began_ms - 5_000]).collect();
+    assert!(times.is_sorted_by(|newer, older| newer > older), "{times:?}");
+    assert!(!cluster.meridian(&["journal"]).ok().contains("state version"), "no tick has jumped");
+}
+
+#[test]
+fn expired_key_and_token_work_again_when_reinstated() {
+    let cluster = ManualCluster::seeded(1, "1");
+    let node = &cluster.nodes[0];
+    cluster.meridian(&["expired", "reinstate", "0123456789abcdef"]).fails(3, &["meridian expired list"]);
+    assert!(!cluster.meridian(&["journal"]).ok().contains("state version"));
+    let [(key_id, key), (token_id, token)] = key_and_token(&cluster);
+    cluster.meridian(&["key", "rotate", &key_id, "--overlap", "1s"]).ok();
+    cluster.meridian(&["operator", "rotate", &token_id, "--overlap", "1s"]).ok();
+    let expired = eventually("both expire", SOON, || {
+        let listed = cluster.meridian(&["expired", "list", "--output", "json"]).json();
+        listed["expired"].as_array().filter(|expired| expired.len() == 2).cloned()
+    });
+    cluster.meridian(&["project", "create", "blog"]).ok();
+    let [stranger, brief] = [["--project", "blog"], ["--expires", "10m"]].map(|[flag, value]| {
+        cluster.meridian(&["operator", "create", "ann", "--role", "admin", flag, value]).ok()
+    });
+    for (row, secret) in expired.iter().zip(&[key, token]) {
+        let id = row["id"].as_str().unwrap();
+        let reinstate = ["expired", "reinstate", id, "--expires", "1h"];
+        assert_ne!(with_secret(node, secret, &["get", "shop/live"]).code, 0);
+        assert!(!with_secret(node, &stranger, &["expired", "list"]).ok().contains(id));
+        assert_ne!(with_secret(node, &stranger, &reinstate).code, 0);
+        if row["kind"] == "token" {
+            assert!(with_secret(node, &brief, &reinstate).stderr.contains("longer validity"));
+        }
+        cluster.meridian(&reinstate[..3]).fails(1, &["is over", "--expires"]);
+        cluster.meridian(&reinstate).ok();
+        assert_eq!(with_secret(node, secret, &["get", "shop/live"]).ok(), "1");
+    }
+}
+
+/// The ids and secrets of a new key and a new token, both valid for 90 days.
+fn key_and_token(cluster: &ManualCluster) -> [(String, String); 2] {
+    let create = |line: &[&str], secret: &str| {
+        let created = cluster.meridian(&[line, &["--expires", "90d", "--output", "json"]].concat()).json();
+        ["id", secret].map(|field| created[field].as_str().unwrap().to_owned()).into()
+    };
+    [
+        create(&["key", "create", "shop/live"], "secret"),
+        create(&["operator", "create", "ci", "--role", "reader"], "token"),
+    ]
+}
+
+fn with_secret(node: &Node, secret: &str, line: &[&str]) -> CommandOutput {
+    meridian_with(
+        &[("MERIDIAN_ENDPOINTS", &node.listen.grpc.to_string()), ("MERIDIAN_TOKEN", secret.trim())],
+        line,
+    )
 }

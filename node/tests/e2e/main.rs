@@ -29,6 +29,7 @@ mod regions;
 mod released;
 mod reload;
 mod restart;
+mod restore;
 mod secrets;
 mod statsig;
 mod support;

@@ -42,12 +42,12 @@ fn recover_continues_from_longest_log() {
     let phrase = told.split("--confirm \"").nth(1).unwrap().split('"').next().unwrap().to_owned();
     assert!(phrase.starts_with("recover acme from node 1 at "), "{phrase}");
     recover(&dirs[0], second, &["--confirm", "yes"]).fails(1, &["nothing was changed"]);
-    recover(&dirs[0], second, &["--confirm", &phrase]).ok();
+    assert!(recover(&dirs[0], second, &["--confirm", &phrase]).ok().contains("versions continue at"));
     recover(&dirs[0], second, &["--confirm", &phrase]).fails(1, &[]);
 
     cluster.nodes[0].start_ready();
     assert_eq!(cluster.nodes[0].meridian(&["get", "shop/live"]).ok(), "2");
-    cluster.publish("3").ok();
+    assert!(cluster.publish("3").ok().contains("history/gap"));
 
     // The other survivor learns that it was removed, and joins as a new node.
     cluster.nodes[1].start();

@@ -81,6 +81,8 @@ fn table(key_id: &str, operator_id: &str) -> Vec<Row> {
         }),
         row!("ListOperators" list_operators Reader Any ListOperatorsRequest {}),
         row!("GetLastUse" get_last_use Reader Any GetLastUseRequest::default()),
+        row!("ListExpired" list_expired Reader Any ListExpiredRequest::default()),
+        row!("Reinstate" reinstate Admin Shop ReinstateRequest { id: key(), valid_for_ms: None, request_id: id() }),
         row!("RevokeOperator" revoke_operator Admin Shop RevokeOperatorRequest { id: token(), request_id: id() }),
         row!("RotateOperator" rotate_operator Admin Shop RotateOperatorRequest {
             id: token(), request_id: id(), ..Default::default()

@@ -229,6 +229,39 @@ pub struct GetLastUseResponse {
     pub missing_nodes: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListExpiredRequest {
+    /// Empty for the first page.
+    #[prost(string, tag = "1")]
+    pub after_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListExpiredResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub keys: ::prost::alloc::vec::Vec<SdkKey>,
+    #[prost(message, repeated, tag = "2")]
+    pub operators: ::prost::alloc::vec::Vec<Operator>,
+    /// Empty after the last page.
+    #[prost(string, tag = "3")]
+    pub next_after_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReinstateRequest {
+    /// The id of a key or token.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// Absent: until its original expiry, which must be in the future.
+    #[prost(uint64, optional, tag = "2")]
+    pub valid_for_ms: ::core::option::Option<u64>,
+    #[prost(string, tag = "3")]
+    pub request_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReinstateResponse {
+    /// Absent only in the response to a retry, if the credential has ended since.
+    #[prost(uint64, optional, tag = "1")]
+    pub expires_at_ms: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RevokeOperatorRequest {
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
@@ -1828,6 +1861,58 @@ pub mod admin_service_client {
                 .insert(GrpcMethod::new("meridian.admin.v1.AdminService", "GetLastUse"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the keys and tokens that expired in the last seven days, by id.
+        pub async fn list_expired(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListExpiredRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListExpiredResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v1.AdminService/ListExpired",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("meridian.admin.v1.AdminService", "ListExpired"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Makes one of them valid again, with its secret, rights and quota.
+        pub async fn reinstate(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReinstateRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReinstateResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v1.AdminService/Reinstate",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("meridian.admin.v1.AdminService", "Reinstate"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Overrides the quota of a project or an SDK key on every node.
         pub async fn set_limit(
             &mut self,
@@ -2450,6 +2535,22 @@ pub mod admin_service_server {
             request: tonic::Request<super::GetLastUseRequest>,
         ) -> std::result::Result<
             tonic::Response<super::GetLastUseResponse>,
+            tonic::Status,
+        >;
+        /// Lists the keys and tokens that expired in the last seven days, by id.
+        async fn list_expired(
+            &self,
+            request: tonic::Request<super::ListExpiredRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListExpiredResponse>,
+            tonic::Status,
+        >;
+        /// Makes one of them valid again, with its secret, rights and quota.
+        async fn reinstate(
+            &self,
+            request: tonic::Request<super::ReinstateRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReinstateResponse>,
             tonic::Status,
         >;
         /// Overrides the quota of a project or an SDK key on every node.
@@ -3262,6 +3363,96 @@ pub mod admin_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetLastUseSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v1.AdminService/ListExpired" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListExpiredSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::ListExpiredRequest>
+                    for ListExpiredSvc<T> {
+                        type Response = super::ListExpiredResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListExpiredRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::list_expired(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListExpiredSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v1.AdminService/Reinstate" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReinstateSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::ReinstateRequest>
+                    for ReinstateSvc<T> {
+                        type Response = super::ReinstateResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReinstateRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::reinstate(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReinstateSvc(inner);
                         let codec = crate::codec::Prost::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

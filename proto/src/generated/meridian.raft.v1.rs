@@ -17,7 +17,7 @@ pub struct Command {
     pub traceparent: ::prost::alloc::string::String,
     #[prost(
         oneof = "command::Mutation",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 32, 33"
     )]
     pub mutation: ::core::option::Option<command::Mutation>,
 }
@@ -63,6 +63,10 @@ pub mod command {
         SetLimit(super::SetLimit),
         #[prost(message, tag = "28")]
         RaiseStateVersion(super::RaiseStateVersion),
+        #[prost(message, tag = "32")]
+        Reinstate(super::Reinstate),
+        #[prost(message, tag = "33")]
+        SkipVersions(super::SkipVersions),
     }
 }
 /// Decodes only this field of a `Command`.
@@ -241,6 +245,21 @@ pub struct RotateOperator {
     #[prost(uint64, optional, tag = "5")]
     pub valid_for_ms: ::core::option::Option<u64>,
 }
+/// Makes an expired key or token valid again.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Reinstate {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub id: ::prost::bytes::Bytes,
+    /// Absent: until its original expiry.
+    #[prost(uint64, optional, tag = "2")]
+    pub valid_for_ms: ::core::option::Option<u64>,
+}
+/// Lets the versions and release times of all environments continue at `floor` or above.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SkipVersions {
+    #[prost(uint64, tag = "1")]
+    pub floor: u64,
+}
 /// Sets a quota override, or removes it if `quota` is absent.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetLimit {
@@ -384,6 +403,9 @@ pub struct ClockRow {
     /// Last committed time, Unix milliseconds.
     #[prost(uint64, tag = "1")]
     pub time_ms: u64,
+    /// No credential expires before this time. 0 unless the clock has jumped.
+    #[prost(uint64, tag = "2")]
+    pub expiry_held_until_ms: u64,
 }
 /// Absent in version 1.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -402,7 +424,7 @@ pub struct EnvironmentRow {
     pub created_at_ms: u64,
     #[prost(uint64, tag = "2")]
     pub head_version: u64,
-    /// Time of the newest release; the next one's is larger.
+    /// The time of the next release is larger.
     #[prost(uint64, tag = "3")]
     pub last_time_ms: u64,
     /// The version for regions that are not in `served_by_region`. 0: none.
@@ -413,6 +435,9 @@ pub struct EnvironmentRow {
     /// SDK keys that read this environment.
     #[prost(uint32, tag = "6")]
     pub key_count: u32,
+    /// The lowest number that a new release may get. 0 unless the cluster was restored or recovered.
+    #[prost(uint64, tag = "10")]
+    pub version_floor: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RegionPointer {
@@ -468,6 +493,35 @@ pub struct OperatorRow {
     pub created_at_ms: u64,
     #[prost(uint64, optional, tag = "6")]
     pub expires_at_ms: ::core::option::Option<u64>,
+}
+/// A key or token that has expired and can be reinstated.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExpiredRow {
+    #[prost(uint64, tag = "1")]
+    pub kept_until_ms: u64,
+    /// The quota override of a key.
+    #[prost(message, optional, tag = "4")]
+    pub quota: ::core::option::Option<Quota>,
+    #[prost(oneof = "expired_row::Credential", tags = "2, 3")]
+    pub credential: ::core::option::Option<expired_row::Credential>,
+}
+/// Nested message and enum types in `ExpiredRow`.
+pub mod expired_row {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Credential {
+        /// An encoded `KeyRow`.
+        #[prost(bytes, tag = "2")]
+        Key(::prost::bytes::Bytes),
+        /// An encoded `OperatorRow`.
+        #[prost(bytes, tag = "3")]
+        Operator(::prost::bytes::Bytes),
+    }
+}
+/// The first version of new environments.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VersionFloorRow {
+    #[prost(uint64, tag = "1")]
+    pub floor: u64,
 }
 /// The quota override of a project or an SDK key.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

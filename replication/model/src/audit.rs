@@ -37,6 +37,7 @@ pub mod action {
         NOTE = "note";
         PUBLISH = "publish";
         RAISE_STATE_VERSION = "raise-state-version";
+        REINSTATE = "reinstate";
         RETIRE = "retire";
         REVOKE_KEY = "revoke-key";
         REVOKE_OPERATOR = "revoke-operator";
@@ -46,6 +47,7 @@ pub mod action {
         SET_LIMIT = "set-limit";
         SET_PLACEMENT = "set-placement";
         SETTLE = "settle";
+        SKIP_VERSIONS = "skip-versions";
         UNDRAIN = "undrain";
     }
 }

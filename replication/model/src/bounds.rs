@@ -26,6 +26,18 @@ pub const MAX_OVERLAP_MS: u64 = 90 * 24 * 3_600 * 1_000;
 /// The rest expires with later ticks, so that a mass expiry does not stall the log.
 pub const MAX_EXPIRED_PER_TICK: usize = 1_000;
 
+/// A larger step between two ticks is a jump of the clock. Elections and restarts take less.
+pub const MAX_TICK_STEP_MS: u64 = 60_000;
+
+/// No credential expires for this long after a jump, so that time synchronization can take the jump back.
+pub const EXPIRY_HOLD_MS: u64 = 5 * 60_000;
+
+/// An expired credential can be reinstated for this long, which covers a week of holidays.
+pub const EXPIRED_KEPT_MS: u64 = 7 * 24 * 3_600 * 1_000;
+
+/// All tokens, and nine keys of each environment that the design targets. Beyond it, the oldest are dropped.
+pub const MAX_EXPIRED: usize = 100_000;
+
 pub const MAX_QUOTA_OVERRIDES: usize = 10_000;
 
 /// A record takes about 350 bytes of memory, and at most 1,700 (85 MB in total). This covers months of human

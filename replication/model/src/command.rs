@@ -82,6 +82,17 @@ pub enum Mutation {
         overlap_ms: u64,
         valid_for_ms: Option<u64>,
     },
+    /// Makes an expired key or token valid again.
+    Reinstate {
+        id: KeyId,
+        /// `None` keeps the original expiry.
+        valid_for_ms: Option<u64>,
+    },
+    /// Lets versions and release times continue above those of a lost history. Applied offline, never proposed.
+    SkipVersions {
+        /// A version, and also a time in Unix milliseconds.
+        floor: Version,
+    },
     SetQuota {
         target: QuotaTarget,
         /// `None` restores the default quota.
@@ -141,6 +152,7 @@ impl Mutation {
     /// The state version that the cluster must have before the leader proposes this.
     pub fn state_version(&self) -> u32 {
         match self {
+            Self::Reinstate { .. } | Self::SkipVersions { .. } => 2,
             Self::RaiseStateVersion { version } => *version,
             Self::Publish { keep_format: true, .. } => 2,
             Self::Tick

@@ -1,6 +1,7 @@
 //! Credentials: SDK keys, which read one environment, and operator tokens.
 
 use crate::ids::{EnvironmentRef, KeyHash};
+use crate::quota::QuotaOverride;
 
 mod operator;
 
@@ -17,6 +18,28 @@ pub struct SdkKey {
     pub created_at_ms: u64,
     /// The first tick at or after this time removes the key.
     pub expires_at_ms: Option<u64>,
+}
+
+/// An expired credential. It grants no access, and an operator can reinstate it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Expired {
+    pub credential: ExpiredCredential,
+    pub kept_until_ms: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ExpiredCredential {
+    Key(SdkKey, Option<QuotaOverride>),
+    Operator(Operator),
+}
+
+impl ExpiredCredential {
+    pub fn hash(&self) -> KeyHash {
+        match self {
+            Self::Key(key, _) => key.hash,
+            Self::Operator(operator) => operator.hash,
+        }
+    }
 }
 
 /// An invalid secret. The message never quotes it.

@@ -114,6 +114,7 @@ pub mod rule {
         FLAGD_UNKNOWN_VARIANT = "flagd/unknown-variant";
         FLAGD_WRONG_ARGUMENT = "flagd/wrong-argument";
         FLAGD_WRONG_TYPE = "flagd/wrong-type";
+        HISTORY_GAP = "history/gap";
         JSON_DUPLICATE_KEY = "json/duplicate-key";
         JSON_INVALID = "json/invalid";
         JSON_NOT_UTF8 = "json/not-utf8";

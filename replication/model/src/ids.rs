@@ -91,7 +91,7 @@ impl fmt::Display for EnvironmentRef {
     }
 }
 
-/// The number of a release within its environment: 1, 2, 3 … without gaps.
+/// The number of a release within its environment: 1, 2, 3 … Only a restore or a recovery leaves a gap.
 pub type Version = u64;
 
 /// SHA-256 of a document's plain bytes.

@@ -4,7 +4,7 @@
 #[macro_export]
 macro_rules! names {
     ($($name:ident = $text:literal;)+) => {
-        $(pub(crate) const $name: &str = $text;)+
+        $(pub const $name: &str = $text;)+
 
         /// All of them.
         pub const ALL: &[&str] = &[$($name),+];

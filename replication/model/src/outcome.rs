@@ -22,6 +22,10 @@ pub enum Refusal {
     UnknownKey(String),
     #[error("operator {0} does not exist")]
     UnknownOperator(String),
+    #[error("no expired key or token {0} is kept: it is still valid, was revoked, or expired too long ago")]
+    NotExpired(String),
+    #[error("the lifetime of {0} is over: give it a new one")]
+    LifetimeOver(String),
     #[error("{environment} has no version {version}: it was never published or is no longer kept")]
     UnknownVersion { environment: String, version: Version },
     #[error("{0} has no earlier version to go back to")]

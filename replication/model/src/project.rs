@@ -17,17 +17,28 @@ pub struct Environment {
     pub created_at_ms: u64,
     /// Newest version; 0 before the first publish.
     pub head: Version,
-    /// `time_ms` of the newest release.
+    /// The `time_ms` of the next release is larger.
     pub last_time_ms: u64,
     pub served: ServedPointer,
     /// Stored, so that checking the bound needs no scan.
     pub key_count: u32,
+    /// The lowest number that a new release may get. 0 unless the cluster was restored or recovered.
+    pub version_floor: Version,
 }
 
 impl Environment {
+    pub fn next_version(&self) -> Version {
+        self.head.saturating_add(1).max(self.version_floor)
+    }
+
+    /// Whether clients may hold versions above the head, which a restore or a recovery has lost.
+    pub fn is_cut(&self) -> bool {
+        self.head < self.version_floor
+    }
+
     /// Makes a new version the head and serves it everywhere. Returns it with its [`Release::time_ms`].
     pub(crate) fn advance(&mut self, time_ms: u64) -> (Version, u64) {
-        self.head += 1;
+        self.head = self.next_version();
         self.last_time_ms = time_ms.max(self.last_time_ms.saturating_add(1));
         self.served.move_everywhere(self.head);
         (self.head, self.last_time_ms)
@@ -69,7 +80,7 @@ impl ServedPointer {
 /// The metadata of one immutable version of an environment's config.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Release {
-    /// Dense within the environment, never reused.
+    /// Rising within the environment, never reused.
     pub version: Version,
     pub digest: Digest,
     pub format: Format,

@@ -23,6 +23,8 @@ use crate::quota::QuotaTarget;
 /// | 13 | audit record | kept records | never | sequence (u64 big-endian) |
 /// | 14 | audit head | one, once there is a record | every command but ticks | – |
 /// | 15 | state version | one, from version 2 on | upgrades | – |
+/// | 18 | expired credential | per key or token that can be reinstated | never | SHA-256 of the secret |
+/// | 19 | version floor | one, after a restore or a recovery | offline | – |
 ///
 /// Names contain no zero byte, so encoded keys sort like their parts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,6 +44,8 @@ pub enum RowKey {
     Audit(u64),
     AuditHead,
     StateVersion,
+    Expired(KeyHash),
+    VersionFloor,
 }
 
 /// The bytes are not a row key that this version knows.
@@ -64,6 +68,8 @@ const QUOTA: u8 = 12;
 const AUDIT: u8 = 13;
 const AUDIT_HEAD: u8 = 14;
 const STATE_VERSION: u8 = 15;
+const EXPIRED: u8 = 18;
+const VERSION_FLOOR: u8 = 19;
 
 const QUOTA_OF_PROJECT: u8 = 1;
 const QUOTA_OF_KEY: u8 = 2;
@@ -96,6 +102,8 @@ impl RowKey {
                 [&[QUOTA, QUOTA_OF_PROJECT], name.as_str().as_bytes()].concat()
             }
             Self::Quota(QuotaTarget::Key(id)) => [&[QUOTA, QUOTA_OF_KEY][..], &id.0].concat(),
+            Self::Expired(hash) => [&[EXPIRED][..], &hash.0].concat(),
+            Self::VersionFloor => vec![VERSION_FLOOR],
             Self::Audit(sequence) => numbered(AUDIT, *sequence),
             Self::AuditHead => vec![AUDIT_HEAD],
             Self::StateVersion => vec![STATE_VERSION],
@@ -153,6 +161,8 @@ impl RowKey {
                 (&QUOTA_OF_KEY, id) => QuotaTarget::Key(KeyId(id.try_into().ok()?)),
                 _ => return None,
             }),
+            EXPIRED => Self::Expired(KeyHash(rest.try_into().ok()?)),
+            VERSION_FLOOR if rest.is_empty() => Self::VersionFloor,
             AUDIT => Self::Audit(number(rest)?),
             AUDIT_HEAD if rest.is_empty() => Self::AuditHead,
             STATE_VERSION if rest.is_empty() => Self::StateVersion,
@@ -187,6 +197,8 @@ mod tests {
             (RowKey::Audit(258), b"\x0d\0\0\0\0\0\0\x01\x02"),
             (RowKey::AuditHead, b"\x0e"),
             (RowKey::StateVersion, b"\x0f"),
+            (RowKey::Expired(KeyHash([7; 32])), &[&[18][..], &[7; 32]].concat()),
+            (RowKey::VersionFloor, b"\x13"),
         ];
         for (key, bytes) in cases {
             assert_eq!(key.encode(), bytes);

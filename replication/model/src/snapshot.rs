@@ -28,7 +28,7 @@ impl State {
     /// All rows, in key order.
     pub fn rows(&self) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
         let directory = &self.directory;
-        let clock = directory.clock_ms.map(|time_ms| (RowKey::Clock, wire::clock_row(time_ms)));
+        let clock = directory.row(&RowKey::Clock).map(|row| (RowKey::Clock, row));
         let projects =
             directory.projects.iter().map(|(name, p)| (RowKey::Project(name.clone()), wire::project_row(p)));
         let environments = directory
@@ -52,6 +52,9 @@ impl State {
             fleet.events.iter().map(|(sequence, event)| (RowKey::Event(*sequence), wire::event_row(event)));
         let operators =
             directory.operators.iter().map(|(hash, o)| (RowKey::Operator(*hash), wire::operator_row(o)));
+        let expired =
+            directory.expired.iter().map(|(hash, e)| (RowKey::Expired(*hash), wire::expired_row(e)));
+        let floor = directory.row(&RowKey::VersionFloor).map(|row| (RowKey::VersionFloor, row));
         let quotas = directory
             .quotas
             .iter()
@@ -77,6 +80,8 @@ impl State {
             .chain(links)
             .chain(head)
             .chain(version)
+            .chain(expired)
+            .chain(floor)
             .map(|(key, row)| (key.encode(), row))
     }
 
@@ -128,7 +133,9 @@ impl Directory {
         let Self { fleet, audit, .. } = self;
         match key {
             RowKey::StateVersion => self.state_version.map(wire::state_version_row),
-            RowKey::Clock => self.clock_ms.map(wire::clock_row),
+            RowKey::Clock => self.clock_ms.map(|time_ms| wire::clock_row(time_ms, self.expiry_held_until_ms)),
+            RowKey::Expired(hash) => self.expired.get(hash).map(wire::expired_row),
+            RowKey::VersionFloor => self.version_floor.map(wire::version_floor_row),
             RowKey::Project(name) => self.project(name).map(wire::project_row),
             RowKey::Environment(at) => self.environment(at).map(wire::environment_row),
             RowKey::Release(at, version) => self.release(at, *version).map(|it| wire::release_row(it)),
@@ -152,6 +159,7 @@ impl Directory {
             RowKey::Environment(at) => drop(self.environments.remove_mut(at)),
             RowKey::Release(at, version) => drop(self.releases.remove_mut(&(at.clone(), *version))),
             RowKey::Key(hash) => self.keys.remove(hash),
+            RowKey::Expired(hash) => drop(self.expired.remove_mut(hash)),
             RowKey::Drained(node) => drop(self.fleet.drained.remove_mut(node)),
             RowKey::Retired(node) => drop(self.fleet.retired.remove_mut(node)),
             RowKey::Event(sequence) => drop(self.fleet.events.remove_mut(sequence)),
@@ -160,6 +168,7 @@ impl Directory {
             RowKey::Audit(sequence) => drop(self.audit.links.remove_mut(sequence)),
             RowKey::Clock
             | RowKey::Request(_)
+            | RowKey::VersionFloor
             | RowKey::Placement
             | RowKey::AuditHead
             | RowKey::StateVersion => {}
@@ -170,7 +179,12 @@ impl Directory {
     pub fn put_row(&mut self, key: &RowKey, row: &[u8]) -> Result<(), DecodeError> {
         match key {
             RowKey::StateVersion => self.state_version = Some(wire::read_state_version_row(row)?),
-            RowKey::Clock => self.clock_ms = Some(wire::read_clock_row(row)?),
+            RowKey::Clock => {
+                let (time_ms, held_until_ms) = wire::read_clock_row(row)?;
+                (self.clock_ms, self.expiry_held_until_ms) = (Some(time_ms), held_until_ms);
+            }
+            RowKey::Expired(hash) => self.expired.insert_mut(*hash, wire::read_expired_row(*hash, row)?),
+            RowKey::VersionFloor => self.version_floor = Some(wire::read_version_floor_row(row)?),
             RowKey::Project(name) => self.projects.insert_mut(name.clone(), wire::read_project_row(row)?),
             RowKey::Environment(at) => {
                 self.environments.insert_mut(at.clone(), Arc::new(wire::read_environment_row(row)?));

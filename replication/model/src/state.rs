@@ -19,6 +19,7 @@ mod directory;
 mod edge_subset;
 mod expiry;
 mod fleet;
+mod history;
 mod keys;
 mod quota;
 mod requests;
@@ -117,10 +118,8 @@ impl State {
     fn decide(&mut self, command: Command, changes: &mut Changes) -> Result<Outcome, Refusal> {
         let Command { actor, time_ms, mutation, .. } = command;
         match mutation {
-            // The clock may go back, so that a new leader corrects a predecessor whose clock ran ahead.
             Mutation::Tick => {
-                self.edit_row(RowKey::Clock, changes, |directory| directory.set_clock(time_ms));
-                self.expire(time_ms, changes);
+                self.tick(time_ms, changes);
                 Ok(Outcome::Done)
             }
             Mutation::RaiseStateVersion { version } => {
@@ -148,7 +147,14 @@ impl State {
                     return Err(Refusal::Exists(format!("environment {environment}")));
                 }
                 within(self.directory.environments.size(), bounds::MAX_ENVIRONMENTS, "environments")?;
-                let created = Environment { created_at_ms: time_ms, ..Environment::default() };
+                // A lost history may have had an environment of this name.
+                let floor = self.directory.version_floor();
+                let created = Environment {
+                    created_at_ms: time_ms,
+                    version_floor: floor,
+                    last_time_ms: floor,
+                    ..Environment::default()
+                };
                 self.put_environment(environment, created, changes);
                 Ok(Outcome::Done)
             }
@@ -173,6 +179,8 @@ impl State {
                 changes,
             ),
             Mutation::RevokeOperator { id } => self.revoke_operator(id, changes),
+            Mutation::Reinstate { id, valid_for_ms } => self.reinstate(id, valid_for_ms, time_ms, changes),
+            Mutation::SkipVersions { floor } => Ok(self.skip_versions(floor, changes)),
             Mutation::SetQuota { target, quota } => self.set_quota(target, quota, changes),
             Mutation::Publish { environment, document, expect_version, message, keep_format } => {
                 let mut head = self.require_environment(&environment)?;
@@ -251,21 +259,6 @@ impl State {
         self.forget_old_releases(&at, changes);
         changes.touched.push(at);
         Outcome::Published { version, time_ms }
-    }
-
-    /// Drops releases past [`bounds::MAX_RELEASES`] that no region serves.
-    fn forget_old_releases(&mut self, at: &EnvironmentRef, changes: &mut Changes) {
-        let Some(head) = self.directory.environment(at).cloned() else { return };
-        let Some(newest_forgotten) = head.head.checked_sub(bounds::MAX_RELEASES as u64) else { return };
-        let old: Vec<Version> = self
-            .directory
-            .releases(at, 0..newest_forgotten + 1)
-            .map(|release| release.version)
-            .filter(|version| !head.served.points_at(*version))
-            .collect();
-        for version in old {
-            self.remove_release(at, version, changes);
-        }
     }
 
     fn require_project(&self, name: &Name) -> Result<&Project, Refusal> {

@@ -112,6 +112,8 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
         | Mutation::CreateOperator { .. }
         | Mutation::RevokeOperator { .. }
         | Mutation::RotateOperator { .. }
+        | Mutation::Reinstate { .. }
+        | Mutation::SkipVersions { .. }
         | Mutation::SetQuota { .. }
         | Mutation::SetPlacement { .. }
         | Mutation::Drain { .. }
@@ -164,6 +166,10 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
                 valid_for_ms: *valid_for_ms,
             })
         }
+        Mutation::Reinstate { id, valid_for_ms } => {
+            To::Reinstate(pb::Reinstate { id: Bytes::copy_from_slice(&id.0), valid_for_ms: *valid_for_ms })
+        }
+        Mutation::SkipVersions { floor } => To::SkipVersions(pb::SkipVersions { floor: *floor }),
         Mutation::SetQuota { target, quota } => To::SetLimit(pb::SetLimit {
             target: Some(match target {
                 QuotaTarget::Project(name) => pb::set_limit::Target::Project(name.to_string()),
@@ -252,6 +258,10 @@ fn mutation_from_proto(mutation: pb::command::Mutation) -> Result<Mutation, Deco
             overlap_ms: m.overlap_ms,
             valid_for_ms: m.valid_for_ms,
         },
+        From::Reinstate(m) => {
+            Mutation::Reinstate { id: KeyId(array(&m.id, "id")?), valid_for_ms: m.valid_for_ms }
+        }
+        From::SkipVersions(m) => Mutation::SkipVersions { floor: m.floor },
         From::SetLimit(m) => Mutation::SetQuota {
             target: match m.target.ok_or(DecodeError::Field("target"))? {
                 pb::set_limit::Target::Project(name) => QuotaTarget::Project(name.parse()?),
@@ -416,6 +426,8 @@ fn refusal_to_proto(refusal: &Refusal) -> pb::Refused {
         Refusal::PlacementConflict { current, expected } => refused(10, "", *current, *expected),
         Refusal::Abandoned => refused(11, "", 0, 0),
         Refusal::UnknownOperator(id) => refused(12, id, 0, 0),
+        Refusal::NotExpired(id) => refused(18, id, 0, 0),
+        Refusal::LifetimeOver(id) => refused(19, id, 0, 0),
         Refusal::FormatChange { environment, current, asked } => {
             let [current, asked] = [*current, *asked].map(|format| format_to_proto(format) as u64);
             refused(13, environment, current, asked)
@@ -445,6 +457,8 @@ fn refusal_from_proto(refused: pb::Refused) -> Result<Refusal, DecodeError> {
             };
             Refusal::FormatChange { environment: subject, current: format(number)?, asked: format(expected)? }
         }
+        18 => Refusal::NotExpired(subject),
+        19 => Refusal::LifetimeOver(subject),
         _ => return Err(DecodeError::Field("reason")),
     })
 }

@@ -4,14 +4,40 @@
 mod fixture;
 
 use fixture::*;
-use meridian_model::bounds::{MAX_EXPIRED_PER_TICK, MAX_KEYS_PER_ENVIRONMENT, MAX_PROJECTS_PER_OPERATOR};
-use meridian_model::{
-    EnvironmentRef, KeyHash, KeyId, Mutation, Name, Outcome, QuotaOverride, QuotaTarget, Refusal, Role,
+use meridian_model::bounds::{
+    EXPIRED_KEPT_MS, EXPIRY_HOLD_MS, MAX_EXPIRED_PER_TICK, MAX_KEYS_PER_ENVIRONMENT,
+    MAX_PROJECTS_PER_OPERATOR,
 };
+use meridian_model::{
+    EnvironmentRef, KeyHash, KeyId, Mutation, Name, Outcome, QuotaOverride, QuotaTarget, Refusal, Role, State,
+};
+
+const DAY_MS: u64 = 86_400_000;
 
 const QUOTA: QuotaOverride = QuotaOverride { requests_per_1000_s: 500, burst: 2 };
 
 impl Cluster {
+    /// Key 1 with a quota and token 2, both valid for a day, in state version 2.
+    fn with_expiring() -> Self {
+        let mut cluster = Self::with_shop();
+        cluster.done(Mutation::RaiseStateVersion { version: 2 });
+        cluster.tick(0);
+        cluster.done(new_key(1, Some(DAY_MS)));
+        cluster.done(Mutation::SetQuota { target: QuotaTarget::Key(id(1)), quota: Some(QUOTA) });
+        cluster.done(new_operator(2, Vec::new(), Some(DAY_MS)));
+        cluster
+    }
+
+    /// Jumps to `from_ms`, and ticks each second for `for_ms`. The state then passes through a snapshot.
+    fn run(&mut self, from_ms: u64, for_ms: u64) {
+        (from_ms..=from_ms + for_ms).step_by(1_000).for_each(|now_ms| drop(self.tick(now_ms)));
+        self.state = State::from_rows(self.state.rows()).unwrap().expect_tally(self.state.tally()).unwrap();
+    }
+
+    fn expired(&self) -> Vec<KeyId> {
+        self.state.directory().expired(None).map(|expired| expired.hash().id()).collect()
+    }
+
     fn keys(&self) -> Vec<KeyId> {
         self.state.directory().keys().map(|key| key.hash.id()).collect()
     }
@@ -134,5 +160,69 @@ fn mass_expiry_spreads_over_ticks() {
     for (left, touched) in [(3, vec![shop()]), (0, vec![shop()]), (0, vec![])] {
         assert_eq!(cluster.tick(1_000), touched, "once, however many could read it");
         assert_eq!(cluster.state.directory().operators().count(), left);
+    }
+}
+
+fn reinstate(n: u8, valid_for_ms: Option<u64>) -> Mutation {
+    Mutation::Reinstate { id: id(n), valid_for_ms }
+}
+
+#[test]
+fn clock_jump_holds_expiry_until_time_has_passed_evenly() {
+    let mut cluster = Cluster::with_expiring();
+    for from_ms in [400 * DAY_MS, 0, 800 * DAY_MS, 400 * DAY_MS] {
+        cluster.run(from_ms, EXPIRY_HOLD_MS - 1_000);
+        assert_eq!(cluster.state.directory().clock_ms(), Some(cluster.now_ms));
+        assert_eq!((cluster.keys(), cluster.expired()), (vec![id(1)], vec![]));
+    }
+    cluster.tick(400 * DAY_MS + EXPIRY_HOLD_MS);
+    assert_eq!((cluster.keys(), cluster.expired()), (vec![], vec![id(1), id(2)]));
+    assert_eq!(cluster.state.directory().expired(Some(id(1))).count(), 1);
+}
+
+#[test]
+fn credentials_expired_by_wrong_clock_are_reinstated_unchanged() {
+    let mut cluster = Cluster::with_expiring();
+    let before = cluster.state.directory().clone();
+    cluster.run(400 * DAY_MS, EXPIRY_HOLD_MS);
+    cluster.run(1_000, EXPIRY_HOLD_MS);
+    cluster.done(reinstate(1, None));
+    cluster.done(reinstate(2, None));
+    let after = cluster.state.directory();
+    assert!(after.keys().eq(before.keys()) && after.operators().eq(before.operators()));
+    assert_eq!(
+        (cluster.quota(id(1)), cluster.key_count(&shop()), cluster.expired()),
+        (Some(QUOTA), 1, vec![])
+    );
+}
+
+#[test]
+fn credential_past_its_lifetime_needs_a_new_one() {
+    let mut cluster = Cluster::with_expiring();
+    cluster.run(DAY_MS, EXPIRY_HOLD_MS);
+    let over = Outcome::Refused(Refusal::LifetimeOver(id(2).to_string()));
+    assert_eq!(cluster.apply(reinstate(2, None)).outcome, over);
+    cluster.done(reinstate(2, Some(50)));
+    let token = cluster.state.directory().operator(&hash(2)).unwrap();
+    assert_eq!((token.created_at_ms, token.expires_at_ms), (cluster.now_ms, Some(cluster.now_ms + 50)));
+}
+
+#[test]
+fn expired_credential_is_gone_after_revocation_reuse_or_a_week() {
+    type End = fn(&mut Cluster);
+    let ends: [(u8, End); _] = [
+        (1, |cluster| cluster.done(Mutation::RevokeKey { id: id(1) })),
+        (2, |cluster| cluster.done(Mutation::RevokeOperator { id: id(2) })),
+        (2, |cluster| cluster.done(new_key(2, None))),
+        (1, |cluster| cluster.run(cluster.now_ms, 1_000)),
+    ];
+    for (n, end) in ends {
+        let mut cluster = Cluster::with_expiring();
+        cluster.run(DAY_MS, EXPIRY_HOLD_MS);
+        cluster.run(DAY_MS + EXPIRED_KEPT_MS - 1_000, EXPIRY_HOLD_MS);
+        assert_eq!(cluster.expired(), [id(1), id(2)]);
+        end(&mut cluster);
+        let gone = Outcome::Refused(Refusal::NotExpired(id(n).to_string()));
+        assert_eq!(cluster.apply(reinstate(n, Some(DAY_MS))).outcome, gone);
     }
 }

@@ -67,7 +67,7 @@ proptest! {
             let environment = environment.clone();
             if let Outcome::Published { version, time_ms } = state.apply(command).outcome && first {
                 let (last_version, last_time_ms) = newest.entry(environment).or_default();
-                prop_assert_eq!(version, *last_version + 1);
+                prop_assert_eq!(version, (*last_version + 1).max(state.directory().version_floor()));
                 prop_assert!(time_ms > *last_time_ms);
                 (*last_version, *last_time_ms) = (version, time_ms);
             }

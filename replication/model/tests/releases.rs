@@ -1,9 +1,10 @@
-//! The default target of a rollback, and changes of format.
+//! The default target of a rollback, changes of format, and gaps in the history.
 #![allow(clippy::unwrap_used)]
 
 mod fixture;
 
 use fixture::{Cluster, rollback, shop};
+use meridian_model::bounds::MAX_RELEASES;
 use meridian_model::{Document, Format, Mutation, Outcome, Refusal, State};
 
 impl Cluster {
@@ -47,6 +48,37 @@ fn earlier_version_skips_equal_and_rolled_back_releases() {
         }
         assert_eq!(cluster.state.directory().earlier_version(&shop()), expected, "{history}");
     }
+}
+
+#[test]
+fn history_with_gap_is_counted_by_rows() {
+    let mut cluster = Cluster::with_shop();
+    cluster.publish(Format::Json, "A", false);
+    cluster.publish(Format::Json, "B", false);
+    cluster.done(Mutation::SkipVersions { floor: 50_000 });
+    let mut versions = vec![1, 2];
+    for version in 50_000..50_005 + MAX_RELEASES as u64 {
+        cluster.publish(Format::Json, &version.to_string(), false);
+        let directory = cluster.state.directory();
+        assert_eq!(directory.earlier_version(&shop()), versions.last().copied());
+        versions.push(version);
+        let oldest = directory.releases(&shop(), 0..u64::MAX).next().unwrap().version;
+        assert_eq!(oldest, versions[versions.len().saturating_sub(MAX_RELEASES)]);
+    }
+}
+
+#[test]
+fn skipped_versions_cover_lost_environments_and_future_times() {
+    let mut empty = Cluster::default();
+    empty.done(Mutation::SkipVersions { floor: 500 });
+    empty.create(&shop());
+    assert_eq!(empty.publish(Format::Json, "A", false), Outcome::Published { version: 500, time_ms: 501 });
+
+    let mut ahead = Cluster { now_ms: 9_000, ..Cluster::with_shop() };
+    ahead.publish(Format::Json, "A", false);
+    ahead.tick(100);
+    ahead.done(Mutation::SkipVersions { floor: 500 });
+    assert_eq!(ahead.publish(Format::Json, "B", false), Outcome::Published { version: 500, time_ms: 9_401 });
 }
 
 #[test]

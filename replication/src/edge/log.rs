@@ -79,6 +79,7 @@ impl EdgeLog {
         if !log.path.exists() {
             return Ok((log, None));
         }
+        files::make_private(&log.path);
         match log.load() {
             Ok(view) => Ok((log, view)),
             Err(damaged @ Error::Damaged { .. }) => {

@@ -141,7 +141,7 @@ pub(super) fn items<'a>(
         let mut items = Vec::new();
         if let RowKey::Environment(at) = &key
             && let (old, new) = (before.served(at, &scope.region), now.served(at, &scope.region))
-            && old.map(|old| old.version) != new.map(|new| new.version)
+            && old != new
         {
             items.extend(old.map(|old| row(&RowKey::Release(at.clone(), old.version), None)));
             if let Some(new) = new {

@@ -173,6 +173,19 @@ async fn chained_edges_match_member() {
     member.handle.stop().await;
 }
 
+#[tokio::test]
+async fn edge_ahead_of_its_upstream_is_not_fresh() {
+    for (revision, is_fresh) in [(89, false), (90, true)] {
+        let dir = tempfile::tempdir().unwrap();
+        let proof = crate::Proof { revision, staleness: Duration::ZERO, leader_clock_ms: 0 };
+        let proofs: ProofSource = Box::new(move |_| Box::pin(async move { Ok(proof) }));
+        let name = "test".parse().unwrap();
+        let (edge, _) = open(dir.path(), &name, &name, proofs).unwrap();
+        edge.catalog().replace(View { revision: 90, ..View::default() });
+        assert_eq!((edge.barrier(DEADLINE).await.is_ok(), edge.staleness().is_some()), (is_fresh, is_fresh));
+    }
+}
+
 fn publish(environment: &str, text: &str) -> Mutation {
     let document = Document::seal(Format::Json, text.to_owned().into());
     Mutation::Publish {

@@ -2,7 +2,7 @@
 //!
 //! The leader transfers to a preferred voter that has been eligible for [`MIN_STABLE_TIME`]. Attempts back
 //! off up to [`MAX_BACKOFF`], which bounds the effect of a flapping voter. Leadership cannot bounce, because
-//! all nodes rank the voters alike. A drained leader transfers at once.
+//! all nodes rank the voters alike. A leader that is drained or has a wrong clock transfers at once.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -31,7 +31,7 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Transfer {
     pub(crate) to: NodeId,
-    /// Whether the leader is drained.
+    /// Whether the leader is drained or has a wrong clock.
     pub(crate) urgent: bool,
 }
 
@@ -107,7 +107,7 @@ pub(crate) async fn run(cluster: Arc<Coordinator>) {
             None
         };
         let Some(to) = backoff.admits(transfer, Instant::now()) else { continue };
-        tracing::info!(to, "handing leadership over, as the placement and the drained nodes have it");
+        tracing::info!(to, "handing leadership over, because of the placement, a drain or a wrong clock");
         if let Err(error) = leadership::transfer_to(&cluster, to, TRANSFER_TIMEOUT).await {
             tracing::warn!(to, %error, "leadership not handed over");
         }
@@ -118,10 +118,19 @@ fn wanted_transfer(cluster: &Coordinator) -> Option<Transfer> {
     let view = cluster.catalog.view();
     let fleet = view.directory.fleet();
     let own_id = cluster.raft.id;
-    if fleet.placement().regions.is_empty() && fleet.drained_since_ms(own_id).is_none() {
+    let (is_drained, outliers) = (fleet.drained_since_ms(own_id).is_some(), cluster.raft.clock.outliers());
+    if fleet.placement().regions.is_empty() && !is_drained && outliers.is_empty() {
         return None;
     }
-    decide(own_id, &cluster.roster(), fleet)
+    let mut roster = cluster.roster();
+    if !is_drained {
+        // A voter with a wrong clock would hand leadership back.
+        roster.members.retain(|node, _| !outliers.contains(node));
+        if outliers.contains(&own_id) && !roster.is_changing() {
+            return successors(own_id, &roster, fleet).next().map(|to| Transfer { to, urgent: true });
+        }
+    }
+    decide(own_id, &roster, fleet)
 }
 
 #[cfg(test)]

@@ -17,7 +17,6 @@ use super::peer::Peers;
 use crate::raft::Raft;
 use crate::reads::barrier::BarrierError;
 use crate::reads::freshness::{Proof, ProofSource};
-use crate::time::now_ms;
 
 /// Longer than a heartbeat interval.
 const MAJORITY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -49,7 +48,7 @@ async fn ask_leader(raft: &Raft, peers: &Peers, confirm: bool) -> Result<Proof, 
     let proof = |revision, leader_clock_ms| Proof { revision, staleness: Duration::ZERO, leader_clock_ms };
     let (leader, member) = raft.leader().ok_or(BarrierError::NoLeader)?;
     if leader == raft.id {
-        return Ok(proof(local_index(raft, confirm).await?, now_ms()));
+        return Ok(proof(local_index(raft, confirm).await?, raft.clock.now_ms()));
     }
     let began = Instant::now();
     let response = peers.control(leader, &member).read_index(proto::ReadIndexRequest { confirm }).await;
@@ -84,7 +83,7 @@ pub(crate) async fn serve(raft: &Raft, request: proto::ReadIndexRequest) -> prot
     if !raft.is_stopping()
         && let Ok(index) = local_index(raft, request.confirm).await
     {
-        return proto::ReadIndexResponse { index, refused: String::new(), clock_ms: now_ms() };
+        return proto::ReadIndexResponse { index, refused: String::new(), clock_ms: raft.clock.now_ms() };
     }
     let refused = format!("node {} does not lead, or no majority answers it", raft.id);
     proto::ReadIndexResponse { refused, ..Default::default() }

@@ -7,6 +7,7 @@
 //! [`judge`] demands the survivor with the newest log.
 
 mod archive;
+mod continuation;
 mod eligibility;
 mod force_single_voter;
 mod inspect;
@@ -16,6 +17,7 @@ mod restore;
 use std::io;
 
 pub use archive::{Archive, verify};
+pub use continuation::Continuation;
 pub use eligibility::{IneligibleError, Verdict, judge};
 pub use force_single_voter::Recovered;
 pub use inspect::{Head, Inspection, LogPoint, MemberLocation, Stopped, Unconfirmed};

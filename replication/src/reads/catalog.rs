@@ -72,6 +72,8 @@ pub struct View {
     pub(crate) served: HashTrieMapSync<EnvironmentRef, Arc<Served>, RandomState>,
     /// Index of the last tick, and the tally of the whole state after it.
     pub(crate) tallied: Option<(u64, Tally)>,
+    /// The earliest expiry of a valid credential. `None` on an edge.
+    pub(crate) next_expiry_ms: Option<u64>,
 }
 
 /// A release that is served, with its document in memory.

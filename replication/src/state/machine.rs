@@ -113,6 +113,7 @@ impl StateMachine {
     fn publish(&mut self, mut batch: Batch) -> Result<(), Error> {
         let was_behind = self.is_behind_catalog();
         self.view.revision = self.applied.index();
+        self.view.next_expiry_ms = self.applied.state.next_expiry_ms();
         self.view.directory = self.applied.state.directory().clone();
         batch.touched.sort_unstable();
         batch.touched.dedup();
@@ -156,6 +157,7 @@ impl StateMachine {
 fn view_of(applied: &AppliedState, region: &Name, store: &Store) -> Result<View, Error> {
     let directory = applied.state.directory();
     let mut view = View { revision: applied.index(), directory: directory.clone(), ..View::default() };
+    view.next_expiry_ms = applied.state.next_expiry_ms();
     for (at, _) in directory.environments() {
         if let Some(release) = directory.served(at, region) {
             view.served.insert_mut(at.clone(), Arc::new(Served::new(release.clone(), load(store, release)?)));

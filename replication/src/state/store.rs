@@ -124,7 +124,7 @@ impl Store {
         Ok(Some(Document { format: release.format, ..document }))
     }
 
-    pub(super) fn record(&self, index: u64, changes: &Changes) {
+    pub(crate) fn record(&self, index: u64, changes: &Changes) {
         self.documents.lock().update(index, changes);
     }
 

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use super::Error;
@@ -52,6 +53,17 @@ pub(crate) fn create_dir(dir: &Path) -> Result<(), Error> {
     let missing: Vec<&Path> = dir.ancestors().take_while(is_missing).collect();
     fs::create_dir_all(dir).map_err(Error::io("create directory", dir))?;
     missing.into_iter().try_for_each(sync_parent)
+}
+
+/// Closes a file or directory to all users but its owner. Only the owner can, and the root of a mounted
+/// volume may belong to another user.
+pub(crate) fn make_private(path: &Path) {
+    if let Ok(found) = fs::metadata(path)
+        && found.mode() & 0o077 != 0
+        && let Err(error) = fs::set_permissions(path, fs::Permissions::from_mode(found.mode() & !0o077))
+    {
+        tracing::debug!(path = %path.display(), %error, "the mode stays");
+    }
 }
 
 /// The names in `dir`, sorted. Names that are not UTF-8 are converted lossily.

@@ -96,6 +96,7 @@ impl DataDir {
             Err(error) => return Err(Error::io("read", &file)(error)),
         };
         identity.refuse_other(path, cluster_id, node_id)?;
+        files::make_private(path);
         Self::with(path, identity, lock)
     }
 
@@ -153,6 +154,7 @@ impl DataDir {
             files::remove_dir(dir)?;
             files::create_dir(dir)?;
         }
+        files::make_private(path);
         build(&dirs, incarnation)?;
         data_dir.mark_complete()?;
         files::replace(&path.join("identity"), data_dir.identity.encode().as_bytes())?;

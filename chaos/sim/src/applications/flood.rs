@@ -13,6 +13,9 @@ use super::{PROJECT, Workload, environment};
 
 const SECRET: &str = "secret-of-the-flood";
 
+/// Longer than a run and shorter than the jump of all clocks, for the invariant that no key expires.
+const VALID_FOR_MS: u64 = 30 * 86_400_000;
+
 /// The key's quota on each node.
 const REQUESTS_PER_S: f64 = 10.0;
 const BURST: u32 = 10;
@@ -34,6 +37,7 @@ async fn flood(workload: &Workload, operator: &Client) -> Result<(), Error> {
         project: PROJECT.to_owned(),
         environment: environment(0),
         secret: SECRET.to_owned(),
+        valid_for_ms: Some(VALID_FOR_MS),
         ..Default::default()
     };
     let id = match operator.create_key(key).await {

@@ -376,6 +376,8 @@ admin_service! {
     create_operator(CreateOperatorRequest, id request_id) -> CreateOperatorResponse =
         CreateOperatorResponse { operator: Some(Operator::default()) };
     get_last_use(GetLastUseRequest) -> GetLastUseResponse = Default::default();
+    list_expired(ListExpiredRequest) -> ListExpiredResponse = Default::default();
+    reinstate(ReinstateRequest, id request_id) -> ReinstateResponse = Default::default();
     list_operators(ListOperatorsRequest) -> ListOperatorsResponse = Default::default();
     revoke_operator(RevokeOperatorRequest, id request_id) -> RevokeOperatorResponse =
         RevokeOperatorResponse { operator: Some(Operator::default()) };

@@ -97,6 +97,15 @@ impl CertificateDir {
     }
 
     pub(crate) fn make(&self, order: &CertificateRequest, signer: Ca) -> Result<()> {
+        // Checked before the first write, so that no key is replaced without its certificate.
+        let Pair { certificate, key } = self.authority();
+        let mut replaced = self
+            .files(order)
+            .filter(|path| matches!(signer, Ca::New) || ![&certificate, &key].contains(&path));
+        if let Some(path) = replaced.find(|path| path.symlink_metadata().is_ok_and(|found| !found.is_file()))
+        {
+            bail!("{} is not a regular file: move it away", path.display());
+        }
         let authority = match signer {
             Ca::New => self.create_authority(order)?,
             Ca::Existing => self.open(&order.cluster_id)?,

@@ -110,20 +110,14 @@ impl Caller {
             Permission::Projects(role, projects) => projects
                 .iter()
                 .try_for_each(|project| self.has(role, Some(&lookup::name("project", project)?))),
-            Permission::OfKey(role, id) => {
-                let id = lookup::id(id)?;
-                let owner =
-                    |view: &View| Some(vec![view.directory.key_by_id(id)?.environment.project.clone()]);
-                self.has_with_owner(role, owner).await
-            }
+            Permission::OfCredential(role, id) => self.has_with_owner(role, lookup::id(id)?).await,
             Permission::OfOperator(role, id) => {
                 let id = self.own_or(id)?;
                 if id == self.operator.id() {
                     // Excludes edges, because they share one token and one edge must not revoke it for all.
                     return self.has_somewhere(Role::Reader);
                 }
-                let owner = |view: &View| Some(view.directory.operator_by_id(id)?.projects.clone());
-                self.has_with_owner(role, owner).await
+                self.has_with_owner(role, id).await
             }
         }
     }
@@ -138,11 +132,11 @@ impl Caller {
     /// A missing object passes, because the request may be the retry of its removal, which the log
     /// recognizes. A read barrier first proves that it is missing. Otherwise a new leader could let the
     /// caller remove an object of another project.
-    async fn has_with_owner(
-        &self,
-        role: Role,
-        owner: impl Fn(&View) -> Option<Vec<Name>>,
-    ) -> Result<(), Status> {
+    async fn has_with_owner(&self, role: Role, id: KeyId) -> Result<(), Status> {
+        let owner = |view: &View| match view.directory.known_key(id) {
+            Some(key) => Some(vec![key.environment.project.clone()]),
+            None => Some(view.directory.known_operator(id)?.projects.clone()),
+        };
         let has = |projects: &[Name]| match projects {
             [] => self.has(role, None),
             projects => projects.iter().try_for_each(|project| self.has(role, Some(project))),
@@ -189,6 +183,11 @@ impl Caller {
         if let Some(made) = self.handle().catalog().view().directory.operator(hash) {
             return Ok(made.expires_at_ms.map(|end_ms| end_ms.saturating_sub(made.created_at_ms)));
         }
+        self.within_own_validity(asked_ms)
+    }
+
+    /// Refuses a validity above that of the caller's token, which is also the default.
+    pub(super) fn within_own_validity(&self, asked_ms: Option<u64>) -> Result<Option<u64>, Status> {
         match (self.operator.longest_ms(), asked_ms) {
             (None, asked_ms) => Ok(asked_ms),
             (Some(longest_ms), None) => Ok(Some(longest_ms)),

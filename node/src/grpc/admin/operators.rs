@@ -125,7 +125,7 @@ impl Caller {
     fn operator_by_id(&self, id: KeyId) -> admin::Operator {
         let view = self.handle().catalog().view();
         let gone = || admin::Operator { id: id.to_string(), ..Default::default() };
-        view.directory.operator_by_id(id).map_or_else(gone, |operator| wire::operator(operator, false))
+        view.directory.known_operator(id).map_or_else(gone, |operator| wire::operator(operator, false))
     }
 }
 

@@ -20,21 +20,21 @@ pub(super) enum Permission<'a> {
     Project(Role, &'a str),
     /// In each of these projects, or in the whole cluster if the list is empty.
     Projects(Role, &'a [String]),
-    /// In the project of the SDK key with this id.
-    OfKey(Role, &'a str),
+    /// In the scope of the valid or expired key or token with this id.
+    OfCredential(Role, &'a str),
     /// In the scope of the token with this id. A reader's role suffices for the caller's own token.
     OfOperator(Role, &'a str),
     Cluster(Role),
 }
 
-use Permission::{Cluster, OfKey, OfOperator, Project, Projects, Somewhere};
+use Permission::{Cluster, OfCredential, OfOperator, Project, Projects, Somewhere};
 
 impl Permission<'_> {
     /// Checks the role alone, because the scope depends on the request.
     fn check_role(self, operator: &auth::Operator) -> Result<(), PermissionError> {
         match self {
             Cluster(role) => operator.must_somewhere(role).or_else(|_| operator.must(role, None)),
-            Somewhere(role) | Project(role, _) | Projects(role, _) | OfKey(role, _) => {
+            Somewhere(role) | Project(role, _) | Projects(role, _) | OfCredential(role, _) => {
                 operator.must_somewhere(role)
             }
             OfOperator(..) => operator.must_somewhere(Reader),
@@ -83,20 +83,22 @@ table! {
 
     CreateKeyRequest => |request| Project(Admin, &request.project);
     ListKeysRequest => |request| in_project_or_somewhere(Reader, &request.project, &request.environment);
-    RevokeKeyRequest => |request| OfKey(Admin, &request.id);
-    RotateKeyRequest => |request| OfKey(Admin, &request.id);
+    RevokeKeyRequest => |request| OfCredential(Admin, &request.id);
+    RotateKeyRequest => |request| OfCredential(Admin, &request.id);
 
     WhoAmIRequest => |_| Somewhere(Reader);
     CreateOperatorRequest => |request| Projects(Admin, &request.projects);
     ListOperatorsRequest => |_| Somewhere(Reader);
     GetLastUseRequest => |_| Somewhere(Reader);
+    ListExpiredRequest => |_| Somewhere(Reader);
+    ReinstateRequest => |request| OfCredential(Admin, &request.id);
     RevokeOperatorRequest => |request| OfOperator(Admin, &request.id);
     RotateOperatorRequest => |request| OfOperator(Admin, &request.id);
 
     // A project's quota protects the other projects, so only a cluster admin sets it. A project's admin may
     // divide it among the keys.
     SetLimitRequest => |request| match &request.target {
-        Some(set_limit_request::Target::Key(id)) => OfKey(Admin, id),
+        Some(set_limit_request::Target::Key(id)) => OfCredential(Admin, id),
         Some(set_limit_request::Target::Project(_)) | None => Cluster(Admin),
     };
     ListLimitsRequest => |_| Somewhere(Reader);

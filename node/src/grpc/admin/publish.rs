@@ -35,7 +35,12 @@ impl Caller {
         let expect_version = request.expect_version;
         let candidate = Candidate { at: &at, release: &release, content, expect_version };
         let respond = |release: &Release, findings: &[Finding], revision| {
-            let warnings = findings.iter().chain(&warnings).map(wire::finding).collect();
+            let warnings = findings
+                .iter()
+                .chain(&warnings)
+                .map(wire::finding)
+                .chain(self.gap_before(&at, release.version))
+                .collect();
             Ok(PublishResponse { release: Some(wire::release(release)), warnings, revision })
         };
         if request.validate_only {
@@ -70,7 +75,8 @@ impl Caller {
                 .map_err(|gone| status::refusal(&gone))
         };
         let respond = |release: &Release, findings: &[Finding], revision| {
-            let warnings = findings.iter().map(wire::finding).collect();
+            let warnings =
+                findings.iter().map(wire::finding).chain(self.gap_before(&at, release.version)).collect();
             Ok(RollbackResponse { release: Some(wire::release(release)), warnings, revision })
         };
         let to_version = match (request.to_version, self.outcome(change.id).await?) {
@@ -120,15 +126,16 @@ impl Caller {
     /// The version that a publish would make, as far as this node knows.
     fn next_version(&self, at: &EnvironmentRef, expect_version: Option<Version>) -> Result<Version, Status> {
         let view = self.view()?;
-        let head =
-            lookup::environment(&view.directory, at).map_err(|unknown| status::refusal(&unknown))?.head;
+        let environment =
+            lookup::environment(&view.directory, at).map_err(|unknown| status::refusal(&unknown))?;
+        let head = environment.head;
         match expect_version {
             Some(expected) if expected != head => {
                 let conflict =
                     Refusal::VersionConflict { environment: at.to_string(), current: head, expected };
                 Err(status::refusal(&conflict))
             }
-            _ => Ok(head + 1),
+            _ => Ok(environment.next_version()),
         }
     }
 

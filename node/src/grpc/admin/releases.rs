@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use meridian_model::formats::rule;
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Refusal, Release, Version};
 use meridian_proto::admin::{
-    GetReleaseRequest, GetReleaseResponse, ListReleasesRequest, ListReleasesResponse,
+    Finding, GetReleaseRequest, GetReleaseResponse, ListReleasesRequest, ListReleasesResponse, finding,
 };
 use tonic::Status;
 
@@ -38,6 +39,20 @@ impl Caller {
         })?;
         let document = cache::open(document).await?;
         Ok(GetReleaseResponse { release: Some(wire::release(&release)), document })
+    }
+
+    /// A warning that explains the first version after a restore or a recovery.
+    pub(super) fn gap_before(&self, at: &EnvironmentRef, version: Version) -> Option<Finding> {
+        let floor = self.handle().catalog().view().directory.environment(at)?.version_floor;
+        (version == floor).then(|| Finding {
+            path: "$".to_owned(),
+            rule: rule::HISTORY_GAP.to_owned(),
+            message: format!(
+                "the cluster was restored or recovered, so versions continue at {floor}: clients that hold a lost \
+                 version take this one"
+            ),
+            severity: finding::Severity::Warning.into(),
+        })
     }
 
     fn find_release(&self, at: &EnvironmentRef, version: Version) -> Result<Arc<Release>, Status> {

@@ -43,7 +43,7 @@ function against(newest, served) {
   const oldest = Math.min(...served);
   if (newest === 0) return { text: "–", note: "nothing yet" };
   if (oldest === newest) return { text: String(newest) };
-  return { text: oldest === 0 ? "–" : String(oldest), note: `${several(newest - oldest, "version")} behind`, tone: "odd" };
+  return { text: oldest === 0 ? "–" : String(oldest), note: `behind ${newest}`, tone: "odd" };
 }
 
 function newest(now_ms) {

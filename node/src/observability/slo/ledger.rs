@@ -20,6 +20,13 @@ pub(super) const OTHER_PROJECTS: &str = "_other";
 /// As many as a placement may name. Each probed region takes 8 KB.
 pub(super) const MAX_REGIONS: usize = 64;
 
+/// The key of the row with the time of the last save. It sorts first, so it is restored before the series.
+const SAVED_AT: &str = "@time";
+
+/// The longest time that a restart counts as, because a wrong clock at the start would otherwise erase the
+/// month. It is the longest window of an alert.
+const MAX_DOWNTIME_S: i64 = 3 * 86_400;
+
 #[derive(Debug)]
 pub(super) struct Ledger {
     region: String,
@@ -29,6 +36,8 @@ pub(super) struct Ledger {
     uptime: Duration,
     /// For how long earlier runs counted within the last 30 days.
     earlier: Duration,
+    /// The part of the time since the last save that does not count as downtime.
+    shift_s: i64,
     /// The series of the node's own region, indexed by [`Slo`].
     own: [Series; Slo::ALL.len()],
     /// Probe results by region.
@@ -39,7 +48,7 @@ pub(super) struct Ledger {
 impl Ledger {
     pub(super) fn new(region: String, objectives: Objectives, started: Duration) -> Self {
         let (uptime, earlier, own, reached, projects) = Default::default();
-        Self { region, objectives, started, uptime, earlier, own, reached, projects }
+        Self { region, objectives, started, uptime, earlier, shift_s: 0, own, reached, projects }
     }
 
     /// Sets the process's uptime, at which further events are counted.
@@ -144,19 +153,29 @@ impl Table for super::ServiceLevels {
     }
 
     fn revisions(&self) -> Vec<(String, u64)> {
-        self.ledger().rows().map(|(key, series)| (key, series.total().all())).collect()
+        let ledger = self.ledger();
+        let series = ledger.rows().map(|(key, series)| (key, series.total().all()));
+        [(SAVED_AT.to_owned(), ledger.uptime.as_secs())].into_iter().chain(series).collect()
     }
 
     fn encode(&self, key: &str) -> Option<Vec<u8>> {
+        if key == SAVED_AT {
+            return Some(self.ledger().now().as_secs().to_be_bytes().into());
+        }
         self.ledger().rows().find(|(row, _)| row == key).map(|(_, series)| series.encode())
     }
 
     fn restore(&self, key: &str, value: &[u8]) -> Option<()> {
+        let mut ledger = self.ledger();
+        let (now, shift_s) = (ledger.now(), ledger.shift_s);
+        if key == SAVED_AT {
+            let since_s = now.as_secs().checked_signed_diff(u64::from_be_bytes(value.try_into().ok()?))?;
+            ledger.shift_s = since_s - since_s.clamp(0, MAX_DOWNTIME_S);
+            return Some(());
+        }
         let (name, scope) = key.split_once('/')?;
         let (region, project) = scope.rsplit_once('/')?;
         let slo = Slo::ALL.into_iter().find(|slo| slo.name() == name)?;
-        let mut ledger = self.ledger();
-        let now = ledger.now();
         let series = match (slo, project) {
             (Slo::Reachability, _) => ledger.probed(region.to_owned())?,
             (_, "") => &mut ledger.own[slo as usize],
@@ -165,7 +184,7 @@ impl Table for super::ServiceLevels {
                 if slo == Slo::Reads { &mut top.reads } else { &mut top.latency }
             }
         };
-        series.restore(now, value)?;
+        series.restore(now, shift_s, value)?;
         if slo == Slo::Freshness {
             // This series has one event for each second in service.
             let [.., month] = series.windows(now);
@@ -276,10 +295,13 @@ mod tests {
             levels
         };
         let before = run(100);
-        // At once, two hours later, after more than 30 days, and with a clock that was set back.
-        for (hour, bad, counted_s) in
-            [(100, [2; 6], 60), (102, [1, 1, 1, 2, 2, 2], 60), (900, [1; 6], 0), (50, [1; 6], 0)]
-        {
+        // At once, two hours later, and with a clock that is far ahead or behind.
+        for (hour, bad, counted_s) in [
+            (100, [2; 6], 60),
+            (102, [1, 1, 1, 2, 2, 2], 60),
+            (9_000, [1, 1, 1, 1, 2, 2], 60),
+            (50, [2; 6], 60),
+        ] {
             let after = run(hour);
             for (key, _) in before.revisions() {
                 after.restore(&key, &before.encode(&key).unwrap()).unwrap();

@@ -92,11 +92,12 @@ impl Series {
         StoredSeries { slots: slots.collect() }.encode_to_vec()
     }
 
-    /// Adds the slots of an earlier run, but for expired ones and those of a clock that was ahead. The total
-    /// stays, because Prometheus expects counters to restart at zero.
-    pub(crate) fn restore(&mut self, now: Duration, encoded: &[u8]) -> Option<()> {
+    /// Adds the slots of an earlier run, moved by `shift_s`, but for expired and future ones. The total stays,
+    /// because Prometheus expects counters to restart at zero.
+    pub(crate) fn restore(&mut self, now: Duration, shift_s: i64, encoded: &[u8]) -> Option<()> {
         for &[resolution, number, good, bad] in StoredSeries::decode(encoded).ok()?.slots.as_chunks().0 {
             let (seconds, kept) = *RESOLUTIONS.get(resolution as usize)?;
+            let number = number.saturating_mul(seconds).saturating_add_signed(shift_s) / seconds;
             let (slots, counts) = (&mut self.slots[resolution as usize], Counts { good, bad });
             if (now.as_secs() / seconds).checked_sub(number).is_some_and(|past| past <= kept) {
                 match slots.binary_search_by_key(&number, |slot| slot.number) {

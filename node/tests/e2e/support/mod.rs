@@ -19,7 +19,7 @@ pub(crate) use command::{CommandOutput, meridian, meridian_with};
 pub(crate) use documents::{file, gates, without_time};
 pub(crate) use grpc::{admin, bearer, statsig};
 pub(crate) use manual_cluster::{JOIN_TOKEN, ManualCluster, Node, OPERATOR_TOKEN};
-pub(crate) use process::{Process, is_alive, signal};
+pub(crate) use process::{Process, command, is_alive, signal};
 pub(crate) use wire::{http_exchange, http_get, http_get_with, http_post_with, send_garbage};
 
 /// A deadline that only a failing test reaches, even on a busy machine.

@@ -101,6 +101,13 @@ impl State {
                 )
             }
             Mutation::RevokeOperator { id } => self.about_operator(action::REVOKE_OPERATOR, *id, ""),
+            Mutation::Reinstate { id, valid_for_ms } => match self.directory.known_key(*id) {
+                Some(_) => self.about_key(action::REINSTATE, *id, &validity(*valid_for_ms)),
+                None => self.about_operator(action::REINSTATE, *id, &validity(*valid_for_ms)),
+            },
+            Mutation::SkipVersions { floor } => {
+                plain(action::SKIP_VERSIONS, "cluster".to_owned(), format!("to {floor}"))
+            }
             Mutation::SetQuota { target, quota } => {
                 let (action, detail) = match quota {
                     Some(quota) => (action::SET_LIMIT, quota.to_string()),
@@ -155,7 +162,7 @@ impl State {
     }
 
     fn about_key(&self, action: &str, id: KeyId, detail: &str) -> Record {
-        match self.directory.key_by_id(id) {
+        match self.directory.known_key(id) {
             Some(SdkKey { environment, prefix, label, .. }) => Record {
                 subject: id.to_string(),
                 ..at(action, environment, joined([detail, &key_detail(environment, prefix, "", label)]))
@@ -165,7 +172,7 @@ impl State {
     }
 
     fn about_operator(&self, action: &str, id: KeyId, detail: &str) -> Record {
-        match self.directory.operator_by_id(id) {
+        match self.directory.known_operator(id) {
             Some(Operator { name, role, prefix, projects, .. }) => {
                 let who = operator_detail(*role, prefix, name, projects);
                 plain(action, id.to_string(), joined([detail, &who]))

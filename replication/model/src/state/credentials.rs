@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::expiry::Credential;
 use super::{Changes, State, within};
 use crate::bounds;
-use crate::credential::{Operator, SdkKey};
+use crate::credential::{ExpiredCredential, Operator, SdkKey};
 use crate::ids::{EnvironmentRef, KeyHash, KeyId, Name};
 use crate::outcome::{Outcome, Refusal};
 use crate::quota::QuotaTarget;
@@ -87,6 +87,10 @@ impl State {
     }
 
     pub(super) fn revoke_key(&mut self, id: KeyId, changes: &mut Changes) -> Result<Outcome, Refusal> {
+        if let Some(ExpiredCredential::Key(..)) = self.directory.expired_by_id(id) {
+            self.forget_expired(id, changes);
+            return Ok(Outcome::Done);
+        }
         let hash = self.require_key(id)?.hash;
         self.drop_key(&hash, changes);
         Ok(Outcome::Done)
@@ -153,6 +157,10 @@ impl State {
     }
 
     pub(super) fn revoke_operator(&mut self, id: KeyId, changes: &mut Changes) -> Result<Outcome, Refusal> {
+        if let Some(ExpiredCredential::Operator(_)) = self.directory.expired_by_id(id) {
+            self.forget_expired(id, changes);
+            return Ok(Outcome::Done);
+        }
         let operator = self.require_operator(id)?;
         self.drop_operator(&operator, changes);
         self.touch_readable(&[operator], changes);
@@ -202,6 +210,7 @@ impl State {
 
     fn put_key(&mut self, key: SdkKey, changes: &mut Changes) {
         let hash = key.hash;
+        self.forget_expired(hash.id(), changes);
         let old_expires_at_ms = self.directory.key(&hash).and_then(|old| old.expires_at_ms);
         self.expiring.remove(old_expires_at_ms, Credential::Key(hash));
         self.expiring.add(key.expires_at_ms, Credential::Key(hash));
@@ -210,6 +219,7 @@ impl State {
 
     fn put_operator(&mut self, operator: Operator, changes: &mut Changes) {
         let hash = operator.hash;
+        self.forget_expired(hash.id(), changes);
         let old_expires_at_ms = self.directory.operator(&hash).and_then(|old| old.expires_at_ms);
         self.expiring.remove(old_expires_at_ms, Credential::Operator(hash));
         self.expiring.add(operator.expires_at_ms, Credential::Operator(hash));

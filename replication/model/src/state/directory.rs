@@ -8,7 +8,7 @@ use rpds::RedBlackTreeMapSync;
 
 use super::keys::Keys;
 use crate::audit::{self, Chain, Link};
-use crate::credential::{Operator, SdkKey};
+use crate::credential::{Expired, ExpiredCredential, Operator, SdkKey};
 use crate::document::Format;
 use crate::fleet::Fleet;
 use crate::ids::{EnvironmentRef, KeyHash, KeyId, Name, Version};
@@ -23,6 +23,10 @@ pub struct Directory {
     /// `None` in version 1, which has no such row.
     pub(crate) state_version: Option<u32>,
     pub(crate) clock_ms: Option<u64>,
+    /// No credential expires before this time. 0 unless the clock has jumped.
+    pub(crate) expiry_held_until_ms: u64,
+    pub(crate) expired: RedBlackTreeMapSync<KeyHash, Expired>,
+    pub(crate) version_floor: Option<Version>,
     pub(crate) projects: RedBlackTreeMapSync<Name, Project>,
     pub(crate) environments: RedBlackTreeMapSync<EnvironmentRef, Arc<Environment>>,
     pub(crate) releases: RedBlackTreeMapSync<(EnvironmentRef, Version), Arc<Release>>,
@@ -42,6 +46,11 @@ impl Directory {
     /// The time of the last tick. The directory holds everything committed until then.
     pub fn clock_ms(&self) -> Option<u64> {
         self.clock_ms
+    }
+
+    /// The version from which the last restore or recovery let all environments continue, or 0.
+    pub fn version_floor(&self) -> Version {
+        self.version_floor.unwrap_or(0)
     }
 
     pub fn fleet(&self) -> &Fleet {
@@ -115,7 +124,10 @@ impl Directory {
         let newest = self.release(at, self.environment(at)?.head)?;
         let mut release = newest;
         while (release.digest, release.format) == (newest.digest, newest.format) {
-            release = self.release(at, release.rollback_of.unwrap_or(release.version - 1))?;
+            release = match release.rollback_of {
+                Some(restored) => self.release(at, restored)?,
+                None => self.releases(at, 0..release.version).next_back()?,
+            };
         }
         Some(release.version)
     }
@@ -156,6 +168,30 @@ impl Directory {
 
     pub fn operator_by_id(&self, id: KeyId) -> Option<&Operator> {
         self.operators.range(id.hashes()).next().map(|(_, operator)| operator.as_ref())
+    }
+
+    /// The expired credentials after this id, by id.
+    pub fn expired(&self, after: Option<KeyId>) -> impl Iterator<Item = &ExpiredCredential> {
+        let from = after.map_or(Bound::Unbounded, |id| Bound::Excluded(*id.hashes().end()));
+        self.expired.range((from, Bound::Unbounded)).map(|(_, expired)| &expired.credential)
+    }
+
+    pub(crate) fn expired_by_id(&self, id: KeyId) -> Option<&ExpiredCredential> {
+        self.expired.range(id.hashes()).next().map(|(_, expired)| &expired.credential)
+    }
+
+    /// A valid or expired key. Never authenticate with it.
+    pub fn known_key(&self, id: KeyId) -> Option<&SdkKey> {
+        let Some(ExpiredCredential::Key(key, _)) = self.expired_by_id(id) else { return self.key_by_id(id) };
+        Some(key)
+    }
+
+    /// A valid or expired token. Never authenticate with it.
+    pub fn known_operator(&self, id: KeyId) -> Option<&Operator> {
+        let Some(ExpiredCredential::Operator(token)) = self.expired_by_id(id) else {
+            return self.operator_by_id(id);
+        };
+        Some(token)
     }
 
     /// All quota overrides: projects by name, then keys by id.

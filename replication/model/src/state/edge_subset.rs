@@ -24,6 +24,9 @@ impl Directory {
             releases: _,
             clock_ms: _,
             state_version: _,
+            expiry_held_until_ms: _,
+            expired: _,
+            version_floor: _,
             fleet: _,
             audit: _,
         } = self;
@@ -64,6 +67,8 @@ impl Directory {
             RowKey::Clock
             | RowKey::StateVersion
             | RowKey::Request(_)
+            | RowKey::Expired(_)
+            | RowKey::VersionFloor
             | RowKey::Placement
             | RowKey::Drained(_)
             | RowKey::Retired(_)
@@ -90,6 +95,8 @@ impl Directory {
             | RowKey::Clock
             | RowKey::StateVersion
             | RowKey::Request(_)
+            | RowKey::Expired(_)
+            | RowKey::VersionFloor
             | RowKey::Placement
             | RowKey::Drained(_)
             | RowKey::Retired(_)

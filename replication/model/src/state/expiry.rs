@@ -1,11 +1,17 @@
 //! The expiry of keys and tokens.
+//!
+//! From state version 2 on, a jump of the clock holds expiry for a while, and an expired credential is kept
+//! so that an operator can reinstate it. An id is never both valid and expired.
 
 use std::collections::BTreeSet;
 
 use super::{Changes, Directory, State};
 use crate::bounds;
-use crate::ids::KeyHash;
-use crate::outcome::Outcome;
+use crate::credential::{Expired, ExpiredCredential, Operator, SdkKey};
+use crate::ids::{KeyHash, KeyId};
+use crate::outcome::{Outcome, Refusal};
+use crate::quota::QuotaTarget;
+use crate::row::RowKey;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Credential {
@@ -13,44 +19,96 @@ pub(crate) enum Credential {
     Operator(KeyHash),
 }
 
-/// An index of credentials by expiry time, so that a tick visits only those that are due.
+/// Indexes of credentials by time, so that a tick visits only those that are due.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Expiring(BTreeSet<(u64, Credential)>);
+pub(crate) struct Expiring {
+    valid: BTreeSet<(u64, Credential)>,
+    /// By [`Expired::kept_until_ms`].
+    expired: BTreeSet<(u64, KeyId)>,
+}
 
 impl Expiring {
     pub(crate) fn of(directory: &Directory) -> Self {
         let keys = directory.keys().map(|key| (key.expires_at_ms, Credential::Key(key.hash)));
         let operators = directory.operators().map(|o| (o.expires_at_ms, Credential::Operator(o.hash)));
-        Self(keys.chain(operators).filter_map(|(at_ms, credential)| Some((at_ms?, credential))).collect())
+        let valid = keys.chain(operators).filter_map(|(at_ms, credential)| Some((at_ms?, credential)));
+        let expired = directory.expired.iter().map(|(hash, expired)| (expired.kept_until_ms, hash.id()));
+        Self { valid: valid.collect(), expired: expired.collect() }
     }
 
     pub(super) fn add(&mut self, at_ms: Option<u64>, credential: Credential) {
-        self.0.extend(at_ms.map(|at_ms| (at_ms, credential)));
+        self.valid.extend(at_ms.map(|at_ms| (at_ms, credential)));
     }
 
     pub(super) fn remove(&mut self, at_ms: Option<u64>, credential: Credential) {
         if let Some(at_ms) = at_ms {
-            self.0.remove(&(at_ms, credential));
+            self.valid.remove(&(at_ms, credential));
         }
     }
 
     fn next_due(&self, clock_ms: u64) -> Option<Credential> {
-        self.0.first().filter(|(at_ms, _)| *at_ms <= clock_ms).map(|(_, credential)| *credential)
+        self.valid.first().filter(|(at_ms, _)| *at_ms <= clock_ms).map(|(_, credential)| *credential)
+    }
+
+    fn next_to_forget(&self, clock_ms: u64) -> Option<KeyId> {
+        let &(until_ms, id) = self.expired.first()?;
+        (until_ms <= clock_ms || self.expired.len() > bounds::MAX_EXPIRED).then_some(id)
+    }
+}
+
+impl Directory {
+    /// Whether a tick with this time would be a jump of the clock.
+    pub fn is_jump(&self, time_ms: u64) -> bool {
+        self.clock_ms.is_some_and(|clock_ms| clock_ms.abs_diff(time_ms) > bounds::MAX_TICK_STEP_MS)
     }
 }
 
 impl State {
-    /// Removes up to [`bounds::MAX_EXPIRED_PER_TICK`] expired credentials.
-    pub(super) fn expire(&mut self, clock_ms: u64, changes: &mut Changes) {
+    /// The earliest expiry of a valid credential.
+    pub fn next_expiry_ms(&self) -> Option<u64> {
+        self.expiring.valid.first().map(|(at_ms, _)| *at_ms)
+    }
+
+    /// The clock may go back, so that a new leader corrects a predecessor whose clock ran ahead.
+    pub(super) fn tick(&mut self, time_ms: u64, changes: &mut Changes) {
+        self.edit_row(RowKey::Clock, changes, |directory| {
+            if directory.state_version() >= 2 && directory.is_jump(time_ms) {
+                directory.expiry_held_until_ms = time_ms.saturating_add(bounds::EXPIRY_HOLD_MS);
+            }
+            directory.set_clock(time_ms);
+        });
+        if time_ms < self.directory.expiry_held_until_ms {
+            return;
+        }
+        self.expire(time_ms, changes);
+        for _ in 0..bounds::MAX_EXPIRED_PER_TICK {
+            let Some(id) = self.expiring.next_to_forget(time_ms) else { break };
+            self.forget_expired(id, changes);
+        }
+    }
+
+    /// Ends up to [`bounds::MAX_EXPIRED_PER_TICK`] credentials.
+    fn expire(&mut self, clock_ms: u64, changes: &mut Changes) {
         let mut operators = Vec::new();
         for _ in 0..bounds::MAX_EXPIRED_PER_TICK {
             let Some(credential) = self.expiring.next_due(clock_ms) else { break };
             let record = self.draft_expiry_record(credential, clock_ms);
             match credential {
-                Credential::Key(hash) => self.drop_key(&hash, changes),
+                Credential::Key(hash) => {
+                    if let Some(key) = self.directory.key(&hash).cloned() {
+                        let quota = self.directory.quota(&QuotaTarget::Key(hash.id()));
+                        self.drop_key(&hash, changes);
+                        self.keep_expired(ExpiredCredential::Key(key, quota), clock_ms, changes);
+                    }
+                }
                 Credential::Operator(hash) => {
                     if let Some(operator) = self.directory.operators.get(&hash).cloned() {
                         self.drop_operator(&operator, changes);
+                        self.keep_expired(
+                            ExpiredCredential::Operator((*operator).clone()),
+                            clock_ms,
+                            changes,
+                        );
                         operators.push(operator);
                     }
                 }
@@ -58,5 +116,53 @@ impl State {
             self.record(record, &Outcome::Done, changes);
         }
         self.touch_readable(&operators, changes);
+    }
+
+    fn keep_expired(&mut self, credential: ExpiredCredential, clock_ms: u64, changes: &mut Changes) {
+        if self.directory.state_version() < 2 {
+            return;
+        }
+        let (hash, kept_until_ms) = (credential.hash(), clock_ms.saturating_add(bounds::EXPIRED_KEPT_MS));
+        self.expiring.expired.insert((kept_until_ms, hash.id()));
+        self.edit_row(RowKey::Expired(hash), changes, |directory| {
+            directory.expired.insert_mut(hash, Expired { credential, kept_until_ms });
+        });
+    }
+
+    pub(super) fn forget_expired(&mut self, id: KeyId, changes: &mut Changes) {
+        let Some((&hash, expired)) = self.directory.expired.range(id.hashes()).next() else { return };
+        self.expiring.expired.remove(&(expired.kept_until_ms, id));
+        self.remove_row(RowKey::Expired(hash), changes);
+    }
+
+    pub(super) fn reinstate(
+        &mut self,
+        id: KeyId,
+        valid_for_ms: Option<u64>,
+        time_ms: u64,
+        changes: &mut Changes,
+    ) -> Result<Outcome, Refusal> {
+        let lifetime = |created_at_ms, expires_at_ms| match valid_for_ms {
+            // The start moves too, because the lifetime of a token bounds that of the tokens that it creates.
+            Some(valid_for_ms) => Ok((time_ms, Some(time_ms.saturating_add(valid_for_ms)))),
+            None if expires_at_ms > Some(time_ms) => Ok((created_at_ms, expires_at_ms)),
+            None => Err(Refusal::LifetimeOver(id.to_string())),
+        };
+        match self.directory.expired_by_id(id).cloned() {
+            Some(ExpiredCredential::Key(key, quota)) => {
+                let (created_at_ms, expires_at_ms) = lifetime(key.created_at_ms, key.expires_at_ms)?;
+                if quota.is_some() {
+                    self.require_quota_capacity()?;
+                }
+                self.create_key(SdkKey { created_at_ms, expires_at_ms, ..key }, changes)?;
+                self.put_quota(QuotaTarget::Key(id), quota, changes);
+                Ok(Outcome::Done)
+            }
+            Some(ExpiredCredential::Operator(token)) => {
+                let (created_at_ms, expires_at_ms) = lifetime(token.created_at_ms, token.expires_at_ms)?;
+                self.create_operator(Operator { created_at_ms, expires_at_ms, ..token }, changes)
+            }
+            None => Err(Refusal::NotExpired(id.to_string())),
+        }
     }
 }

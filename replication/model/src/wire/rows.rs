@@ -12,19 +12,28 @@ use super::{
     role_to_proto,
 };
 use crate::audit::{Head, Link, Record};
-use crate::credential::{Operator, SdkKey};
+use crate::credential::{Expired, ExpiredCredential, Operator, SdkKey};
 use crate::fleet::{Event, Placement};
 use crate::ids::{Digest, EnvironmentRef, KeyHash, Name, RequestId, Version};
 use crate::project::{Environment, Project, Release, ServedPointer};
 use crate::quota::QuotaOverride;
 use crate::state::Remembered;
 
-pub(crate) fn clock_row(time_ms: u64) -> Vec<u8> {
-    pb::ClockRow { time_ms }.encode_to_vec()
+pub(crate) fn clock_row(time_ms: u64, expiry_held_until_ms: u64) -> Vec<u8> {
+    pb::ClockRow { time_ms, expiry_held_until_ms }.encode_to_vec()
 }
 
-pub(crate) fn read_clock_row(row: &[u8]) -> Result<u64, DecodeError> {
-    Ok(pb::ClockRow::decode(row)?.time_ms)
+pub(crate) fn read_clock_row(row: &[u8]) -> Result<(u64, u64), DecodeError> {
+    let pb::ClockRow { time_ms, expiry_held_until_ms } = pb::ClockRow::decode(row)?;
+    Ok((time_ms, expiry_held_until_ms))
+}
+
+pub(crate) fn version_floor_row(floor: Version) -> Vec<u8> {
+    pb::VersionFloorRow { floor }.encode_to_vec()
+}
+
+pub(crate) fn read_version_floor_row(row: &[u8]) -> Result<Version, DecodeError> {
+    Ok(pb::VersionFloorRow::decode(row)?.floor)
 }
 
 pub(crate) fn state_version_row(version: u32) -> Vec<u8> {
@@ -61,6 +70,7 @@ pub(crate) fn environment_row(environment: &Environment) -> Vec<u8> {
         served_everywhere: served.everywhere,
         served_by_region: served.by_region.iter().map(pointer).collect(),
         key_count: environment.key_count,
+        version_floor: environment.version_floor,
     }
     .encode_to_vec()
 }
@@ -77,6 +87,7 @@ pub(crate) fn read_environment_row(row: &[u8]) -> Result<Environment, DecodeErro
         last_time_ms: row.last_time_ms,
         served: ServedPointer { everywhere: row.served_everywhere, by_region },
         key_count: row.key_count,
+        version_floor: row.version_floor,
     })
 }
 
@@ -154,6 +165,26 @@ pub(crate) fn read_operator_row(hash: KeyHash, row: &[u8]) -> Result<Operator, D
         created_at_ms: row.created_at_ms,
         expires_at_ms: row.expires_at_ms,
     })
+}
+
+pub(crate) fn expired_row(expired: &Expired) -> Vec<u8> {
+    use pb::expired_row::Credential as To;
+    let (credential, quota) = match &expired.credential {
+        ExpiredCredential::Key(key, quota) => (To::Key(key_row(key).into()), quota.map(quota_to_proto)),
+        ExpiredCredential::Operator(operator) => (To::Operator(operator_row(operator).into()), None),
+    };
+    pb::ExpiredRow { kept_until_ms: expired.kept_until_ms, credential: Some(credential), quota }
+        .encode_to_vec()
+}
+
+pub(crate) fn read_expired_row(hash: KeyHash, row: &[u8]) -> Result<Expired, DecodeError> {
+    use pb::expired_row::Credential as From;
+    let pb::ExpiredRow { kept_until_ms, credential, quota } = pb::ExpiredRow::decode(row)?;
+    let credential = match credential.ok_or(DecodeError::Field("credential"))? {
+        From::Key(key) => ExpiredCredential::Key(read_key_row(hash, &key)?, quota.map(quota_from_proto)),
+        From::Operator(operator) => ExpiredCredential::Operator(read_operator_row(hash, &operator)?),
+    };
+    Ok(Expired { credential, kept_until_ms })
 }
 
 pub(crate) fn quota_row(quota: QuotaOverride) -> Vec<u8> {

@@ -59,6 +59,8 @@ fn mutation() -> impl Strategy<Value = Mutation> {
             Mutation::RotateOperator { id, hash, prefix: "token-bb".into(), overlap_ms, valid_for_ms }
         }),
         1 => id().prop_map(|id| Mutation::RevokeOperator { id }),
+        2 => (id(), soon()).prop_map(|(id, valid_for_ms)| Mutation::Reinstate { id, valid_for_ms }),
+        1 => (0..9u64).prop_map(|floor| Mutation::SkipVersions { floor }),
         2 => (target, quota).prop_map(|(target, quota)| Mutation::SetQuota { target, quota }),
         6 => (environment(), document(), expected.clone(), any::<bool>()).prop_map(
             |(environment, document, expect_version, keep_format)| {

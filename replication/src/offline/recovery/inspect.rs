@@ -14,7 +14,7 @@ use super::{Error, wait};
 use crate::state::applied::AppliedState;
 use crate::state::disk::Disk;
 use crate::storage::identity::DataDir;
-use crate::types::{LogId, Membership, StoredMembership, Vote};
+use crate::types::{LogId, Membership, Vote};
 
 /// Enough environments to recognise the last changes.
 const MAX_HEADS: usize = 20;
@@ -102,7 +102,8 @@ pub struct Stopped {
     pub(super) disk: Disk,
     pub(super) vote: Option<Vote>,
     pub(super) last: Option<LogId>,
-    pub(super) membership: StoredMembership,
+    /// The state after the whole log. The store knows its documents.
+    pub(super) applied: AppliedState,
     inspection: Inspection,
 }
 
@@ -113,8 +114,9 @@ impl Stopped {
     /// # Errors
     /// If there is no node's data, if the node runs, or if it could not start either.
     pub fn open(data_dir: &Path) -> Result<Self, Error> {
-        let mut disk = Disk::open(DataDir::open_existing(data_dir)?)?;
+        let disk = Disk::open(DataDir::open_existing(data_dir)?);
         Owner::of(data_dir)?.take(data_dir)?;
+        let mut disk = disk?;
         wait(async move {
             let vote = disk.log.read_vote().await.map_err(Error::log("read"))?;
             // A crash during the installation of a snapshot leaves the log behind it. A start closes that gap too.
@@ -142,7 +144,7 @@ impl Stopped {
                 unconfirmed: tail.unconfirmed,
                 unconfirmed_total: tail.unconfirmed_total,
             };
-            Ok(Self { disk, vote, last, membership: tail.applied.membership, inspection })
+            Ok(Self { disk, vote, last, applied: tail.applied, inspection })
         })
     }
 
@@ -170,7 +172,9 @@ impl Tail {
         for entry in disk.log.entries_in(disk.applied.next_index()..last.map_or(0, |id| id.index + 1)) {
             let mut change = None;
             let result = tail.applied.apply(entry?, |command| change = describe(command))?;
-            let Some((mut change, result)) = change.zip(result) else { continue };
+            let Some(result) = result else { continue };
+            disk.store.record(tail.applied.index(), &result.changes);
+            let Some(mut change) = change else { continue };
             match result.outcome {
                 Outcome::Refused(_) => continue,
                 Outcome::Published { version, .. } => change.what += &format!(" as version {version}"),
@@ -197,6 +201,8 @@ fn describe(command: &Command) -> Option<Unconfirmed> {
         Mutation::CreateOperator { name, hash, .. } => format!("create operator {name}, token {}", hash.id()),
         Mutation::RotateOperator { id, hash, .. } => format!("rotate operator's token {id} to {}", hash.id()),
         Mutation::RevokeOperator { id } => format!("revoke operator's token {id}"),
+        Mutation::Reinstate { id, .. } => format!("reinstate key or token {id}"),
+        Mutation::SkipVersions { floor } => format!("continue versions at {floor}"),
         Mutation::SetQuota { target, quota: Some(quota) } => format!("limit {target} to {quota}"),
         Mutation::SetQuota { target, quota: None } => format!("clear the limit of {target}"),
         Mutation::Publish { environment, .. } => format!("publish {environment}"),
@@ -229,14 +235,12 @@ fn members(membership: &Membership) -> BTreeMap<u64, MemberLocation> {
 }
 
 fn heads(applied: &AppliedState) -> Vec<Head> {
-    let published = applied.state.directory().environments().filter(|(_, environment)| environment.head > 0);
-    let mut heads: Vec<Head> = published
-        .map(|(at, environment)| Head {
-            environment: at.to_string(),
-            version: environment.head,
-            time_ms: environment.last_time_ms,
-        })
-        .collect();
+    let directory = applied.state.directory();
+    let heads = directory.environments().filter_map(|(at, environment)| {
+        let newest = directory.release(at, environment.head)?;
+        Some(Head { environment: at.to_string(), version: newest.version, time_ms: newest.time_ms })
+    });
+    let mut heads: Vec<Head> = heads.collect();
     heads.sort_by_key(|head| Reverse(head.time_ms));
     heads.truncate(MAX_HEADS);
     heads

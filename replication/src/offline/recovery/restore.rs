@@ -1,16 +1,14 @@
 //! Starts a new cluster from a backup.
 //!
-//! The empty data directory gets a snapshot of the same state at the same index, with this node as the only
-//! member, and a log that begins there. Versions and revisions continue from the backup. The incarnation is
-//! new, so remains of the old cluster and this node refuse each other.
+//! The empty data directory gets a snapshot of the same state at a [later revision](super::continuation), with
+//! this node as the only member, and a log that begins there. The incarnation is new, so remains of the old
+//! cluster and this node refuse each other.
 
 use std::path::PathBuf;
 
-use meridian_model::Mutation;
-use openraft::storage::RaftLogStorage as _;
-
 use super::archive::Archive;
-use super::force_single_voter::{append, command, sole_voter, vote};
+use super::continuation::{Continuation, begin_log};
+use super::force_single_voter::{sole_voter, vote};
 use super::owner::Owner;
 use super::{Error, wait};
 use crate::options::Founder;
@@ -35,6 +33,8 @@ pub struct Restore {
     pub own: Founder,
     /// Must be empty, or not be there.
     pub data_dir: PathBuf,
+    /// Versions continue here or above.
+    pub min_version: u64,
 }
 
 /// Writes a verified backup into an empty data directory. The node then starts as the only voter, and others
@@ -44,8 +44,8 @@ pub struct Restore {
 /// # Errors
 /// If the backup is of another cluster, if the node's id was given up in it, if the directory holds anything, or the
 /// disk fails.
-pub fn restore(archive: &Archive, restore: &Restore) -> Result<(), Error> {
-    let Restore { cluster_id, from_cluster, node_id, own, data_dir } = restore;
+pub fn restore(archive: &Archive, restore: &Restore) -> Result<Continuation, Error> {
+    let Restore { cluster_id, from_cluster, node_id, own, data_dir, min_version } = restore;
     if archive.cluster_id != *from_cluster.as_ref().unwrap_or(cluster_id) {
         return Err(Error(format!(
             "backup {} is of cluster {:?}, and this node's is {:?}: take a backup of that cluster, or say with \
@@ -63,14 +63,15 @@ pub fn restore(archive: &Archive, restore: &Restore) -> Result<(), Error> {
              `node_id`"
         )));
     }
-    let drained: Vec<u64> = fleet.drained().collect();
+    let continuation = Continuation::after(&archive.applied, *min_version);
     let build = |dirs: &GroupDirs, incarnation: [u8; 16]| {
         let member = Member::founding(own, incarnation);
-        build(archive, cluster_id, *node_id, member, drained, dirs)
+        build(archive, cluster_id, *node_id, member, continuation, dirs)
     };
     let owner = Owner::of(data_dir)?;
     DataDir::fill(data_dir, cluster_id, *node_id, build)?;
-    owner.take(data_dir)
+    owner.take(data_dir)?;
+    Ok(continuation)
 }
 
 fn build(
@@ -78,31 +79,26 @@ fn build(
     cluster_id: &str,
     node_id: u64,
     member: Member,
-    drained: Vec<u64>,
+    continuation: Continuation,
     dirs: &GroupDirs,
 ) -> Result<(), storage::Error> {
     let refused = |error: Error| storage::Error::refused("the backup", error.to_string());
-    let last = archive.file.meta().last;
+    let term = archive.file.meta().last.leader_id.term + 1;
+    let last = continuation.log_id(term, node_id);
     let membership = StoredMembership::new(Some(last), sole_voter(node_id, member).map_err(refused)?);
     let snapshots = SnapshotDir::open(&dirs.snapshots, cluster_id)?;
-    let applied = AppliedState { membership, ..archive.applied.clone() };
-    applied.save(&snapshots, |digest| archive.file.document(digest)?.ok_or_else(|| missing(digest)))?;
-
-    let mut log = LogStore::open(&dirs.log)?;
-    log.allow_purge(last.index);
-    let undrain = (!drained.is_empty()).then(|| Mutation::Drain { nodes: drained, undrain: true });
-    let text = format!(
+    let mut applied = AppliedState { last: Some(last), membership, ..archive.applied.clone() };
+    let note = format!(
         "restored on node {node_id} from a backup of cluster {} at revision {}",
         archive.cluster_id, archive.revision
     );
-    let commands = std::iter::once(Mutation::Note { text }).chain(undrain);
+    continuation.apply(&mut applied, ACTOR, &note);
+    applied.save(&snapshots, |digest| archive.file.document(digest)?.ok_or_else(|| missing(digest)))?;
+
+    let mut log = LogStore::open(&dirs.log)?;
     wait(async {
-        let term = last.leader_id.term + 1;
         vote(&mut log, node_id, term).await?;
-        log.purge(last).await.map_err(Error::log("begin"))?;
-        let payloads = commands.map(|mutation| command(ACTOR, mutation));
-        append(&mut log, last.index, node_id, term, payloads).await
+        begin_log(&mut log, last).await
     })
-    .map(drop)
     .map_err(refused)
 }

@@ -152,7 +152,7 @@ fn leadership(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
     }]
 }
 
-/// Compares each clock with the leader's, which stamps all changes.
+/// Compares each clock with the leader's.
 fn clocks(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
     let clock_of = |node_id| {
         let report = seen.reports.iter().find(|report| report.node_id == node_id);
@@ -170,12 +170,12 @@ fn clocks(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
     let findings = findings.map(|(node_id, ahead_ms)| {
         let apart_ms = ahead_ms.unsigned_abs();
         let seen = format!(
-            "the clock of node {node_id} is {} s {} the clock of node {leader}, which leads: times are wrong by that, \
-             freshness is not",
+            "the clock of node {node_id} is {} s {} the clock of node {leader}, which leads",
             apart_ms / 1_000,
             if *ahead_ms > 0 { "ahead of" } else { "behind" },
         );
-        let advice = "see whether chrony, ntpd or systemd-timesyncd runs on both machines, and reaches its servers";
+        let advice =
+            "see whether chrony, ntpd or systemd-timesyncd runs on both machines, and reaches its servers";
         match apart_ms {
             HARMFUL_CLOCK_SKEW_MS.. => Subject::Clocks.needs_human(seen, advice),
             _ => Subject::Clocks.warning(seen, advice),

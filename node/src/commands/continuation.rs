@@ -1,0 +1,29 @@
+//! The flag and the text that `restore` and `recover` share, about the versions after a lost history.
+
+use clap::Args;
+use meridian_replication::offline::recovery::Continuation;
+
+/// The year 2286 as a Unix time in milliseconds. A larger number is a typing error that cannot be undone.
+const MAX_VERSION: u64 = 9_999_999_999_999;
+
+#[derive(Debug, Args)]
+pub(super) struct Floor {
+    /// Continue versions and release times at this number or above [default: the Unix time in milliseconds]
+    #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
+    #[arg(value_parser = clap::value_parser!(u64).range(..=MAX_VERSION))]
+    pub(super) min_version: u64,
+}
+
+pub(super) fn text(Continuation { next_version, revision, clock_is_behind }: Continuation) -> String {
+    let mut text = format!(
+        "versions continue at {next_version} and revisions at {revision}, above all lost ones. a client that holds a \
+         lost version keeps it until the next publish to its environment"
+    );
+    if clock_is_behind {
+        text += &format!(
+            "\nwarning: the clock of this machine is behind the data, so these numbers are a guess. check the clock, and \
+             give a later restore a --min-version well above {next_version}"
+        );
+    }
+    text
+}

@@ -1,0 +1,163 @@
+//! Compares the voters' clocks, and commits the agreed time once a second.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::{join, join_all};
+use meridian_model::bounds::EXPIRY_HOLD_MS;
+use meridian_model::{Command, Mutation, wire};
+use meridian_proto::raft::StatusRequest;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::{Coordinator, state_version};
+use crate::clock::Sample;
+use crate::failpoint::planted;
+use crate::time::{millis, now_ms, ticker};
+use crate::types::EncodedCommand;
+
+/// How often the leader commits its clock. The `fresh_as_of` of a response is older by up to this.
+const TICK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Followers compare too, so that a new leader knows the time at once.
+pub(crate) async fn run(cluster: Arc<Coordinator>) {
+    let comparing = async {
+        let mut interval = ticker(TICK_INTERVAL);
+        loop {
+            interval.tick().await;
+            compare_clocks(&cluster).await;
+        }
+    };
+    let ticking = async {
+        let (mut interval, mut held_since) = (ticker(TICK_INTERVAL), None);
+        loop {
+            interval.tick().await;
+            if !cluster.raft.is_leader() {
+                held_since = None;
+            } else if let Some(time_ms) = tick_time(&cluster, &mut held_since).await {
+                let tick = wire::encode_command(&Command::by_cluster("", Mutation::Tick, time_ms));
+                // A failed tick is not repeated, because the next one replaces it.
+                let _ = timeout(TICK_INTERVAL, cluster.raft.client_write(EncodedCommand(tick))).await;
+            }
+        }
+    };
+    let _: ((), ()) = join(comparing, ticking).await;
+}
+
+/// Compares the clocks unless a majority has answered since the start. Returns whether one has.
+pub(crate) async fn agree_on_time(cluster: &Coordinator) -> bool {
+    if !cluster.raft.clock.is_agreed() {
+        // Boxed, so that this rare path does not enlarge every proposal's future.
+        Box::pin(compare_clocks(cluster)).await;
+    }
+    cluster.raft.clock.is_agreed()
+}
+
+async fn compare_clocks(cluster: &Coordinator) {
+    let voters: Vec<u64> = cluster.raft.membership().voter_ids().collect();
+    if !voters.contains(&cluster.raft.id) {
+        return;
+    }
+    let answers = join_all(voters.iter().map(|id| read_clock(cluster, *id))).await;
+    let clocks: Vec<_> = answers.into_iter().flatten().collect();
+    if clocks.len() > voters.len() / 2 {
+        cluster.raft.clock.adjust(clocks, cluster.catalog.view().fresh_as_of_ms());
+    }
+}
+
+async fn read_clock(cluster: &Coordinator, node_id: u64) -> Option<(u64, Sample)> {
+    let began = Instant::now();
+    let clock_ms = if node_id == cluster.raft.id {
+        now_ms()
+    } else {
+        let mut client = cluster.peers.control(node_id, &cluster.raft.member(node_id)?);
+        let status = timeout(TICK_INTERVAL, client.status(StatusRequest {})).await.ok()?.ok()?;
+        status.into_inner().vitals?.clock_ms
+    };
+    // The answer outlives its timeout if this process has stalled.
+    let took = began.elapsed();
+    (took <= TICK_INTERVAL).then(|| (node_id, Sample { at: began + took / 2, clock_ms }))
+}
+
+/// The time of the next tick, or `None` to skip it.
+///
+/// State version 1 deletes a credential at the first tick past its expiry, so the leader raises the version
+/// before such a tick. If a member prevents that, the leader holds a jump back by repeating the last time.
+async fn tick_time(cluster: &Arc<Coordinator>, held_since: &mut Option<Instant>) -> Option<u64> {
+    agree_on_time(cluster).await.then_some(())?;
+    if cluster.state_version() >= 2 || planted("expire-on-jump") {
+        return Some(cluster.raft.clock.now_ms());
+    }
+    // A new leader may not have applied the newest credentials yet.
+    let deadline = Instant::now() + TICK_INTERVAL;
+    let last_index = cluster.raft.with_metrics(|metrics| metrics.last_log_index.unwrap_or(0));
+    timeout_at(deadline, cluster.catalog.reached(last_index)).await.ok()?;
+
+    let (view, time_ms) = (cluster.catalog.view(), cluster.raft.clock.now_ms());
+    let is_jump = view.directory.is_jump(time_ms);
+    let horizon_ms = if is_jump { time_ms.saturating_add(EXPIRY_HOLD_MS) } else { time_ms };
+    let is_due = view.next_expiry_ms.is_some_and(|at_ms| at_ms <= horizon_ms);
+    let since = held_since.take();
+    if is_due
+        && let Err(error) = state_version::require(cluster, 2, deadline).await
+        && is_jump
+        && since.is_none_or(|since| millis(since.elapsed()) < EXPIRY_HOLD_MS)
+    {
+        *held_since = since.or_else(|| {
+            tracing::warn!(%error, "the clock has jumped: in five minutes, credentials expire and cannot be reinstated");
+            Some(Instant::now())
+        });
+        return Some(view.fresh_as_of_ms());
+    }
+    Some(time_ms)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use std::net::TcpListener;
+
+    use meridian_model::{KeyHash, Role};
+
+    use super::*;
+    use crate::options::Options;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn jumping_tick_expires_nothing_in_either_state_version() {
+        const DAY_MS: u64 = 86_400_000;
+        for (max_state_version, valid_days, version) in [(2, 1, 2), (1, 1, 1), (2, 500, 1)] {
+            let (listener, dir) = (TcpListener::bind("127.0.0.1:0").unwrap(), tempfile::tempdir().unwrap());
+            let options = Options { max_state_version, ..Options::lone(&listener, dir.path()) };
+            let handle = crate::start(options, listener).unwrap();
+            let (raft, catalog) = (&handle.state.raft, handle.catalog());
+            let tick_after = async |index| {
+                let mut view = catalog.view();
+                while view.tallied.is_none_or(|(tick, _)| tick <= index) {
+                    timeout(Duration::from_secs(30), catalog.reached(view.revision + 1)).await.unwrap();
+                    view = catalog.view();
+                }
+                view
+            };
+            tick_after(0).await;
+            // To a log of 400 days ago, the true time is a jump.
+            let then_ms = now_ms() - 400 * DAY_MS;
+            let token = Mutation::CreateOperator {
+                hash: KeyHash([1; 32]),
+                prefix: String::new(),
+                name: "ann".to_owned(),
+                role: Role::Reader,
+                projects: Vec::new(),
+                valid_for_ms: Some(valid_days * DAY_MS),
+            };
+            let writes = [Mutation::Tick, token].map(|mutation| {
+                raft.client_write(EncodedCommand(wire::encode_command(&Command::by_cluster(
+                    "", mutation, then_ms,
+                ))))
+            });
+            let index = join_all(writes).await.pop().unwrap().unwrap().log_id.index;
+            let directory = &tick_after(index).await.directory;
+            assert_eq!((directory.operators().count(), directory.state_version()), (1, version));
+            assert_eq!(directory.clock_ms() == Some(then_ms), max_state_version == 1);
+            handle.stop().await;
+        }
+    }
+}

@@ -10,7 +10,7 @@ well; one with too few certificates must get no flags, and events that one sends
 
 Prints a JSON line for each application; exits 1, with `why`, if anything did not hold. `publish_to_visible` is the time from the
 leader's stamp on a release to the first evaluation that differs: agreement, the way to the other region (no distance here), the
-SDK's own work, and up to a millisecond of the application's. Only the plaintext run reports it, because it runs alone.
+SDK's own work, and the application's pause between evaluations. Only the plaintext run reports it, because it runs alone.
 """
 
 import json
@@ -81,7 +81,9 @@ class Reader:
         command = self.sdk.command(f"{self.sdk.kind.replace('-', '_')}_app")
         address = cluster.ready[self.transport][region]
         transport = [self.transport] if self.kind == "statsig" else []
-        return Application([*command, *transport, address, flag.sdk_key, GATE, *certificates])
+        # Frequent evaluations cost processor time, and only the measurement of pushes needs them.
+        pause_ms = 1 if (self.transport, self.result["tls"]) == ("grpc", "none") else 25
+        return Application(["env", f"PAUSE_MS={pause_ms}", *command, *transport, address, flag.sdk_key, GATE, *certificates])
 
     def tell(self, times_ms):
         self.result["publish_to_visible_p50_ms"] = round(statistics.median(times_ms), 1)

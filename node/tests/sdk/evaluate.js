@@ -1,5 +1,6 @@
 // The same as evaluate.py with the SDKs for Node: node evaluate.js KIND RESULT_FILE < JOBS
 const fs = require("node:fs");
+const http = require("node:http");
 const { json } = require("node:stream/consumers");
 
 async function statsig({ source, subjects, users }) {
@@ -28,12 +29,15 @@ async function statsigLegacy({ source, subjects, users }) {
     environment: { tier: "staging" },
     disableAllLogging: true,
     initStrategyForIP3Country: "none",
+    logger: { ...console, logLevel: "error" },
   });
   await sdk.initializeAsync();
   const get = { gate: "getFeatureGate", config: "getConfig", layer: "getLayer" };
   const outcome = (result) => [result.value ?? result._value, result.ruleID ?? result.getRuleID()];
   const results = subjects.map(([kind, name]) => users.map((user) => outcome(sdk[get[kind]](user, name))));
   sdk.shutdown();
+  // The node may have closed idle connections while the evaluations blocked this process.
+  http.globalAgent = new http.Agent();
   return results;
 }
 

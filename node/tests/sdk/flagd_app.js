@@ -23,7 +23,7 @@ async function main([address, selector, flag, certPath]) {
       value = details.value;
       console.log(JSON.stringify({ value, scope: details.flagMetadata.scope, at_ms, evaluations }));
     }
-    await new Promise((resolve) => setTimeout(resolve, 1));
+    await new Promise((resolve) => setTimeout(resolve, Number(process.env.PAUSE_MS)));
   }
 }
 

@@ -8,6 +8,7 @@ and how many `evaluations` there were.
 """
 
 import json
+import os
 import sys
 import time
 
@@ -37,4 +38,4 @@ while True:
         at_ms = time.time() * 1000
         value, scope = details.value, details.flag_metadata.get("scope")
         print(json.dumps({"value": value, "scope": scope, "at_ms": at_ms, "evaluations": evaluations}), flush=True)
-    time.sleep(0.001)
+    time.sleep(int(os.environ["PAUSE_MS"]) / 1000)

@@ -35,7 +35,7 @@ async function main([transport, address, sdkKey, gate, ...certificates]) {
       value = seen;
       console.log(JSON.stringify({ value, at_ms: performance.timeOrigin + performance.now(), evaluations }));
     }
-    await new Promise((resolve) => setTimeout(resolve, 1));
+    await new Promise((resolve) => setTimeout(resolve, Number(process.env.PAUSE_MS)));
   }
 }
 

@@ -9,6 +9,7 @@ is configured with the one address only.
 """
 
 import json
+import os
 import sys
 import time
 
@@ -56,4 +57,4 @@ while True:
     if seen != value:
         value = seen
         print(json.dumps({"value": value, "at_ms": time.time() * 1000, "evaluations": evaluations}), flush=True)
-    time.sleep(0.001)
+    time.sleep(int(os.environ["PAUSE_MS"]) / 1000)

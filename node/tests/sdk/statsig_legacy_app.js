@@ -18,7 +18,7 @@ async function main([, address, sdkKey, gate]) {
       value = seen;
       console.log(JSON.stringify({ value, at_ms: performance.timeOrigin + performance.now(), evaluations }));
     }
-    await new Promise((resolve) => setTimeout(resolve, 10));
+    await new Promise((resolve) => setTimeout(resolve, Number(process.env.PAUSE_MS)));
   }
 }
 

@@ -2,6 +2,7 @@
 
 import json
 import logging
+import os
 import sys
 import time
 
@@ -41,4 +42,4 @@ while True:
     if seen != value:
         value = seen
         print(json.dumps({"value": value, "at_ms": time.time() * 1000, "evaluations": evaluations}), flush=True)
-    time.sleep(0.001)
+    time.sleep(int(os.environ["PAUSE_MS"]) / 1000)

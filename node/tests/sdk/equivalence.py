@@ -42,7 +42,7 @@ class Project:
 
     def publish(self, cluster, environment):
         cluster.meridian("env", "create", environment)
-        cluster.publish(environment, self.published, self.format)
+        cluster.publish(environment, self.published, self.format, "--accept", "unknown-evaluator")
         # The key comes last, so a node that knows it has the release too.
         key = cluster.meridian("key", "create", environment).strip()
         self.sources["meridian"] = {"key": key} | {name: next(iter(cluster.ready[name].values())) for name in ("grpc", "http")}

@@ -32,7 +32,7 @@ async function statsigLegacy({ source, subjects, users }) {
     logger: { ...console, logLevel: "error" },
   });
   await sdk.initializeAsync();
-  const get = { gate: "getFeatureGate", config: "getConfig", layer: "getLayer" };
+  const get = { gate: "getFeatureGateSync", config: "getConfigSync", layer: "getLayerSync" };
   const outcome = (result) => [result.value ?? result._value, result.ruleID ?? result.getRuleID()];
   const results = subjects.map(([kind, name]) => users.map((user) => outcome(sdk[get[kind]](user, name))));
   sdk.shutdown();

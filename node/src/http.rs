@@ -44,6 +44,8 @@ pub struct Context {
     pub access: Arc<Access>,
     pub caching: config::Caching,
     pub metrics: Metrics,
+    /// Whether the listener speaks TLS.
+    pub is_tls: bool,
 }
 
 /// A config read with its accounting: quotas, trace, denials and metrics.

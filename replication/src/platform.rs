@@ -36,12 +36,16 @@ pub async fn offload<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await
 }
 
-/// Runs blocking work on this thread, while the runtime's other tasks move to another one.
+/// Runs blocking work on this thread, while the runtime's other tasks move to another one. The
+/// single-threaded runtime of an offline tool waits instead.
 pub(crate) fn block_in_place<T>(work: impl FnOnce() -> T) -> T {
     #[cfg(feature = "simulation")]
     return work();
     #[cfg(not(feature = "simulation"))]
-    tokio::task::block_in_place(work)
+    match tokio::runtime::Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(tokio::runtime::RuntimeFlavor::CurrentThread) => work(),
+        _ => tokio::task::block_in_place(work),
+    }
 }
 
 /// Runs a task on its own thread and runtime, where it may block and other tasks cannot delay it.

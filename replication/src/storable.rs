@@ -3,6 +3,7 @@
 //! A committed entry that the log, a message or a snapshot refuses would fail on all members, and again at each
 //! start.
 
+use meridian_model::id_list::HASH_BYTES;
 use meridian_model::{Command, Mutation};
 
 use crate::storage::log::MAX_ENTRY_BYTES;
@@ -31,7 +32,7 @@ pub(crate) fn check(proposal: Proposal<'_>) -> Result<(), String> {
     match proposal {
         Proposal::Command(command, encoded) => {
             within("the change", encoded.len(), MAX_COMMAND_BYTES, "split it")?;
-            let fields = encoded.len().saturating_sub(document_bytes(&command.mutation));
+            let fields = encoded.len().saturating_sub(bulk_bytes(&command.mutation));
             within("the names and texts of the change", fields, MAX_FIELD_BYTES, "shorten or split it")
         }
         Proposal::Membership(membership) => {
@@ -47,9 +48,15 @@ pub(crate) fn membership_bytes(membership: &Membership) -> usize {
     Meta::encode_membership(&StoredMembership::new(Some(last), membership.clone())).len()
 }
 
-/// The part of a command that is stored outside of rows.
-fn document_bytes(mutation: &Mutation) -> usize {
-    if let Mutation::Publish { document, .. } = mutation { document.stored.len() } else { 0 }
+/// The part of a command that is stored outside of rows, or spread over many.
+fn bulk_bytes(mutation: &Mutation) -> usize {
+    match mutation {
+        Mutation::Publish { document, .. } => document.stored.len(),
+        Mutation::ChangeIdList { change, .. } => {
+            (change.added.iter().len() + change.removed.iter().len()) * HASH_BYTES
+        }
+        _ => 0,
+    }
 }
 
 #[cfg(test)]

@@ -6,5 +6,6 @@ pub(crate) mod catalog;
 pub(crate) mod cluster;
 pub(crate) mod events;
 mod expired;
+pub(crate) mod id_lists;
 pub(crate) mod operators;
 pub(crate) mod quota;

@@ -1,6 +1,7 @@
 //! Sends changes to the leader, and retries them where that is safe.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::Error;
 use crate::attempts::Call;
@@ -49,12 +50,20 @@ impl Caller {
         M: Clone + Send + Sync + 'static,
         T: Send + 'static,
     {
-        self.follow_leader(effect, any_request(message, send)).await.map(downcast)
+        self.follow_leader(effect, Duration::ZERO, any_request(message, send)).await.map(downcast)
     }
 
-    async fn follow_leader(&self, effect: Effect<'_>, request: AnyRequest) -> Result<AnyResponse, Error> {
+    /// Each attempt gets `extra` time, for a large request.
+    pub(crate) async fn follow_leader(
+        &self,
+        effect: Effect<'_>,
+        extra: Duration,
+        request: AnyRequest,
+    ) -> Result<AnyResponse, Error> {
         let mut call = match effect {
-            Effect::None | Effect::Change(_) => Call::new(self.deadline, self.attempt_timeout),
+            Effect::None | Effect::Change(_) => {
+                Call::new(self.deadline, self.attempt_timeout.saturating_add(extra))
+            }
             Effect::State | Effect::Step => Call::new(self.deadline, self.deadline),
         };
         let mut rotation = Rotation::default();

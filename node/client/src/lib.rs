@@ -144,6 +144,7 @@ fn planted(bug: &str) -> bool {
 pub use admin::accept::Accept;
 pub use admin::backup::Backup;
 pub use admin::events::LiveEvents;
+pub use admin::id_lists::IdSet;
 pub use client::{Client, Counts, NodeHealth};
 pub use dial::Keepalive;
 pub use endpoint::{Endpoint, EndpointError};

@@ -7,8 +7,8 @@ use clap::Subcommand;
 
 use crate::commands::drain::Goal;
 use crate::commands::{
-    drain, drill, events, expired, get, gitops, history, journal, keys, members, operators, outcome,
-    placement, projects, publish, quota, slo, status,
+    drain, drill, events, expired, get, gitops, history, id_lists, journal, keys, members, operators,
+    outcome, placement, projects, publish, quota, slo, status,
 };
 use crate::exit::examples;
 use crate::global::Global;
@@ -102,6 +102,10 @@ pub enum Command {
         "meridian rollback shop/production --to 41 --message 'checkout broke'"
     ))]
     Rollback(publish::Rollback),
+
+    /// Change and show the ID lists that Statsig's rules refer to
+    #[command(subcommand)]
+    List(id_lists::ListCommand),
 
     /// Show the changes that a directory of configs would make
     ///
@@ -234,6 +238,7 @@ async fn dispatch(global: Global, command: Command, output: Output) -> Result<()
             history::diff(client, &environment, from, to, output).await
         }
         Command::Rollback(args) => publish::rollback(client, args, output).await,
+        Command::List(command) => id_lists::run(client, command, output).await,
         Command::Plan(args) => gitops::plan(client, args, output).await,
         Command::Apply(args) => gitops::apply(client, args, output).await,
         Command::Drift(args) => gitops::drift(client, args, output).await,

@@ -8,6 +8,7 @@ pub(crate) mod expired;
 pub(crate) mod get;
 pub(crate) mod gitops;
 pub(crate) mod history;
+pub(crate) mod id_lists;
 pub(crate) mod journal;
 pub(crate) mod keys;
 mod last_use;

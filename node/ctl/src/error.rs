@@ -183,6 +183,8 @@ impl From<Error> for CommandError {
                         );
                         (Kind::VersionConflict, hint)
                     }
+                    "id-list-conflict" => (Kind::VersionConflict, "repeat the command, or plan again".to_owned()),
+                    "mass-removal" => (Kind::DocumentRefused, "`--accept removal` accepts it".to_owned()),
                     "placement-conflict" => {
                         (Kind::VersionConflict, "look with `meridian placement show`, then repeat".to_owned())
                     }
@@ -215,6 +217,7 @@ impl From<Error> for CommandError {
             Error::NotFound { reason, .. } => {
                 let hint = match reason.as_str() {
                     "nothing-published" => "publish something with `meridian publish`",
+                    "unknown-id-list" => "`meridian list show PROJECT/ENV` shows what there is",
                     "not-expired" => "`meridian expired list` shows what there is",
                     "unknown-key" => "`meridian key list` shows what there is",
                     "unknown-operator" => "`meridian operator list` shows what there is",

@@ -57,7 +57,7 @@ pub(crate) fn plan<T: serde::de::DeserializeOwned>(path: &str) -> Result<T, Comm
 }
 
 /// Reads a file, or stdin for `-`. Returns `None` if it exceeds `limit` bytes.
-fn file(path: &str, limit: u64) -> Result<Option<Vec<u8>>, CommandError> {
+pub(crate) fn file(path: &str, limit: u64) -> Result<Option<Vec<u8>>, CommandError> {
     let bytes = match path {
         "-" => take(io::stdin().lock(), limit),
         path => File::open(path).and_then(|file| take(file, limit)),

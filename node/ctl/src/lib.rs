@@ -15,6 +15,7 @@ pub mod exit;
 mod flags;
 mod format;
 mod global;
+mod id_file;
 mod input;
 pub mod json;
 mod names;

@@ -38,7 +38,7 @@ const MAX_NAME_BYTES: usize = 256;
 /// Keeps an error short when the input is huge.
 const MAX_QUOTED_CHARS: usize = 60;
 
-fn beginning(text: &str) -> String {
+pub(crate) fn beginning(text: &str) -> String {
     text.chars().take(MAX_QUOTED_CHARS).collect()
 }
 

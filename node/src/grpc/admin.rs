@@ -30,6 +30,7 @@ mod drill;
 mod events;
 mod expired;
 mod fleet;
+mod id_lists;
 mod keys;
 mod last_use;
 mod members;
@@ -142,6 +143,7 @@ macro_rules! calls {
         #[tonic::async_trait]
         impl AdminService for Admin {
             type TailEventsStream = BoxStream<'static, Result<TailEventsResponse, Status>>;
+            type GetIdListStream = BoxStream<'static, Result<IdListPart, Status>>;
             type BackupStream = BoxStream<'static, Result<BackupPart, Status>>;
 
             $(async fn $call(&self, request: Request<$request>) -> Result<Response<$response>, Status> {
@@ -179,6 +181,12 @@ calls! {
     list_releases(ListReleasesRequest) -> ListReleasesResponse: |caller, asked| caller.list_releases(&asked);
     get_release(GetReleaseRequest) -> GetReleaseResponse: |caller, asked| caller.get_release(asked).await;
     rollback(RollbackRequest) -> RollbackResponse: |caller, asked| caller.rollback(asked).await;
+    change_id_list(ChangeIdListRequest) -> IdListChanged: |caller, asked| caller.change_id_list(asked).await;
+    delete_id_list(DeleteIdListRequest) -> IdListChanged: |caller, asked| caller.delete_id_list(asked).await;
+    list_id_lists(ListIdListsRequest) -> ListIdListsResponse:
+        |caller, asked| caller.list_id_lists(&asked).await;
+    get_id_list(GetIdListRequest) -> BoxStream<'static, Result<IdListPart, Status>>:
+        |caller, asked| caller.get_id_list(&asked).await;
     get_outcome(GetOutcomeRequest) -> GetOutcomeResponse: |caller, asked| caller.get_outcome(&asked).await;
     cluster_status(ClusterStatusRequest) -> ClusterStatusResponse:
         |caller, _| Ok(caller.cluster_status().await);

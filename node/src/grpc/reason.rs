@@ -14,9 +14,11 @@ meridian_model::names! {
     EDGE = "edge";
     EVENTS_WATCHED = "events-watched";
     EXISTS = "exists";
+    ID_LIST_CONFLICT = "id-list-conflict";
     INVALID_DOCUMENT = "invalid-document";
     LIFETIME_OVER = "lifetime-over";
     LIMIT_REACHED = "limit-reached";
+    MASS_REMOVAL = "mass-removal";
     MEMBER_RULES = "member-rules";
     NO_EARLIER_VERSION = "no-earlier-version";
     NO_MAJORITY = "no-majority";
@@ -28,6 +30,7 @@ meridian_model::names! {
     REQUEST_ID_REUSED = "request-id-reused";
     UNACCEPTED_CHANGE = "unaccepted-change";
     UNKNOWN_ENVIRONMENT = "unknown-environment";
+    UNKNOWN_ID_LIST = "unknown-id-list";
     UNKNOWN_KEY = "unknown-key";
     UNKNOWN_NODE = "unknown-node";
     UNKNOWN_OPERATOR = "unknown-operator";

@@ -212,6 +212,9 @@ pub(super) fn reason(refusal: &Refusal) -> (Code, &'static str, u64) {
         Refusal::UnknownOperator(_) => (Code::NotFound, reason::UNKNOWN_OPERATOR, 0),
         Refusal::UnknownVersion { .. } => (Code::NotFound, reason::UNKNOWN_VERSION, 0),
         Refusal::NoEarlierVersion(_) => (Code::FailedPrecondition, reason::NO_EARLIER_VERSION, 0),
+        Refusal::UnknownIdList(_) => (Code::NotFound, reason::UNKNOWN_ID_LIST, 0),
+        Refusal::IdListConflict(_) => (Code::FailedPrecondition, reason::ID_LIST_CONFLICT, 0),
+        Refusal::MassRemoval { .. } => (Code::FailedPrecondition, reason::MASS_REMOVAL, 0),
         Refusal::Exists(_) => (Code::AlreadyExists, reason::EXISTS, 0),
         Refusal::VersionConflict { current, .. } => {
             (Code::FailedPrecondition, reason::VERSION_CONFLICT, *current)

@@ -26,6 +26,7 @@ use crate::reads::watch::{Feed, Position, Step};
 use crate::render::coding::Coding;
 
 mod http;
+mod id_lists;
 pub mod render;
 mod v1;
 mod version;
@@ -42,7 +43,7 @@ pub(super) const PROTOCOL: Protocol = Protocol {
             ("StreamConfigSpec", Handler::Stream(|caller, body| Box::pin(stream_config_spec(caller, body)))),
         ],
     }),
-    http: http::routes,
+    http: || http::routes().merge(id_lists::routes()),
 };
 
 /// Keeps proxies from closing an idle stream.

@@ -188,7 +188,8 @@ impl Frontend {
         };
         let metrics = self.http_metrics.clone();
         let caching = http::config::Caching::new(&config.http);
-        let context = http::Context { access: access.clone(), caching, metrics };
+        let context =
+            http::Context { access: access.clone(), caching, metrics, is_tls: self.tls.http().is_some() };
         let configs = http::config::routes().with_state(context.clone());
         let signed = http::bundle::Source {
             configs: configs.clone(),

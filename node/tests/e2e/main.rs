@@ -20,6 +20,7 @@ mod drills;
 mod edge;
 mod gitops;
 mod hostile;
+mod id_lists;
 mod init;
 mod members;
 mod publish_and_read;

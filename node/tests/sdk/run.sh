@@ -64,4 +64,5 @@ run() { "${isolated[@]}" python3 "$here/$1" "$binary" "${installed[@]}" "${@:2}"
 run equivalence.py "${documents[@]}"
 [ ${#documents[@]} = 0 ] || exit "$status"
 run e2e.py
+run id_lists.py
 exit "$status"

@@ -107,6 +107,10 @@ fn table(key_id: &str, operator_id: &str) -> Vec<Row> {
         row!("Rollback" rollback Publisher Shop RollbackRequest {
             project: shop(), environment: live(), request_id: id(), ..Default::default()
         }),
+        row!("ChangeIdList" change_id_list Publisher Shop ChangeIdListRequest { project: shop(), ..Default::default() }),
+        row!("DeleteIdList" delete_id_list Publisher Shop DeleteIdListRequest { project: shop(), ..Default::default() }),
+        row!("ListIdLists" list_id_lists Reader Shop ListIdListsRequest { project: shop(), environment: live() }),
+        row!("GetIdList" get_id_list Reader Shop GetIdListRequest { project: shop(), ..Default::default() }),
         row!("GetOutcome" get_outcome Reader Any GetOutcomeRequest { request_id: id(), settle: false }),
         row!("GetOutcome" get_outcome Publisher Any GetOutcomeRequest { request_id: id(), settle: true }),
         row!("ClusterStatus" cluster_status Reader Any ClusterStatusRequest {}),

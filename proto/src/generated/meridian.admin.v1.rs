@@ -546,6 +546,106 @@ pub struct RollbackResponse {
     #[prost(message, repeated, tag = "3")]
     pub warnings: ::prost::alloc::vec::Vec<Finding>,
 }
+/// A named set of ids in an environment. The hash of an id is the first 6 bytes of its SHA-256.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct IdList {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub ids: u64,
+    /// The sum of the hashes as big-endian numbers, modulo 2^64.
+    #[prost(fixed64, tag = "3")]
+    pub checksum: u64,
+    #[prost(uint64, tag = "4")]
+    pub changed_at_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeIdListRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub environment: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// Concatenated hashes, in ascending order and each once. They are in the list afterwards, even if `removed`
+    /// has them too.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub added: ::prost::bytes::Bytes,
+    /// Hashes, as in `added`.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub removed: ::prost::bytes::Bytes,
+    /// Also removes every id that is not in `added`.
+    #[prost(bool, tag = "6")]
+    pub replace: bool,
+    /// Refused with `id-list-conflict` unless the list has this checksum. A missing list has 0.
+    #[prost(fixed64, optional, tag = "7")]
+    pub expect_checksum: ::core::option::Option<u64>,
+    /// Without it, the removal of more than half of the list is refused with `mass-removal`.
+    #[prost(bool, tag = "8")]
+    pub accept_removal: bool,
+    /// For the audit log.
+    #[prost(string, tag = "9")]
+    pub message: ::prost::alloc::string::String,
+    #[prost(string, tag = "10")]
+    pub request_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteIdListRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub environment: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// Without it, a list that has ids is refused with `mass-removal`.
+    #[prost(bool, tag = "4")]
+    pub accept_removal: bool,
+    #[prost(string, tag = "5")]
+    pub request_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct IdListChanged {
+    /// The ids that were not in the list before.
+    #[prost(uint64, tag = "1")]
+    pub added: u64,
+    #[prost(uint64, tag = "2")]
+    pub removed: u64,
+    /// The size of the list after the change.
+    #[prost(uint64, tag = "3")]
+    pub ids: u64,
+    #[prost(bool, tag = "4")]
+    pub created: bool,
+    /// A node whose revision is at least this serves the change.
+    #[prost(uint64, tag = "5")]
+    pub revision: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListIdListsRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub environment: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListIdListsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub lists: ::prost::alloc::vec::Vec<IdList>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetIdListRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub environment: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct IdListPart {
+    /// Whole entries of 7 bytes: `+` or `-`, and the hash to add or remove.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub entries: ::prost::bytes::Bytes,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetOutcomeRequest {
     #[prost(string, tag = "1")]
@@ -2065,6 +2165,104 @@ pub mod admin_service_client {
                 .insert(GrpcMethod::new("meridian.admin.v1.AdminService", "Rollback"));
             self.inner.unary(req, path, codec).await
         }
+        /// Changes an ID list as a whole or not at all. Creates a missing list, unless `removed` has ids.
+        pub async fn change_id_list(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ChangeIdListRequest>,
+        ) -> std::result::Result<tonic::Response<super::IdListChanged>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v1.AdminService/ChangeIdList",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("meridian.admin.v1.AdminService", "ChangeIdList"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn delete_id_list(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteIdListRequest>,
+        ) -> std::result::Result<tonic::Response<super::IdListChanged>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v1.AdminService/DeleteIdList",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("meridian.admin.v1.AdminService", "DeleteIdList"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn list_id_lists(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListIdListsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListIdListsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v1.AdminService/ListIdLists",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("meridian.admin.v1.AdminService", "ListIdLists"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Streams the entries of a list as of one instant. Applying them in order gives its ids.
+        pub async fn get_id_list(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetIdListRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::IdListPart>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v1.AdminService/GetIdList",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("meridian.admin.v1.AdminService", "GetIdList"));
+            self.inner.server_streaming(req, path, codec).await
+        }
         /// Looks up a change whose outcome is unknown to the caller.
         pub async fn get_outcome(
             &mut self,
@@ -2598,6 +2796,33 @@ pub mod admin_service_server {
             tonic::Response<super::RollbackResponse>,
             tonic::Status,
         >;
+        /// Changes an ID list as a whole or not at all. Creates a missing list, unless `removed` has ids.
+        async fn change_id_list(
+            &self,
+            request: tonic::Request<super::ChangeIdListRequest>,
+        ) -> std::result::Result<tonic::Response<super::IdListChanged>, tonic::Status>;
+        async fn delete_id_list(
+            &self,
+            request: tonic::Request<super::DeleteIdListRequest>,
+        ) -> std::result::Result<tonic::Response<super::IdListChanged>, tonic::Status>;
+        async fn list_id_lists(
+            &self,
+            request: tonic::Request<super::ListIdListsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListIdListsResponse>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the GetIdList method.
+        type GetIdListStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::IdListPart, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Streams the entries of a list as of one instant. Applying them in order gives its ids.
+        async fn get_id_list(
+            &self,
+            request: tonic::Request<super::GetIdListRequest>,
+        ) -> std::result::Result<tonic::Response<Self::GetIdListStream>, tonic::Status>;
         /// Looks up a change whose outcome is unknown to the caller.
         async fn get_outcome(
             &self,
@@ -3734,6 +3959,187 @@ pub mod admin_service_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v1.AdminService/ChangeIdList" => {
+                    #[allow(non_camel_case_types)]
+                    struct ChangeIdListSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::ChangeIdListRequest>
+                    for ChangeIdListSvc<T> {
+                        type Response = super::IdListChanged;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ChangeIdListRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::change_id_list(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ChangeIdListSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v1.AdminService/DeleteIdList" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteIdListSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::DeleteIdListRequest>
+                    for DeleteIdListSvc<T> {
+                        type Response = super::IdListChanged;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteIdListRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::delete_id_list(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteIdListSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v1.AdminService/ListIdLists" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListIdListsSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::ListIdListsRequest>
+                    for ListIdListsSvc<T> {
+                        type Response = super::ListIdListsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListIdListsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::list_id_lists(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListIdListsSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v1.AdminService/GetIdList" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetIdListSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::ServerStreamingService<super::GetIdListRequest>
+                    for GetIdListSvc<T> {
+                        type Response = super::IdListPart;
+                        type ResponseStream = T::GetIdListStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetIdListRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::get_id_list(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetIdListSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

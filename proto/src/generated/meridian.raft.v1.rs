@@ -17,7 +17,7 @@ pub struct Command {
     pub traceparent: ::prost::alloc::string::String,
     #[prost(
         oneof = "command::Mutation",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 32, 33"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 32, 33"
     )]
     pub mutation: ::core::option::Option<command::Mutation>,
 }
@@ -63,6 +63,10 @@ pub mod command {
         SetLimit(super::SetLimit),
         #[prost(message, tag = "28")]
         RaiseStateVersion(super::RaiseStateVersion),
+        #[prost(message, tag = "29")]
+        ChangeIdList(super::ChangeIdList),
+        #[prost(message, tag = "30")]
+        DeleteIdList(super::DeleteIdList),
         #[prost(message, tag = "32")]
         Reinstate(super::Reinstate),
         #[prost(message, tag = "33")]
@@ -285,6 +289,40 @@ pub struct Quota {
     pub requests_per_1000_s: u64,
     #[prost(uint32, tag = "2")]
     pub burst: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct IdListRef {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub environment: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+}
+/// The fields mean the same as in `meridian.admin.v1.ChangeIdListRequest`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeIdList {
+    #[prost(message, optional, tag = "1")]
+    pub list: ::core::option::Option<IdListRef>,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub added: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub removed: ::prost::bytes::Bytes,
+    #[prost(bool, tag = "4")]
+    pub replace: bool,
+    #[prost(fixed64, optional, tag = "5")]
+    pub expect_checksum: ::core::option::Option<u64>,
+    #[prost(bool, tag = "6")]
+    pub accept_removal: bool,
+    #[prost(string, tag = "7")]
+    pub message: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteIdList {
+    #[prost(message, optional, tag = "1")]
+    pub list: ::core::option::Option<IdListRef>,
+    #[prost(bool, tag = "2")]
+    pub accept_removal: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Document {
@@ -529,6 +567,29 @@ pub struct LimitRow {
     #[prost(message, optional, tag = "1")]
     pub quota: ::core::option::Option<Quota>,
 }
+/// The head of an ID list, see `model::id_list::IdList`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct IdListRow {
+    #[prost(uint64, tag = "1")]
+    pub ids: u64,
+    #[prost(fixed64, tag = "2")]
+    pub checksum: u64,
+    #[prost(uint64, tag = "3")]
+    pub changed_at_ms: u64,
+    #[prost(fixed64, tag = "4")]
+    pub file_id: u64,
+    #[prost(uint64, tag = "5")]
+    pub file_created_at_ms: u64,
+    #[prost(uint64, tag = "6")]
+    pub file_entries: u64,
+}
+/// A piece of an ID list's file. Each piece but the last has 1,024 entries.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct IdListChunkRow {
+    /// Each entry is `+` or `-`, and the first 6 bytes of an id's SHA-256.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub entries: ::prost::bytes::Bytes,
+}
 /// One link of the audit chain.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AuditRow {
@@ -626,7 +687,7 @@ pub struct EventRow {
 /// The result of a command.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Outcome {
-    #[prost(oneof = "outcome::Result", tags = "1, 2, 3")]
+    #[prost(oneof = "outcome::Result", tags = "1, 2, 3, 4")]
     pub result: ::core::option::Option<outcome::Result>,
 }
 /// Nested message and enum types in `Outcome`.
@@ -639,6 +700,8 @@ pub mod outcome {
         Published(super::Published),
         #[prost(message, tag = "3")]
         Refused(super::Refused),
+        #[prost(message, tag = "4")]
+        IdListChanged(super::IdListChanged),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -649,6 +712,17 @@ pub struct Published {
     pub version: u64,
     #[prost(uint64, tag = "2")]
     pub time_ms: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct IdListChanged {
+    #[prost(uint64, tag = "1")]
+    pub added: u64,
+    #[prost(uint64, tag = "2")]
+    pub removed: u64,
+    #[prost(uint64, tag = "3")]
+    pub ids: u64,
+    #[prost(bool, tag = "4")]
+    pub created: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Refused {

@@ -25,11 +25,13 @@ pub const DONE: &str = "done";
 /// The values of [`Record::action`].
 pub mod action {
     crate::names! {
+        CHANGE_ID_LIST = "change-id-list";
         CLEAR_LIMIT = "clear-limit";
         CREATE_ENVIRONMENT = "create-environment";
         CREATE_KEY = "create-key";
         CREATE_OPERATOR = "create-operator";
         CREATE_PROJECT = "create-project";
+        DELETE_ID_LIST = "delete-id-list";
         DRAIN = "drain";
         EXPIRE_KEY = "expire-key";
         EXPIRE_OPERATOR = "expire-operator";

@@ -40,6 +40,24 @@ pub const MAX_EXPIRED: usize = 100_000;
 
 pub const MAX_QUOTA_OVERRIDES: usize = 10_000;
 
+/// A whole list takes 6 MB, so that one request and one log entry can replace it.
+pub const MAX_IDS_PER_LIST: usize = 1_000_000;
+
+/// The ids in all lists. Every member holds them in memory.
+pub const MAX_LISTED_IDS: usize = 10_000_000;
+
+/// A starting SDK downloads the lists one after the other.
+pub const MAX_ID_LISTS_PER_ENVIRONMENT: usize = 100;
+
+/// The file of a small list takes up to 7 KiB, which is 72 MB for all of them.
+pub const MAX_ID_LISTS: usize = 10_000;
+
+/// A file with more entries is compacted. Clients then download the list again, which costs them less than the
+/// changes that led there.
+pub const fn max_id_list_entries(ids: u64) -> u64 {
+    2 * ids + 1_024
+}
+
 /// A record takes about 350 bytes of memory, and at most 1,700 (85 MB in total). This covers months of human
 /// work, or an afternoon of a runaway pipeline, because refusals are recorded too. `meridian audit tail
 /// --follow` exports records for longer retention.

@@ -3,6 +3,7 @@
 use crate::credential::Role;
 use crate::document::Document;
 use crate::fleet::NodeId;
+use crate::id_list::{IdListChange, IdListRef};
 use crate::ids::{EnvironmentRef, KeyHash, KeyId, Name, RequestId, Version};
 use crate::quota::{QuotaOverride, QuotaTarget};
 
@@ -117,6 +118,15 @@ pub enum Mutation {
         expect_version: Option<Version>,
         message: String,
     },
+    ChangeIdList {
+        list: IdListRef,
+        change: IdListChange,
+    },
+    DeleteIdList {
+        list: IdListRef,
+        /// Allows the deletion of a list that has ids.
+        accept_removal: bool,
+    },
     SetPlacement {
         regions: Vec<Name>,
         repair_after_ms: Option<u64>,
@@ -152,6 +162,7 @@ impl Mutation {
     /// The state version that the cluster must have before the leader proposes this.
     pub fn state_version(&self) -> u32 {
         match self {
+            Self::ChangeIdList { .. } | Self::DeleteIdList { .. } => 2,
             Self::Reinstate { .. } | Self::SkipVersions { .. } => 2,
             Self::RaiseStateVersion { version } => *version,
             Self::Publish { keep_format: true, .. } => 2,

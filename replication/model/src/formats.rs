@@ -21,6 +21,7 @@ use std::fmt;
 
 use crate::bounds::MAX_DOCUMENT_BYTES;
 use crate::document::Format;
+use crate::id_list::IdListName;
 use change::Accepted;
 use findings::Findings;
 use json::{Kind, Node};
@@ -41,13 +42,15 @@ pub const fn max_document_bytes(format: Format) -> usize {
 #[derive(Clone, Copy)]
 pub struct Options<'a> {
     pub accepted: &'a Accepted,
+    /// The lists of the document's environment.
+    pub id_lists: &'a [IdListName],
     /// Asked between the items of a document. Once true, it must stay true.
     pub is_cancelled: &'a dyn Fn() -> bool,
 }
 
 /// Checks a document. An oversized one is not parsed.
 pub fn check(format: Format, document: &[u8]) -> Report {
-    let options = Options { accepted: &Accepted::default(), is_cancelled: &|| false };
+    let options = Options { accepted: &Accepted::default(), id_lists: &[], is_cancelled: &|| false };
     check_with(format, document, options).expect("the check is never cancelled")
 }
 
@@ -124,6 +127,7 @@ pub mod rule {
         STATSIG_NO_CONDITIONS = "statsig/no-conditions";
         STATSIG_OUT_OF_RANGE = "statsig/out-of-range";
         STATSIG_UNKNOWN_CONDITION = "statsig/unknown-condition";
+        STATSIG_UNKNOWN_ID_LIST = "statsig/unknown-id-list";
         STATSIG_UNKNOWN_REFERENCE = "statsig/unknown-reference";
         STATSIG_UNKNOWN_VALUE = "statsig/unknown-value";
         STATSIG_WRONG_TYPE = "statsig/wrong-type";

@@ -7,7 +7,7 @@
 //! | [`ids`] | validated names, versions and digests |
 //! | [`document`] | the compressed bytes of a config |
 //! | [`formats`] | validation rules, one file per document format |
-//! | [`project`], [`credential`], [`quota`], [`fleet`] | the parts of the state |
+//! | [`project`], [`credential`], [`quota`], [`id_list`], [`fleet`] | the parts of the state |
 //! | [`bounds`] | fixed sizes |
 //! | [`audit`] | the hash-chained audit log |
 //! | [`command`], [`outcome`] | log commands and their results |
@@ -25,6 +25,7 @@ pub mod credential;
 pub mod document;
 pub mod fleet;
 pub mod formats;
+pub mod id_list;
 pub mod ids;
 mod names;
 pub mod outcome;

@@ -7,6 +7,7 @@ use crate::ids::Version;
 pub enum Outcome {
     Done,
     Published { version: Version, time_ms: u64 },
+    IdListChanged { added: u64, removed: u64, ids: u64, created: bool },
     Refused(Refusal),
 }
 
@@ -41,6 +42,12 @@ pub enum Refusal {
          it; publish it as {current}, or accept the change of format"
     )]
     FormatChange { environment: String, current: Format, asked: Format },
+    #[error("{0} does not exist")]
+    UnknownIdList(String),
+    #[error("{0} was changed since the client read it")]
+    IdListConflict(String),
+    #[error("the change removes {removed} of the {ids} ids in {list}")]
+    MassRemoval { list: String, removed: u64, ids: u64 },
     /// A bound of [`crate::bounds`] is reached.
     #[error("the limit of {limit} {what} is reached")]
     LimitReached { what: String, limit: u64 },

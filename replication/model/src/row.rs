@@ -1,6 +1,7 @@
 //! The keys of stored rows. Their values are defined in `row.proto`.
 
 use crate::fleet::NodeId;
+use crate::id_list::IdListRef;
 use crate::ids::{EnvironmentRef, KeyHash, KeyId, Name, Version};
 use crate::quota::QuotaTarget;
 
@@ -23,6 +24,8 @@ use crate::quota::QuotaTarget;
 /// | 13 | audit record | kept records | never | sequence (u64 big-endian) |
 /// | 14 | audit head | one, once there is a record | every command but ticks | – |
 /// | 15 | state version | one, from version 2 on | upgrades | – |
+/// | 16 | ID list | per list | every change of it | project, 0, environment, 0, name |
+/// | 17 | ID list chunk | per 1,024 entries | the last one grows | as for 16, then 0, index (u64 big-endian) |
 /// | 18 | expired credential | per key or token that can be reinstated | never | SHA-256 of the secret |
 /// | 19 | version floor | one, after a restore or a recovery | offline | – |
 ///
@@ -44,6 +47,8 @@ pub enum RowKey {
     Audit(u64),
     AuditHead,
     StateVersion,
+    IdList(IdListRef),
+    IdListChunk(IdListRef, u64),
     Expired(KeyHash),
     VersionFloor,
 }
@@ -68,6 +73,8 @@ const QUOTA: u8 = 12;
 const AUDIT: u8 = 13;
 const AUDIT_HEAD: u8 = 14;
 const STATE_VERSION: u8 = 15;
+const ID_LIST: u8 = 16;
+const ID_LIST_CHUNK: u8 = 17;
 const EXPIRED: u8 = 18;
 const VERSION_FLOOR: u8 = 19;
 
@@ -78,6 +85,9 @@ impl RowKey {
     pub fn encode(&self) -> Vec<u8> {
         fn environment(kind: u8, at: &EnvironmentRef, tail: &[u8]) -> Vec<u8> {
             [&[kind], at.project.as_str().as_bytes(), &[0], at.environment.as_str().as_bytes(), tail].concat()
+        }
+        fn id_list(kind: u8, at: &IdListRef, tail: &[u8]) -> Vec<u8> {
+            environment(kind, &at.environment, &[&[0], at.name.as_str().as_bytes(), tail].concat())
         }
         fn numbered(kind: u8, number: u64) -> Vec<u8> {
             [&[kind][..], &number.to_be_bytes()].concat()
@@ -107,6 +117,8 @@ impl RowKey {
             Self::Audit(sequence) => numbered(AUDIT, *sequence),
             Self::AuditHead => vec![AUDIT_HEAD],
             Self::StateVersion => vec![STATE_VERSION],
+            Self::IdList(at) => id_list(ID_LIST, at, &[]),
+            Self::IdListChunk(at, index) => id_list(ID_LIST_CHUNK, at, &numbered(0, *index)),
         }
     }
 
@@ -121,7 +133,10 @@ impl RowKey {
 
     /// Whether an encoded key belongs to [`Directory::edge_keys`](crate::state::Directory::edge_keys).
     pub fn is_for_edges(bytes: &[u8]) -> bool {
-        matches!(bytes.first(), Some(&(PROJECT | ENVIRONMENT | KEY | OPERATOR | QUOTA)))
+        matches!(
+            bytes.first(),
+            Some(&(PROJECT | ENVIRONMENT | KEY | OPERATOR | QUOTA | ID_LIST | ID_LIST_CHUNK))
+        )
     }
 
     /// Whether the row of an encoded key is never overwritten.
@@ -136,6 +151,10 @@ impl RowKey {
         fn environment(bytes: &[u8]) -> Option<EnvironmentRef> {
             let zero = bytes.iter().position(|b| *b == 0)?;
             Some(EnvironmentRef { project: name(&bytes[..zero])?, environment: name(&bytes[zero + 1..])? })
+        }
+        fn id_list(bytes: &[u8]) -> Option<IdListRef> {
+            let (at, name) = std::str::from_utf8(bytes).ok()?.rsplit_once('\0')?;
+            Some(IdListRef { environment: environment(at.as_bytes())?, name: name.parse().ok()? })
         }
         fn number(bytes: &[u8]) -> Option<u64> {
             Some(u64::from_be_bytes(bytes.try_into().ok()?))
@@ -166,6 +185,11 @@ impl RowKey {
             AUDIT => Self::Audit(number(rest)?),
             AUDIT_HEAD if rest.is_empty() => Self::AuditHead,
             STATE_VERSION if rest.is_empty() => Self::StateVersion,
+            ID_LIST => Self::IdList(id_list(rest)?),
+            ID_LIST_CHUNK => {
+                let (at, index) = rest.split_last_chunk::<8>()?;
+                Self::IdListChunk(id_list(at.strip_suffix(&[0])?)?, u64::from_be_bytes(*index))
+            }
             _ => return None,
         })
     }

@@ -64,6 +64,7 @@ impl State {
             audit.links.iter().map(|(sequence, link)| (RowKey::Audit(*sequence), wire::audit_row(link)));
         let head = (audit.head.sequence > 0).then(|| (RowKey::AuditHead, wire::audit_head_row(audit.head)));
         let version = directory.row(&RowKey::StateVersion).map(|row| (RowKey::StateVersion, row));
+        let id_lists = directory.id_list_keys().filter_map(|key| directory.row(&key).map(|row| (key, row)));
         clock
             .into_iter()
             .chain(projects)
@@ -80,6 +81,7 @@ impl State {
             .chain(links)
             .chain(head)
             .chain(version)
+            .chain(id_lists)
             .chain(expired)
             .chain(floor)
             .map(|(key, row)| (key.encode(), row))
@@ -106,6 +108,7 @@ impl State {
         for release in state.directory.releases.values() {
             *state.document_uses.entry(release.digest).or_default() += 1;
         }
+        state.listed_ids = state.directory.listed_ids();
         state.expiring = Expiring::of(&state.directory);
         Ok(state)
     }
@@ -146,6 +149,10 @@ impl Directory {
             RowKey::Retired(node) => fleet.retired_at_ms(*node).map(wire::retired_row),
             RowKey::Event(sequence) => fleet.events.get(sequence).map(|event| wire::event_row(event)),
             RowKey::Operator(hash) => self.operator(hash).map(wire::operator_row),
+            RowKey::IdList(at) => self.id_list(at).map(wire::id_list_row),
+            RowKey::IdListChunk(at, index) => {
+                self.id_list_chunks.get(&(at.clone(), *index)).map(wire::id_list_chunk_row)
+            }
             RowKey::Quota(target) => self.quota(target).map(wire::quota_row),
             RowKey::Audit(sequence) => self.audit_link(*sequence).map(wire::audit_row),
             RowKey::AuditHead => (audit.head.sequence > 0).then(|| wire::audit_head_row(audit.head)),
@@ -164,6 +171,8 @@ impl Directory {
             RowKey::Retired(node) => drop(self.fleet.retired.remove_mut(node)),
             RowKey::Event(sequence) => drop(self.fleet.events.remove_mut(sequence)),
             RowKey::Operator(hash) => drop(self.operators.remove_mut(hash)),
+            RowKey::IdList(at) => drop(self.id_lists.remove_mut(at)),
+            RowKey::IdListChunk(at, index) => drop(self.id_list_chunks.remove_mut(&(at.clone(), *index))),
             RowKey::Quota(target) => drop(self.quotas.remove_mut(target)),
             RowKey::Audit(sequence) => drop(self.audit.links.remove_mut(sequence)),
             RowKey::Clock
@@ -203,6 +212,10 @@ impl Directory {
             }
             RowKey::Operator(hash) => {
                 self.operators.insert_mut(*hash, Arc::new(wire::read_operator_row(*hash, row)?));
+            }
+            RowKey::IdList(at) => self.id_lists.insert_mut(at.clone(), wire::read_id_list_row(row)?),
+            RowKey::IdListChunk(at, index) => {
+                self.id_list_chunks.insert_mut((at.clone(), *index), wire::read_id_list_chunk_row(row)?);
             }
             RowKey::Quota(target) => self.quotas.insert_mut(target.clone(), wire::read_quota_row(row)?),
             RowKey::Audit(sequence) => {

@@ -20,6 +20,7 @@ mod edge_subset;
 mod expiry;
 mod fleet;
 mod history;
+mod id_lists;
 mod keys;
 mod quota;
 mod requests;
@@ -43,6 +44,8 @@ pub struct State {
     pub(crate) document_uses: BTreeMap<Digest, u32>,
     /// Derived from keys and operators, not stored.
     pub(crate) expiring: Expiring,
+    /// Derived from the files of ID lists, not stored.
+    pub(crate) listed_ids: id_lists::ListedIds,
     pub(crate) tally: Tally,
 }
 
@@ -179,6 +182,10 @@ impl State {
                 changes,
             ),
             Mutation::RevokeOperator { id } => self.revoke_operator(id, changes),
+            Mutation::ChangeIdList { list, change } => self.change_id_list(list, &change, time_ms, changes),
+            Mutation::DeleteIdList { list, accept_removal } => {
+                self.delete_id_list(list, accept_removal, changes)
+            }
             Mutation::Reinstate { id, valid_for_ms } => self.reinstate(id, valid_for_ms, time_ms, changes),
             Mutation::SkipVersions { floor } => Ok(self.skip_versions(floor, changes)),
             Mutation::SetQuota { target, quota } => self.set_quota(target, quota, changes),

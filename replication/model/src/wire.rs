@@ -13,8 +13,10 @@ use crate::ids::{Digest, EnvironmentRef, KeyHash, KeyId, Name, NameError, Reques
 use crate::outcome::{Outcome, Refusal};
 use crate::quota::{QuotaOverride, QuotaTarget};
 
+mod id_lists;
 mod rows;
 
+pub(crate) use id_lists::{id_list_chunk_row, id_list_row, read_id_list_chunk_row, read_id_list_row};
 pub(crate) use rows::*;
 pub use rows::{audit_head_row, audit_row, read_audit_head_row, read_audit_row};
 
@@ -112,6 +114,8 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
         | Mutation::CreateOperator { .. }
         | Mutation::RevokeOperator { .. }
         | Mutation::RotateOperator { .. }
+        | Mutation::ChangeIdList { .. }
+        | Mutation::DeleteIdList { .. }
         | Mutation::Reinstate { .. }
         | Mutation::SkipVersions { .. }
         | Mutation::SetQuota { .. }
@@ -166,6 +170,11 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
                 valid_for_ms: *valid_for_ms,
             })
         }
+        Mutation::ChangeIdList { list, change } => To::ChangeIdList(id_lists::change_to_proto(list, change)),
+        Mutation::DeleteIdList { list, accept_removal } => To::DeleteIdList(pb::DeleteIdList {
+            list: Some(id_lists::ref_to_proto(list)),
+            accept_removal: *accept_removal,
+        }),
         Mutation::Reinstate { id, valid_for_ms } => {
             To::Reinstate(pb::Reinstate { id: Bytes::copy_from_slice(&id.0), valid_for_ms: *valid_for_ms })
         }
@@ -257,6 +266,11 @@ fn mutation_from_proto(mutation: pb::command::Mutation) -> Result<Mutation, Deco
             prefix: m.prefix,
             overlap_ms: m.overlap_ms,
             valid_for_ms: m.valid_for_ms,
+        },
+        From::ChangeIdList(m) => id_lists::change_from_proto(m)?,
+        From::DeleteIdList(m) => Mutation::DeleteIdList {
+            list: id_lists::ref_from_proto(m.list)?,
+            accept_removal: m.accept_removal,
         },
         From::Reinstate(m) => {
             Mutation::Reinstate { id: KeyId(array(&m.id, "id")?), valid_for_ms: m.valid_for_ms }
@@ -391,6 +405,9 @@ fn outcome_to_proto(outcome: &Outcome) -> pb::outcome::Result {
         Outcome::Published { version, time_ms } => {
             pb::outcome::Result::Published(pb::Published { version: *version, time_ms: *time_ms })
         }
+        &Outcome::IdListChanged { added, removed, ids, created } => {
+            pb::outcome::Result::IdListChanged(pb::IdListChanged { added, removed, ids, created })
+        }
         Outcome::Refused(refusal) => pb::outcome::Result::Refused(refusal_to_proto(refusal)),
     }
 }
@@ -399,6 +416,9 @@ fn outcome_from_proto(outcome: pb::outcome::Result) -> Result<Outcome, DecodeErr
     Ok(match outcome {
         pb::outcome::Result::Done(_) => Outcome::Done,
         pb::outcome::Result::Published(p) => Outcome::Published { version: p.version, time_ms: p.time_ms },
+        pb::outcome::Result::IdListChanged(pb::IdListChanged { added, removed, ids, created }) => {
+            Outcome::IdListChanged { added, removed, ids, created }
+        }
         pb::outcome::Result::Refused(refused) => Outcome::Refused(refusal_from_proto(refused)?),
     })
 }
@@ -432,6 +452,9 @@ fn refusal_to_proto(refusal: &Refusal) -> pb::Refused {
             let [current, asked] = [*current, *asked].map(|format| format_to_proto(format) as u64);
             refused(13, environment, current, asked)
         }
+        Refusal::UnknownIdList(list) => refused(14, list, 0, 0),
+        Refusal::IdListConflict(list) => refused(15, list, 0, 0),
+        Refusal::MassRemoval { list, removed, ids } => refused(16, list, *removed, *ids),
     }
 }
 
@@ -457,6 +480,9 @@ fn refusal_from_proto(refused: pb::Refused) -> Result<Refusal, DecodeError> {
             };
             Refusal::FormatChange { environment: subject, current: format(number)?, asked: format(expected)? }
         }
+        14 => Refusal::UnknownIdList(subject),
+        15 => Refusal::IdListConflict(subject),
+        16 => Refusal::MassRemoval { list: subject, removed: number, ids: expected },
         18 => Refusal::NotExpired(subject),
         19 => Refusal::LifetimeOver(subject),
         _ => return Err(DecodeError::Field("reason")),

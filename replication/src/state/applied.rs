@@ -6,6 +6,7 @@ use meridian_model::{Command, Digest, Mutation, wire};
 use openraft::EntryPayload;
 
 use crate::failpoint::planted;
+use crate::platform::block_in_place;
 use crate::storage::Error;
 use crate::storage::snapshot::{Meta, Reader, Record, SnapshotDir, SnapshotFile};
 use crate::types::{EncodedCommand, Entry, LogId, StoredMembership};
@@ -103,7 +104,11 @@ impl AppliedState {
                     command.request_id = None;
                 }
                 inspect(&command);
-                Ok(Some(self.state.apply(command)))
+                // A million ids take longer than the interval of heartbeats, which share this thread.
+                let is_slow =
+                    matches!(command.mutation, Mutation::ChangeIdList { .. } | Mutation::DeleteIdList { .. });
+                let apply = || self.state.apply(command);
+                Ok(Some(if is_slow { block_in_place(apply) } else { apply() }))
             }
         }
     }

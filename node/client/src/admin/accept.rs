@@ -1,10 +1,10 @@
-//! The checks of a publish or rollback that a caller can override.
+//! The checks of a change that a caller can override.
 
 use tonic::Request;
 
 const METADATA_KEY: &str = "meridian-accept";
 
-/// An effect that a publish or rollback has only if the caller accepts it.
+/// An effect that a change has only if the caller accepts it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Accept {
@@ -14,11 +14,13 @@ pub enum Accept {
     Emptied,
     /// A flagd rule refers to an evaluator that does not exist.
     UnknownEvaluator,
+    /// It removes more than half of an ID list.
+    Removal,
 }
 
 impl Accept {
     /// All of them.
-    pub const ALL: &[Self] = &[Self::Format, Self::Emptied, Self::UnknownEvaluator];
+    pub const ALL: &[Self] = &[Self::Format, Self::Emptied, Self::UnknownEvaluator, Self::Removal];
 
     /// The last part of the rule that it overrides, such as `format` for `change/format`.
     pub fn as_str(self) -> &'static str {
@@ -26,6 +28,7 @@ impl Accept {
             Self::Format => "format",
             Self::Emptied => "emptied",
             Self::UnknownEvaluator => "unknown-evaluator",
+            Self::Removal => "removal",
         }
     }
 

@@ -318,6 +318,15 @@ macro_rules! admin_service {
                 Ok(Response::new(tokio_stream::iter(self.backup.lock().unwrap().clone())))
             }
 
+            type GetIdListStream = tokio_stream::Empty<Result<IdListPart, Status>>;
+
+            async fn get_id_list(
+                &self,
+                _: Request<GetIdListRequest>,
+            ) -> Result<Response<Self::GetIdListStream>, Status> {
+                Ok(Response::new(tokio_stream::empty()))
+            }
+
             type TailEventsStream = ReceiverStream<Result<TailEventsResponse, Status>>;
 
             async fn tail_events(
@@ -386,6 +395,9 @@ admin_service! {
     set_limit(SetLimitRequest, id request_id) -> SetLimitResponse =
         SetLimitResponse { limit: Some(Limit::default()) };
     list_limits(ListLimitsRequest) -> ListLimitsResponse = Default::default();
+    change_id_list(ChangeIdListRequest, id request_id) -> IdListChanged = Default::default();
+    delete_id_list(DeleteIdListRequest, id request_id) -> IdListChanged = Default::default();
+    list_id_lists(ListIdListsRequest) -> ListIdListsResponse = Default::default();
     hold_drill(HoldDrillRequest) -> HoldDrillResponse = Default::default();
     list_audit(ListAuditRequest) -> ListAuditResponse = Default::default();
     verify_audit(VerifyAuditRequest) -> VerifyAuditResponse = Default::default();

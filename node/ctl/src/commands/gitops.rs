@@ -1,18 +1,18 @@
 //! `meridian plan`, `apply` and `drift`: compares a cluster with a directory of configs. Planning changes
 //! nothing, and a plan applies only to the cluster that it was made for.
 
+mod cluster;
 mod directory;
+mod id_lists;
 mod report;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use clap::Args;
-use meridian_client::proto::admin::limit::Target;
 use meridian_client::proto::admin::{
-    CreateEnvironmentRequest, CreateProjectRequest, Environment, ListKeysRequest, PublishRequest, Quota,
-    SetLimitRequest, set_limit_request,
+    Environment, ListKeysRequest, PublishRequest, SetLimitRequest, set_limit_request,
 };
 use meridian_client::proto::config::Format;
 use meridian_client::{Accept, Client, Error};
@@ -20,6 +20,7 @@ use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
 use super::history::{self, unified};
+use super::id_lists::changed;
 use super::publish::{Accepted, Change, ChangeKind};
 use super::quota::QuotaOverride;
 use crate::error::{CommandError, FindingView, Kind};
@@ -27,6 +28,7 @@ use crate::format::file_endings;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::{exit, input};
+use cluster::{ClusterState, retry_hint};
 use directory::{ConfigFile, Directory};
 use report::{ChangedQuota, Drift, Drifted, Plan, PlannedRelease, Readers};
 
@@ -73,7 +75,7 @@ pub(crate) async fn plan(client: &Client, args: PlanArgs, output: Output) -> Res
 }
 
 pub(crate) async fn drift(client: &Client, args: Configs, output: Output) -> Result<(), Exit> {
-    let Directory { configs, limits } = directory::read(&args.directory)?;
+    let Directory { configs, lists, limits } = directory::read(&args.directory)?;
     let state = ClusterState::of(client).await?;
     let (mut drifted, mut unchanged) = (Vec::new(), 0);
     for file in configs {
@@ -89,8 +91,10 @@ pub(crate) async fn drift(client: &Client, args: Configs, output: Output) -> Res
         };
         drifted.push(Drifted::new(&file.environment, &digest, file.format, history));
     }
+    let (lists, same) = id_lists::compare(client, &lists).await?;
+    let lists = lists.into_iter().map(|difference| difference.summary).collect();
     let (limits, kept) = state.changed_quotas(limits);
-    let drift = Drift { environments: drifted, limits, unchanged: unchanged + kept };
+    let drift = Drift { environments: drifted, lists, limits, unchanged: unchanged + same + kept };
     output.show(&drift)?;
     if drift.is_empty() { Ok(()) } else { Err(Exit::Code(exit::DIFFERENT)) }
 }
@@ -103,20 +107,29 @@ pub(crate) async fn apply(client: &Client, args: Apply, output: Output) -> Resul
         }
         (None, None) => return Err(CommandError::local("neither a directory nor a plan was given").into()),
     };
-    let state = ClusterState::of(client).await?;
+    let mut state = ClusterState::of(client).await?;
     state.must_be_as_planned(&plan)?;
-    let Plan { message, mut changes, mut limits, .. } = plan;
+    let Plan { message, mut changes, lists, mut limits, .. } = plan;
     // Skips changes that an earlier run has applied.
     changes.retain(|change| !state.has(change));
     let mut accepted = args.accepted.accept;
     accepted.extend(plan.accepted.iter().filter_map(|name| Accept::of_rule(name)));
     must_be_accepted(&changes, &accepted)?;
     limits.retain(|limit| state.limits.get(&limit.project) != Some(&limit.directory));
-    if changes.is_empty() && limits.is_empty() {
+    let accept_removal = accepted.contains(&Accept::Removal);
+    let lists = id_lists::pending(client, lists, accept_removal).await?;
+    if changes.is_empty() && lists.is_empty() && limits.is_empty() {
         output.note("nothing to do: the cluster is as it should be");
     }
+    // Lists come first, because a new rule would take a missing list for an empty one.
+    for difference in lists {
+        let list = difference.summary.list.clone();
+        state.create_environment(client, &list.project, &list.environment).await?;
+        output.show(&changed(list, difference.apply(client, &message, accept_removal).await?))?;
+    }
     for change in changes {
-        publish(client, &state, change, &message, &accepted, output).await?;
+        state.create_environment(client, &change.project, &change.environment).await?;
+        publish(client, change, &message, &accepted, output).await?;
     }
     for ChangedQuota { project, directory, .. } in limits {
         let target = Some(set_limit_request::Target::Project(project));
@@ -142,99 +155,6 @@ fn must_be_accepted(changes: &[PlannedRelease], accepted: &[Accept]) -> Result<(
         .hint("`meridian plan` shows why. The ending of a file is its format, as in production.statsig.json"))
 }
 
-struct ClusterState {
-    cluster_id: String,
-    regions: Vec<String>,
-    projects: BTreeSet<String>,
-    /// By `project/environment`.
-    environments: BTreeMap<String, Environment>,
-    /// The quotas of the projects that have one.
-    limits: BTreeMap<String, Quota>,
-}
-
-impl ClusterState {
-    async fn of(client: &Client) -> Result<Self, CommandError> {
-        let status = client.cluster_status().await?;
-        let regions: BTreeSet<String> = status.nodes.into_iter().map(|node| node.region).collect();
-        let (mut projects, mut environments) = (BTreeSet::new(), BTreeMap::new());
-        for project in client.projects().await? {
-            let named = project.environments.into_iter();
-            environments.extend(
-                named.map(|environment| (format!("{}/{}", project.name, environment.name), environment)),
-            );
-            projects.insert(project.name);
-        }
-        if environments.values().any(|head| head.version > 0 && head.digest.is_empty()) {
-            return Err(CommandError::local(
-                "the node that answered is too old to tell which documents it has",
-            )
-            .hint("upgrade it, or name another one with --endpoints"));
-        }
-        let limits = client.list_limits().await?.limits.into_iter();
-        let of_project = limits.filter_map(|limit| match limit.target {
-            Some(Target::Project(project)) => Some((project, limit.quota?)),
-            Some(Target::Key(_)) | None => None,
-        });
-        Ok(Self {
-            cluster_id: status.cluster_id,
-            regions: regions.into_iter().collect(),
-            projects,
-            environments,
-            limits: of_project.collect(),
-        })
-    }
-
-    /// The newest release of an environment; version 0 if it has none.
-    fn head(&self, name: &EnvironmentName) -> Environment {
-        self.environments.get(&name.to_string()).cloned().unwrap_or_default()
-    }
-
-    /// Returns the quotas that differ from the directory, and the number that match.
-    fn changed_quotas(&self, limits: Vec<(String, Quota)>) -> (Vec<ChangedQuota>, usize) {
-        let count = limits.len();
-        let changed = limits.into_iter().filter_map(|(project, directory)| {
-            let now = self.limits.get(&project).copied();
-            (now != Some(directory)).then_some(ChangedQuota { project, now, directory })
-        });
-        let changed: Vec<_> = changed.collect();
-        let kept = count - changed.len();
-        (changed, kept)
-    }
-
-    /// Whether this change is already applied.
-    fn has(&self, change: &PlannedRelease) -> bool {
-        let head = self.environments.get(&change.name());
-        head.is_some_and(|head| head.digest == change.digest && head.format() == change.format.into())
-    }
-
-    /// Checks that each item is unchanged since the plan or already applied, which makes a second run safe.
-    fn must_be_as_planned(&self, plan: &Plan) -> Result<(), CommandError> {
-        if self.cluster_id != plan.cluster_id {
-            let message =
-                format!("the plan is for cluster {}, and this is {}", plan.cluster_id, self.cluster_id);
-            return Err(CommandError::local(message).hint("name nodes of the other cluster with --endpoints"));
-        }
-        let releases = plan.changes.iter().filter_map(|change| {
-            let (name, expected) = (change.name(), change.expect_version);
-            let version = self.environments.get(&name).map_or(0, |head| head.version);
-            let moved = version != expected && !self.has(change);
-            moved.then(|| format!("{name} is at version {version}, no longer at {expected}"))
-        });
-        let limits = plan.limits.iter().filter_map(|ChangedQuota { project, now: before, directory }| {
-            let now = self.limits.get(project);
-            let moved = now != before.as_ref() && now != Some(directory);
-            moved.then(|| format!("the limit of {project} was changed"))
-        });
-        let moved: Vec<String> = releases.chain(limits).collect();
-        if moved.is_empty() {
-            return Ok(());
-        }
-        let message = format!("nothing was changed, for the plan is out of date: {}", moved.join("; "));
-        Err(CommandError::new(Kind::VersionConflict, message)
-            .hint("look at it with `meridian drift`, then plan again"))
-    }
-}
-
 /// Reports every invalid document, not only the first.
 async fn make_plan(
     client: &Client,
@@ -243,8 +163,9 @@ async fn make_plan(
     accepted: &[Accept],
     output: Output,
 ) -> Result<Plan, Exit> {
-    let Directory { configs, limits } = directory::read(directory)?;
+    let Directory { configs, lists, limits } = directory::read(directory)?;
     let state = ClusterState::of(client).await?;
+    let (lists, same) = id_lists::compare(client, &lists).await?;
     let (mut changes, mut refused, mut unchanged) = (Vec::new(), None, 0);
     for file in configs {
         let document = input::document(&file.path.to_string_lossy(), file.format)?;
@@ -254,7 +175,7 @@ async fn make_plan(
             continue;
         }
         match plan_release(client, &state, file, document, &head, accepted).await {
-            Ok(change) => changes.push(change),
+            Ok(change) => changes.push(id_lists::without_settled_warnings(change, &lists)),
             Err(problem) => {
                 if let Some(earlier) = refused.replace(problem) {
                     output.error(&earlier);
@@ -267,7 +188,15 @@ async fn make_plan(
     }
     let (limits, kept) = state.changed_quotas(limits);
     let accepted = accepted.iter().map(|accept| accept.as_str().to_owned()).collect();
-    Ok(Plan { cluster_id: state.cluster_id, message, accepted, changes, limits, unchanged: unchanged + kept })
+    Ok(Plan {
+        cluster_id: state.cluster_id,
+        message,
+        accepted,
+        changes,
+        lists,
+        limits,
+        unchanged: unchanged + same + kept,
+    })
 }
 
 async fn plan_release(
@@ -332,10 +261,8 @@ async fn plan_release(
     })
 }
 
-/// Publishes one change, and creates its project and environment if necessary.
 async fn publish(
     client: &Client,
-    state: &ClusterState,
     change: PlannedRelease,
     message: &str,
     accepted: &[Accept],
@@ -346,15 +273,6 @@ async fn publish(
         .parse()
         .map_err(|error| CommandError::local(format!("the plan is damaged: {error}")))?;
     let PlannedRelease { project, environment, expect_version, format, document, request_id, .. } = change;
-    if !state.projects.contains(&project) {
-        let message = CreateProjectRequest { project: project.clone(), request_id: String::new() };
-        ignore_exists(client.create_project(message).await)?;
-    }
-    if !state.environments.contains_key(&name.to_string()) {
-        let (project, environment) = (project.clone(), environment.clone());
-        let message = CreateEnvironmentRequest { project, environment, request_id: String::new() };
-        ignore_exists(client.create_environment(message).await)?;
-    }
     let message = PublishRequest {
         project,
         environment,
@@ -367,21 +285,6 @@ async fn publish(
     };
     let published = client.publish_accepting(message, accepted).await.map_err(retry_hint)?;
     output.show(&Change::new(ChangeKind::Publish, &name, published))
-}
-
-/// Treats "exists" as success, because an earlier change of the plan may have created it.
-fn ignore_exists<T>(answer: Result<T, Error>) -> Result<(), CommandError> {
-    match answer {
-        Err(Error::Refused { reason, .. }) if reason == "exists" => Ok(()),
-        answer => answer.map(drop).map_err(retry_hint),
-    }
-}
-
-fn retry_hint(error: Error) -> CommandError {
-    CommandError::hint_if_unknown(
-        error,
-        "it may have been made: apply the same again, and nothing is published twice",
-    )
 }
 
 fn digest(document: &[u8]) -> String {

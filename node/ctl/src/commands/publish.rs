@@ -76,7 +76,8 @@ pub struct Rollback {
 #[derive(Clone, Debug, Args)]
 pub struct Accepted {
     /// Allow changes that are refused by default, each named by the last part of its rule. `format` stops
-    /// updates for clients that expect the old format, and `emptied` takes all values from clients
+    /// updates for clients that expect the old format, `emptied` takes all values from clients, and `removal`
+    /// removes more than half of an ID list
     #[arg(long, value_name = "WHAT", value_delimiter = ',', value_parser = accept_parser())]
     pub accept: Vec<Accept>,
 }

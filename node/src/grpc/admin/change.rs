@@ -35,7 +35,7 @@ impl Change<'_> {
         let committed = self.decide(mutation).await?;
         match &committed.outcome {
             Outcome::Refused(refusal) => Err(status::refusal(refusal)),
-            Outcome::Done | Outcome::Published { .. } => Ok(committed),
+            Outcome::Done | Outcome::IdListChanged { .. } | Outcome::Published { .. } => Ok(committed),
         }
     }
 

@@ -34,7 +34,7 @@ fn to_proto(outcome: Option<&Outcome>, revision: u64) -> GetOutcomeResponse {
     let mut answer = GetOutcomeResponse { revision, ..Default::default() };
     let state = match outcome {
         None => State::Undecided,
-        Some(Outcome::Done) => State::Done,
+        Some(Outcome::Done | Outcome::IdListChanged { .. }) => State::Done,
         Some(Outcome::Published { version, time_ms }) => {
             (answer.version, answer.time_ms) = (*version, *time_ms);
             State::Done

@@ -9,8 +9,8 @@ use meridian_proto::admin::*;
 
 use crate::auth::{self, PermissionError};
 
-/// The calls that carry megabytes. A reader may send them as dry runs.
-pub(super) const UPLOADS: &[&str] = &["Publish"];
+/// The calls that carry megabytes.
+pub(super) const UPLOADS: &[&str] = &["Publish", "ChangeIdList"];
 
 /// A role and its scope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +65,7 @@ macro_rules! table {
         /// Refuses a token whose role suffices for no request of this method. An empty request needs the
         /// least role, except for a dry run.
         pub(super) fn check_role(operator: &auth::Operator, method: &str) -> Result<(), PermissionError> {
-            if UPLOADS.contains(&method) {
+            if method == "Publish" {
                 return operator.must_somewhere(Reader);
             }
             $(if stringify!($request).strip_suffix("Request") == Some(method) {
@@ -108,6 +108,11 @@ table! {
     RollbackRequest => |request| Project(Publisher, &request.project);
     ListReleasesRequest => |request| Project(Reader, &request.project);
     GetReleaseRequest => |request| Project(Reader, &request.project);
+
+    ChangeIdListRequest => |request| Project(Publisher, &request.project);
+    DeleteIdListRequest => |request| Project(Publisher, &request.project);
+    ListIdListsRequest => |request| Project(Reader, &request.project);
+    GetIdListRequest => |request| Project(Reader, &request.project);
 
     // Knowing the request id is proof enough, because only its sender has it.
     GetOutcomeRequest => |request| Somewhere(if request.settle { Publisher } else { Reader });

@@ -21,7 +21,8 @@ impl Caller {
         })?;
         let message = text("message", request.message)?;
         let queue = if request.validate_only { Queue::DryRuns } else { Queue::Publishes };
-        let Valid { document, content, warnings } = self.validate(queue, format, request.document).await?;
+        let Valid { document, content, warnings } =
+            self.validate(queue, &at, format, request.document).await?;
         let mut release = Release {
             version: 0,
             digest: document.digest,
@@ -151,6 +152,6 @@ fn published(outcome: &Outcome) -> Result<(Version, u64), Status> {
     match outcome {
         Outcome::Published { version, time_ms } => Ok((*version, *time_ms)),
         Outcome::Refused(refusal) => Err(status::refusal(refusal)),
-        Outcome::Done => Err(status::refusal(&Refusal::RequestIdReused)),
+        Outcome::Done | Outcome::IdListChanged { .. } => Err(status::refusal(&Refusal::RequestIdReused)),
     }
 }

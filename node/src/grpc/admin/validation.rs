@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use meridian_model::formats::change::Content;
 use meridian_model::formats::{self, Finding, Options};
-use meridian_model::{Document, Format, Release};
+use meridian_model::{Document, EnvironmentRef, Format, Release};
 use meridian_proto::formats::without_byte_order_mark;
 use meridian_replication::platform::offload;
 use tokio::sync::OwnedSemaphorePermit;
@@ -33,9 +33,27 @@ pub(super) struct Valid {
 }
 
 impl Caller {
-    pub(super) async fn validate(&self, queue: Queue, format: Format, plain: Bytes) -> Result<Valid, Status> {
+    pub(super) async fn validate(
+        &self,
+        queue: Queue,
+        at: &EnvironmentRef,
+        format: Format,
+        plain: Bytes,
+    ) -> Result<Valid, Status> {
+        let id_lists: Vec<_> = self
+            .handle()
+            .catalog()
+            .view()
+            .directory
+            .id_lists_of(at)
+            .map(|(list, _)| list.name.clone())
+            .collect();
         if queue == Queue::Publishes && plain.len() <= MAX_INLINE_BYTES {
-            return validate(format, &plain, Options { accepted: &self.accepted, is_cancelled: &|| false });
+            return validate(
+                format,
+                &plain,
+                Options { accepted: &self.accepted, id_lists: &id_lists, is_cancelled: &|| false },
+            );
         }
         let turn = self.turn(queue).await?;
         // This future is dropped when the client leaves or its deadline passes.
@@ -45,7 +63,11 @@ impl Caller {
             validate(
                 format,
                 &plain,
-                Options { accepted: &accepted, is_cancelled: &|| request.strong_count() == 0 },
+                Options {
+                    accepted: &accepted,
+                    id_lists: &id_lists,
+                    is_cancelled: &|| request.strong_count() == 0,
+                },
             )
         })
         .await
@@ -109,7 +131,7 @@ mod tests {
 
     #[test]
     fn document_is_sealed_or_refused_whole() {
-        let options = Options { accepted: &Default::default(), is_cancelled: &|| false };
+        let options = Options { accepted: &Default::default(), id_lists: &[], is_cancelled: &|| false };
         let valid = validate(Format::Json, &"\u{feff}{\"a\":1}".into(), options).unwrap();
         assert_eq!(valid.document.open().unwrap(), "{\"a\":1}");
         assert!(valid.warnings.is_empty());

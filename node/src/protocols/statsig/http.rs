@@ -44,24 +44,21 @@ const SINCE_TIME: HeaderName = HeaderName::from_static("x-since-time");
 const CACHE_HIT: HeaderName = HeaderName::from_static("x-cache-hit");
 
 /// The optional last path segment.
-type File = Result<Option<Path<String>>, PathRejection>;
+pub(super) type File = Result<Option<Path<String>>, PathRejection>;
 
 pub(crate) fn routes() -> Router<Context> {
     let specs = |version| {
         let handler = move |State(context), file, request| specs(context, version, file, request);
         get(handler).post(handler).fallback(only_read)
     };
-    let id_lists = || get(id_lists).post(id_lists).fallback(only_read);
     Router::new()
         .route("/v2/download_config_specs", specs(SpecVersion::V2))
         .route("/v2/download_config_specs/{file}", specs(SpecVersion::V2))
         .route("/v1/download_config_specs", specs(SpecVersion::V1))
         .route("/v1/download_config_specs/{file}", specs(SpecVersion::V1))
-        .route("/v1/get_id_lists", id_lists())
-        .route("/v1/get_id_lists/{file}", id_lists())
 }
 
-async fn only_read() -> Refusal {
+pub(super) async fn only_read() -> Refusal {
     let hint = "use GET or POST; publish with `meridian publish`";
     let refusal = Refusal::new(StatusCode::METHOD_NOT_ALLOWED, "this path can only be read", hint);
     refusal.with(ALLOW, "GET, HEAD, POST")
@@ -79,15 +76,7 @@ async fn specs(context: Context, version: SpecVersion, file: File, request: Requ
     call.end(result)
 }
 
-/// Always empty, because a segment's ids are in its rules.
-async fn id_lists(State(context): State<Context>, file: File, head: Parts) -> Response {
-    static METHOD: LazyLock<Arc<str>> = LazyLock::new(|| "get_id_lists".into());
-    let call = Call::begin(&context, &METHOD, &head);
-    let admitted = call.answering.work(admit(&call, file)).await;
-    call.end(admitted.map(|_| ([(CONTENT_TYPE, "application/json")], "{}").into_response()))
-}
-
-async fn admit(call: &Call<'_>, file: File) -> Result<Reader, Refusal> {
+pub(super) async fn admit(call: &Call<'_>, file: File) -> Result<Reader, Refusal> {
     let file = file.map_err(|_| unknown_key())?;
     let in_path = file.as_ref().map(|Path(file)| file.strip_suffix(".json").unwrap_or(file));
     let in_header = call.head.headers.get(API_KEY).and_then(|key| key.to_str().ok());

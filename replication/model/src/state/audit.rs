@@ -39,13 +39,17 @@ impl State {
     }
 
     /// Completes a record with its outcome and appends it.
-    pub(super) fn record(&mut self, record: Record, outcome: &Outcome, changes: &mut Changes) {
+    pub(super) fn record(&mut self, mut record: Record, outcome: &Outcome, changes: &mut Changes) {
+        if let Outcome::IdListChanged { added, removed, ids, .. } = outcome {
+            record.detail =
+                joined([&format!("{added} added, {removed} removed, {ids} in the list"), &record.detail]);
+        }
         let after_version = match outcome {
             Outcome::Published { version, .. } => Some(*version),
-            Outcome::Done | Outcome::Refused(_) => record.before_version,
+            Outcome::Done | Outcome::IdListChanged { .. } | Outcome::Refused(_) => record.before_version,
         };
         let outcome = match outcome {
-            Outcome::Done | Outcome::Published { .. } => DONE.to_owned(),
+            Outcome::Done | Outcome::IdListChanged { .. } | Outcome::Published { .. } => DONE.to_owned(),
             Outcome::Refused(refusal) => refusal.to_string(),
         };
         let before = self.directory.audit.head;
@@ -101,6 +105,12 @@ impl State {
                 )
             }
             Mutation::RevokeOperator { id } => self.about_operator(action::REVOKE_OPERATOR, *id, ""),
+            Mutation::ChangeIdList { list, change } => {
+                at(action::CHANGE_ID_LIST, &list.environment, joined([list.name.as_str(), &change.message]))
+            }
+            Mutation::DeleteIdList { list, .. } => {
+                at(action::DELETE_ID_LIST, &list.environment, list.name.as_str())
+            }
             Mutation::Reinstate { id, valid_for_ms } => match self.directory.known_key(*id) {
                 Some(_) => self.about_key(action::REINSTATE, *id, &validity(*valid_for_ms)),
                 None => self.about_operator(action::REINSTATE, *id, &validity(*valid_for_ms)),

@@ -4,6 +4,7 @@
 use std::ops::{Bound, Range};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use rpds::RedBlackTreeMapSync;
 
 use super::keys::Keys;
@@ -11,6 +12,7 @@ use crate::audit::{self, Chain, Link};
 use crate::credential::{Expired, ExpiredCredential, Operator, SdkKey};
 use crate::document::Format;
 use crate::fleet::Fleet;
+use crate::id_list::{IdList, IdListRef};
 use crate::ids::{EnvironmentRef, KeyHash, KeyId, Name, Version};
 use crate::outcome::Refusal;
 use crate::project::{Environment, Project, Release};
@@ -33,6 +35,8 @@ pub struct Directory {
     pub(crate) keys: Keys,
     pub(crate) operators: RedBlackTreeMapSync<KeyHash, Arc<Operator>>,
     pub(crate) quotas: RedBlackTreeMapSync<QuotaTarget, QuotaOverride>,
+    pub(crate) id_lists: RedBlackTreeMapSync<IdListRef, IdList>,
+    pub(crate) id_list_chunks: RedBlackTreeMapSync<(IdListRef, u64), Bytes>,
     pub(crate) fleet: Fleet,
     pub(crate) audit: Chain,
 }

@@ -1,7 +1,7 @@
 //! The subset of the state that edges receive.
 //!
-//! It has projects, environments, credentials, quotas and served releases. It excludes the fleet, the audit
-//! log and older releases.
+//! It has projects, environments, credentials, quotas, ID lists and served releases. It excludes the fleet,
+//! the audit log and older releases.
 
 use std::slice::from_ref;
 
@@ -21,6 +21,8 @@ impl Directory {
             keys,
             operators,
             quotas,
+            id_lists: _,
+            id_list_chunks: _,
             releases: _,
             clock_ms: _,
             state_version: _,
@@ -36,6 +38,7 @@ impl Directory {
             .chain(keys.iter().map(|(hash, _)| RowKey::Key(*hash)))
             .chain(operators.keys().copied().map(RowKey::Operator))
             .chain(quotas.keys().cloned().map(RowKey::Quota))
+            .chain(self.id_list_keys())
     }
 
     /// Encodes a row. `None` if it does not exist or is not part of the subset.
@@ -61,6 +64,7 @@ impl Directory {
         Some(match key {
             RowKey::Project(project) | RowKey::Quota(QuotaTarget::Project(project)) => from_ref(project),
             RowKey::Environment(at) | RowKey::Release(at, _) => from_ref(&at.project),
+            RowKey::IdList(at) | RowKey::IdListChunk(at, _) => from_ref(&at.environment.project),
             RowKey::Key(hash) => of_key(self.key(hash)),
             RowKey::Quota(QuotaTarget::Key(id)) => of_key(self.key_by_id(*id)),
             RowKey::Operator(hash) => self.operator(hash).map_or(&[][..], |operator| &operator.projects),
@@ -91,6 +95,8 @@ impl Directory {
                 self.environments.keys().filter(readable).cloned().collect()
             }
             RowKey::Project(_)
+            | RowKey::IdList(_)
+            | RowKey::IdListChunk(..)
             | RowKey::Quota(_)
             | RowKey::Clock
             | RowKey::StateVersion

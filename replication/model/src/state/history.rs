@@ -13,6 +13,7 @@ impl State {
         let floor = floor.max(before.version_floor());
         let lost_ms = before.clock_ms.map_or(0, |clock_ms| floor.saturating_sub(clock_ms));
         self.edit_row(RowKey::VersionFloor, changes, |directory| directory.version_floor = Some(floor));
+        self.renew_id_list_files(floor, lost_ms, changes);
         for (at, environment) in before.environments() {
             let mut environment = environment.clone();
             environment.version_floor = floor;

@@ -1,6 +1,7 @@
 //! Proptest strategies for commands of every kind.
 #![allow(dead_code, unreachable_pub)]
 
+use meridian_model::id_list::{IdHashes, IdListChange, IdListRef};
 use meridian_model::{
     Command, Document, EnvironmentRef, Format, KeyHash, Mutation, Name, QuotaOverride, QuotaTarget,
     RequestId, Role,
@@ -20,6 +21,31 @@ fn document() -> impl Strategy<Value = Document> {
 
 fn nodes() -> impl Strategy<Value = Vec<u64>> {
     prop::collection::vec(1..5u64, 0..3)
+}
+
+fn id_list_mutation() -> impl Strategy<Value = Mutation> {
+    let list = || {
+        (environment(), prop::sample::select(&["a", "a-B"][..]))
+            .prop_map(|(environment, name)| IdListRef { environment, name: name.parse().unwrap() })
+    };
+    let hashes = || {
+        prop::sample::subsequence(&["hash-a", "hash-b", "hash-c"][..], 0..=2)
+            .prop_map(|hashes| IdHashes::parse(hashes.concat().into()).unwrap())
+    };
+    let change = (hashes(), hashes(), prop::option::weighted(0.2, 0..2u64), any::<[bool; 2]>()).prop_map(
+        |(added, removed, expect_checksum, [replace, accept_removal])| IdListChange {
+            added,
+            removed,
+            replace,
+            expect_checksum,
+            accept_removal,
+            message: "m".into(),
+        },
+    );
+    prop_oneof![
+        4 => (list(), change).prop_map(|(list, change)| Mutation::ChangeIdList { list, change }),
+        1 => (list(), any::<bool>()).prop_map(|(list, accept_removal)| Mutation::DeleteIdList { list, accept_removal }),
+    ]
 }
 
 fn mutation() -> impl Strategy<Value = Mutation> {
@@ -42,6 +68,7 @@ fn mutation() -> impl Strategy<Value = Mutation> {
     let regions = prop::sample::subsequence(&REGIONS[..], 0..=2)
         .prop_map(|names| names.iter().map(|name| name.parse().unwrap()).collect::<Vec<Name>>());
     prop_oneof![
+        4 => id_list_mutation(),
         3 => Just(Mutation::Tick),
         2 => (0..2u8).prop_map(|n| Mutation::CreateProject { project: format!("p{n}").parse().unwrap() }),
         3 => environment().prop_map(|environment| Mutation::CreateEnvironment { environment }),

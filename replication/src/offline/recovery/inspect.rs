@@ -205,6 +205,8 @@ fn describe(command: &Command) -> Option<Unconfirmed> {
         Mutation::SkipVersions { floor } => format!("continue versions at {floor}"),
         Mutation::SetQuota { target, quota: Some(quota) } => format!("limit {target} to {quota}"),
         Mutation::SetQuota { target, quota: None } => format!("clear the limit of {target}"),
+        Mutation::ChangeIdList { list, .. } => format!("change {list}"),
+        Mutation::DeleteIdList { list, .. } => format!("delete {list}"),
         Mutation::Publish { environment, .. } => format!("publish {environment}"),
         Mutation::Rollback { environment, .. } => format!("roll back {environment}"),
         Mutation::MovePointer { environment, version, .. } => {

@@ -3,6 +3,7 @@
 //! ```text
 //! configs/shop/production.json            any JSON, for environment production of project shop
 //! configs/shop/staging.statsig.json       a Statsig project
+//! configs/shop/staging.lists/beta.txt     the ID list beta of shop/staging
 //! configs/blog/production.flagd.json      a flagd flag set
 //! configs/shop/project.toml               the project's quota
 //! ```
@@ -17,6 +18,7 @@ use std::path::{Path, PathBuf};
 use meridian_client::proto::admin::Quota;
 use serde::Deserialize;
 
+use crate::commands::id_lists::difference::ListName;
 use crate::error::CommandError;
 use crate::format::{DocumentFormat, file_endings, split_file_name};
 use crate::names::{EnvironmentName, NameError};
@@ -25,6 +27,7 @@ use crate::names::{EnvironmentName, NameError};
 #[derive(Debug)]
 pub(crate) struct Directory {
     pub(crate) configs: Vec<ConfigFile>,
+    pub(crate) lists: Vec<ListFile>,
     /// By project.
     pub(crate) limits: Vec<(String, Quota)>,
 }
@@ -33,6 +36,12 @@ pub(crate) struct Directory {
 pub(crate) struct ConfigFile {
     pub(crate) environment: EnvironmentName,
     pub(crate) format: DocumentFormat,
+    pub(crate) path: PathBuf,
+}
+
+#[derive(Debug)]
+pub(crate) struct ListFile {
+    pub(crate) list: ListName,
     pub(crate) path: PathBuf,
 }
 
@@ -46,28 +55,33 @@ const PROJECT_FILE: &str = "project.toml";
 
 /// Reads file names and quotas, but not the documents.
 pub(crate) fn read(directory: &Path) -> Result<Directory, CommandError> {
-    let (mut configs, mut limits) = (Vec::new(), Vec::new());
+    let (mut configs, mut lists, mut limits) = (Vec::new(), Vec::new(), Vec::new());
     for project in entries(directory)?.into_iter().filter(|entry| entry.path().is_dir()) {
         for file in entries(&project.path())? {
             if file.file_name() == PROJECT_FILE {
                 limits.push((name(&project), limit(&file.path())?));
-            } else if file.path().extension().is_none_or(|extension| extension != "md") {
+            } else if let Some(environment) = name(&file).strip_suffix(".lists") {
+                for list in entries(&file.path())? {
+                    lists.push(list_file(&project, environment, &list)?);
+                }
+            } else {
                 configs.push(config(&project, &file)?);
             }
         }
     }
-    if configs.is_empty() && limits.is_empty() {
+    if configs.is_empty() && lists.is_empty() && limits.is_empty() {
         return Err(CommandError::local(format!("{} holds no configs", directory.display()))
             .hint("write PROJECT/ENVIRONMENT.json in it, for example shop/production.json"));
     }
     configs.sort_by_cached_key(|file: &ConfigFile| file.environment.to_string());
+    lists.sort_by(|one, other| one.list.cmp(&other.list));
     limits.sort_by(|(one, _), (other, _)| one.cmp(other));
     if let Some(twice) = configs.windows(2).find(|pair| pair[0].environment == pair[1].environment) {
         let [first, second] = [&twice[0], &twice[1]].map(|file| file.path.display());
         return Err(CommandError::local(format!("{first} and {second} are for the same environment"))
             .hint("remove one of them"));
     }
-    Ok(Directory { configs, limits })
+    Ok(Directory { configs, lists, limits })
 }
 
 fn limit(path: &Path) -> Result<Quota, CommandError> {
@@ -97,13 +111,29 @@ fn config(project: &DirEntry, file: &DirEntry) -> Result<ConfigFile, CommandErro
     Ok(ConfigFile { environment, format, path })
 }
 
+fn list_file(project: &DirEntry, environment: &str, file: &DirEntry) -> Result<ListFile, CommandError> {
+    let (path, file) = (file.path(), name(file));
+    let wrong = |why: String| CommandError::local(format!("{}: {why}", path.display()));
+    let Some(list) = file.strip_suffix(".txt") else {
+        return Err(
+            wrong("is not an ID list".to_owned()).hint("name it LIST.txt, or let its name begin with a dot")
+        );
+    };
+    let environment = format!("{}/{environment}", name(project));
+    let environment = environment.parse().map_err(|error: NameError| wrong(error.to_string()))?;
+    Ok(ListFile { list: ListName::new(&environment, list), path })
+}
+
 fn entries(directory: &Path) -> Result<Vec<DirEntry>, CommandError> {
     let read = fs::read_dir(directory).and_then(Iterator::collect::<io::Result<Vec<_>>>);
     let entries = read.map_err(|error| {
         CommandError::local(format!("cannot read {}: {error}", directory.display()))
             .hint("name a directory that holds PROJECT/ENVIRONMENT.json")
     })?;
-    Ok(entries.into_iter().filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b".")).collect())
+    let is_ignored = |entry: &DirEntry| {
+        name(entry).starts_with('.') || name(entry).ends_with(".md") && entry.path().is_file()
+    };
+    Ok(entries.into_iter().filter(|entry| !is_ignored(entry)).collect())
 }
 
 #[cfg(test)]
@@ -118,7 +148,7 @@ mod tests {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, "{}").unwrap();
         }
-        let Directory { configs, limits } = read(directory.path()).map_err(|problem| problem.text())?;
+        let Directory { configs, limits, .. } = read(directory.path()).map_err(|problem| problem.text())?;
         assert!(limits.is_empty());
         Ok(configs.iter().map(|file| format!("{} {:?}", file.environment, file.format)).collect())
     }
@@ -145,6 +175,7 @@ mod tests {
             (&["shop/production.jsn"][..], "name it ENVIRONMENT.json"),
             (&["shop/production.yaml"], "is not a config"),
             (&["shop/live/eu.json"], "live: is not a config"),
+            (&["shop/live.lists/beta.xlsx"], "name it LIST.txt"),
             (&["shop/.json", "shop/a b.json"], "spaces, slashes"),
             (&["shop/live.json", "shop/live.flagd.json"], "for the same environment"),
             (&["README.md"], "holds no configs"),
@@ -162,7 +193,7 @@ mod tests {
         let file = directory.path().join("shop").join(PROJECT_FILE);
         fs::create_dir(directory.path().join("shop")).unwrap();
         fs::write(&file, "limit = { requests_per_second = 500, burst = 1000 }").unwrap();
-        let Directory { configs, limits } = read(directory.path()).unwrap();
+        let Directory { configs, limits, .. } = read(directory.path()).unwrap();
         assert!(configs.is_empty());
         assert_eq!(limits, [("shop".to_owned(), Quota { requests_per_second: 500.0, burst: 1_000 })]);
         fs::write(&file, "limit = { rate = 500 }").unwrap();

@@ -7,6 +7,7 @@ use meridian_client::proto::config::{self, Format};
 use serde::{Deserialize, Serialize};
 
 use crate::commands::history::Release;
+use crate::commands::id_lists::difference::{Difference, Summary};
 use crate::commands::quota::describe;
 use crate::format::DocumentFormat;
 use crate::names::EnvironmentName;
@@ -23,8 +24,10 @@ pub(crate) struct Plan {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) accepted: Vec<String>,
     pub(crate) changes: Vec<PlannedRelease>,
+    #[serde(default)]
+    pub(crate) lists: Vec<Difference>,
     pub(crate) limits: Vec<ChangedQuota>,
-    /// The number of environments and quotas that match the directory.
+    /// The number of environments, lists and quotas that match the directory.
     pub(crate) unchanged: usize,
 }
 
@@ -82,7 +85,7 @@ impl PlannedRelease {
 
 impl Plan {
     pub(crate) fn is_empty(&self) -> bool {
-        self.changes.is_empty() && self.limits.is_empty()
+        self.changes.is_empty() && self.lists.is_empty() && self.limits.is_empty()
     }
 }
 
@@ -114,7 +117,11 @@ impl View for Plan {
         for limit in &self.limits {
             writeln!(to, "{}", limit.text())?;
         }
-        let count = self.changes.len() + self.limits.len();
+        for Difference { summary, .. } in &self.lists {
+            let advice = if summary.removes_most() { " (apply it with --accept removal)" } else { "" };
+            writeln!(to, "{summary}{advice}")?;
+        }
+        let count = self.changes.len() + self.lists.len() + self.limits.len();
         writeln!(to, "{count} to change, {} as they should be", self.unchanged)
     }
 }
@@ -122,6 +129,7 @@ impl View for Plan {
 #[derive(Serialize)]
 pub(crate) struct Drift {
     pub(crate) environments: Vec<Drifted>,
+    pub(crate) lists: Vec<Summary>,
     pub(crate) limits: Vec<ChangedQuota>,
     pub(crate) unchanged: usize,
 }
@@ -138,7 +146,7 @@ pub(crate) struct Drifted {
 
 impl Drift {
     pub(crate) fn is_empty(&self) -> bool {
-        self.environments.is_empty() && self.limits.is_empty()
+        self.environments.is_empty() && self.lists.is_empty() && self.limits.is_empty()
     }
 }
 
@@ -176,7 +184,10 @@ impl View for Drift {
         for limit in &self.limits {
             writeln!(to, "{}", limit.text())?;
         }
-        let count = self.environments.len() + self.limits.len();
+        for list in &self.lists {
+            writeln!(to, "{list}")?;
+        }
+        let count = self.environments.len() + self.lists.len() + self.limits.len();
         writeln!(to, "{count} changed, {} as they should be", self.unchanged)
     }
 }
@@ -219,6 +230,7 @@ mod tests {
                 change("next", 7, Some("format"), ""),
                 change("test", 0, None, "--- a\n+++ b\n"),
             ],
+            lists: Vec::new(),
             limits: vec![limit(None)],
             unchanged: 7,
         };
@@ -227,7 +239,7 @@ mod tests {
             r#"{"project":"shop","environment":"live","expect_version":41,"format":"json","needs":[],"digest":"9f86","document":"[ ]","request_id":"r","readers":{"regions":["a","b"],"sdk_keys":1},"diff":"","warnings":["warning: $: odd"]},"#,
             r#"{"project":"shop","environment":"next","expect_version":7,"format":"json","needs":["format"],"digest":"9f86","document":"[ ]","request_id":"r","readers":{"regions":["a","b"],"sdk_keys":1},"diff":"","warnings":["warning: $: odd"]},"#,
             r#"{"project":"shop","environment":"test","expect_version":0,"format":"json","needs":[],"digest":"9f86","document":"[ ]","request_id":"r","readers":{"regions":["a","b"],"sdk_keys":1},"diff":"--- a\n+++ b\n","warnings":["warning: $: odd"]}],"#,
-            r#""limits":[{"project":"shop","now":null,"directory":{"requests_per_second":5.0,"burst":9}}],"unchanged":7}"#,
+            r#""lists":[],"limits":[{"project":"shop","now":null,"directory":{"requests_per_second":5.0,"burst":9}}],"unchanged":7}"#,
         );
         check(
             &plan,
@@ -277,6 +289,7 @@ mod tests {
                 drifted("shop/live", "bb", DocumentFormat::Json),
                 drifted("shop/test", "cc", DocumentFormat::Flagd),
             ],
+            lists: Vec::new(),
             limits: vec![limit(Some(quota(6)))],
             unchanged: 1,
         };
@@ -287,7 +300,7 @@ mod tests {
              shop/test: what the directory has was never published\n\
              limit of shop: 5 requests a second, 9 at once, on each node; now 6 requests a second, 9 at once, on each node\n\
              3 changed, 1 as they should be\n",
-            r#"{"environments":[{"project":"shop","environment":"live","directory_version":2,"since":[{"version":3,"digest":"cc","format":"json","size_bytes":2,"author":"ann","message":"by hand","time_ms":1727999995000,"rollback_of":0}]},{"project":"shop","environment":"test","directory_version":null,"since":[]}],"limits":[{"project":"shop","now":{"requests_per_second":6.0,"burst":9},"directory":{"requests_per_second":5.0,"burst":9}}],"unchanged":1}"#,
+            r#"{"environments":[{"project":"shop","environment":"live","directory_version":2,"since":[{"version":3,"digest":"cc","format":"json","size_bytes":2,"author":"ann","message":"by hand","time_ms":1727999995000,"rollback_of":0}]},{"project":"shop","environment":"test","directory_version":null,"since":[]}],"lists":[],"limits":[{"project":"shop","now":{"requests_per_second":6.0,"burst":9},"directory":{"requests_per_second":5.0,"burst":9}}],"unchanged":1}"#,
         );
     }
 }

@@ -127,6 +127,7 @@ impl<'a> Project<'a> {
         let (path, mut found) = (Path::Root.key(CONDITIONS), BTreeMap::new());
         for (id, condition) in findings.until_cancelled(self.part(CONDITIONS)) {
             let (path, kind) = (path.key(id), string(condition, "type").unwrap_or_default());
+            check_id_list(condition, &path, findings);
             let effect = match &*kind {
                 "pass_gate" => "no user meets this condition",
                 "fail_gate" => "every user meets this condition",
@@ -171,6 +172,22 @@ impl<'a> Project<'a> {
             }
         }
         names
+    }
+}
+
+fn check_id_list(condition: Node<'_>, path: &Path<'_>, findings: &mut Findings) {
+    let users = match string(condition, "operator").as_deref() {
+        Some("in_segment_list") => "no user",
+        Some("not_in_segment_list") => "every user",
+        _ => return,
+    };
+    let name = string(condition, "targetValue").unwrap_or_default();
+    if !findings.options.id_lists.iter().any(|list| list.as_str() == name) {
+        let text = format_args!(
+            "list {} does not exist: {users} meets this condition until `meridian list add` creates it",
+            Quoted(&name)
+        );
+        findings.warning(rule::STATSIG_UNKNOWN_ID_LIST, &path.key("targetValue"), text);
     }
 }
 

@@ -61,7 +61,7 @@ fn cancelled_check_stops_without_report() {
         for patience in [10, 700] {
             let steps = Cell::new(0);
             let is_cancelled = &|| steps.replace(steps.get() + 1) >= patience;
-            let options = Options { accepted: &Accepted::default(), is_cancelled };
+            let options = Options { accepted: &Accepted::default(), id_lists: &[], is_cancelled };
             assert_eq!(check_with(format, document.as_bytes(), options), None);
             assert!(steps.get() < patience + 50, "{format}: {steps:?}");
         }

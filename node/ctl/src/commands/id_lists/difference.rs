@@ -1,0 +1,126 @@
+//! The change that makes a list hold a given set of ids. It applies only to the list that it was computed from.
+
+use std::fmt;
+
+use meridian_client::proto::admin::{ChangeIdListRequest, GetIdListRequest, IdListChanged};
+use meridian_client::{Client, Error, IdSet};
+use serde::{Deserialize, Serialize};
+
+use crate::error::CommandError;
+use crate::names::EnvironmentName;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct ListName {
+    pub(crate) project: String,
+    pub(crate) environment: String,
+    pub(crate) name: String,
+}
+
+/// The JSON form is part of a saved plan. Checksums are text, because JSON tools round large numbers.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Difference {
+    #[serde(flatten)]
+    pub(crate) summary: Summary,
+    pub(crate) expect_checksum: String,
+    /// The checksum after the change.
+    pub(crate) checksum: String,
+    /// Whether `added_hashes` is the whole list, which is chosen if that is smaller than the difference.
+    replace: bool,
+    /// In hex.
+    added_hashes: String,
+    removed_hashes: String,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Summary {
+    #[serde(flatten)]
+    pub(crate) list: ListName,
+    /// `None` if the list does not exist.
+    ids_now: Option<usize>,
+    to_add: usize,
+    to_remove: usize,
+}
+
+impl Difference {
+    pub(crate) async fn of(client: &Client, list: ListName, wanted: &IdSet) -> Result<Self, CommandError> {
+        let ListName { project, environment, name } = list.clone();
+        let now = match client.id_list(GetIdListRequest { project, environment, name }).await {
+            Err(Error::NotFound { .. }) => None,
+            now => Some(now?),
+        };
+        let (ids_now, now) = (now.as_ref().map(IdSet::len), now.unwrap_or_default());
+        let (added, removed) = (wanted.without(&now), now.without(wanted));
+        let replace = added.len() + removed.len() > wanted.len();
+        Ok(Self {
+            summary: Summary { list, ids_now, to_add: added.len(), to_remove: removed.len() },
+            expect_checksum: now.checksum().to_string(),
+            checksum: wanted.checksum().to_string(),
+            replace,
+            added_hashes: hex::encode(if replace { wanted } else { &added }.to_bytes()),
+            removed_hashes: if replace { String::new() } else { hex::encode(removed.to_bytes()) },
+        })
+    }
+
+    pub(crate) async fn apply(
+        &self,
+        client: &Client,
+        message: &str,
+        accept_removal: bool,
+    ) -> Result<IdListChanged, CommandError> {
+        let list = &self.summary.list;
+        let (Ok(added), Ok(removed), Ok(expected)) = (
+            hex::decode(&self.added_hashes),
+            hex::decode(&self.removed_hashes),
+            self.expect_checksum.parse(),
+        ) else {
+            return Err(CommandError::local(format!("the plan is damaged at {list}")).hint("plan again"));
+        };
+        let request = ChangeIdListRequest {
+            added: added.into(),
+            removed: removed.into(),
+            replace: self.replace,
+            expect_checksum: Some(expected),
+            accept_removal,
+            message: message.to_owned(),
+            ..list.change()
+        };
+        let hint = "the change may have been made; it is safe to repeat the command";
+        client.change_id_list(request).await.map_err(|error| CommandError::hint_if_unknown(error, hint))
+    }
+}
+
+impl Summary {
+    /// Whether the cluster refuses the change unless it is accepted.
+    pub(crate) fn removes_most(&self) -> bool {
+        self.to_remove > self.ids_now.unwrap_or(0) / 2
+    }
+}
+
+impl fmt::Display for Summary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { list, ids_now, to_add, to_remove } = self;
+        match ids_now {
+            None => write!(f, "{list}: new, {to_add} to add"),
+            Some(ids) => write!(f, "{list}: {to_add} to add, {to_remove} of {ids} to remove"),
+        }
+    }
+}
+
+impl ListName {
+    pub(crate) fn new(environment: &EnvironmentName, name: &str) -> Self {
+        let (project, environment) = environment.parts();
+        Self { project, environment, name: name.to_owned() }
+    }
+
+    /// A change of this list without ids.
+    pub(super) fn change(&self) -> ChangeIdListRequest {
+        let Self { project, environment, name } = self.clone();
+        ChangeIdListRequest { project, environment, name, ..ChangeIdListRequest::default() }
+    }
+}
+
+impl fmt::Display for ListName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "list {} of {}/{}", self.name, self.project, self.environment)
+    }
+}

@@ -1,0 +1,101 @@
+//! Reads and changes ID lists.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::stream::{self, BoxStream};
+use meridian_model::id_list::{IdHashes, IdListChange, IdListError, IdListRef};
+use meridian_model::{EnvironmentRef, Mutation, Outcome, Refusal};
+use meridian_proto::admin::{
+    ChangeIdListRequest, DeleteIdListRequest, GetIdListRequest, IdList, IdListChanged, IdListPart,
+    ListIdListsRequest, ListIdListsResponse,
+};
+use meridian_replication::Committed;
+use meridian_replication::reads::catalog::View;
+use tonic::Status;
+
+use super::caller::Caller;
+use super::change::text;
+use crate::grpc::{lookup, status};
+
+/// Several round trips to the leader, and half of a client's attempt.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl Caller {
+    pub(super) async fn change_id_list(&self, request: ChangeIdListRequest) -> Result<IdListChanged, Status> {
+        let proposal = self.change(&request.request_id)?;
+        let list = list_name(&request.project, &request.environment, &request.name)?;
+        let change = IdListChange {
+            added: IdHashes::parse(request.added).map_err(invalid)?,
+            removed: IdHashes::parse(request.removed).map_err(invalid)?,
+            replace: request.replace,
+            expect_checksum: request.expect_checksum,
+            accept_removal: request.accept_removal,
+            message: text("message", request.message)?,
+        };
+        changed(&proposal.commit(Mutation::ChangeIdList { list, change }).await?)
+    }
+
+    pub(super) async fn delete_id_list(&self, request: DeleteIdListRequest) -> Result<IdListChanged, Status> {
+        let proposal = self.change(&request.request_id)?;
+        let list = list_name(&request.project, &request.environment, &request.name)?;
+        changed(
+            &proposal.commit(Mutation::DeleteIdList { list, accept_removal: request.accept_removal }).await?,
+        )
+    }
+
+    pub(super) async fn list_id_lists(
+        &self,
+        request: &ListIdListsRequest,
+    ) -> Result<ListIdListsResponse, Status> {
+        let environment = lookup::environment_name(&request.project, &request.environment)?;
+        let view = self.recent_view(&environment).await?;
+        let lists = view.directory.id_lists_of(&environment).map(|(at, list)| IdList {
+            name: at.name.as_str().to_owned(),
+            ids: list.ids,
+            checksum: list.checksum,
+            changed_at_ms: list.changed_at_ms,
+        });
+        Ok(ListIdListsResponse { lists: lists.collect() })
+    }
+
+    pub(super) async fn get_id_list(
+        &self,
+        request: &GetIdListRequest,
+    ) -> Result<BoxStream<'static, Result<IdListPart, Status>>, Status> {
+        let at = list_name(&request.project, &request.environment, &request.name)?;
+        let view = self.recent_view(&at.environment).await?;
+        if view.directory.id_list(&at).is_none() {
+            return Err(status::refusal(&Refusal::UnknownIdList(at.to_string())));
+        }
+        Ok(stream::iter(view.directory.id_list_file(&at, 0))
+            .map(|entries| Ok(IdListPart { entries }))
+            .boxed())
+    }
+
+    /// Catches up first, because clients compute changes from the response. A node without a leader responds
+    /// from its own state.
+    async fn recent_view(&self, environment: &EnvironmentRef) -> Result<Arc<View>, Status> {
+        let _ = self.handle().barrier(CATCH_UP_TIMEOUT.min(self.time_left())).await;
+        let view = self.view()?;
+        lookup::environment(&view.directory, environment).map_err(|unknown| status::refusal(&unknown))?;
+        Ok(view)
+    }
+}
+
+fn list_name(project: &str, environment: &str, name: &str) -> Result<IdListRef, Status> {
+    let name = name.parse().map_err(invalid)?;
+    Ok(IdListRef { environment: lookup::environment_name(project, environment)?, name })
+}
+
+fn invalid(error: IdListError) -> Status {
+    Status::invalid_argument(error.to_string())
+}
+
+fn changed(committed: &Committed) -> Result<IdListChanged, Status> {
+    let Outcome::IdListChanged { added, removed, ids, created } = committed.outcome else {
+        return Err(status::refusal(&Refusal::RequestIdReused));
+    };
+    Ok(IdListChanged { added, removed, ids, created, revision: committed.revision })
+}

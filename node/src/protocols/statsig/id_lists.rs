@@ -1,0 +1,225 @@
+//! Statsig's ID lists: an index of an environment's lists, and the download of a list's file from an offset.
+//!
+//! A file has a line `+HASH` or `-HASH` for each entry. It is never compressed, because older SDKs add
+//! `content-length` to their offset.
+//!
+//! `statsig-node` sends no key with a download, so the index gives signed URLs. The signature is made with the
+//! stored hash of the SDK key. Every member and edge can therefore check it, and it ends with the key.
+
+use std::convert::Infallible;
+use std::future::ready;
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use aws_lc_rs::hmac;
+use axum::body::Body;
+use axum::extract::rejection::PathRejection;
+use axum::extract::{Path, State};
+use axum::http::header::{CACHE_CONTROL, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, HOST, RANGE};
+use axum::http::request::Parts;
+use axum::http::{StatusCode, Uri};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use axum::{Json, Router};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use bytes::Bytes;
+use meridian_model::KeyHash;
+use meridian_model::id_list::{ENTRY_BYTES, IdList, IdListRef};
+use meridian_model::state::Directory;
+use serde::Deserialize;
+use serde_json::{Map, json};
+
+use super::http::{File, admit, only_read};
+use crate::auth::{Holder, Reason};
+use crate::http::{Call, Context, Refusal};
+use crate::reads::access::Reader;
+
+/// A sign, a hash in base64, and a line feed.
+const LINE_BYTES: u64 = 10;
+
+/// Every file begins with this entry, which has no effect. `statsig` for Python keeps its old ids if a new file
+/// is empty.
+const FIRST_ENTRY: &[u8; ENTRY_BYTES] = b"-\0\0\0\0\0\0";
+
+/// Several round trips to the leader.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// `no-transform` forbids proxies to compress.
+const UNCACHED: &str = "private, no-store, no-transform";
+
+pub(super) fn routes() -> Router<Context> {
+    let index = || get(index).post(index).fallback(only_read);
+    Router::new()
+        .route("/v1/get_id_lists", index())
+        .route("/v1/get_id_lists/{file}", index())
+        .route("/v1/download_id_list_file/{name}/{file_id}/{key_id}/{signature}", get(download))
+}
+
+async fn index(State(context): State<Context>, file: File, head: Parts) -> Response {
+    static METHOD: LazyLock<Arc<str>> = LazyLock::new(|| "get_id_lists".into());
+    let call = Call::begin(&context, &METHOD, &head);
+    let work = async {
+        let reader = admit(&call, file).await?;
+        let (key, view) = (reader.holder.hash(), context.access.replica.catalog().view());
+        let mut index = Map::new();
+        for (at, list) in view.directory.id_lists_of(&reader.environment) {
+            let (base, name, file_id) = (base_url(&head, context.is_tls)?, at.name.as_str(), list.file_id);
+            let signature = hex::encode(hmac::sign(&signing_key(key), name.as_bytes()));
+            let described = json!({
+                "name": name,
+                "size": size_bytes(list),
+                "url": format!("{base}/v1/download_id_list_file/{name}/{file_id}/{}/{signature}", key.id()),
+                "creationTime": list.file_created_at_ms,
+                "fileID": file_id.to_string(),
+            });
+            index.insert(name.to_owned(), described);
+        }
+        Ok(([(CACHE_CONTROL, UNCACHED)], Json(index)).into_response())
+    };
+    let result = call.answering.work(work).await;
+    call.end(result)
+}
+
+/// The URL under which the client reached this listener. Trusting its headers is safe, because only that client
+/// gets the result.
+fn base_url(head: &Parts, is_tls: bool) -> Result<String, Refusal> {
+    // Each proxy appends its value, so the first is the client's.
+    let header = |name: &str| Some(head.headers.get(name)?.to_str().ok()?.split(',').next()?.trim());
+    let scheme = header("x-forwarded-proto").unwrap_or(if is_tls { "https" } else { "http" });
+    let authority = head.uri.authority().map(|authority| authority.as_str());
+    let host = header("x-forwarded-host").or(authority).or(header(HOST.as_str())).unwrap_or_default();
+    let prefix = header("x-forwarded-prefix").unwrap_or_default().trim_end_matches('/');
+    let url = format!("{scheme}://{host}{prefix}");
+    /// The index repeats the URL for each list.
+    const MAX_BYTES: usize = 512;
+    if url.len() > MAX_BYTES || url.parse::<Uri>().is_err() {
+        let hint = "correct the headers host, x-forwarded-proto, x-forwarded-host and x-forwarded-prefix";
+        return Err(Refusal::new(StatusCode::BAD_REQUEST, "the headers do not form this node's URL", hint));
+    }
+    Ok(url)
+}
+
+fn signing_key(key: &KeyHash) -> hmac::Key {
+    hmac::Key::new(hmac::HMAC_SHA256, &key.0)
+}
+
+fn size_bytes(list: &IdList) -> u64 {
+    (1 + list.file_entries) * LINE_BYTES
+}
+
+#[derive(Deserialize)]
+struct SignedPath {
+    name: String,
+    file_id: u64,
+    key_id: String,
+    signature: String,
+}
+
+async fn download(
+    State(context): State<Context>,
+    path: Result<Path<SignedPath>, PathRejection>,
+    head: Parts,
+) -> Response {
+    static METHOD: LazyLock<Arc<str>> = LazyLock::new(|| "download_id_list_file".into());
+    let call = Call::begin(&context, &METHOD, &head);
+    let work = async { send_file(&call, &path.map_err(|_| invalid_url())?.0).await };
+    let result = call.answering.work(work).await;
+    // Hides the length of a refusal. `statsig-node` ignores the status, and drops its list if a response has a
+    // `content-length` and no entries.
+    call.end(result).map(|body| Body::from_stream(body.into_data_stream()))
+}
+
+async fn send_file(call: &Call<'_>, path: &SignedPath) -> Result<Response, Refusal> {
+    let access = &call.context.access;
+    let view = || access.replica.catalog().view();
+    access.health.answers_reads()?;
+    let (reader, at) = path.verify(&view().directory).ok_or_else(invalid_url)?;
+    call.charge(&reader).await?;
+
+    let range = range_start(call.head);
+    let start = range.unwrap_or(0);
+    let look = || {
+        let directory = &view().directory;
+        access.reauthorize(&reader, directory)?;
+        tail(directory, &at, path.file_id, start)
+    };
+    if look().is_err() {
+        // The index may come from a node that is ahead of this one.
+        let _ = access.replica.barrier(CATCH_UP_TIMEOUT).await;
+    }
+    let project = &reader.environment.project;
+    let ((entries, size), permit) =
+        access.admission.deliver_newest(project, || ready(look()), |(_, size)| size - start).await?;
+
+    let mut cut = (start % LINE_BYTES) as usize;
+    let text = entries.into_iter().map(move |entries| {
+        // The body holds its share of the byte budget until it is sent.
+        let _permit = &permit;
+        Ok::<_, Infallible>(lines(&entries).slice(std::mem::take(&mut cut)..))
+    });
+    let response = (
+        if range.is_some() { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK },
+        [(CONTENT_TYPE, "text/plain; charset=utf-8"), (CACHE_CONTROL, UNCACHED)],
+        [(CONTENT_LENGTH, size - start)],
+        range.map(|start| [(CONTENT_RANGE, format!("bytes {start}-{}/{size}", size - 1))]),
+        Body::from_stream(futures::stream::iter(text)),
+    );
+    Ok(response.into_response())
+}
+
+impl SignedPath {
+    fn verify(&self, directory: &Directory) -> Option<(Reader, IdListRef)> {
+        let key = directory.key_by_id(self.key_id.parse().ok()?)?;
+        hmac::verify(&signing_key(&key.hash), self.name.as_bytes(), &hex::decode(&self.signature).ok()?)
+            .ok()?;
+        let at = IdListRef { environment: key.environment.clone(), name: self.name.parse().ok()? };
+        Some((Reader { environment: key.environment.clone(), holder: Holder::Key(key.hash) }, at))
+    }
+}
+
+/// Parses `bytes=N-`, the only range that SDKs send. HTTP allows a server to ignore the others.
+fn range_start(head: &Parts) -> Option<u64> {
+    head.headers.get(RANGE)?.to_str().ok()?.strip_prefix("bytes=")?.strip_suffix('-')?.parse().ok()
+}
+
+/// Returns the entries from the line that contains byte `start`, and the size of the whole file.
+fn tail(
+    directory: &Directory,
+    at: &IdListRef,
+    file_id: u64,
+    start: u64,
+) -> Result<(Vec<Bytes>, u64), Refusal> {
+    let Some(list) = directory.id_list(at).filter(|list| list.file_id == file_id) else {
+        let text =
+            format_args!("this node does not have that file of {at}: the list was rewritten or deleted");
+        return Err(Refusal::new(StatusCode::NOT_FOUND, text, ASK_INDEX));
+    };
+    let size = size_bytes(list);
+    if start >= size {
+        let text =
+            format_args!("the range begins at byte {start}, and the file of {at} has {size} bytes here");
+        return Err(Refusal::new(StatusCode::RANGE_NOT_SATISFIABLE, text, ASK_INDEX));
+    }
+    let mut entries = directory.id_list_file(at, (start / LINE_BYTES).saturating_sub(1));
+    if start < LINE_BYTES {
+        entries.insert(0, Bytes::from_static(FIRST_ENTRY));
+    }
+    Ok((entries, size))
+}
+
+fn lines(entries: &[u8]) -> Bytes {
+    let line = |[sign, hash @ ..]: &[u8; ENTRY_BYTES]| {
+        let mut line = [b'\n'; LINE_BYTES as usize];
+        line[0] = *sign;
+        BASE64_STANDARD.encode_slice(hash, &mut line[1..9]).expect("6 bytes are 8 characters");
+        line
+    };
+    entries.as_chunks().0.iter().map(line).collect::<Vec<_>>().into_flattened().into()
+}
+
+const ASK_INDEX: &str = "ask /v1/get_id_lists for the current URL and size";
+
+fn invalid_url() -> Refusal {
+    let text = "this URL is not valid: it was altered, or its sdk key expired or was revoked";
+    Refusal::new(StatusCode::FORBIDDEN, text, ASK_INDEX).counted_as(Reason::Unknown)
+}

@@ -1,4 +1,4 @@
-//! Exposes the roles and the logs of nodes to the simulation's invariant checks.
+//! Exposes the roles and the logs of nodes to the simulation's invariant checks and faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use crate::member::{MemberState, NodeStatus};
 use crate::storage::log;
-pub use crate::storage::log::{DurableLog, Written};
+pub use crate::storage::log::{DiskFault, DurableLog, Written};
 
 /// The newest process of each node.
 static RUNNING: Mutex<BTreeMap<u64, Weak<MemberState>>> = Mutex::new(BTreeMap::new());
@@ -52,4 +52,11 @@ pub fn nodes() -> Vec<Seen> {
 pub fn logs() -> BTreeMap<u64, DurableLog> {
     let dirs = LOGS.lock();
     dirs.iter().map(|(node_id, dir)| (*node_id, log::durable(dir))).collect()
+}
+
+/// Sets or ends the fault of a node's log disk. Does nothing before the node's first start.
+pub fn set_disk_fault(node_id: u64, fault: Option<DiskFault>) {
+    if let Some(dir) = LOGS.lock().get(&node_id) {
+        log::set_fault(dir, fault);
+    }
 }

@@ -1,8 +1,10 @@
 //! Injects and heals faults.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use meridian_chaos::random::Random;
+use meridian_replication::simulation::{DiskFault, set_disk_fault};
 use turmoil::Sim;
 
 use crate::machine;
@@ -24,19 +26,21 @@ pub(crate) enum Fault {
     Hold { one: usize, other: usize },
     /// All messages between two nodes take longer.
     Slow { one: usize, other: usize, latency_ms: u64 },
-    /// Repairs all links.
+    /// Repairs all links and disks.
     Heal,
     /// A node's wall clock is wrong from now on.
     Clock { node: usize, ahead_ms: i64 },
     /// All wall clocks are 400 days ahead from now on.
     AllClocks,
+    /// The disks of these nodes have a fault until the next heal.
+    Disks { nodes: Range<usize>, fault: DiskFault },
 }
 
 impl Fault {
     pub(crate) fn draw(random: &mut Random, nodes: usize) -> Self {
         let node = random.below(nodes);
         let other = (node + 1 + random.below(nodes - 1)) % nodes;
-        match random.below(17) {
+        match random.below(20) {
             0..=3 => Self::Crash { node, down_ms: random.within(10..4_000) },
             4 => Self::PowerCut { down_ms: random.within(10..2_000) },
             5..=6 => {
@@ -48,6 +52,10 @@ impl Fault {
             10 => Self::Slow { one: node, other, latency_ms: random.within(100..600) },
             11 => Self::Clock { node, ahead_ms: random.within(0..7_200_000) as i64 - 3_600_000 },
             12 => Self::AllClocks,
+            13..=14 => Self::Disks {
+                nodes: if random.below(2) == 0 { 0..nodes } else { node..node + 1 },
+                fault: [DiskFault::Full, DiskFault::Failing, DiskFault::Slow][random.below(3)],
+            },
             _ => Self::Heal,
         }
     }
@@ -87,6 +95,9 @@ impl Faults {
                 sim.set_link_latency(address(*one), address(*other), Duration::from_millis(*latency_ms));
                 self.slowed.push((*one, *other));
             }
+            Fault::Disks { nodes, fault } => {
+                nodes.clone().for_each(|node| set_disk_fault(node as u64 + 1, Some(*fault)))
+            }
             Fault::Heal => self.heal(sim, plan),
             Fault::Clock { node, ahead_ms } => machine::set_wall_clock(*node, *ahead_ms),
             Fault::AllClocks => {
@@ -114,8 +125,9 @@ impl Faults {
         }
     }
 
-    /// Repairs links only. Crashed nodes keep their restart time.
+    /// Repairs links and disks. Crashed nodes keep their restart time.
     fn heal(&mut self, sim: &Sim<'_>, plan: &Plan) {
+        (1..=plan.nodes() as u64).for_each(|node_id| set_disk_fault(node_id, None));
         for (one, other) in self.held.drain(..) {
             sim.release(address(one), address(other));
         }

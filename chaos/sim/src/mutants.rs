@@ -11,9 +11,10 @@ use crate::soak;
 /// Names the bug that nodes and clients enable.
 const VARIABLE: &str = "MERIDIAN_PLANTED";
 
-const BUGS: [(&str, &str); 9] = [
+const BUGS: [(&str, &str); 10] = [
     ("ack-before-quorum", "a leader takes entries for written that no follower was sent"),
     ("skip-fsync", "the log says that entries are durable before they are"),
+    ("ignore-failed-sync", "a failed sync counts as a durable one"),
     ("forget-votes", "a node forgets at its start what it voted for"),
     ("apply-repeats", "a publish that is repeated under its request id is done again"),
     ("local-is-linearizable", "linearizable reads are answered from whatever a node holds"),

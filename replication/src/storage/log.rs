@@ -50,9 +50,9 @@ use crate::types::{Entry, EntryPayload, LogId, TypeConfig, Vote};
 pub(crate) use self::flushes::FlushTimes;
 pub(crate) use self::scan::{LogFiles, scan};
 #[cfg(feature = "simulation")]
-pub(crate) use self::simulated::durable;
+pub use self::simulated::{DiskFault, DurableLog, Written};
 #[cfg(feature = "simulation")]
-pub use self::simulated::{DurableLog, Written};
+pub(crate) use self::simulated::{durable, set_fault};
 pub(crate) use self::usage::{LogStats, LogUsage};
 
 /// Largest encoded command. A larger one stops Raft here, so refuse it before it is proposed.

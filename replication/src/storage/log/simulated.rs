@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::codec::{CACHED_ENTRY_OVERHEAD_BYTES, Framed as _, Stored, Types, payload_bytes};
 use super::group_commit::Synced;
+use crate::failpoint::planted;
 use crate::types::{EntryPayload, LogId, Vote};
 
 /// How long a sync takes: mostly the first, now and then the second.
@@ -41,11 +42,24 @@ pub(super) struct RaftLog<T> {
 
 #[derive(Debug, Default)]
 struct Disk {
+    fault: Option<DiskFault>,
+    /// A sync has failed, so all later ones fail until the log is opened again.
+    has_failed: bool,
     durable: State,
     /// Written and not synced, in order.
     volatile: Vec<Record>,
     /// Records ever written; those before `volatile` are durable.
     written: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DiskFault {
+    /// Writes fail.
+    Full,
+    /// Syncs fail.
+    Failing,
+    /// Each sync takes a second, which is longer than any lease.
+    Slow,
 }
 
 #[derive(Clone, Debug)]
@@ -119,6 +133,19 @@ impl State {
     }
 }
 
+impl Disk {
+    /// Makes the first `written` records durable.
+    fn sync(&mut self, written: usize) -> io::Result<()> {
+        self.has_failed |= self.fault == Some(DiskFault::Failing);
+        if self.has_failed {
+            return Err(io::Error::other("the simulated sync failed"));
+        }
+        let synced = self.volatile.len().saturating_sub(self.written - written);
+        self.volatile.drain(..synced).for_each(|record| self.durable.take(record));
+        Ok(())
+    }
+}
+
 impl RaftLog<Types> {
     pub(super) fn open(config: Arc<Config>) -> io::Result<Self> {
         let dir = PathBuf::from(&config.wal.dir);
@@ -127,6 +154,7 @@ impl RaftLog<Types> {
         let disk = DISKS.lock().entry(dir).or_default().clone();
         let state = {
             let mut disk = disk.lock();
+            disk.has_failed = false;
             let survive = fastrand::usize(..=disk.volatile.len());
             let survivors: Vec<Record> = disk.volatile.drain(..).take(survive).collect();
             survivors.into_iter().for_each(|record| disk.durable.take(record));
@@ -185,7 +213,10 @@ impl RaftLog<Types> {
 
     fn write(&mut self, records: impl IntoIterator<Item = Record>) -> io::Result<Segment> {
         let start = self.state.end_offset;
-        let mut disk = self.disk.lock();
+        let (mut disk, mut records) = (self.disk.lock(), records.into_iter().peekable());
+        if disk.fault == Some(DiskFault::Full) && records.peek().is_some() {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         for record in records {
             self.state.take(record.clone());
             disk.volatile.push(record);
@@ -201,21 +232,22 @@ impl RaftLog<Types> {
         }
         let (usual, slow) = SYNC_MS;
         let took_ms = fastrand::u64(if fastrand::u32(..SLOW_SYNCS) == 0 { slow } else { usual });
+        let took_ms = if self.disk.lock().fault == Some(DiskFault::Slow) { 1_000 } else { took_ms };
         self.busy_until = self.busy_until.max(Instant::now()) + Duration::from_millis(took_ms);
         let (disk, written, due) = (self.disk.clone(), self.disk.lock().written, self.busy_until);
         tokio::spawn(async move {
             sleep_until(due).await;
-            let mut guard = disk.lock();
-            let Disk { durable, volatile, written: end } = &mut *guard;
-            let synced = volatile.len().saturating_sub(*end - written);
-            volatile.drain(..synced).for_each(|record| durable.take(record));
-            drop(guard);
+            let result = disk.lock().sync(written);
             if let Some(done) = done {
-                done.send(Ok(()));
+                done.send(if planted("ignore-failed-sync") { Ok(()) } else { result });
             }
         });
         Ok(())
     }
+}
+
+pub(crate) fn set_fault(dir: &Path, fault: Option<DiskFault>) {
+    DISKS.lock().entry(dir.to_owned()).or_default().lock().fault = fault;
 }
 
 /// The durable part of the log in `dir`.

@@ -94,6 +94,16 @@ pub(crate) enum Command {
         Exit codes: 0 healthy or only warnings, 10 an operator must act, 6 not allowed, 7 no node answered")]
     Doctor(Doctor),
 
+    /// Probe one node or edge without a token, for Docker, Compose and ECS
+    ///
+    /// Use `live` where a failed probe ends the container, because a drained node is not ready and must keep
+    /// running. Without --admin, the command asks the gRPC health service of the first endpoint.
+    #[command(after_help = "Examples:\n  \
+        meridian health live --admin 127.0.0.1:7403\n  \
+        meridian health --endpoints https://10.0.0.1:7400 --ca ca.pem\n\n\
+        Exit codes: 0 yes, 1 no or no response, 2 usage")]
+    Health(meridian::commands::health::Args),
+
     /// Generate an operator token and its hash for auth.operator_token_sha256
     ///
     /// The token is printed once and is not stored.

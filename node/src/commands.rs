@@ -8,6 +8,7 @@ pub mod cert;
 mod continuation;
 pub mod dev;
 pub mod doctor;
+pub mod health;
 pub mod init;
 pub mod interface;
 pub mod recover;

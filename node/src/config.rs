@@ -98,16 +98,19 @@ pub struct Listen {
     pub peer: SocketAddr,
     pub http: SocketAddr,
     pub admin: SocketAddr,
+    /// A second gRPC port, without the services of operators and edges.
+    pub sdk_grpc: Option<SocketAddr>,
 }
 
 impl Listen {
     pub(crate) fn consecutive(ip: IpAddr, base_port: u16) -> Self {
         let [grpc, peer, http, admin] = [0, 1, 2, 3].map(|offset| SocketAddr::new(ip, base_port + offset));
-        Self { grpc, peer, http, admin }
+        Self { grpc, peer, http, admin, sdk_grpc: None }
     }
 
-    pub fn by_key(&self) -> [(&'static str, SocketAddr); 4] {
-        [("grpc", self.grpc), ("peer", self.peer), ("http", self.http), ("admin", self.admin)]
+    pub fn by_key(&self) -> Vec<(&'static str, SocketAddr)> {
+        let always = [("grpc", self.grpc), ("peer", self.peer), ("http", self.http), ("admin", self.admin)];
+        always.into_iter().chain(self.sdk_grpc.map(|address| ("sdk_grpc", address))).collect()
     }
 }
 
@@ -276,6 +279,7 @@ impl Listen {
             peer: address("peer", 7401),
             http: address("http", 7402),
             admin: address("admin", 7403),
+            sdk_grpc: table.find("sdk_grpc"),
         }
     }
 }

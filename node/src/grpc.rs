@@ -174,6 +174,19 @@ pub fn service(services: Services) -> anyhow::Result<Calls> {
     })))
 }
 
+/// Like [`service`], but with only the SDK services and health, for a port that faces the internet.
+pub fn sdk_service(services: Services) -> anyhow::Result<Calls> {
+    let refuse = async || {
+        let text = "this port serves only SDKs: operators and edges use the port of listen.grpc";
+        tonic::Status::unimplemented(text).into_http::<axum::body::Body>()
+    };
+    let health = HealthServer::new(HealthService::from_health_reporter(services.health.clone()))
+        .max_decoding_message_size(MAX_SDK_REQUEST_BYTES);
+    let others = Routes::from(axum::Router::new().fallback(refuse)).add_service(health).prepare();
+    let context = Arc::into_inner(service(services)?.0).expect("the new service has no clone");
+    Ok(Calls(Arc::new(call::CallContext { others, ..context })))
+}
+
 fn sdk_services(foreign: &[SdkService]) -> Vec<SdkService> {
     [&[config::SERVICE], foreign].concat()
 }

@@ -21,9 +21,11 @@ pub mod config;
 pub mod console;
 pub mod cors;
 pub mod events;
+pub mod health;
 mod metrics;
 pub mod negotiation;
 mod refusal;
+pub mod runbooks;
 
 pub use metrics::Metrics;
 pub(crate) use refusal::Refusal;

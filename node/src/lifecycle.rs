@@ -231,7 +231,10 @@ impl Health {
 
     /// Whether load balancers may send clients here.
     pub fn ready(&self) -> Result<(), HealthError> {
-        self.verdict(self.0.service.ready())
+        self.verdict(self.0.service.ready())?;
+        // The phase follows the replicated state with a delay, in which a node that joins a drained region
+        // would attract clients.
+        if self.handle().is_some_and(is_drained) { Err(NotServingError::Draining.into()) } else { Ok(()) }
     }
 
     /// Holds longer than [`Health::ready`], because load balancers notice a drain late.
@@ -250,6 +253,11 @@ impl Health {
         self.live()?;
         verdict(in_service, self.replica().map(Replica::readiness))
     }
+}
+
+/// Whether the replicated state takes this node out of service.
+pub(crate) fn is_drained(handle: &Handle) -> bool {
+    handle.catalog().view().directory.fleet().drained_since_ms(handle.node_id()).is_some()
 }
 
 /// The serving state takes precedence over replication's readiness.

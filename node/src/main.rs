@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory as _, Parser as _};
 use futures::future::BoxFuture;
 use meridian::commands::{
-    audit, backup, bench, bundle, cert, dev, doctor, init, interface, recover, restore, token,
+    audit, backup, bench, bundle, cert, dev, doctor, health, init, interface, recover, restore, token,
 };
 use meridian::config::{self, ConfigError, Loaded, Log, LogFormat, Sources};
 use meridian::observability::telemetry;
@@ -61,6 +61,7 @@ fn run(Cli { global, command }: Cli) -> CommandResult {
         Command::Audit(command) => return Ok(block_on(audit::run(global, command))??),
         Command::Dev(args) => block_on(dev::run(args, global.output))??,
         Command::Bench(command) => block_on(bench::run(global, command))??,
+        Command::Health(args) => print(&block_on(health::run(global, args))??)?,
         Command::Man { directory } => manual::write_pages(&directory)?,
         Command::Token => print(&token::run(as_json)?)?,
         Command::Init(args) => print(&init::run(args, as_json)?)?,

@@ -5,11 +5,9 @@ use std::path::Path;
 
 use clap::CommandFactory as _;
 use clap_complete::Shell;
+use meridian::http::runbooks::PAGES;
 
 use crate::cli::Cli;
-
-/// The file name and text of each operations page and runbook, embedded by `build.rs`.
-const PAGES: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/pages.rs"));
 
 /// Returns the argument of `meridian help TOPIC`, unless it names a command.
 ///

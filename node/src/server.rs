@@ -92,6 +92,8 @@ pub struct Listeners {
     pub http: platform::Bound,
     /// Health and metrics.
     pub admin: platform::Bound,
+    /// SDKs and proxies only.
+    pub sdk_grpc: Option<platform::Bound>,
 }
 
 #[cfg(not(feature = "simulation"))]
@@ -102,6 +104,7 @@ impl Listeners {
             peer: bind("peer", listen.peer)?,
             http: bind("http", listen.http)?,
             admin: bind("admin", listen.admin)?,
+            sdk_grpc: listen.sdk_grpc.map(|address| bind("sdk_grpc", address)).transpose()?,
         })
     }
 }
@@ -220,7 +223,8 @@ async fn run_with(
         async move { Err(handle.failed().await) }
     };
     tasks.spawn(REPLICATION, Policy::Essential, unless_stopping::<FatalError>(stopping.clone(), failed));
-    frontend.start_listeners(&config, state, &access, (listeners.grpc, listeners.http), &console, &tasks)?;
+    let public = (listeners.grpc, listeners.http, listeners.sdk_grpc);
+    frontend.start_listeners(&config, state, &access, public, &console, &tasks)?;
     tasks.spawn("counters", Policy::Dispensable, saver.run(counter_errors, stopping.clone()));
     tasks.spawn("slo", Policy::Dispensable, keeper.run(stopping.clone()));
     tasks.spawn("prober", Policy::Dispensable, prober.run(probe_keys, stopping.clone()));
@@ -332,7 +336,8 @@ mod tests {
     fn listen_backlog_holds_connection_burst() {
         const HERD: usize = 500;
         let any = "127.0.0.1:0".parse().unwrap();
-        let bound = Listeners::bind(&Listen { grpc: any, peer: any, http: any, admin: any }).unwrap();
+        let bound =
+            Listeners::bind(&Listen { grpc: any, peer: any, http: any, admin: any, sdk_grpc: None }).unwrap();
         for listener in [bound.grpc, bound.peer, bound.http, bound.admin] {
             let address = listener.local_addr().unwrap();
             let connect = |_| TcpStream::connect_timeout(&address, Duration::from_secs(10));
@@ -347,7 +352,13 @@ mod tests {
         let (taken, free) = (holder.local_addr().unwrap(), "127.0.0.1:0".parse().unwrap());
         for index in 0..4 {
             let address = |own| if index == own { taken } else { free };
-            let listen = Listen { grpc: address(0), peer: address(1), http: address(2), admin: address(3) };
+            let listen = Listen {
+                grpc: address(0),
+                peer: address(1),
+                http: address(2),
+                admin: address(3),
+                sdk_grpc: None,
+            };
             let key = listen.by_key()[index].0;
             let error = format!("{:#}", Listeners::bind(&listen).unwrap_err());
             assert!(error.starts_with(&format!("listen.{key}: cannot listen on {taken}")), "{error}");

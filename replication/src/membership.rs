@@ -19,6 +19,7 @@ pub(crate) mod join;
 pub(crate) mod leadership;
 pub(crate) mod placement;
 pub(crate) mod promotion;
+mod region_drain;
 pub(crate) mod repair;
 pub(crate) mod roster;
 pub(crate) mod rules;

@@ -77,6 +77,7 @@ pub(crate) async fn run(file: PathBuf) -> turmoil::Result {
         peer: bind(PEER).await?,
         http: bind(HTTP).await?,
         admin: bind(ADMIN).await?,
+        sdk_grpc: None,
     };
     server::run(loaded.config, listeners, std::future::pending()).await?;
     Err("the node stopped by itself".into())

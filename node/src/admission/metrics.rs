@@ -46,6 +46,11 @@ impl Collector for Admission {
         let values = limits.map(|(labels, counts)| (labels, counts.keys as f64));
         let help = "Tracked peers, projects and keys, by limit";
         out.gauges("meridian_admission_remembered", help, values)?;
+        out.gauge(
+            "meridian_config_streams_limit",
+            "The setting limits.streams",
+            self.config().streams as f64,
+        )?;
 
         let usage = self.0.deliveries.usage();
         let values = [("admitted", usage.admitted), ("refused", usage.refused)]

@@ -26,10 +26,12 @@ pub fn lines(program: &Command) -> BTreeSet<String> {
         routes(&http::bundle::routes()),
         routes(&crate::protocols::http_routes()),
         routes(&http::events::routes()),
+        routes(&http::health::routes()),
     ];
     // The console's other routes are private to its page.
     let console = routes(&http::console::routes()).into_iter().filter(|route| route.ends_with("/console/"));
-    let admin = routes(&http::admin::routes()).into_iter().chain(console);
+    let admin =
+        routes(&http::admin::routes()).into_iter().chain(routes(&http::health::routes())).chain(console);
     lines.extend(public.concat().iter().map(|route| format!("route http {route}")));
     lines.extend(admin.map(|route| format!("route admin {route}")));
     lines.extend(reason::ALL.iter().map(|name| format!("refusal {name}")));

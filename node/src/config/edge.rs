@@ -108,7 +108,13 @@ fn read_listen(root: &mut Table<'_>) -> Listen {
     let mut table = root.table("listen");
     let mut address = |key, port| table.or(key, SocketAddr::from(([127, 0, 0, 1], port)));
     let (grpc, http, admin) = (address("grpc", 7400), address("http", 7402), address("admin", 7403));
-    Listen { grpc, http, admin, peer: SocketAddr::from(([127, 0, 0, 1], 0)) }
+    Listen {
+        grpc,
+        http,
+        admin,
+        sdk_grpc: table.find("sdk_grpc"),
+        peer: SocketAddr::from(([127, 0, 0, 1], 0)),
+    }
 }
 
 fn read_upstream(root: &mut Table<'_>, directory: &Path) -> Option<Options> {

@@ -17,6 +17,7 @@ pub struct Network {
     pub peer: IpFilter,
     pub http: IpFilter,
     pub admin: IpFilter,
+    pub sdk_grpc: IpFilter,
     /// From connecting to the end of the first TLS handshake.
     pub handshake_timeout: Duration,
     /// From the handshake or the last response to the end of the next header. Also the grace for a request
@@ -56,8 +57,14 @@ const TIMEOUT_MS: RangeInclusive<u64> = 100..=600_000;
 impl Network {
     /// Applies the lists of a new configuration. Open connections stay.
     pub(crate) fn reload(&self, new: &Self) {
-        let Self { grpc, peer, http, admin, handshake_timeout: _, header_timeout: _ } = new;
-        for (own, new) in [(&self.grpc, grpc), (&self.peer, peer), (&self.http, http), (&self.admin, admin)] {
+        let Self { grpc, peer, http, admin, sdk_grpc, handshake_timeout: _, header_timeout: _ } = new;
+        for (own, new) in [
+            (&self.grpc, grpc),
+            (&self.peer, peer),
+            (&self.http, http),
+            (&self.admin, admin),
+            (&self.sdk_grpc, sdk_grpc),
+        ] {
             own.0.store(new.0.load_full());
         }
     }
@@ -68,13 +75,12 @@ impl Network {
             let mut table = table.table(key);
             IpFilter::new(table.or("allow", Vec::new()), table.or("deny", Vec::new()))
         };
-        let (grpc, peer, http, admin) =
-            (ip_filter("grpc"), ip_filter("peer"), ip_filter("http"), ip_filter("admin"));
         Self {
-            grpc,
-            peer,
-            http,
-            admin,
+            grpc: ip_filter("grpc"),
+            peer: ip_filter("peer"),
+            http: ip_filter("http"),
+            admin: ip_filter("admin"),
+            sdk_grpc: ip_filter("sdk_grpc"),
             handshake_timeout: table.ms("handshake_timeout_ms", 10_000, TIMEOUT_MS),
             header_timeout: table.ms("header_timeout_ms", 20_000, TIMEOUT_MS),
         }

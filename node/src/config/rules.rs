@@ -28,8 +28,8 @@ pub(super) fn encryption(reader: &mut Reader, listen: &Listen, tls: bool, peer_t
              insecure = true if the network is trusted (`meridian cert dev` generates certificates)",
         );
     }
-    let public = [("grpc", listen.grpc), ("http", listen.http), ("admin", listen.admin)];
-    for (name, _) in public.into_iter().filter(|(_, address)| !tls && !address.ip().is_loopback()) {
+    let public = listen.by_key().into_iter().filter(|(name, _)| *name != "peer");
+    for (name, _) in public.filter(|(_, address)| !tls && !address.ip().is_loopback()) {
         reader.refuse(
             &format!("listen.{name}"),
             "can be reached from other machines, and without TLS: name a certificate in [tls], listen on a loopback \

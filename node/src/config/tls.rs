@@ -68,7 +68,13 @@ impl PeerTls {
         let mut file = |key| table.required::<PathBuf>(key).map(|path| directory.join(path));
         let (certificate_file, key_file, ca_file) =
             (file("certificate_file"), file("key_file"), file("ca_file"));
-        Some(Self { certificate_file: certificate_file?, key_file: key_file?, ca_file: ca_file? })
+        let learner_ca_file = table.find::<PathBuf>("learner_ca_file").map(|path| directory.join(path));
+        Some(Self {
+            certificate_file: certificate_file?,
+            key_file: key_file?,
+            ca_file: ca_file?,
+            learner_ca_file,
+        })
     }
 }
 

@@ -17,7 +17,7 @@ use tokio::runtime;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use super::console;
+use super::{console, health, runbooks};
 use crate::lifecycle::{Health, HealthError};
 use crate::listener;
 use crate::observability::metrics::{Format, Metrics};
@@ -31,6 +31,8 @@ const INDEX: &str = "/console/ a page about the cluster, for people\n\
                      /livez    200 while this process should be left alone\n\
                      /readyz   200 while SDKs may be sent here, else 503 and why\n\
                      /freshz   200 while this node is known to be fresh enough, else 503; how fresh, as JSON\n\
+                     /healthz  200 while this node is both ready and fresh, else 503\n\
+                     /runbooks/NAME.md  the runbook of an alert\n\
                      /metrics  numbers, for Prometheus\n\
                      /slo      how well all nodes keep what was promised, as JSON\n";
 
@@ -64,7 +66,9 @@ pub fn spawn(
     platform::spawn_apart("admin", async move {
         let served = async {
             let listener = platform::adopt(listener)?;
-            let router = routes().with_state(node).merge(console::routes().with_state(console));
+            let healthz = health::routes().with_state(node.health.clone());
+            let router =
+                routes().with_state(node).merge(healthz).merge(console::routes().with_state(console));
             let Ok(()) = listener::serve(listener, router, options, stopping).await;
             io::Result::Ok(())
         };
@@ -86,6 +90,7 @@ pub(crate) fn routes() -> Router<Node> {
             get(|State(node): State<Node>, headers: HeaderMap| async move { page(&node.metrics, &headers) }),
         )
         .route("/slo", get(|State(node): State<Node>| levels(node)))
+        .route("/runbooks/{page}", get(runbooks::page))
         .fallback(|| async { (StatusCode::NOT_FOUND, INDEX) })
 }
 

@@ -213,7 +213,12 @@ impl Context {
         let mut headers = HeaderMap::new();
         stamp.write(Some(&served.release), &mut headers);
         let is_poll = conditions.poll != Poll::default();
-        headers.insert(CACHE_CONTROL, if is_poll { caching::NO_STORE } else { self.caching.newest.clone() });
+        // A cached response would not meet the next client's consistency requirement.
+        let is_uncacheable = is_poll || *consistency != Consistency::default();
+        headers.insert(
+            CACHE_CONTROL,
+            if is_uncacheable { caching::NO_STORE } else { self.caching.newest.clone() },
+        );
         let load = async { Ok(served.document.clone()) };
         self.release_response(&served.release, conditions, headers, permit, load).await
     }

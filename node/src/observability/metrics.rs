@@ -61,6 +61,15 @@ impl Metrics {
             ("zone", config.zone.to_string()),
         ];
         registry.register("meridian_build", "Version and location of this node", Info::new(labels));
+        if let Some(backup) = &config.backup {
+            let (help, interval) = ("Time between scheduled backups", backup.interval.as_secs_f64());
+            registry.register_with_unit(
+                "meridian_backup_interval",
+                help,
+                Unit::Seconds,
+                ConstGauge::new(interval),
+            );
+        }
         let runtime = runtime::Handle::try_current().ok().map(|runtime| runtime.metrics());
         registry.register_collector(Box::new(raft::Raft(health.clone())));
         registry.register_collector(Box::new(node::NodeCollector { health, renderings, runtime }));

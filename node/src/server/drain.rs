@@ -10,7 +10,7 @@ use meridian_replication::{Handle, ServiceState};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::lifecycle::{Phase, ServingState};
+use crate::lifecycle::{Phase, ServingState, is_drained};
 use crate::reads::streams::Streams;
 
 /// The longest delay until a drain starts or progress is reported.
@@ -29,7 +29,7 @@ pub(super) struct Drainer {
 impl Drainer {
     /// Keeps a drained node drained across a restart.
     pub(super) fn begin(&self) {
-        if self.is_drained() {
+        if is_drained(&self.handle) {
             self.service.drained();
         }
         self.report();
@@ -45,7 +45,7 @@ impl Drainer {
     }
 
     fn step(&self) {
-        match (self.service.phase(), self.is_drained()) {
+        match (self.service.phase(), is_drained(&self.handle)) {
             (Phase::Serving, true) => {
                 tracing::info!(
                     window_ms = self.window.as_millis(),
@@ -80,11 +80,6 @@ impl Drainer {
             Phase::Drained | Phase::Draining { .. } | Phase::Stopping { .. } => ServiceState::Draining,
         };
         self.handle.report_service(state, self.streams.open_streams());
-    }
-
-    fn is_drained(&self) -> bool {
-        let view = self.handle.catalog().view();
-        view.directory.fleet().drained_since_ms(self.handle.node_id()).is_some()
     }
 
     fn leads(&self) -> bool {

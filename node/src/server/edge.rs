@@ -31,6 +31,8 @@ pub struct Listeners {
     pub http: platform::Bound,
     /// Health and metrics.
     pub admin: platform::Bound,
+    /// SDKs and proxies only.
+    pub sdk_grpc: Option<platform::Bound>,
 }
 
 #[cfg(not(feature = "simulation"))]
@@ -40,6 +42,7 @@ impl Listeners {
             grpc: super::bind("grpc", listen.grpc)?,
             http: super::bind("http", listen.http)?,
             admin: super::bind("admin", listen.admin)?,
+            sdk_grpc: listen.sdk_grpc.map(|address| super::bind("sdk_grpc", address)).transpose()?,
         })
     }
 }
@@ -83,7 +86,8 @@ async fn run_with(
     let tasks = Supervisor::default();
     let stopping = tasks.stopping();
     tasks.spawn("admin listener", Policy::Essential, unless_stopping(stopping.clone(), admin));
-    frontend.start_listeners(&config, state, &access, (listeners.grpc, listeners.http), &console, &tasks)?;
+    let public = (listeners.grpc, listeners.http, listeners.sdk_grpc);
+    frontend.start_listeners(&config, state, &access, public, &console, &tasks)?;
     frontend.push_metrics(&config, metrics, &tasks)?;
     if let Some(reloader) = reloader {
         reloader.spawn(&config, &frontend, &tasks);

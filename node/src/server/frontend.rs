@@ -150,7 +150,11 @@ impl Frontend {
         config: &Config,
         state: Backend,
         access: &Arc<Access>,
-        (grpc_listener, http_listener): (platform::Bound, platform::Bound),
+        (grpc_listener, http_listener, sdk_listener): (
+            platform::Bound,
+            platform::Bound,
+            Option<platform::Bound>,
+        ),
         console: &http::console::Source,
         tasks: &Supervisor,
     ) -> anyhow::Result<()> {
@@ -171,6 +175,14 @@ impl Frontend {
         let service = grpc::service(services.clone()).context("cannot serve grpc")?;
         let serving = listener::serve(adopted(grpc_listener)?, service, options, stopping.clone());
         tasks.spawn("grpc listener", Policy::Essential, serving);
+        if let Some(sdk_listener) = sdk_listener {
+            let (ip_filter, tls) = (&config.network.sdk_grpc, self.tls.grpc());
+            let options =
+                self.options(config, "sdk_grpc", grpc::PROTOCOL, ip_filter, self.places.clone(), tls);
+            let service = grpc::sdk_service(services.clone()).context("cannot serve grpc")?;
+            let serving = listener::serve(adopted(sdk_listener)?, service, options, stopping.clone());
+            tasks.spawn("sdk grpc listener", Policy::Essential, serving);
+        }
 
         let outbox = match config.event_sink.clone() {
             None => None,
@@ -201,7 +213,9 @@ impl Frontend {
             .merge(http::bundle::routes().with_state(signed))
             .merge(protocols::http_routes().with_state(context))
             .merge(http::events::router(access.clone(), outbox, self.event_metrics.clone()))
-            .layer(admission.http_layer());
+            .layer(admission.http_layer())
+            // Exempt from request limits, because a refused probe would move a flood on to the next region.
+            .merge(http::health::routes().with_state(self.health.clone()));
         let router = http::cors::allow(&config.http.allowed_origins, router);
         let (ip_filter, tls) = (&config.network.http, self.tls.http());
         let options = self.options(config, "http", http::PROTOCOL, ip_filter, self.places.clone(), tls);

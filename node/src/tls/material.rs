@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use meridian_replication::Authorities;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
@@ -145,17 +146,19 @@ impl Server {
 pub(super) struct Peers {
     pub(super) chain: Vec<CertificateDer<'static>>,
     pub(super) key: PrivateKeyDer<'static>,
-    pub(super) authorities: RootCertStore,
+    pub(super) authorities: Authorities,
     pub(super) info: CertificateInfo,
 }
 
 impl Peers {
     pub(super) fn files(config: &PeerTls) -> Vec<File> {
-        vec![
+        let mut files = vec![
             File::new("peer_tls.certificate_file", &config.certificate_file),
             File::new("peer_tls.key_file", &config.key_file),
             File::new("peer_tls.ca_file", &config.ca_file),
-        ]
+        ];
+        files.extend(config.learner_ca_file.iter().map(|path| File::new("peer_tls.learner_ca_file", path)));
+        files
     }
 
     /// `name` is this node's [`meridian_replication::peer_name`].
@@ -165,7 +168,18 @@ impl Peers {
         let Identity { chain, key } = Identity::read(&files[0], &files[1], &mut info, now)?;
         let (authorities, certificates) = files[2].authorities()?;
         info.note_authorities(&files[2], &certificates, now);
-        match verify(&chain, &authorities, name, now) {
+        let mut authorities = Authorities::from(authorities);
+        if let Some(file) = files.get(3) {
+            let (learners, certificates) = file.authorities()?;
+            info.note_authorities(file, &certificates, now);
+            if learners.roots.iter().any(|root| authorities.voters.roots.contains(root)) {
+                info.warnings.push(
+                    "an authority of peer_tls.learner_ca_file can sign for voters: take it out of peer_tls.ca_file".to_owned(),
+                );
+            }
+            authorities.learners = learners;
+        }
+        match verify(&chain, &authorities.all(), name, now) {
             Ok(()) => {}
             Err(error) if is_validity_error(&error) => {
                 // The error may concern an intermediate that has not been noted yet.

@@ -46,4 +46,6 @@ pub struct PeerTls {
     pub certificate_file: PathBuf,
     pub key_file: PathBuf,
     pub ca_file: PathBuf,
+    /// Authorities that sign only for nodes without a vote.
+    pub learner_ca_file: Option<PathBuf>,
 }

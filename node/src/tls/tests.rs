@@ -46,6 +46,7 @@ fn peer_files(folder: &Path) -> settings::PeerTls {
         certificate_file: folder.join("node.pem"),
         key_file: folder.join("node.key"),
         ca_file: folder.join("ca.pem"),
+        learner_ca_file: None,
     }
 }
 

@@ -64,7 +64,10 @@ impl Cluster {
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
         let bound: Vec<Listeners> = regions
             .iter()
-            .map(|_| Listeners::bind(&Listen { grpc: any, peer: any, http: any, admin: any }).unwrap())
+            .map(|_| {
+                Listeners::bind(&Listen { grpc: any, peer: any, http: any, admin: any, sdk_grpc: None })
+                    .unwrap()
+            })
             .collect();
         let founders: String = regions
             .iter()
@@ -82,6 +85,7 @@ impl Cluster {
                 peer: listeners.peer.local_addr().unwrap(),
                 http: listeners.http.local_addr().unwrap(),
                 admin: listeners.admin.local_addr().unwrap(),
+                sdk_grpc: None,
             };
             let mut node = Daemon { config, listen, running: None, _data_dir: data_dir };
             node.run(listeners);

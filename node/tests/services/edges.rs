@@ -35,12 +35,14 @@ impl Edge {
     /// Starts an edge in region `a`.
     fn start(upstream: &[SocketAddr]) -> Self {
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
-        let listeners = Listeners::bind(&Listen { grpc: any, peer: any, http: any, admin: any }).unwrap();
+        let listeners =
+            Listeners::bind(&Listen { grpc: any, peer: any, http: any, admin: any, sdk_grpc: None }).unwrap();
         let listen = Listen {
             grpc: listeners.grpc.local_addr().unwrap(),
             http: listeners.http.local_addr().unwrap(),
             admin: listeners.admin.local_addr().unwrap(),
             peer: any,
+            sdk_grpc: None,
         };
         let data_dir = tempfile::tempdir().unwrap();
         let endpoints: Vec<String> = upstream.iter().map(SocketAddr::to_string).collect();

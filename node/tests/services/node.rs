@@ -67,7 +67,8 @@ impl Node {
     async fn with(founders: u16, operators: &[&str], limits: &Limits) -> Self {
         let data_dir = tempfile::tempdir().unwrap();
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
-        let bound = Listeners::bind(&Listen { grpc: any, peer: any, http: any, admin: any }).unwrap();
+        let bound =
+            Listeners::bind(&Listen { grpc: any, peer: any, http: any, admin: any, sdk_grpc: None }).unwrap();
         let (address, http) = (bound.grpc.local_addr().unwrap(), bound.http.local_addr().unwrap());
         let own = founder(1, "here", bound.peer.local_addr().unwrap(), address);
         let nowhere = |port| SocketAddr::from(([127, 0, 0, 1], port));
@@ -84,7 +85,9 @@ impl Node {
         access.health.running(state.replica(), state.member().cloned(), config.freshness);
         let tasks = Supervisor::default();
         let console = console::Source::default();
-        front.start_listeners(&config, state, &access, (bound.grpc, bound.http), &console, &tasks).unwrap();
+        front
+            .start_listeners(&config, state, &access, (bound.grpc, bound.http, None), &console, &tasks)
+            .unwrap();
         Self { address, http, access, handle, tasks, metrics, _data_dir: data_dir }
     }
 

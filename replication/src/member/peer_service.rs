@@ -18,7 +18,8 @@ use super::MemberState;
 use crate::error::FatalError;
 use crate::membership::enrollment;
 use crate::membership::failover::StreamGuard;
-use crate::network::acceptor::Acceptor;
+use crate::network::acceptor::{Acceptor, PeerInfo};
+use crate::network::certificate::cannot_vote;
 use crate::network::identity::{Caller, IdentityCheck};
 use crate::network::{
     CONNECTION_WINDOW_BYTES, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, MAX_MESSAGE_BYTES, STREAM_WINDOW_BYTES,
@@ -66,6 +67,7 @@ impl Service {
     /// Refuses removed nodes, callers that do not name this node's incarnation, and on a voter callers with a
     /// changed incarnation.
     fn check_caller<T>(&self, request: &Request<T>) -> Result<(), Status> {
+        self.check_voter_id(request)?;
         let caller = caller(request)?;
         if caller.node_id == self.state.identity.node_id {
             // openraft panics on a call from its own id.
@@ -102,6 +104,19 @@ impl Service {
     fn check_raft_caller<T>(&self, request: &Request<T>) -> Result<(), Status> {
         self.check_caller(request)?;
         self.state.peers.drills.gate(caller(request)?.node_id).open()
+    }
+
+    /// Like [`Self::check_raft_caller`], for the calls of candidates and leaders.
+    fn check_voting_caller<T>(&self, request: &Request<T>) -> Result<(), Status> {
+        check_may_vote(request)?;
+        self.check_raft_caller(request)
+    }
+
+    /// Refuses the id of a voter with the certificate of a learner.
+    fn check_voter_id<T>(&self, request: &Request<T>) -> Result<(), Status> {
+        let node_id = caller(request)?.node_id;
+        let votes = self.state.raft.membership().voter_ids().any(|voter| voter == node_id);
+        if votes { check_may_vote(request) } else { Ok(()) }
     }
 
     fn append_request(
@@ -165,7 +180,7 @@ impl PeerService for Service {
     }
 
     async fn vote(&self, request: Request<proto::VoteRequest>) -> RpcResult<proto::VoteResponse> {
-        self.check_raft_caller(&request)?;
+        self.check_voting_caller(&request)?;
         let vote = VoteRequest::from_message(request.into_inner()).map_err(malformed)?;
         let engine = self.initialized_engine()?;
         let answer = engine.vote(vote).await.map_err(stopped)?;
@@ -173,14 +188,14 @@ impl PeerService for Service {
     }
 
     async fn pre_vote(&self, request: Request<proto::VoteRequest>) -> RpcResult<proto::VoteResponse> {
-        self.check_raft_caller(&request)?;
+        self.check_voting_caller(&request)?;
         let vote = VoteRequest::from_message(request.into_inner()).map_err(malformed)?;
         let answer = self.engine()?.pre_vote(vote).await.map_err(stopped)?;
         Ok(Response::new(answer.into_message()))
     }
 
     async fn append(&self, request: Request<proto::AppendRequest>) -> RpcResult<proto::AppendResponse> {
-        self.check_raft_caller(&request)?;
+        self.check_voting_caller(&request)?;
         let append = self.append_request(request.into_inner())?;
         let engine = self.initialized_engine()?;
         let answer = heartbeat::answer(&engine, append).await.map_err(stopped)?;
@@ -191,7 +206,7 @@ impl PeerService for Service {
         &self,
         request: Request<Streaming<proto::AppendRequest>>,
     ) -> RpcResult<Self::AppendStreamStream> {
-        self.check_raft_caller(&request)?;
+        self.check_voting_caller(&request)?;
         let engine = self.initialized_engine()?;
         // A malformed request ends the stream with its error, after the earlier responses. If it were
         // skipped, the leader would wait for its response forever.
@@ -237,7 +252,7 @@ impl PeerService for Service {
         &self,
         request: Request<proto::TransferLeaderRequest>,
     ) -> RpcResult<proto::TransferLeaderResponse> {
-        self.check_raft_caller(&request)?;
+        self.check_voting_caller(&request)?;
         let transfer = TransferLeaderRequest::from_message(request.into_inner()).map_err(malformed)?;
         let answer = self.engine()?.handle_transfer_leader(transfer).await.map_err(stopped)?;
         let refused = answer.err().map(|error| error.to_string()).unwrap_or_default();
@@ -248,7 +263,7 @@ impl PeerService for Service {
         &self,
         request: Request<Streaming<proto::SnapshotPart>>,
     ) -> RpcResult<Self::InstallSnapshotStream> {
-        self.check_raft_caller(&request)?;
+        self.check_voting_caller(&request)?;
         let engine = self.initialized_engine()?;
         let receiving = self.receiving.clone().try_lock_owned();
         let receiving = receiving.map_err(|_| Status::aborted("another snapshot is coming in"))?;
@@ -282,6 +297,7 @@ impl PeerService for Service {
     }
 
     async fn join(&self, request: Request<proto::JoinRequest>) -> RpcResult<proto::JoinResponse> {
+        self.check_voter_id(&request)?;
         let caller = caller(&request)?;
         if !caller.names_id {
             return Err(Status::failed_precondition("the call does not name this node: call Identify first"));
@@ -328,6 +344,14 @@ impl PeerService for Service {
 fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {
     let caller = request.extensions().get::<Caller>();
     caller.copied().ok_or_else(|| Status::internal("a call bypassed the identity check"))
+}
+
+fn check_may_vote<T>(request: &Request<T>) -> Result<(), Status> {
+    let certificate = request.extensions().get::<PeerInfo>().and_then(|peer| peer.certificate.as_ref());
+    match certificate.is_none_or(|certificate| certificate.may_vote) {
+        true => Ok(()),
+        false => Err(Status::permission_denied(cannot_vote(caller(request)?.node_id))),
+    }
 }
 
 fn malformed(error: MalformedError) -> Status {

@@ -13,11 +13,12 @@ use openraft::ChangeMembers;
 use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
 
-use super::Coordinator;
 use super::change::{ChangeError, ListedMember, MembersChanged, MembershipChange};
 use super::execute::{self, Actor, CLUSTER, ChangeLock, ChangeRequest, Step};
 use super::roster::Roster;
-use crate::network::identify::{IdentifyError, identify_peer};
+use super::{Coordinator, region_drain};
+use crate::network::certificate::cannot_vote;
+use crate::network::identify::{IdentifyError, identify_peer, may_vote};
 use crate::network::identity::Caller;
 use crate::storage::snapshot::MAX_MEMBERSHIP_BYTES;
 use crate::types::Member;
@@ -181,6 +182,16 @@ async fn enter(
     let (change, note) = match verdict {
         Verdict::In => return Ok(Ok(())),
         Verdict::New => {
+            let certified = || may_vote(&cluster.peers, node_id, &member.peer_address);
+            if member.wants_vote && !certified().await.map_err(|error| unreached(cluster, &error))? {
+                return Err(JoinError::Final(format!(
+                    "{}: replace it, or set role = \"learner\"",
+                    cannot_vote(node_id)
+                )));
+            }
+            region_drain::inherit(cluster, &lock.roster, node_id, &member.region)
+                .await
+                .map_err(JoinError::Retry)?;
             let note = format!("members: node {node_id} joined, {member}");
             (ChangeMembers::AddNodes([(node_id, member)].into()), note)
         }

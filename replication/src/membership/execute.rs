@@ -19,6 +19,8 @@ use super::change::{ChangeError, ListedMember, MembersChanged, MembershipChange}
 use super::roster::Roster;
 use super::rules::{self, Goal, RuleError};
 use super::{Coordinator, enrollment, leadership, list_ids};
+use crate::network::certificate::cannot_vote;
+use crate::network::identify::may_vote;
 use crate::storable::{self, Proposal};
 use crate::types::{Member, Membership, TypeConfig};
 
@@ -94,6 +96,7 @@ pub(crate) async fn change(
     let retired = |node| cluster.retired_at_ms(node).is_some();
     let goal = rules::goal(&lock.roster, retired, &change).map_err(refused)?;
     let overridden = allowed(rules::violations(&lock.roster, &goal), force)?;
+    check_certificates(cluster, &lock.roster, &goal).await?;
     let changes = changes(&lock.roster, &goal);
     if changes.is_empty() || validate_only {
         return Ok(MembersChanged { members: preview(&lock.roster, &goal), overridden });
@@ -109,6 +112,22 @@ pub(crate) async fn change(
     let step = Step { changes, retain: goal.leaving.is_empty(), by, note };
     write(cluster, lock, step, deadline).await?;
     Ok(MembersChanged { members: cluster.roster().listed(), overridden })
+}
+
+/// Refuses to promote a node with the certificate of a learner, because the other voters would not talk to it.
+async fn check_certificates(cluster: &Coordinator, roster: &Roster, goal: &Goal) -> Result<(), ChangeError> {
+    for (node, progress) in &roster.members {
+        if progress.voter || !goal.voters.contains(node) {
+            continue;
+        }
+        let why = match may_vote(&cluster.peers, *node, &progress.member.peer_address).await {
+            Ok(true) => continue,
+            Ok(false) => cannot_vote(*node),
+            Err(error) => format!("cannot check the certificate of node {node} at {error}"),
+        };
+        return Err(ChangeError::Refused(vec![why]));
+    }
+    Ok(())
 }
 
 fn refused(violations: Vec<RuleError>) -> ChangeError {

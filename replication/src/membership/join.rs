@@ -105,7 +105,10 @@ pub(crate) async fn run(node: &LocalNode, prover: &Prover) -> FatalError {
             Outcome::Never(fatal) => return fatal,
         };
         if !why.is_empty() && why != logged {
-            tracing::info!("waiting to be let in: {why}");
+            match standing {
+                Standing::Silent => tracing::info!("this member hears no leader: {why}"),
+                _ => tracing::info!("waiting to be let in: {why}"),
+            }
         }
         if standing == Standing::Outside {
             *node.waiting_for.lock() = vec![format!("the cluster to let this node in: {why}")];

@@ -29,8 +29,16 @@ pub(crate) async fn run(raft: Raft, catalog: Arc<Catalog>, drills: Drills) {
         }
         let view = catalog.view();
         let fleet = view.directory.fleet();
-        let nodes: Vec<u64> =
-            abandoned_drains.into_iter().filter(|node| fleet.drained_since_ms(*node).is_some()).collect();
+        // Includes the nodes that joined the drained region during the drill.
+        let region = |node| raft.member(node).map(|member| member.region);
+        let follows = |node, first| {
+            let since = fleet.drained_since_ms(first);
+            since.is_some() && fleet.drained_since_ms(node) >= since && region(node) == region(first)
+        };
+        let nodes: Vec<u64> = fleet
+            .drained()
+            .filter(|node| abandoned_drains.iter().any(|first| follows(*node, *first)))
+            .collect();
         if nodes.is_empty() {
             // A later drain is an operator's decision, and must stay.
             drills.clear_abandoned_drains();

@@ -131,12 +131,12 @@ impl Future for Handshake {
 
 /// Counts a failure and returns `None`.
 async fn handshake(tls: PeerTls, stream: TcpStream, from: SocketAddr) -> Option<Connection> {
-    let acceptor = TlsAcceptor::from(tls.configs().accept.clone());
+    let configs = tls.configs();
+    let acceptor = TlsAcceptor::from(configs.accept.clone());
     let shaken = timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await;
     match shaken.unwrap_or_else(|elapsed| Err(elapsed.into())) {
         Ok(stream) => {
-            let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
-            let certificate = Certificate::new(chain.first()?);
+            let certificate = configs.certificate(stream.get_ref().1.peer_certificates())?;
             Some(Connection { stream: Box::pin(stream), certificate: Some(certificate) })
         }
         Err(error) => {

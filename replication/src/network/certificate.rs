@@ -20,16 +20,20 @@ use super::tls::peer_name;
 
 /// A peer certificate that the handshake verified against an authority of the cluster.
 #[derive(Clone, Debug)]
-pub(crate) struct Certificate(Arc<CertificateDer<'static>>);
+pub(crate) struct Certificate {
+    der: Arc<CertificateDer<'static>>,
+    /// False if only an authority of learners signed it.
+    pub(crate) may_vote: bool,
+}
 
 impl Certificate {
-    pub(crate) fn new(end_entity: &CertificateDer<'_>) -> Self {
-        Self(Arc::new(end_entity.clone().into_owned()))
+    pub(crate) fn new(end_entity: &CertificateDer<'_>, may_vote: bool) -> Self {
+        Self { der: Arc::new(end_entity.clone().into_owned()), may_vote }
     }
 
     #[cfg(test)]
     pub(crate) fn is(&self, certificate: &CertificateDer<'_>) -> bool {
-        *self.0 == *certificate
+        *self.der == *certificate
     }
 
     /// Checks that the certificate names this node. The error shows the actual and the expected names.
@@ -38,10 +42,18 @@ impl Certificate {
         let refused = |names: String| {
             format!("its certificate is of {names}, but it says that it is node {node_id} ({expected})")
         };
-        let parsed = ParsedCertificate::try_from(&*self.0).map_err(|error| refused(error.to_string()))?;
+        let parsed = ParsedCertificate::try_from(&*self.der).map_err(|error| refused(error.to_string()))?;
         let name = ServerName::try_from(expected.as_str()).map_err(|error| refused(error.to_string()))?;
-        verify_server_name(&parsed, &name).map_err(|_| refused(names(&self.0)))
+        verify_server_name(&parsed, &name).map_err(|_| refused(names(&self.der)))
     }
+}
+
+/// Explains the refusal of a learner's certificate where a voter's is needed.
+pub(crate) fn cannot_vote(node_id: u64) -> String {
+    format!(
+        "the certificate of node {node_id} is from an authority in peer_tls.learner_ca_file, but a voter needs one \
+         from peer_tls.ca_file"
+    )
 }
 
 /// Bounds error messages, because a refused certificate may have thousands of names.
@@ -86,7 +98,7 @@ impl NodeVerifier {
         Ok(Self { authorities, algorithms: provider.signature_verification_algorithms, as_client })
     }
 
-    fn verify(
+    pub(super) fn verify(
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
@@ -220,7 +232,7 @@ mod tests {
         {
             let names = (0..count).map(|n| format!("host-{n}.test")).collect::<Vec<_>>();
             let made = rcgen::generate_simple_self_signed(names).unwrap();
-            let refused = Certificate::new(made.cert.der()).check("shop", 1).unwrap_err();
+            let refused = Certificate::new(made.cert.der(), true).check("shop", 1).unwrap_err();
             assert!(refused.contains(expected) && refused.len() < 600, "{refused}");
         }
     }

@@ -3,6 +3,7 @@
 //! A TLS connection counts as established only after both sides have accepted the other's certificate, so
 //! that errors can say which side refused.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::io;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::{Service as _, service_fn};
 
-use super::certificate::Certificate;
+use super::certificate::{Certificate, cannot_vote};
 use super::tls::{PeerTls, peer_name};
 use super::{
     CONNECTION_WINDOW_BYTES, CONTROL_KEEPALIVE, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES,
@@ -59,6 +60,8 @@ pub(super) enum Expected {
 pub(super) struct Dialler {
     pub(super) cluster_id: String,
     pub(super) tls: Option<PeerTls>,
+    /// The nodes that must show the certificate of a voter.
+    pub(super) voters: Arc<Mutex<BTreeSet<u64>>>,
 }
 
 impl Dialler {
@@ -76,10 +79,10 @@ impl Dialler {
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
         let Some(tls) = self.tls.clone() else { return plain(&endpoint) };
-        let cluster_id = self.cluster_id.clone();
+        let dialler = self.clone();
         endpoint.connect_with_connector_lazy(service_fn(move |uri: Uri| {
-            let (tls, expected, cluster_id) = (tls.clone(), expected.clone(), cluster_id.clone());
-            async move { secure(uri, &tls, &expected, &cluster_id).await.map(TokioIo::new) }
+            let (tls, expected, dialler) = (tls.clone(), expected.clone(), dialler.clone());
+            async move { secure(uri, &tls, &expected, &dialler).await.map(TokioIo::new) }
         }))
     }
 }
@@ -109,7 +112,7 @@ async fn secure(
     uri: Uri,
     tls: &PeerTls,
     expected: &Expected,
-    cluster_id: &str,
+    Dialler { cluster_id, voters, .. }: &Dialler,
 ) -> Result<TlsStream<TcpStream>, ConnectError> {
     let mut connector = HttpConnector::new();
     connector.set_nodelay(true);
@@ -135,10 +138,14 @@ async fn secure(
     if stream.fill_buf().await.map_err(untrusted)?.is_empty() {
         return Err(untrusted(io::ErrorKind::UnexpectedEof.into()));
     }
-    if let Expected::AnyNode(shown) = expected {
-        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
-        let own = chain.first().ok_or_else(|| untrusted(io::Error::other("it shows no certificate")))?;
-        shown.put(Certificate::new(own));
+    let certificate = configs.certificate(stream.get_ref().1.peer_certificates());
+    let certificate = certificate.ok_or_else(|| untrusted(io::Error::other("it shows no certificate")))?;
+    match expected {
+        Expected::AnyNode(shown) => shown.put(certificate),
+        Expected::Node(node_id) if !certificate.may_vote && voters.lock().contains(node_id) => {
+            return Err(untrusted(io::Error::other(cannot_vote(*node_id))));
+        }
+        Expected::Node(_) => {}
     }
     Ok(stream)
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use meridian_proto::raft as proto;
 use tonic::Code;
 
+use super::certificate::Certificate;
 use super::peer::Peers;
 
 /// Includes connecting.
@@ -25,6 +26,22 @@ pub(crate) async fn identify_peer(
     peers: &Peers,
     address: &str,
 ) -> Result<proto::IdentifyResponse, IdentifyError> {
+    Ok(identify(peers, address).await?.0)
+}
+
+/// Whether the certificate of the node at this address allows it a vote.
+pub(crate) async fn may_vote(peers: &Peers, node_id: u64, address: &str) -> Result<bool, IdentifyError> {
+    if !peers.has_learner_authorities() {
+        return Ok(true);
+    }
+    let (answer, certificate) = identify(peers, address).await?;
+    Ok(answer.node_id == node_id && certificate.is_some_and(|certificate| certificate.may_vote))
+}
+
+async fn identify(
+    peers: &Peers,
+    address: &str,
+) -> Result<(proto::IdentifyResponse, Option<Certificate>), IdentifyError> {
     let (mut client, shown) = peers.unidentified(address);
     let address = address.to_owned();
     match tokio::time::timeout(IDENTIFY_TIMEOUT, client.identify(proto::IdentifyRequest {})).await {
@@ -32,7 +49,7 @@ pub(crate) async fn identify_peer(
             let answer = answer.into_inner();
             match shown.certificate().map_or(Ok(()), |shown| shown.check(peers.cluster_id(), answer.node_id))
             {
-                Ok(()) => Ok(answer),
+                Ok(()) => Ok((answer, shown.certificate())),
                 Err(why) => Err(IdentifyError::Silent { address, why }),
             }
         }

@@ -25,6 +25,7 @@ pub(crate) async fn run(raft: Raft, peers: Peers) {
         interval.tick().await;
         let membership = raft.membership();
         peers.update(|node_id| membership.membership().get_node(&node_id));
+        peers.set_voters(membership.voter_ids());
         let mut voters: BTreeSet<u64> = membership.voter_ids().collect();
         if !voters.remove(&raft.id) {
             continue;

@@ -79,7 +79,7 @@ struct Connections {
 
 impl Peers {
     pub(crate) fn new(identity: LocalIdentity, tls: Option<PeerTls>) -> Self {
-        let dialler = Dialler { cluster_id: identity.cluster_id.clone(), tls };
+        let dialler = Dialler { cluster_id: identity.cluster_id.clone(), tls, voters: Arc::default() };
         let drills = Drills::new(identity.node_id);
         Self {
             identity,
@@ -93,6 +93,15 @@ impl Peers {
 
     pub(super) fn cluster_id(&self) -> &str {
         &self.identity.cluster_id
+    }
+
+    pub(super) fn has_learner_authorities(&self) -> bool {
+        self.dialler.tls.as_ref().is_some_and(|tls| tls.configs().voters.is_some())
+    }
+
+    /// New connections to these nodes need the certificate of a voter.
+    pub(super) fn set_voters(&self, voters: impl Iterator<Item = u64>) {
+        *self.dialler.voters.lock() = voters.collect();
     }
 
     pub(crate) fn control(&self, node_id: u64, member: &Member) -> Client {

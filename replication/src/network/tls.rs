@@ -11,12 +11,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use arc_swap::ArcSwap;
 use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::crypto::aws_lc_rs;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::NoServerSessionStorage;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
-use super::certificate::{ClientVerifier, NodeVerifier, ServerVerifier};
+use super::certificate::{Certificate, ClientVerifier, NodeVerifier, ServerVerifier};
 
 /// The only protocol on the peer port.
 const ALPN: &[u8] = b"h2";
@@ -33,6 +33,27 @@ pub enum TlsError {
     /// The certificate and its key do not fit, or are of a kind that is not supported.
     #[error(transparent)]
     Unusable(#[from] rustls::Error),
+}
+
+/// The authorities whose certificates a node accepts from its peers.
+#[derive(Clone, Debug)]
+pub struct Authorities {
+    /// These sign for any node.
+    pub voters: RootCertStore,
+    /// These sign only for nodes without a vote, so machines that face clients may hold the right to use them.
+    pub learners: RootCertStore,
+}
+
+impl Authorities {
+    pub fn all(&self) -> RootCertStore {
+        self.voters.roots.iter().chain(&self.learners.roots).cloned().collect()
+    }
+}
+
+impl From<RootCertStore> for Authorities {
+    fn from(voters: RootCertStore) -> Self {
+        Self { voters, learners: RootCertStore::empty() }
+    }
 }
 
 /// This node's certificate, and the authorities of the others. Cheap to clone; all clones see a replacement.
@@ -52,6 +73,8 @@ pub(crate) struct TlsConfigs {
     pub(crate) dial: Arc<ClientConfig>,
     /// For an unknown node of this cluster.
     pub(crate) identify: Arc<ClientConfig>,
+    /// Present if learners have authorities of their own.
+    pub(super) voters: Option<NodeVerifier>,
 }
 
 impl PeerTls {
@@ -61,9 +84,9 @@ impl PeerTls {
     pub fn new(
         chain: Vec<CertificateDer<'static>>,
         key: PrivateKeyDer<'static>,
-        authorities: RootCertStore,
+        authorities: impl Into<Authorities>,
     ) -> Result<Self, TlsError> {
-        let configs = ArcSwap::from_pointee(TlsConfigs::new(chain, key, authorities)?);
+        let configs = ArcSwap::from_pointee(TlsConfigs::new(chain, key, &authorities.into())?);
         Ok(Self { shared: Arc::new(Shared { configs, refused: AtomicU64::new(0) }) })
     }
 
@@ -72,9 +95,9 @@ impl PeerTls {
         &self,
         chain: Vec<CertificateDer<'static>>,
         key: PrivateKeyDer<'static>,
-        authorities: RootCertStore,
+        authorities: impl Into<Authorities>,
     ) -> Result<(), TlsError> {
-        self.shared.configs.store(Arc::new(TlsConfigs::new(chain, key, authorities)?));
+        self.shared.configs.store(Arc::new(TlsConfigs::new(chain, key, &authorities.into())?));
         Ok(())
     }
 
@@ -103,10 +126,14 @@ impl TlsConfigs {
     fn new(
         chain: Vec<CertificateDer<'static>>,
         key: PrivateKeyDer<'static>,
-        authorities: RootCertStore,
+        authorities: &Authorities,
     ) -> Result<Self, TlsError> {
-        let (provider, authorities) = (Arc::new(aws_lc_rs::default_provider()), Arc::new(authorities));
+        let provider = Arc::new(aws_lc_rs::default_provider());
         let no_authority = |_| TlsError::NoAuthority;
+        let voters =
+            NodeVerifier::new(Arc::new(authorities.voters.clone()), &provider).map_err(no_authority)?;
+        let voters = (!authorities.learners.is_empty()).then_some(voters);
+        let authorities = Arc::new(authorities.all());
 
         let node = NodeVerifier::new(authorities.clone(), &provider).map_err(no_authority)?;
         let mut accept = ServerConfig::builder_with_provider(provider.clone())
@@ -127,7 +154,14 @@ impl TlsConfigs {
 
         let mut identify = dial.clone();
         identify.dangerous().set_certificate_verifier(Arc::new(ServerVerifier(node)));
-        Ok(Self { accept: Arc::new(accept), dial: Arc::new(dial), identify: Arc::new(identify) })
+        Ok(Self { accept: Arc::new(accept), dial: Arc::new(dial), identify: Arc::new(identify), voters })
+    }
+
+    /// Classifies the chain that a handshake with these configurations has verified.
+    pub(super) fn certificate(&self, chain: Option<&[CertificateDer<'_>]>) -> Option<Certificate> {
+        let (own, intermediates) = chain?.split_first()?;
+        let signed = |voters: &NodeVerifier| voters.verify(own, intermediates, UnixTime::now()).is_ok();
+        Some(Certificate::new(own, self.voters.as_ref().is_none_or(signed)))
     }
 }
 

@@ -22,7 +22,7 @@ pub struct DrainArgs {
     /// Node ids, from `member list`
     #[arg(value_name = "NODE", required_unless_present = "region", value_parser = node_id())]
     pub nodes: Vec<u64>,
-    /// All nodes of one region
+    /// All nodes of one region; nodes that join a drained region are drained too
     #[arg(long, conflicts_with = "nodes")]
     pub region: Option<Name>,
     /// How long to wait for the nodes

@@ -42,7 +42,7 @@ fn init_with_three_regions_has_no_warnings() {
     let third = config(&output, 2);
     assert_eq!((third.node_id, third.region.as_str(), third.insecure), (3, "ap-south", false));
     assert_eq!(
-        third.listen.by_key().map(|(_, address)| address.to_string()),
+        third.listen.by_key().into_iter().map(|(_, address)| address.to_string()).collect::<Vec<_>>(),
         ["[::]:7500", "[::]:7501", "[::]:7502", "[::]:7503"]
     );
     assert_eq!(third.data_dir, Path::new(DATA_DIR));

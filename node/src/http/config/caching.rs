@@ -10,7 +10,7 @@ use crate::config;
 
 pub(super) const VARY: HeaderValue = HeaderValue::from_static("accept-encoding, authorization");
 
-/// For polls, streams and refusals.
+/// For polls, streams, reads with a consistency requirement, and refusals.
 pub(super) const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 
 /// The `Cache-Control` values of a node. Cheap to clone.

@@ -73,6 +73,11 @@ fn raft(out: &mut Scrape<'_>, handle: &Handle) -> fmt::Result {
     out.gauge("meridian_reader_answers_good", help, status.answers_good as f64)?;
     let help = "Failed responses to readers in 30 days";
     out.gauge("meridian_reader_answers_failed", help, status.answers_failed as f64)?;
+    if let Some(vitals) = status.vitals.as_ref().filter(|vitals| vitals.disk_total_bytes > 0) {
+        let help = "Free space on the disk of the data directory";
+        out.gauge("meridian_disk_free_bytes", help, vitals.disk_free_bytes as f64)?;
+        out.gauge("meridian_data_bytes", "Size of the data directory", vitals.data_bytes as f64)?;
+    }
     let cut_peers = status.drill.as_ref().map_or(0.0, |now| now.cut_from.len() as f64);
     out.gauge("meridian_drill_cut_peers", "Peers that a drill cuts this node off from", cut_peers)
 }

@@ -214,12 +214,14 @@ impl Trust {
 
     /// Uses the peer certificate as the client certificate. An unreadable file makes probes inconclusive.
     fn tls(&self, uses_system_roots: bool) -> Tls {
-        let Some(PeerTls { certificate_file, key_file, ca_file }) = &self.peers else {
+        let Some(PeerTls { certificate_file, key_file, ca_file, learner_ca_file }) = &self.peers else {
             return Tls::default();
         };
         let read = |path| std::fs::read(path).ok();
         let identity = read(certificate_file).zip(read(key_file));
         let identity = identity.map(|(certificate_pem, key_pem)| Identity { certificate_pem, key_pem });
-        Tls { ca_pem: read(ca_file).filter(|_| !uses_system_roots), identity, server_name: None }
+        let learners = learner_ca_file.as_ref().and_then(read).unwrap_or_default();
+        let ca_pem = read(ca_file).map(|voters| [voters, learners].join(&b'\n'));
+        Tls { ca_pem: ca_pem.filter(|_| !uses_system_roots), identity, server_name: None }
     }
 }

@@ -118,7 +118,7 @@ impl ManualCluster {
     }
 
     fn node(&self, id: usize, region: &str, listen: Listen, join: &str, founders: &str) -> Node {
-        let Listen { grpc, peer, http, admin } = listen;
+        let Listen { grpc, peer, http, admin, .. } = listen;
         let data_dir = self.directory.path().join(format!("data-{id}"));
         let config = self.directory.path().join(format!("node-{id}.toml"));
         let sha256 = |secret: &str| hex::encode(Sha256::digest(secret));

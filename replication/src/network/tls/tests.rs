@@ -5,7 +5,7 @@
 use std::net::{SocketAddr, TcpListener};
 use std::time::{Duration, Instant};
 
-use meridian_proto::raft::IdentifyRequest;
+use meridian_proto::raft::{self as proto, IdentifyRequest};
 use rcgen::ExtendedKeyUsagePurpose;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -285,4 +285,45 @@ fn unusable_certificate_keeps_previous_one() {
     assert!(matches!(refused, Err(TlsError::NoAuthority)), "{refused:?}");
     assert!(Arc::ptr_eq(&before, &own.configs()));
     assert!(!format!("{own:?}").contains("key"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn learner_certificate_acting_as_voter_is_refused() {
+    let (voters, learners) = (Authority::new("voters"), Authority::new("learners"));
+    let signed = |authority: &Authority, node_id| {
+        let identity = authority.sign(&peer_name("test", node_id), VALID);
+        let authorities = Authorities { voters: trust(&[&voters]), learners: trust(&[&learners]) };
+        Some(PeerTls::new(identity.chain, identity.key, authorities).unwrap())
+    };
+    let member = Member::start(signed(&voters, 1), None);
+    let address = member.address.to_string();
+    let deadline = Instant::now() + DEADLINE;
+    while member.handle.leader().is_none() {
+        assert!(Instant::now() < deadline, "node 1 does not lead");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    member.answers(signed(&learners, 2)).await.unwrap();
+
+    let mut learner = node_2(signed(&learners, 2)).by_address(1, &address);
+    let identity = LocalIdentity { cluster_id: "test".to_owned(), node_id: 1, incarnation: [1; 16] };
+    let mut with_voter_id = Peers::new(identity, signed(&learners, 1)).by_address(1, &address);
+    let (misissued, caller) = (Member::start(signed(&learners, 1), None), node_2(signed(&voters, 2)));
+    caller.set_voters([1].into_iter());
+    let refusals = [
+        learner.vote(proto::VoteRequest::default()).await.err(),
+        learner.pre_vote(proto::VoteRequest::default()).await.err(),
+        learner.append(proto::AppendRequest::default()).await.err(),
+        learner.append_stream(futures::stream::empty()).await.err(),
+        learner.install_snapshot(futures::stream::empty()).await.err(),
+        learner.transfer_leader(proto::TransferLeaderRequest::default()).await.err(),
+        with_voter_id.join(proto::JoinRequest::default()).await.err(),
+        with_voter_id.status(proto::StatusRequest::default()).await.err(),
+        caller.by_address(1, &misissued.address.to_string()).identify(IdentifyRequest {}).await.err(),
+    ];
+    for (index, refusal) in refusals.iter().enumerate() {
+        assert!(
+            refusal.as_ref().is_some_and(|it| it.message().contains("learner_ca_file")),
+            "{index}: {refusal:?}"
+        );
+    }
 }

@@ -1,0 +1,120 @@
+//! `meridian health`: probes one node, for containers that have neither a shell nor curl. Sends no token.
+
+use std::io;
+use std::sync::Arc;
+
+use anyhow::{Context as _, anyhow, ensure};
+use futures::future::BoxFuture;
+use hyper_util::rt::TokioIo;
+use meridian_ctl::{Global, OutputFormat};
+use meridian_proto::config::config_service_server;
+use rustls::pki_types::ServerName;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tonic::transport::{Channel, Endpoint, Uri};
+use tonic_health::pb::HealthCheckRequest;
+use tonic_health::pb::health_check_response::ServingStatus;
+use tonic_health::pb::health_client::HealthClient;
+
+use crate::config::Address;
+
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// The question to ask
+    #[arg(value_enum, default_value = "ready")]
+    check: Check,
+
+    /// The admin listener to ask, with or without TLS; its certificate is not verified
+    // The gRPC port is silent while a node loads its state, so it cannot tell whether the node is live.
+    #[arg(long, value_name = "HOST:PORT", required_if_eq("check", "live"))]
+    admin: Option<Address>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Check {
+    /// The process needs no restart; requires --admin
+    Live,
+    /// Clients may come
+    Ready,
+    /// The node is ready, and its staleness is within freshness.bound_ms
+    Fresh,
+}
+
+/// Returns the text to print if the answer is yes.
+pub fn run(global: Global, Args { check, admin }: Args) -> BoxFuture<'static, anyhow::Result<String>> {
+    Box::pin(async move {
+        let (word, path, service) = match check {
+            Check::Live => ("live", "livez", ""),
+            Check::Ready => ("ready", "readyz", ""),
+            Check::Fresh => ("fresh", "healthz", config_service_server::SERVICE_NAME),
+        };
+        let probe = async {
+            match &admin {
+                Some(address) => ask_admin(address, path).await,
+                None => ask_grpc(&global, service).await,
+            }
+        };
+        let node = admin.as_ref().map_or_else(|| global.endpoints[0].to_string(), Address::to_string);
+        tokio::time::timeout(global.deadline, probe)
+            .await
+            .unwrap_or_else(|_| Err(anyhow!("no response within {:?}", global.deadline)))
+            .with_context(|| format!("{node} is not {word}"))?;
+        Ok(match global.output == OutputFormat::Json {
+            true => serde_json::json!({ "address": node, "check": word, "ok": true }).to_string(),
+            false => format!("{node} is {word}"),
+        })
+    })
+}
+
+/// Accepts any certificate, as a kubelet does, because a restart does not mend an expired one.
+async fn ask_admin(address: &Address, path: &str) -> anyhow::Result<()> {
+    let client = reqwest::Client::builder().no_proxy().redirect(reqwest::redirect::Policy::none());
+    let client = client.tls_danger_accept_invalid_certs(true).build()?;
+    let get = |scheme| client.get(format!("{scheme}://{address}/{path}")).send();
+    let mut response = match get("https").await {
+        Ok(response) => response,
+        Err(_) => get("http").await?,
+    };
+    // The reason is one short line.
+    let reason = response.chunk().await?.unwrap_or_default();
+    let (status, reason) = (response.status(), String::from_utf8_lossy(&reason));
+    ensure!(status != reqwest::StatusCode::SERVICE_UNAVAILABLE, "{}", reason.trim());
+    ensure!(
+        status.is_success() && reason.trim() == "ok",
+        "it responds with {status}, unlike an admin listener: check the port"
+    );
+    Ok(())
+}
+
+async fn ask_grpc(global: &Global, service: &str) -> anyhow::Result<()> {
+    let request = HealthCheckRequest { service: service.to_owned() };
+    let response = HealthClient::new(connect(global).await?).check(request).await;
+    let response =
+        response.map_err(|status| anyhow!("{}: check the port, and https://", status.message()))?;
+    ensure!(
+        response.get_ref().status() == ServingStatus::Serving,
+        "it reports NOT_SERVING; --admin shows the reason"
+    );
+    Ok(())
+}
+
+/// Bypasses the client, because it would fail over to another node.
+async fn connect(global: &Global) -> anyhow::Result<Channel> {
+    let options = global.options()?;
+    let node = options.find_scheme(global.endpoints[0].clone()).await?;
+    let endpoint = Endpoint::from_shared(format!("http://{}", node.authority()))?;
+    if !options.speaks_tls(&node) {
+        return Ok(endpoint.connect().await?);
+    }
+    let tls = options.tls.unwrap_or_default();
+    let mut config = tls.rustls()?;
+    config.alpn_protocols = vec![b"h2".to_vec()];
+    let name = tls.server_name.unwrap_or_else(|| node.host().trim_matches(['[', ']']).to_owned());
+    let socket = TcpStream::connect(node.authority()).await?;
+    let stream = TlsConnector::from(Arc::new(config)).connect(ServerName::try_from(name)?, socket).await?;
+    let mut stream = Some(TokioIo::new(stream));
+    let once = move |_: Uri| {
+        std::future::ready(stream.take().ok_or(io::Error::from(io::ErrorKind::ConnectionReset)))
+    };
+    Ok(endpoint.connect_with_connector(tower::service_fn(once)).await?)
+}

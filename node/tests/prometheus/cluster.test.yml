@@ -16,6 +16,7 @@ tests:
             exp_annotations:
               summary: "no node reports that it leads: nothing can be published"
               runbook_url: docs/operations/alerts/MeridianNoLeader.md
+              runbook: meridian help MeridianNoLeader
 
   # No node reports metrics.
   - interval: 1m
@@ -41,6 +42,7 @@ tests:
             exp_annotations:
               summary: "voters that do not answer the leader: 1"
               runbook_url: docs/operations/alerts/MeridianVoterSilent.md
+              runbook: meridian help MeridianVoterSilent
       - eval_time: 30m
         alertname: MeridianNoSpareVoter
         exp_alerts:
@@ -48,6 +50,7 @@ tests:
             exp_annotations:
               summary: if one more voter is lost, nothing can be published
               runbook_url: docs/operations/alerts/MeridianNoSpareVoter.md
+              runbook: meridian help MeridianNoSpareVoter
 
   # Node 2 falls behind and answers; node 3 falls behind because it is gone, which is another alert.
   - interval: 1m
@@ -65,6 +68,7 @@ tests:
             exp_annotations:
               summary: node 2 in a answers, and does not catch up
               runbook_url: docs/operations/alerts/MeridianReplicaBehind.md
+              runbook: meridian help MeridianReplicaBehind
 
   # A healthy cluster whose targets have extra labels, like Kubernetes pods. Node 1 reports on nodes with other labels.
   - interval: 1m
@@ -104,3 +108,4 @@ tests:
             exp_annotations:
               summary: "no node reports that it leads: nothing can be published"
               runbook_url: docs/operations/alerts/MeridianNoLeader.md
+              runbook: meridian help MeridianNoLeader

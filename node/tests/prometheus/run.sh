@@ -56,7 +56,7 @@ YAML
         for severity in ${4:-}; do
             echo "          - exp_labels: {severity: $severity, slo: $3, region: bad}"
             echo "            exp_annotations:"
-            grep -A 20 "alert: Meridian$2\$" "$work/rules.yml" | grep -m 2 -E 'summary|runbook_url' |
+            grep -A 20 "alert: Meridian$2\$" "$work/rules.yml" | grep -m 3 -E 'summary|runbook' |
                 sed 's/{{ \$labels.region }}/bad/; s/^ */              /'
         done
     }
@@ -68,7 +68,16 @@ YAML
 }
 objective_tests >"$work/objectives.test.yml"
 cp "$here/cluster.test.yml" "$work"
-promtool test rules "$work/objectives.test.yml" "$work/cluster.test.yml"
+python3 "$here/target_labels.py" "$work"
+promtool test rules "$work"/*.test.yml
+grep -oE 'meridian_[a-z_]+' "$work/rules.yml" | sort -u | while read -r metric; do
+    grep -q "^| .$metric. " "$here/../../../docs/reference/metrics.md" || fail "no node exports $metric"
+done
+
+echo "== links"
+"$binary" slo rules --runbooks "http://$admin/runbooks" | grep -o 'http://[^"]*' | sort -u | while read -r link; do
+    [[ $(curl --silent --fail "$link") == "# $(basename "$link" .md)"* ]] || fail "$link does not open"
+done
 
 echo "== a region is cut off"
 targets=$(dev_value "['admin'].values()" | tr -d '[]()' | sed "s/dict_values//")

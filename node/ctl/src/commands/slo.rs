@@ -1,6 +1,7 @@
 //! `meridian slo`: service levels against their objectives. Nodes answer `GET /slo` with the same JSON.
 
 mod alert_rules;
+mod node_alerts;
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -34,10 +35,10 @@ pub enum SloCommand {
     /// Each alert names its runbook. Print them again when `[slo]` in the configuration has changed.
     #[command(after_help = examples!(
         "meridian slo rules > meridian.rules.yml",
-        "meridian slo rules --runbooks https://wiki.example/meridian"
+        "meridian slo rules --runbooks https://meridian.internal:7403/runbooks"
     ))]
     Rules {
-        /// Base URL of the runbooks that the alerts link to
+        /// Base URL of the runbooks that the alerts link to; each admin port serves them under /runbooks
         #[arg(long, value_name = "URL", default_value = "docs/operations/alerts")]
         runbooks: String,
     },
@@ -47,7 +48,12 @@ pub(crate) async fn run(client: &Client, slo: Slo, output: Output) -> Result<(),
     let response = client.service_levels().await?;
     match slo.command {
         None => output.show(&ServiceLevels::new(response, slo.projects))?,
-        Some(SloCommand::Rules { runbooks }) => output.show(&Rules::new(&response.objectives, &runbooks))?,
+        Some(SloCommand::Rules { runbooks }) => {
+            if !runbooks.contains("://") {
+                output.note("for links that open from a pager, add --runbooks https://NODE:7403/runbooks");
+            }
+            output.show(&Rules::new(&response.objectives, &runbooks))?;
+        }
     }
     Ok(())
 }

@@ -9,6 +9,7 @@ use std::io::{self, Write};
 use meridian_client::proto::admin::Objective;
 use serde::Serialize;
 
+use super::node_alerts::{NODE_ALERTS, PAGE, TICKET};
 use crate::view::View;
 
 const BURN_RATES: [BurnRate; 3] = [
@@ -16,9 +17,6 @@ const BURN_RATES: [BurnRate; 3] = [
     BurnRate { factor: 6.0, long: "6h", short: "30m", severity: PAGE },
     BurnRate { factor: 1.0, long: "3d", short: "6h", severity: TICKET },
 ];
-
-const PAGE: &str = "page";
-const TICKET: &str = "ticket";
 
 /// Prevents alerts at low traffic, where a single error is a large share.
 const MIN_ERRORS: u32 = 10;
@@ -77,6 +75,26 @@ struct Labels {
 struct Annotations {
     summary: String,
     runbook_url: String,
+    /// The command that prints the runbook. It works while every node is down.
+    runbook: String,
+}
+
+impl Rule {
+    fn alert(
+        alert: &'static str,
+        expr: String,
+        lasts: Option<&'static str>,
+        severity: &'static str,
+        summary: &str,
+        runbooks: &str,
+    ) -> Self {
+        let annotations = Annotations {
+            summary: summary.to_owned(),
+            runbook_url: format!("{runbooks}/{alert}.md"),
+            runbook: format!("meridian help {alert}"),
+        };
+        Self::Alert { alert, expr, lasts, labels: Labels { severity }, annotations }
+    }
 }
 
 impl Rules {
@@ -94,24 +112,31 @@ impl Rules {
             groups: vec![
                 Group { name: "meridian-slo", rules: shares().chain(alerts).collect() },
                 Group { name: "meridian-cluster", rules: cluster(runbooks) },
+                Group { name: "meridian-nodes", rules: nodes(runbooks) },
             ],
         }
     }
 }
 
-/// Aggregates a metric by cluster and by the labels that nodes give it.
-///
-/// Target labels such as `zone` are dropped, because they may differ within a cluster. If a target has a
-/// label of the same name, Prometheus renames the metric's to `exported_…`. Only `meridian_build_info` has
-/// the cluster id; without that metric all nodes count as one cluster.
+/// Adds the cluster id, which only `meridian_build_info` has. Without that metric all nodes count as one
+/// cluster.
+fn with_cluster_id(series: &str) -> String {
+    let info = own_label("meridian_build_info", "cluster_id");
+    format!(
+        "{series}\n    * on (job, instance, pod) group_left (cluster_id)\n    max by (job, instance, pod, cluster_id) \
+         ({info})\n  or ignoring (cluster_id) {series}"
+    )
+}
+
+/// Restores a metric's label, which Prometheus renames to `exported_…` if the target has the same label.
+fn own_label(series: &str, label: &str) -> String {
+    format!("label_replace({series}, \"{label}\", \"$1\", \"exported_{label}\", \"(.+)\")")
+}
+
+/// Aggregates a metric by cluster and by the labels that nodes give it. Target labels such as `zone` are
+/// dropped, because they may differ within a cluster.
 fn aggregate(function: &str, labels: &[&str], metric: &str) -> String {
-    let named = format!(
-        "{metric}\n    * on (job, instance, pod) group_left (cluster_id)\n    max by (job, instance, pod, cluster_id) \
-         (meridian_build_info)\n  or ignoring (cluster_id) {metric}"
-    );
-    let renamed = labels.iter().fold(named, |series, label| {
-        format!("label_replace({series}, \"{label}\", \"$1\", \"exported_{label}\", \"(.+)\")")
-    });
+    let renamed = labels.iter().fold(with_cluster_id(metric), |series, label| own_label(&series, label));
     let by = [&["cluster_id"][..], labels].concat().join(", ");
     format!("{function} by ({by}) (\n  {renamed}\n)")
 }
@@ -153,16 +178,9 @@ fn objective_alerts(
     };
     let rules = [PAGE, TICKET].map(|severity| {
         let rates = BURN_RATES.iter().filter(|rate| rate.severity == severity);
-        Rule::Alert {
-            alert,
-            expr: rates.map(is_passed).collect::<Vec<_>>().join(" or "),
-            lasts: None,
-            labels: Labels { severity },
-            annotations: Annotations {
-                summary: format!("{{{{ $labels.region }}}}: {text}, faster than promised"),
-                runbook_url: format!("{runbooks}/{alert}.md"),
-            },
-        }
+        let expr = rates.map(is_passed).collect::<Vec<_>>().join(" or ");
+        let summary = format!("{{{{ $labels.region }}}}: {text}, faster than promised");
+        Rule::alert(alert, expr, None, severity, &summary, runbooks)
     });
     rules.into_iter()
 }
@@ -173,15 +191,8 @@ fn cluster(runbooks: &str) -> Vec<Rule> {
     // More than one node may have led within a scrape: each follower counts once.
     let followers = |metric| aggregate("max", &["node", "region", "role"], metric);
     let record = |record: &str, expr: String| Rule::Record { record: record.to_owned(), expr };
-    let alert = |alert, expr: &str, lasts, severity, summary: &str| Rule::Alert {
-        alert,
-        expr: expr.to_owned(),
-        lasts: Some(lasts),
-        labels: Labels { severity },
-        annotations: Annotations {
-            summary: summary.to_owned(),
-            runbook_url: format!("{runbooks}/{alert}.md"),
-        },
+    let alert = |alert, expr: &str, lasts, severity, summary: &str| {
+        Rule::alert(alert, expr.to_owned(), Some(lasts), severity, summary, runbooks)
     };
     vec![
         record("meridian:leaders:max", aggregate("max", &[], "meridian_raft_is_leader")),
@@ -190,9 +201,17 @@ fn cluster(runbooks: &str) -> Vec<Rule> {
         record("meridian:voters_silent:count", format!("sum by (cluster_id, role) ({VOTERS} == bool 0)")),
         // The number of followers that can fail without losing the quorum.
         record("meridian:voters_spare:count", format!("floor(count by (cluster_id, role) ({VOTERS}) / 2)")),
+        record("meridian:raft_term:max", aggregate("max", &[], "meridian_raft_term")),
+        record(
+            "meridian:backup_last_success:max",
+            aggregate("max", &[], "meridian_backup_last_success_seconds"),
+        ),
+        record("meridian:backup_interval:max", aggregate("max", &[], "meridian_backup_interval_seconds")),
         alert(
             "MeridianNoLeader",
-            "meridian:leaders:max == 0\n  or absent(meridian_raft_is_leader)",
+            // The last term finds a cluster that vanished while another one still reports.
+            "meridian:leaders:max == 0\n  or absent(meridian_raft_is_leader)\n  \
+             or (max_over_time(meridian:leaders:max[1d]) unless meridian:leaders:max and on () meridian:leaders:max)",
             "1m",
             PAGE,
             "no node reports that it leads: nothing can be published",
@@ -212,18 +231,19 @@ fn cluster(runbooks: &str) -> Vec<Rule> {
             "voters that do not answer the leader: {{ $value }}",
         ),
         alert(
-            "MeridianReadOnly",
-            "max_over_time(meridian_read_only[1m]) == 1",
-            "2m",
-            PAGE,
-            "{{ $labels.instance }} cannot write to its disk, and serves from memory",
+            "MeridianElections",
+            "changes(meridian:raft_term:max[10m]) > 2",
+            "10m",
+            TICKET,
+            "the voters keep electing new leaders",
         ),
         alert(
-            "MeridianSnapshotPostponed",
-            "meridian_snapshot_postponed == 1",
-            "5m",
-            PAGE,
-            "{{ $labels.instance }} cannot write a snapshot, and its log keeps growing",
+            "MeridianBackupOld",
+            // Looks back, because a node forgets its last backup when it restarts.
+            "time() - max_over_time(meridian:backup_last_success:max[15d]) > 2 * meridian:backup_interval:max",
+            "15m",
+            TICKET,
+            "no backup has succeeded for two intervals",
         ),
         alert(
             "MeridianReplicaBehind",
@@ -233,6 +253,21 @@ fn cluster(runbooks: &str) -> Vec<Rule> {
             "node {{ $labels.node }} in {{ $labels.region }} answers, and does not catch up",
         ),
     ]
+}
+
+fn nodes(runbooks: &str) -> Vec<Rule> {
+    let rules = NODE_ALERTS.iter().map(|it| {
+        let summary = format!("{{{{ $labels.instance }}}} {}", it.summary);
+        Rule::alert(
+            it.name,
+            with_cluster_id(&format!("({})", it.expr)),
+            Some(it.lasts),
+            it.severity,
+            &summary,
+            runbooks,
+        )
+    });
+    rules.collect()
 }
 
 impl View for Rules {
@@ -254,6 +289,7 @@ impl View for Rules {
                         }
                         writeln!(to, "        labels:\n          severity: {}", labels.severity)?;
                         writeln!(to, "        annotations:")?;
+                        writeln!(to, "          runbook: {}", annotations.runbook)?;
                         // A JSON string is valid YAML for any content.
                         writeln!(to, "          summary: {}", serde_json::to_string(&annotations.summary)?)?;
                         writeln!(

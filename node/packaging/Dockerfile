@@ -19,5 +19,7 @@ USER 65532:65532
 VOLUME ["/var/lib/meridian"]
 # SDKs and operators; other nodes; config over HTTP; probes and metrics.
 EXPOSE 7400 7401 7402 7403
+# Asks for liveness, because Swarm ends an unhealthy container, and a drained node must keep running.
+HEALTHCHECK --interval=10s CMD ["/usr/bin/meridian", "health", "live", "--admin", "127.0.0.1:7403"]
 ENTRYPOINT ["/usr/bin/meridian"]
 CMD ["serve", "--config", "/etc/meridian/node.toml"]

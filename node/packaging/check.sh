@@ -32,6 +32,9 @@ if command -v systemd-analyze >/dev/null 2>&1; then
     said=$(systemd-analyze verify --man=no --root="$root" meridian.service 2>&1) || true
     [ -z "$said" ] || fail "systemd-analyze verify: $said"
     systemd-analyze security --offline=true --threshold=20 --root="$root" meridian.service | tail -1
+    mkdir "$root/etc"
+    systemd-sysusers --dry-run --root="$root" - <"$here/systemd/sysusers.conf" 2>&1 | grep 'UID 740 and GID 740' ||
+        fail "the user has no fixed id"
 else
     echo "SKIPPED the unit: there is no systemd-analyze"
 fi
@@ -46,11 +49,11 @@ echo "SKIPPED building the image: that takes a Docker engine and the images that
 
 echo "== chart and Compose file"
 "$venv/bin/check-jsonschema" --builtin-schema vendor.compose-spec "$here/compose.yaml"
-"$venv/bin/python" "$here/containers.py" check
+"$venv/bin/python" "$here/manifests.py"
 # Namespaces isolate addresses and mounts, and end all processes afterwards.
 apart=(unshare --mount --net --pid --fork --kill-child --mount-proc)
 if [ "$(id -u)" = 0 ] && "${apart[@]}" true 2>"$work/unshare.log"; then
-    TMPDIR=$work "${apart[@]}" "$venv/bin/python" "$here/containers.py" run "$binary"
+    TMPDIR=$work "${apart[@]}" "$venv/bin/python" -B "$here/clusters.py" "$binary"
 else
     echo "SKIPPED running what is in them: that takes root and namespaces $(cat "$work/unshare.log" 2>/dev/null)"
 fi

@@ -1,7 +1,7 @@
 # Three regions as containers of one machine, with certificates. To try things out: see docs/operations/installing.md.
 #
 #   docker compose run --rm init        once; prints the operator token
-#   docker compose up --detach
+#   docker compose up --wait
 name: meridian
 
 x-meridian: &meridian
@@ -18,6 +18,11 @@ x-node: &node
   <<: *meridian
   restart: unless-stopped
   stop_grace_period: 30s
+  # Asks for readiness, because Compose only waits for a healthy container and never ends an unhealthy one.
+  healthcheck:
+    test: [CMD, /usr/bin/meridian, health, ready, --admin, "127.0.0.1:7403"]
+    interval: 2s
+    start_period: 1m
   ulimits:
     nofile: 131072
   # For commands in the container: docker compose exec --env MERIDIAN_TOKEN us-east /usr/bin/meridian status

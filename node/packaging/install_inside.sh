@@ -24,7 +24,7 @@ fails systemctl start meridian
 
 nodes=("--node=1=a/a@127.0.0.1:7400" "--node=2=b/a@127.0.0.1:7410" "--node=3=c/a@127.0.0.1:7420")
 meridian init /tmp/cluster --cluster-id acme --data-dir /var/lib/meridian "${nodes[@]}" >/tmp/said
-cp -r /tmp/cluster/node-1 /etc/meridian
+cp -rT /tmp/cluster/node-1 /etc/meridian
 chown -R meridian /etc/meridian /tmp/cluster
 chmod 755 /tmp/cluster
 # A secret that root alone can read, and a short watchdog, as an operator would change it.
@@ -45,14 +45,43 @@ for other in 2 3; do
         meridian serve --config "/tmp/cluster/node-$other/node.toml" --set "data_dir=/var/lib/other-$other"
 done
 until_status ready
-MERIDIAN_TOKEN=$(awk '/^operator token/ { print $3 }' /tmp/said) MERIDIAN_CA=/tmp/cluster/ca.pem \
-    meridian status --endpoints 127.0.0.1:7400 --wait healthy --timeout 60s
+MERIDIAN_TOKEN=$(awk '/^operator token/ { print $3 }' /tmp/said)
+export MERIDIAN_TOKEN MERIDIAN_CA=/tmp/cluster/ca.pem
+meridian status --wait healthy --timeout 60s
+
+echo "the check before an upgrade needs the service's user"
+fails runuser -u nobody meridian check-config /etc/meridian/node.toml
+runuser -u meridian meridian check-config /etc/meridian/node.toml >/dev/null
 
 echo "one that hangs is ended and started again"
 kill -STOP "$(shows MainPID)"
 for _ in $(seq 150); do [ "$(shows NRestarts)" = 1 ] && break; sleep 0.2; done
 [ "$(shows NRestarts)" = 1 ]
 until_status ready
+
+echo "it takes over a disk from a machine with another user id"
+systemctl stop meridian
+chown -R 991:991 /var/lib/meridian
+systemctl start meridian
+meridian project create shop
+meridian status --wait healthy --timeout 60s
+
+echo "root recovers it from the loss of the others"
+data=/var/lib/meridian/node-1
+umask 077
+systemctl stop other-2 other-3 meridian
+phrase=$(fails meridian recover --data-dir $data 2>&1 | sed -n 's/.*--confirm "\(.*\)".*/\1/p')
+meridian recover --data-dir $data --confirm "$phrase"
+systemctl start meridian
+meridian env create shop/live
+
+echo "root restores it from a backup"
+meridian backup /root/acme.backup
+systemctl stop meridian
+mkdir /var/lib/meridian-old && mv $data/* /var/lib/meridian-old/
+meridian restore /root/acme.backup --config /etc/meridian/node.toml
+systemctl start meridian
+meridian key create shop/live >/dev/null
 
 echo "it stops in order"
 systemctl stop meridian

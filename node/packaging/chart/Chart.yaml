@@ -1,6 +1,6 @@
 apiVersion: v2
 name: meridian
-description: Nodes of a Meridian cluster, a StatefulSet for each region
+description: Voters, learners and edges of a Meridian cluster
 type: application
 version: 0.1.0
 appVersion: 0.1.0

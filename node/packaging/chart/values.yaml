@@ -1,9 +1,15 @@
 # The regions that this Kubernetes cluster has nodes in, each with the ids of its nodes. The files of node 1 are in the
-# Secret RELEASE-node-1, as `meridian init` makes them; see docs/operations/installing.md.
+# Secret RELEASE-node-1, as `meridian init` makes them; see docs/operations/kubernetes.md.
 # Node ids are permanent: append new ones, and never change existing ones.
 regions:
   - name: us-east
+    # One StatefulSet, RELEASE-REGION. List one node, because the pods of a StatefulSet mount the same Secrets.
     nodes: [1]
+    # Further members, each with a StatefulSet RELEASE-node-ID and only its own Secret.
+    voters: []
+    learners: []
+    # The number of edges.
+    edges: 0
     # Such as topology.kubernetes.io/region: us-east-1
     nodeSelector: {}
   - name: eu-west
@@ -25,6 +31,58 @@ tls: true
 
 # Extra settings for all nodes, such as MERIDIAN_LOG__FORMAT: json.
 environment: {}
+# Variables from Secrets, such as MERIDIAN_JOIN__TOKEN or AWS_SECRET_ACCESS_KEY: [{secretRef: {name: meridian-secrets}}].
+envFrom: []
+# For nodes and the offline job, such as a claim for backups.
+extraVolumes: []
+extraVolumeMounts: []
+
+# The identity of the nodes, for backups without stored credentials. Edges do not use it.
+serviceAccount:
+  create: false
+  # Defaults to the release's name if the chart creates the account.
+  name: ""
+  annotations: {}
+
+# `preferred` lets several nodes share a machine, as in kind or minikube. That machine's loss can then cost the quorum.
+antiAffinity: required
+
+# Edges read token, ca.pem, public.pem and public-key.pem from the Secret RELEASE-edge.
+edges:
+  clusterId: ""
+  # Such as us-east=https://10.1.0.5:7400. Defaults to the nodes of this release.
+  upstreams: []
+  environment: {}
+  envFrom: []
+  # Defaults to those of the nodes.
+  resources: {}
+  serviceType: ClusterIP
+  serviceAnnotations: {}
+
+# For the Prometheus Operator. It trusts ca.pem in the ConfigMap RELEASE-ca.
+podMonitor:
+  enabled: false
+  # The labels that your Prometheus selects, such as release: kube-prometheus-stack.
+  labels: {}
+  # A name in every public certificate, because Prometheus dials pod addresses.
+  serverName: localhost
+
+# Each list holds entries of a NetworkPolicy's `from`.
+networkPolicy:
+  enabled: false
+  # Members outside this release.
+  peers: []
+  # SDKs and operators. An empty list allows all.
+  clients: []
+  # Prometheus and users of the console. An empty list allows none; the kubelet needs no entry.
+  monitoring: []
+
+# Stops all nodes and keeps their volumes. Edges keep serving.
+stopped: false
+# Runs `meridian ARGS` on the volume of a stopped node, for `recover` and `restore`.
+offline:
+  node: 0
+  args: []
 
 storage:
   # Holds the log and the snapshots; see docs/operations/doctor.md#disk.

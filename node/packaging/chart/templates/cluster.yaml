@@ -27,3 +27,16 @@ spec:
   selector:
     matchLabels:
       {{- include "meridian.selector" . | nindent 6 }}
+{{- if (.Values.serviceAccount).create }}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ include "meridian.serviceAccount" . }}
+  labels:
+    {{- include "meridian.labels" $ | nindent 4 }}
+  {{- with $.Values.serviceAccount.annotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
+{{- end }}

@@ -1,5 +1,5 @@
-{{- range $region := .Values.regions }}
-{{- $name := printf "%s-%s" $.Release.Name $region.name }}
+{{- range $set := include "meridian.sets" . | fromJsonArray }}
+{{- $name := $set.name }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -7,10 +7,10 @@ metadata:
   name: {{ $name }}
   labels:
     {{- include "meridian.labels" $ | nindent 4 }}
-    meridian/region: {{ $region.name }}
+    {{- include "meridian.setLabels" $set | nindent 4 }}
 spec:
   serviceName: {{ $.Release.Name }}-peers
-  replicas: {{ len $region.nodes }}
+  replicas: {{ if $.Values.stopped }}0{{ else }}{{ len $set.ids }}{{ end }}
   # The first start needs all founders at once.
   podManagementPolicy: Parallel
   # StatefulSets roll independently, so automatic updates could stop a majority at once.
@@ -20,52 +20,37 @@ spec:
   selector:
     matchLabels:
       {{- include "meridian.selector" $ | nindent 6 }}
-      meridian/region: {{ $region.name }}
+      {{- include "meridian.setLabels" $set | nindent 6 }}
   template:
     metadata:
       labels:
         {{- include "meridian.labels" $ | nindent 8 }}
-        meridian/region: {{ $region.name }}
+        {{- include "meridian.setLabels" $set | nindent 8 }}
       {{- with $.Values.podAnnotations }}
       annotations:
         {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
-      automountServiceAccountToken: false
-      enableServiceLinks: false
-      {{- with $.Values.imagePullSecrets }}
-      imagePullSecrets:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with $.Values.priorityClassName }}
-      priorityClassName: {{ . }}
-      {{- end }}
-      # Handing over leadership and ending streams takes under twenty seconds.
-      terminationGracePeriodSeconds: 30
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile:
-          type: RuntimeDefault
-      {{- with $region.nodeSelector }}
-      nodeSelector:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with $.Values.tolerations }}
-      tolerations:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
+      {{- include "meridian.pod" (dict "Values" $.Values "region" $set.region) | nindent 6 }}
+      serviceAccountName: {{ include "meridian.serviceAccount" $ }}
       affinity:
         podAntiAffinity:
+          {{- if eq ($.Values.antiAffinity | default "required") "preferred" }}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels:
+                    {{- include "meridian.selector" $ | nindent 20 }}
+          {{- else }}
           # Two voters on one machine are lost together.
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels:
                   {{- include "meridian.selector" $ | nindent 18 }}
+          {{- end }}
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
@@ -74,62 +59,51 @@ spec:
             matchLabels:
               {{- include "meridian.selector" $ | nindent 14 }}
       containers:
-        - name: meridian
-          image: "{{ $.Values.image.repository }}:{{ $.Values.image.tag | default $.Chart.AppVersion }}"
-          imagePullPolicy: {{ $.Values.image.pullPolicy }}
-          args: [serve, --config, /etc/meridian/$(POD_NAME)/node.toml]
+        - {{- include "meridian.container" $ | nindent 10 }}
+          args: [serve, --config, /etc/meridian/{{ if not $set.role }}$(POD_NAME)/{{ end }}node.toml]
           env:
             - name: POD_NAME
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
-            {{- range $variable, $value := $.Values.environment }}
-            - name: {{ $variable }}
-              value: {{ $value | quote }}
+            {{- with $set.role }}
+            - { name: MERIDIAN_ROLE, value: {{ . }} }
             {{- end }}
+            {{- include "meridian.environment" $.Values.environment | indent 12 }}
+          {{- with $.Values.envFrom }}
+          envFrom:
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
           ports:
             - { name: grpc, containerPort: 7400 }
             - { name: peer, containerPort: 7401 }
             - { name: http, containerPort: 7402 }
             - { name: admin, containerPort: 7403 }
-          # Also succeeds while the node reads its disk or waits for peers.
-          livenessProbe:
-            httpGet:
-              path: /livez
-              port: admin
-              scheme: {{ ternary "HTTPS" "HTTP" $.Values.tls }}
-            initialDelaySeconds: 5
-            periodSeconds: 10
-            timeoutSeconds: 5
-          # A stopping node reports not ready for one second before it refuses reads.
-          readinessProbe:
-            httpGet:
-              path: /readyz
-              port: admin
-              scheme: {{ ternary "HTTPS" "HTTP" $.Values.tls }}
-            periodSeconds: 1
-            timeoutSeconds: 2
-            failureThreshold: 1
+          {{- include "meridian.probes" $ | nindent 10 }}
           resources:
             {{- toYaml $.Values.resources | nindent 12 }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
           volumeMounts:
             - { name: data, mountPath: /var/lib/meridian }
             # Mounted without subPath, so that renewed certificates arrive without a restart.
             - { name: nodes, mountPath: /etc/meridian, readOnly: true }
             - { name: temporary, mountPath: /tmp }
+            {{- with $.Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
+        {{- with $.Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
         - name: temporary
           emptyDir: {}
         - name: nodes
+          {{- if $set.role }}
+          secret: { secretName: {{ $name }}, defaultMode: 0440 }
+          {{- else }}
           projected:
             defaultMode: 0440
             sources:
-              {{- range $ordinal, $node := $region.nodes }}
+              {{- range $ordinal, $node := $set.ids }}
               - secret:
                   name: {{ $.Release.Name }}-node-{{ $node }}
                   items:
@@ -137,6 +111,7 @@ spec:
                     - { key: {{ . }}, path: {{ $name }}-{{ $ordinal }}/{{ . }} }
                     {{- end }}
               {{- end }}
+          {{- end }}
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -148,20 +123,24 @@ spec:
         resources:
           requests:
             storage: {{ $.Values.storage.size }}
+{{- end }}
+{{- range $region := .Values.regions }}
+{{- if or $region.nodes $region.voters $region.learners }}
 ---
 # For the SDKs of this region.
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ $name }}
+  name: {{ $.Release.Name }}-{{ $region.name }}
   labels:
     {{- include "meridian.labels" $ | nindent 4 }}
-    meridian/region: {{ $region.name }}
+    meridian/region: {{ $region.name | quote }}
 spec:
   selector:
     {{- include "meridian.selector" $ | nindent 4 }}
-    meridian/region: {{ $region.name }}
+    meridian/region: {{ $region.name | quote }}
   ports:
     - { name: grpc, port: 7400, targetPort: grpc }
     - { name: http, port: 7402, targetPort: http }
+{{- end }}
 {{- end }}

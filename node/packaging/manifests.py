@@ -1,0 +1,120 @@
+"""Renders the chart with Helm's own engine, and holds its manifests to the schemas of Kubernetes and to each other."""
+
+from pathlib import Path
+
+import helm_python as helm
+import kubernetes_validate
+import yaml
+
+CHART = Path(__file__).parent / "chart"
+KUBERNETES = ["1.27", "1.37"]
+RELEASE, NAMESPACE = "meridian", "default"
+
+EVERYTHING = {
+    "regions": [
+        {"name": "a", "nodes": [7], "voters": [8], "learners": [12345678], "edges": 2, "nodeSelector": {"disk": "fast"}},
+        {"name": "1", "edges": 1},
+    ],
+    "antiAffinity": "preferred",
+    "edges": {"clusterId": "acme", "serviceType": "LoadBalancer", "envFrom": [{"secretRef": {"name": "sink"}}]},
+    "environment": {"MERIDIAN_LOG__FORMAT": "json"},
+    "envFrom": [{"secretRef": {"name": "s3"}}],
+    "imagePullSecrets": [{"name": "registry"}],
+    "networkPolicy": {
+        "enabled": True,
+        "clients": [{"podSelector": {"matchLabels": {"app": "shop"}}}],
+        "monitoring": [{"podSelector": {"matchLabels": {"app": "prometheus"}}}],
+    },
+    "offline": {"node": 8, "args": ["restore", "s3://bucket/backup"]},
+    "podAnnotations": {"team": "config"},
+    "podMonitor": {"enabled": True, "labels": {"release": "prometheus"}},
+    "priorityClassName": "high",
+    "serviceAccount": {"create": True, "annotations": {"eks.amazonaws.com/role-arn": "backups"}},
+    "stopped": True,
+    "storage": {"size": "1Gi", "className": "fast"},
+    "tolerations": [{"key": "config", "operator": "Exists"}],
+}
+
+
+def render(values=None):
+    rendered = helm.Chart.load(CHART).render(values, name=RELEASE, namespace=NAMESPACE)
+    texts = (text for path, text in rendered.items() if path.endswith(".yaml"))
+    return [manifest for text in texts for manifest in yaml.safe_load_all(text) if manifest]
+
+
+def of_kind(manifests, *kinds):
+    return [manifest for manifest in manifests if manifest["kind"] in kinds]
+
+
+def pod_labels(manifests, *kinds):
+    return [it["spec"]["template"]["metadata"]["labels"] for it in of_kind(manifests, *kinds)]
+
+
+def selects(selector, labels):
+    listed = all(labels.get(it["key"]) in it["values"] for it in selector.get("matchExpressions", []))
+    return listed and selector.get("matchLabels", selector).items() <= labels.items()
+
+
+def check_schemas(manifests):
+    pods = pod_labels(manifests, "StatefulSet", "Deployment")
+    for manifest in manifests:
+        # The schema of a custom resource is not part of Kubernetes.
+        for version in KUBERNETES if manifest["kind"] != "PodMonitor" else []:
+            kubernetes_validate.validate(manifest, version, strict=True)
+        if selector := manifest.get("spec", {}).get("selector"):
+            assert any(selects(selector, labels) for labels in pods), f"selects no pod: {manifest}"
+    for labels in pods:
+        # Kubernetes refuses to evict a pod that has two budgets.
+        assert sum(selects(it["spec"]["selector"], labels) for it in of_kind(manifests, "PodDisruptionBudget")) == 1, labels
+
+
+def check_access(manifests):
+    members, edges = pod_labels(manifests, "StatefulSet"), pod_labels(manifests, "Deployment")
+    (policy,), (monitor,) = of_kind(manifests, "NetworkPolicy"), of_kind(manifests, "PodMonitor")
+    for labels in members + edges:
+        assert selects(policy["spec"]["podSelector"], labels) and selects(monitor["spec"]["selector"], labels), labels
+    for labels, expected in [
+        (members[0], {7400, 7401}),
+        (edges[0], {7400}),
+        ({"app": "shop"}, {7400, 7402, 7404}),
+        ({"app": "prometheus"}, {7403}),
+        ({"app": "other"}, set()),
+    ]:
+        rules = [rule for rule in policy["spec"]["ingress"] if any(selects(it["podSelector"], labels) for it in rule["from"])]
+        assert {port["port"] for rule in rules for port in rule["ports"]} == expected, labels
+    for workload in of_kind(manifests, "StatefulSet", "Job", "Deployment"):
+        pod = workload["spec"]["template"]["spec"]
+        is_member = workload["kind"] != "Deployment"
+        assert (pod.get("serviceAccountName") == RELEASE) == is_member, workload
+        assert (pod["containers"][0]["envFrom"] == EVERYTHING["envFrom"]) == is_member, workload
+        assert str(pod["volumes"]).count(f"'{RELEASE}-node-") == is_member, f"mounts the key of another node: {workload}"
+
+
+def check_refusals():
+    for values, expected in [
+        ({"regions": [{"name": "a", "nodes": [1]}, {"name": "b", "learners": [1]}]}, "node 1 is listed twice"),
+        ({"regions": [{"name": "a", "nodes": [1], "edges": 1}]}, "edges.clusterId"),
+        ({"regions": [{"name": "a", "edges": 1}], "edges": {"clusterId": "acme"}}, "edges.upstreams"),
+        ({"offline": {"node": 1, "args": ["restore"]}}, "stopped=true"),
+        ({"offline": {"node": 9, "args": ["restore"]}, "stopped": True}, "offline.node is 9"),
+        ({"networkPolicy": {"enabled": True}, "podMonitor": {"enabled": True}}, "networkPolicy.monitoring"),
+    ]:
+        try:
+            render(values)
+        except helm.HelmError as error:
+            assert expected in str(error), error
+        else:
+            raise AssertionError(f"the chart accepts {values}")
+
+
+if __name__ == "__main__":
+    report = helm.lint(CHART, strict=True)
+    assert not report["errors"], report
+    default, everything = render(), render(EVERYTHING)
+    plaintext = render({"regions": [{"name": "a", "nodes": [7, 9], "edges": 1}], "tls": False, "edges": {"clusterId": "acme"}})
+    for manifests in [default, everything, plaintext]:
+        check_schemas(manifests)
+    assert "requiredDuringScheduling" in str(default) and "requiredDuringScheduling" not in str(everything)
+    check_access(everything)
+    check_refusals()
+    print(f"{len(default + everything + plaintext)} manifests of the chart are valid")

@@ -12,7 +12,7 @@ import subprocess
 import sys
 import textwrap
 from pathlib import Path
-from urllib.request import ProxyHandler, HTTPSHandler, build_opener
+from urllib.request import HTTPSHandler, ProxyHandler, build_opener
 
 import yaml
 from containers import PROGRAM, USER, Containers, prepare

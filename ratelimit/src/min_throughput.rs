@@ -162,6 +162,16 @@ pub struct Paced<B> {
     minimum: MinThroughput,
 }
 
+/// HTTP/1 drops a body after its last slice without another poll. The pause until the next response on the
+/// connection is not lateness.
+impl<B> Drop for Paced<B> {
+    fn drop(&mut self) {
+        let mut pace = PACE.get();
+        pace.taken(&self.minimum);
+        PACE.set(pace);
+    }
+}
+
 impl<B: Body<Data = Bytes> + Unpin> Body for Paced<B> {
     type Data = Bytes;
     type Error = B::Error;
@@ -259,6 +269,9 @@ mod tests {
     async fn idle_reader_is_not_cut() {
         let silent = async {
             body(SLICE_BYTES).collect().await.unwrap();
+            sleep(Duration::from_secs(3_600)).await;
+            // As HTTP/1 does it.
+            body(100).frame().await.unwrap().unwrap();
             sleep(Duration::from_secs(3_600)).await;
         };
         assert_eq!(MINIMUM.watch(silent).await, Ok(()));

@@ -104,6 +104,9 @@ async fn take_if_due(
     let file = pin(&export.path)?;
     let written = BackupName::new(cluster_id, at_ms, revision);
     let target = place.child(&written.name())?;
+    if let Some(path) = target.local() {
+        require_room(&path, size_bytes)?;
+    }
     store(file.path(), &target).await?;
     *last = Some(began);
 
@@ -114,6 +117,21 @@ async fn take_if_due(
     tracing::info!(backup = target.to_string(), bytes = size_bytes, "backup taken and verified");
     metrics.last_success.set(i64::try_from(at_ms / 1_000).unwrap_or(i64::MAX));
     metrics.size_bytes.set(i64::try_from(size_bytes).unwrap_or(i64::MAX));
+    Ok(())
+}
+
+/// Leaves room for the log, which may be on the same disk.
+fn require_room(path: &Path, size_bytes: u64) -> anyhow::Result<()> {
+    const LOG_RESERVE_BYTES: u64 = 64 << 20;
+    let Some(disk) = path.ancestors().find_map(|path| rustix::fs::statvfs(path).ok()) else { return Ok(()) };
+    let (needed, free) = (size_bytes + LOG_RESERVE_BYTES, disk.f_bavail.saturating_mul(disk.f_frsize));
+    anyhow::ensure!(
+        free >= needed,
+        "{} needs {} MB of free disk space and has {} MB: free space, or lower backup.keep",
+        path.display(),
+        needed / 1_000_000,
+        free / 1_000_000
+    );
     Ok(())
 }
 

@@ -51,7 +51,7 @@ fn may_cut(node: u64, cut_from: &BTreeSet<u64>, reports: &[NodeReport]) -> Resul
     let is_left = |report: &&NodeReport| {
         let fit = report.status.as_ref().is_ok_and(|status| {
             let cut_off = status.drill.as_ref().is_some_and(|now| !now.cut_from.is_empty());
-            status.ready && !cut_off
+            status.ready && status.read_only.is_empty() && !cut_off
         });
         report.voter && report.node_id != node && fit
     };

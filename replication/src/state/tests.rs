@@ -189,6 +189,20 @@ async fn damage_found_while_running_is_repaired_from_the_log() {
     handle.stop().await;
 }
 
+#[tokio::test]
+async fn member_whose_log_was_deleted_or_cut_stays_read_only() {
+    for is_deleted in [true, false] {
+        let temp = tempfile::tempdir().unwrap();
+        let handle = with_environment(temp.path()).await;
+        let chunk = handle.state.store.dirs.log.join("r-00_000_000_000_000_000_000.wal");
+        if is_deleted { fs::remove_file(chunk) } else { fs::write(chunk, "x") }.unwrap();
+        handle.state.raft.suspend("the disk is full".to_owned());
+        until("the loss is named", || handle.status().read_only.contains("new node id")).await;
+        assert_eq!(handle.storage().raft_restarts, 0);
+        handle.stop().await;
+    }
+}
+
 /// A follower applies committed entries before its own sync, so its view can be ahead of its disk.
 #[tokio::test]
 async fn view_ahead_of_the_disk_never_goes_back() {

@@ -165,13 +165,17 @@ impl DataDir {
     fn with(path: &Path, identity: Identity, lock: File) -> Result<DataDir, Error> {
         let data_dir = DataDir { path: path.to_owned(), identity, _lock: lock };
         let dirs = data_dir.dirs();
-        if data_dir.identity.initialized && !has_log(&dirs.log)? {
-            return Err(Error::LogLost { path: dirs.log });
-        }
+        data_dir.require_log()?;
         for dir in [&dirs.log, &dirs.snapshots] {
             files::create_dir(dir)?;
         }
         Ok(data_dir)
+    }
+
+    /// A node that has voted must not continue with a new log.
+    pub(crate) fn require_log(&self) -> Result<(), Error> {
+        let path = self.dirs().log;
+        if self.identity.initialized && !has_log(&path)? { Err(Error::LogLost { path }) } else { Ok(()) }
     }
 
     pub(crate) fn path(&self) -> &Path {

@@ -96,7 +96,7 @@ impl LogStore {
         let end = self.shared.durable_end.load(Ordering::Acquire);
         for (start, path) in chunks(&self.shared.dir)?.into_iter().rev() {
             if start < end {
-                return shorten(&path, end - start).map_err(Error::io("cut", &path));
+                return shorten(&path, end - start).map_err(|error| read_error(&self.shared.dir, error));
             }
             files::remove_file(&path)?;
             files::sync_parent(&path)?;
@@ -107,7 +107,10 @@ impl LogStore {
 
 fn shorten(path: &Path, bytes: u64) -> io::Result<()> {
     let file = OpenOptions::new().write(true).open(path)?;
-    file.set_len(bytes.min(file.metadata()?.len()))?;
+    if file.metadata()?.len() < bytes {
+        return Err(io::Error::new(ErrorKind::InvalidData, "records that were durable are missing"));
+    }
+    file.set_len(bytes)?;
     file.sync_all()
 }
 

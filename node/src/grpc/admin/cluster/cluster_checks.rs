@@ -89,7 +89,13 @@ fn quorum(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
     let voters = answering + silent.len();
     let majority = voters / 2 + 1;
     let verb = if silent.len() == 1 { "does" } else { "do" };
-    vec![if answering < majority {
+    let running = seen.reports.iter().filter(|report| report.voter && report.status.is_ok()).count();
+    vec![if answering <= majority && running > answering {
+        Subject::Quorum.needs_human(
+            format!("only {answering} of {voters} voters can write, {majority} are needed to publish"),
+            "mend the disks of the read-only nodes; they take part again by themselves",
+        )
+    } else if answering < majority {
         Subject::Quorum.needs_human(
             format!(
                 "quorum lost: {answering} of {voters} voters answer, {majority} are needed to publish; node {} {verb} not",
@@ -295,7 +301,7 @@ mod tests {
         check(
             |nodes| status(&mut nodes[1], |status| status.read_only = "full".into()),
             &[],
-            &["!node 2 is read-only: full", "!no further voter may be lost"],
+            &["!node 2 is read-only: full", "!only 2 of 3 voters can write"],
         );
         check(
             |nodes| status(&mut nodes[1], |status| status.snapshot_postponed = "full".into()),

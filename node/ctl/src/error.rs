@@ -15,7 +15,7 @@ const MAX_FINDINGS_SHOWN: usize = 30;
 /// A failed command. As JSON, `{"error": {…}}`.
 #[derive(Debug, Serialize)]
 pub(crate) struct CommandError {
-    code: Kind,
+    pub(crate) code: Kind,
     reason: Box<str>,
     message: String,
     hint: String,

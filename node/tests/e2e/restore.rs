@@ -54,7 +54,11 @@ fn publish_after_each_restore_reaches_clients_of_lost_versions() {
     let mut watch = cluster.spawn(&["watch", "shop/live", "--output", "json"]);
     assert_eq!(watch.json_line()["version"], held);
 
-    // The second publish has the bytes that the restored cluster serves already.
+    let configs = files.path().join("configs");
+    fs::create_dir_all(configs.join("shop")).unwrap();
+    fs::write(configs.join("shop/live.json"), "2").unwrap();
+    let configs = configs.to_str().unwrap();
+    // The second publish comes from git, and has the bytes that the restored cluster serves already.
     for document in ["911", "2"] {
         let of_edge = events(&edge, &bearer, held);
         let node = &mut cluster.nodes[0];
@@ -70,7 +74,9 @@ fn publish_after_each_restore_reaches_clients_of_lost_versions() {
         let of_node = events(node, &bearer, held);
 
         let began = Instant::now();
-        let said = cluster.publish(document).ok();
+        let said =
+            if document == "2" { cluster.meridian(&["apply", configs]) } else { cluster.publish(document) }
+                .ok();
         assert!(said.contains(&format!("versions continue at {next}")), "{said}");
         for mut lines in [of_node, of_edge] {
             assert_eq!(lines.find(|line| line.starts_with("id:")), Some(format!("id: {next}")));
@@ -85,6 +91,7 @@ fn publish_after_each_restore_reaches_clients_of_lost_versions() {
         assert_eq!([2, 3, held, next].map(numbered), [200, 404, 404, 200]);
         held = next;
     }
+    cluster.meridian(&["plan", configs]).ok();
     [Path::new(&backup), &edge.data_dir, &cluster.nodes[0].data_dir].into_iter().for_each(assert_private);
 }
 

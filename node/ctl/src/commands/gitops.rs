@@ -170,11 +170,19 @@ async fn make_plan(
     for file in configs {
         let document = input::document(&file.path.to_string_lossy(), file.format)?;
         let head = state.head(&file.environment);
-        if head.digest == digest(&document) && head.format() == Format::from(file.format) {
+        let is_served = head.digest == digest(&document) && head.format() == Format::from(file.format);
+        if is_served && !state.was_restored {
             unchanged += 1;
             continue;
         }
         match plan_release(client, &state, file, document, &head, accepted).await {
+            // After a restore, clients may hold a lost version until the environment's next publish.
+            Ok(change)
+                if is_served && !change.warnings.iter().any(|text| text.ends_with("(history/gap)")) =>
+            {
+                unchanged += 1
+            }
+            Err(problem) if is_served && problem.code == Kind::DocumentRefused => unchanged += 1,
             Ok(change) => changes.push(id_lists::without_settled_warnings(change, &lists)),
             Err(problem) => {
                 if let Some(earlier) = refused.replace(problem) {

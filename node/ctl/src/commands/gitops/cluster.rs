@@ -11,7 +11,11 @@ use super::report::{ChangedQuota, Plan, PlannedRelease};
 use crate::error::{CommandError, Kind};
 use crate::names::EnvironmentName;
 
+/// Only a restore or a recovery leads to such a revision (ADR 0025).
+const MIN_RESTORED_REVISION: u64 = 100_000_000_000_000;
+
 pub(super) struct ClusterState {
+    pub(super) was_restored: bool,
     pub(super) cluster_id: String,
     pub(super) regions: Vec<String>,
     projects: BTreeSet<String>,
@@ -24,6 +28,7 @@ pub(super) struct ClusterState {
 impl ClusterState {
     pub(super) async fn of(client: &Client) -> Result<Self, CommandError> {
         let status = client.cluster_status().await?;
+        let was_restored = status.nodes.iter().any(|node| node.applied_index >= MIN_RESTORED_REVISION);
         let regions: BTreeSet<String> = status.nodes.into_iter().map(|node| node.region).collect();
         let (mut projects, mut environments) = (BTreeSet::new(), BTreeMap::new());
         for project in client.projects().await? {
@@ -45,6 +50,7 @@ impl ClusterState {
             Some(Target::Key(_)) | None => None,
         });
         Ok(Self {
+            was_restored,
             cluster_id: status.cluster_id,
             regions: regions.into_iter().collect(),
             projects,
@@ -92,7 +98,7 @@ impl ClusterState {
 
     /// Whether this change is already applied.
     pub(super) fn has(&self, change: &PlannedRelease) -> bool {
-        let head = self.environments.get(&change.name());
+        let head = self.environments.get(&change.name()).filter(|head| head.version != change.expect_version);
         head.is_some_and(|head| head.digest == change.digest && head.format() == change.format.into())
     }
 

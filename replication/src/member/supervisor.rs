@@ -127,7 +127,7 @@ async fn restart(state: &MemberState, old_log: &mut Option<LogStore>) -> Result<
 /// Polls, because the metrics change with each entry and would wake this task each time.
 async fn engine_failure(state: &MemberState, engine: &Engine) -> String {
     let mut metrics = engine.metrics();
-    let sync_hangs = || state.store.flushes.longest_wait() > MAX_SYNC_TIME;
+    let sync_hangs = || state.store.flushes.stalled_for() > MAX_SYNC_TIME;
     loop {
         // Checked twice, because a process that was paused has not seen the end of its sync yet.
         let sync_hung = sync_hangs();

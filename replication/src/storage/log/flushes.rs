@@ -29,6 +29,7 @@ struct Inner {
     /// The start and the size of each write that is not durable yet, oldest first.
     backlog: Mutex<VecDeque<(Instant, u64)>>,
     backlog_bytes: AtomicU64,
+    last_ended: Mutex<Option<Instant>>,
 }
 
 impl FlushTimes {
@@ -41,6 +42,12 @@ impl FlushTimes {
     pub(crate) fn dequeue(&self) {
         let bytes = self.0.backlog.lock().pop_front().map_or(0, |(_, bytes)| bytes);
         self.0.backlog_bytes.fetch_sub(bytes, Relaxed);
+        *self.0.last_ended.lock() = Some(Instant::now());
+    }
+
+    /// How long writes have waited without any of them ending. A slow disk with a long queue is not stalled.
+    pub(crate) fn stalled_for(&self) -> Duration {
+        self.longest_wait().min(self.0.last_ended.lock().map_or(Duration::MAX, |at| at.elapsed()))
     }
 
     /// The age of the oldest write that is not durable yet.
@@ -78,6 +85,15 @@ impl FlushTimes {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn old_write_behind_a_finished_one_is_not_a_stall() {
+        let (times, age) = (FlushTimes::default(), Duration::from_secs(30));
+        (0..2).for_each(|_| times.enqueue(Instant::now() - age, 1));
+        assert!(times.stalled_for() >= age);
+        times.dequeue();
+        assert!(times.stalled_for() < age && times.longest_wait() >= age);
+    }
 
     #[test]
     fn each_flush_is_in_the_first_bucket_that_holds_it() {

@@ -38,6 +38,11 @@ impl Directory {
         chunks.map(|(_, chunk)| chunk.slice(std::mem::take(&mut start).min(chunk.len())..)).collect()
     }
 
+    /// The stored size of the files of all lists.
+    pub fn id_list_bytes(&self) -> u64 {
+        self.id_lists.values().map(|list| list.file_entries * ENTRY_BYTES as u64).sum()
+    }
+
     /// The keys of all rows of lists, in order.
     pub(crate) fn id_list_keys(&self) -> impl Iterator<Item = RowKey> {
         let chunks = self.id_list_chunks.keys().map(|(at, index)| RowKey::IdListChunk(at.clone(), *index));
@@ -118,7 +123,7 @@ impl State {
                 self.remove_chunks(&at, &mut list, changes);
                 renew_file(&mut list, time_ms);
             } else if created {
-                renew_file(&mut list, time_ms);
+                renew_file(&mut list, time_ms.max(self.directory.version_floor()));
             }
             self.append_entries(&at, &mut list, &entries, changes);
             self.put_id_list(at, IdList { changed_at_ms: time_ms, ..list }, changes);

@@ -152,9 +152,15 @@ impl Store {
         written
     }
 
+    /// Fails unless the disk has room for a snapshot of this state.
+    pub(crate) fn require_room(&self, applied: &AppliedState) -> Result<(), Error> {
+        let rows = applied.state.tally().rows * ROW_BYTES + applied.state.directory().id_list_bytes();
+        let estimate = self.documents.lock().bytes + rows;
+        files::require_free_space(&self.dirs.snapshots, estimate + LOG_RESERVE_BYTES).map(drop)
+    }
+
     fn write(&self, Capture { applied, documents }: &Capture) -> Result<SnapshotFile, Error> {
-        let estimate = documents.bytes + applied.state.tally().rows * ROW_BYTES;
-        files::require_free_space(&self.dirs.snapshots, estimate + LOG_RESERVE_BYTES)?;
+        self.require_room(applied)?;
         let encoded = |digest: &Digest| {
             let location = documents.locate(digest).ok_or_else(|| missing(digest))?;
             // Asks for the log each time, so that `close` ends a long write.

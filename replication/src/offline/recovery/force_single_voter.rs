@@ -51,6 +51,8 @@ impl Stopped {
         let own = own.ok_or_else(|| Error(format!("node {node_id} is not a member of its own cluster")))?;
 
         let recovered = wait(async {
+            // First, because the old peers refuse a node with a new incarnation.
+            self.disk.store.require_room(&self.applied)?;
             let log = &mut self.disk.log;
             vote(log, node_id, term).await?;
             let incarnation = self.disk.data_dir.renew_incarnation()?;

@@ -28,6 +28,7 @@ if command -v systemd-analyze >/dev/null 2>&1; then
     cp -r /lib/systemd/system "$root/usr/lib/systemd/"
     cp "$here/systemd/meridian.service" "$root/usr/lib/systemd/system/"
     cp "$binary" "$root/usr/bin/meridian"
+    install -D /bin/sh "$root/bin/sh"
     # It exits with 0 even when it finds problems.
     said=$(systemd-analyze verify --man=no --root="$root" meridian.service 2>&1) || true
     [ -z "$said" ] || fail "systemd-analyze verify: $said"

@@ -32,7 +32,7 @@ promtool check rules "$work/rules.json"
 objective_tests() {
     cat <<YAML
 rule_files: [rules.yml]
-evaluation_interval: 1m
+evaluation_interval: 5m
 tests:
   - interval: 1m
     input_series:

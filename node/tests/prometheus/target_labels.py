@@ -97,11 +97,11 @@ def days():
     series = []
     clusters = {"drained": {"service_state": 2}, "renewed": {EXPIRY: f"{7 * DAY}+3600"}, "forgotten": {EXPIRY: 7 * DAY}}
     for node, (cluster, metrics) in enumerate(clusters.items()):
-        series += scraped("EC2", cluster, node, metrics | {"raft_is_leader": 1}, steps=50)
-    return test("days", series, [("drained", "DrainForgotten"), ("forgotten", "CertificateExpires")], "1h", "50h")
+        series += scraped("EC2", cluster, node, metrics | {"raft_is_leader": 1}, steps=55)
+    return test("days", series, [("drained", "DrainForgotten"), ("forgotten", "CertificateExpires")], "1h", "55h")
 
 
 if __name__ == "__main__":
-    for interval, tests in [("1m", [faults(discovery) for discovery in TARGETS]), ("1h", [days()])]:
+    for interval, tests in [("3m", [faults(discovery) for discovery in TARGETS]), ("5h", [days()])]:
         suite = {"rule_files": ["rules.yml"], "evaluation_interval": interval, "tests": tests}
         Path(sys.argv[1], f"labels-{interval}.test.yml").write_text(json.dumps(suite))

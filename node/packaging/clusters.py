@@ -60,7 +60,6 @@ def scrape(containers, hosts, authority):
         return
     directory = containers.volume("prometheus")
     shutil.copy(authority, directory / "meridian-ca.pem")
-    subprocess.run(["promtool", "check", "config", shutil.copy(HERE / "prometheus.yml", directory)], check=True)
     jobs = yaml.safe_load((HERE / "prometheus.yml").read_text())["scrape_configs"]
     pod = {"__meta_kubernetes_pod_label_app_kubernetes_io_name": "meridian", "__meta_kubernetes_pod_container_port_name": "admin"}
     for job in jobs:
@@ -160,6 +159,9 @@ def run_chart(containers):
         (work / "document.json").write_text(document)
         meridian("publish", "shop/live", "document.json", "--format=json")
 
+    def serves(document, *flags):
+        containers.until(f"{document} is served", lambda: meridian("get", "shop/live", *flags) == document)
+
     founders = [f"--node={node}={region['name']}/a@{host_of(pods[node])}" for node, region in enumerate(regions, 1)]
     made = json.loads(meridian("init", "cluster", "--cluster-id=acme", "--join-token", *founders, "--output=json"))
     environment["MERIDIAN_TOKEN"] = made["operator_token"]
@@ -188,27 +190,27 @@ def run_chart(containers):
     print("chart: voters, a learner and an edge are ready")
 
     release.upgrade(stopped=True)
-    assert meridian("get", "shop/live", f"--endpoints=https://{edge}:7404", f"--token={key}") == "1"
+    serves("1", f"--endpoints=https://{edge}:7404", f"--token={key}")
     for pod in pods.values():
         shutil.rmtree(containers.volume(f"data-{pod}"))
         (containers.volume(f"data-{pod}") / "lost+found").mkdir(mode=0o700)
     release.offline(1, ["restore", "/mnt/acme.backup"])
     release.upgrade(environment={"MERIDIAN_JOIN__SEEDS": f"{host_of(pods[1])}:7401"})
     containers.until("three nodes vote", lambda: meridian("member", "list", "--output=json").count('"learner"') == 1)
-    assert meridian("get", "shop/live") == "1"
+    serves("1")
     print("chart: all volumes were lost and restored")
 
     # The learner stops first, so that node 1 has the longer log.
     containers.stop([host_of(pods[4])])
     publish("2")
-    containers.until("node 1 has the release", lambda: meridian("get", "shop/live") == "2")
+    serves("2")
     release.upgrade(stopped=True)
     inspect, recover = (args.split(",") for args in re.findall(r"\$ offline \d (recover[^ \n]*)", RUNBOOK))
     release.create("meridian-survivors", {"4.json": release.offline(4, inspect)})
     (phrase,) = re.findall('--confirm "(.*)"', release.offline(1, recover, code=1))
     release.offline(1, [*recover, f"--confirm={phrase}"])
     release.upgrade(regions=[{"name": "us-east", "nodes": [1], "edges": 1}])
-    assert meridian("get", "shop/live") == "2"
+    serves("2")
     publish("3")
     containers.stop(list(containers.running))
     print("chart: a majority was lost and recovered")

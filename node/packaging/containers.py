@@ -26,10 +26,13 @@ def prepare(binary):
     for directory in ["/etc", "/var/lib"]:
         layers = f"lowerdir={directory},upperdir={tempfile.mkdtemp(dir='/run')},workdir={tempfile.mkdtemp(dir='/run')}"
         subprocess.run(["mount", "-t", "overlay", "-o", layers, "overlay", directory], check=True)
+        Path(directory).chmod(0o755)
     Path(PROGRAM).touch()
     subprocess.run(["mount", "--bind", binary, PROGRAM], check=True)
     Path("/etc/hosts").write_text("127.0.0.1 localhost\n")
-    for line in ["link set lo up", "link add hub type bridge", "address add 10.0.0.254/24 dev hub", "link set hub up"]:
+    # Without a fixed hardware address, a bridge changes it when a container connects.
+    ip("link add hub address 02:00:00:00:00:01 type bridge")
+    for line in ["link set lo up", "address add 10.0.0.254/24 dev hub", "link set hub up"]:
         ip(line)
 
 
@@ -90,13 +93,13 @@ class Containers:
             self.fail(f"one of {hosts} did not stop in order")
 
     def until(self, what, holds):
-        """Also retries after a failed request."""
+        """Also retries after a failed request or command."""
         deadline, failure = time.monotonic() + 90, None
         while time.monotonic() < deadline:
             try:
                 if holds():
                     return
-            except OSError as error:
+            except (OSError, subprocess.CalledProcessError) as error:
                 failure = error
             time.sleep(0.3)
         self.fail(f"not in time: {what} ({failure})")

@@ -44,6 +44,7 @@ def statsig_shop():
         "browser": condition("ua_based", ["Firefox"], "any", "browser_name"),
         "company": condition("unit_id", ["acme"], "any", idType="companyID"),
         "unsalted": condition("user_bucket", 300, "lt", additionalValues=None),
+        "nameless": condition("fail_gate"),
         "nested": condition("fail_gate", "staff"),
     }
     always = [condition("environment_field", ["staging"], "any", "tier"), condition("current_time", 1_600_000_000_000, "after")]

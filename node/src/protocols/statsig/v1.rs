@@ -164,6 +164,11 @@ fn condition(json: &str) -> Result<String> {
     if is_bucket && condition.object("additionalValues")?.json("salt").is_none() {
         condition.set("additionalValues", json!({ "salt": "" }));
     }
+    // The SDK for Python fails on a gate without a name.
+    let asks_gate = condition.has("type", "pass_gate") || condition.has("type", "fail_gate");
+    if asks_gate && condition.json("targetValue").is_none() {
+        condition.set("targetValue", "");
+    }
     Ok(condition.to_string())
 }
 

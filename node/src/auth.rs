@@ -63,6 +63,8 @@ pub enum Holder {
 pub enum DeniedError {
     #[error("this credential is not known: it was never created, it expired, or it was revoked")]
     Unknown,
+    #[error("this credential has expired")]
+    Expired,
     #[error("this sdk key reads another environment than the one asked for")]
     OtherEnvironment,
     #[error(transparent)]
@@ -72,7 +74,7 @@ pub enum DeniedError {
 impl DeniedError {
     pub fn reason(&self) -> Reason {
         match self {
-            Self::Unknown => Reason::Unknown,
+            Self::Unknown | Self::Expired => Reason::Unknown,
             Self::OtherEnvironment => Reason::Scope,
             Self::Permission(lack) => lack.reason(),
         }
@@ -107,6 +109,14 @@ impl Auth {
         Some(known)
     }
 
+    /// Why a credential is not valid. Edges do not keep expired credentials, and call them unknown.
+    pub(crate) fn denial(&self, credential: &str) -> DeniedError {
+        match self.catalog.view().directory.has_expired(&KeyHash::of(credential)) {
+            true => DeniedError::Expired,
+            false => DeniedError::Unknown,
+        }
+    }
+
     /// Looks up an operator token that a client presents, and records its use.
     pub fn identify(&self, token: &str) -> Option<Operator> {
         self.operator(&KeyHash::of(token)).inspect(|operator| self.last_use.record(operator.id(), now_ms()))
@@ -130,7 +140,7 @@ impl Auth {
 
     /// Authenticates a credential, and checks that it may read this environment.
     pub fn may_read(&self, credential: &str, at: &EnvironmentRef) -> Result<Holder, DeniedError> {
-        match self.authenticate(credential).ok_or(DeniedError::Unknown)? {
+        match self.authenticate(credential).ok_or_else(|| self.denial(credential))? {
             Credential::Operator(operator) => Ok(operator.reads(at)?),
             Credential::Key(hash, own) if own == *at => Ok(Holder::Key(hash)),
             Credential::Key(..) => Err(DeniedError::OtherEnvironment),

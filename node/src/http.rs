@@ -85,14 +85,14 @@ impl<'a> Call<'a> {
     }
 }
 
-/// Looks up a key or token. `None` means that the whole cluster does not know it.
-pub(crate) async fn authenticate(access: &Access, secret: &str) -> Result<Option<Credential>, Refusal> {
+/// Looks up a key or token for the routes of Statsig's SDKs.
+pub(crate) async fn authenticate(access: &Access, secret: &str) -> Result<Credential, Refusal> {
     access.health.answers_reads()?;
     if let Some(known) = access.auth.authenticate(secret) {
-        return Ok(Some(known));
+        return Ok(known);
     }
     catch_up(access).await?;
-    Ok(access.auth.authenticate(secret))
+    access.auth.authenticate(secret).ok_or_else(|| Refusal::invalid_key(&access.auth.denial(secret)))
 }
 
 /// Precedes the denial of an unknown credential, because it may be new and clients take a denial as final.

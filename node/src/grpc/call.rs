@@ -311,9 +311,10 @@ impl Caller<'_> {
             ),
         })?;
         self.access.serves(call)?;
+        let auth = &self.access.auth;
         let reader = match self.reader {
             Some(reader) => reader.clone(),
-            None => match self.access.auth.authenticate(credential).ok_or(DeniedError::Unknown)? {
+            None => match auth.authenticate(credential).ok_or_else(|| auth.denial(credential))? {
                 Credential::Key(hash, environment) => Reader { environment, holder: Holder::Key(hash) },
                 Credential::Operator(operator) => {
                     let environment = lookup::environment_name(project, environment)?;
@@ -334,7 +335,7 @@ impl Caller<'_> {
         self.access.serves(call)?;
         match self.access.auth.authenticate(secret) {
             Some(Credential::Key(hash, environment)) => Ok(Reader { environment, holder: Holder::Key(hash) }),
-            Some(Credential::Operator(_)) | None => Err(DeniedError::Unknown.into()),
+            Some(Credential::Operator(_)) | None => Err(self.access.auth.denial(secret).into()),
         }
     }
 }

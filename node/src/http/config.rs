@@ -177,7 +177,7 @@ impl Context {
     ) -> Result<Reader, Refusal> {
         let Access { auth, events, .. } = &*self.access;
         let holder = match auth.may_read(credential, &environment) {
-            Err(DeniedError::Unknown) => {
+            Err(DeniedError::Unknown | DeniedError::Expired) => {
                 catch_up(&self.access).await?;
                 auth.may_read(credential, &environment)?
             }

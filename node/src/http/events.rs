@@ -132,14 +132,13 @@ impl Receiver {
             .or_else(|| auth::bearer(headers))
             .ok_or_else(|| Refusal::no_credential("no sdk key", "send an sdk key as `statsig-api-key: …`"))?;
         match authenticate(&self.access, key).await? {
-            Some(Credential::Key(_, environment)) => Ok(environment),
-            Some(Credential::Operator(_)) => Err(Refusal::new(
+            Credential::Key(_, environment) => Ok(environment),
+            Credential::Operator(_) => Err(Refusal::new(
                 StatusCode::FORBIDDEN,
                 "this is an operator's token: events belong to the environment of an sdk key",
                 "make an sdk key with `meridian key create`",
             )
             .counted_as(Reason::Scope)),
-            None => Err(Refusal::unknown_key("")),
         }
     }
 }

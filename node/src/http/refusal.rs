@@ -60,10 +60,9 @@ impl Refusal {
         Self::new(StatusCode::UNAUTHORIZED, text, hint).counted_as(Reason::NoCredential)
     }
 
-    /// 403, because Statsig's SDKs repeat a request after 401.
-    pub(crate) fn unknown_key(prefix: &str) -> Self {
-        let text =
-            format!("{prefix}this sdk key is not known: it was never created, it expired, or it was revoked");
+    /// 403, because Statsig's SDKs repeat a request after 401. Their forward proxy looks for it in the text.
+    pub(crate) fn invalid_key(denied: &DeniedError) -> Self {
+        let text = format!("403: {denied}");
         let hint = "make a key with `meridian key create`";
         Self::new(StatusCode::FORBIDDEN, text, hint).counted_as(Reason::Unknown)
     }
@@ -119,7 +118,7 @@ impl From<HealthError> for Refusal {
 impl From<DeniedError> for Refusal {
     fn from(denied: DeniedError) -> Self {
         let (status, hint) = match &denied {
-            DeniedError::Unknown => (StatusCode::UNAUTHORIZED, MAKE_A_KEY),
+            DeniedError::Unknown | DeniedError::Expired => (StatusCode::UNAUTHORIZED, MAKE_A_KEY),
             DeniedError::OtherEnvironment => (
                 StatusCode::FORBIDDEN,
                 "ask for the environment the key was made for, or make a key for this one",

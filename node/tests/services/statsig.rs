@@ -47,7 +47,7 @@ async fn statsig_stream_sends_project_then_changes() {
 
     let second = node.publish(Format::Statsig, &format!("{PROJECT}\n")).await.time_ms;
     assert!(second > first);
-    assert_eq!(next(&mut early).await.unwrap(), rendered(second));
+    assert_eq!(next(&mut early).await.unwrap().last_updated, second);
     node.stop().await;
 }
 

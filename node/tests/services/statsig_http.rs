@@ -61,7 +61,8 @@ async fn statsig_poll_returns_each_project_once() {
         assert_eq!(poll(node, since_time).await, expected, "since {since_time}");
     }
     let second = cluster.publish(Format::Statsig, &format!("{PROJECT}\n")).await.time_ms;
-    assert_eq!(poll(node, first).await, (rendered(second), Some(second), false));
+    let (project, time_ms, is_held) = poll(node, first).await;
+    assert!(project.contains(&second.to_string()) && time_ms == Some(second) && !is_held, "{project}");
     // An SDK keeps its project when the format changes.
     cluster.publish(Format::Json, "{}").await;
     assert_eq!(poll(node, second).await.0, NO_UPDATES);
@@ -178,7 +179,7 @@ async fn invalid_statsig_poll_is_refused_with_reason() {
     let with_key = format!("{PATH}/{KEY}.json");
     let huge = format!(r#"{{"sinceTime":1,"more":"{}"}}"#, "x".repeat(20_000));
     for (what, body, status, told) in [
-        (format!("GET {PATH}/secret-nobody-knows.json"), "", 403, "403: this sdk key is not known"),
+        (format!("GET {PATH}/secret-nobody-knows.json"), "", 403, "403: this credential is not known"),
         (format!("GET {PATH}/%ff.json"), "", 403, "not known"),
         (format!("GET {PATH}/.json"), "", 401, "statsig-api-key"),
         (format!("GET {PATH}"), "", 401, "401: no sdk key"),

@@ -44,7 +44,11 @@ async fn expired_key_is_denied_with_cause() {
     let (node, key) = (&cluster.nodes[0], "secret-for-one-second");
     node.admin().create_key(operator(new_key(key, Some(1_000)))).await.unwrap();
     until("it has expired", async || statuses(node, key).await == DENIED).await;
-    let refused = get(node.listen.http, &format!("/v1/download_config_specs/{key}.json"), &[]).await;
-    assert!(refused.body.contains("expired") && refused.body.contains("meridian key create"), "{refused:?}");
+    for path in ["/v1/download_config_specs", "/v1/projects/shop/environments/live/config"] {
+        let refused = get(node.listen.http, path, &[("authorization", &format!("Bearer {key}"))]).await;
+        assert!(refused.body.contains("has expired"), "{refused:?}");
+    }
+    let refused = node.statsig().get_config_spec(spec_request(key, None)).await.unwrap_err();
+    assert_refused(&refused, Code::PermissionDenied, "has expired");
     cluster.stop().await;
 }

@@ -26,7 +26,7 @@ use super::render::{EMPTY_TIME_MS, NO_UPDATES};
 use super::version::{ProjectError, SpecVersion, TOO_LARGE_HINT};
 use super::{OTHER_FORMAT_HINT, bytes_due, other_format};
 use crate::admission::MeteredBody;
-use crate::auth::{self, Credential, Holder};
+use crate::auth::{self, Credential, DeniedError, Holder};
 use crate::http::negotiation::Accepted;
 use crate::http::{Call, Context, Refusal, authenticate};
 use crate::protocols::served_as;
@@ -82,7 +82,7 @@ pub(super) async fn admit(call: &Call<'_>, file: File) -> Result<Reader, Refusal
     let in_header = call.head.headers.get(API_KEY).and_then(|key| key.to_str().ok());
     let key = in_header.or(in_path).or_else(|| auth::bearer(&call.head.headers));
     let key = key.filter(|key| !key.is_empty()).ok_or_else(no_key)?;
-    let Some(Credential::Key(hash, environment)) = authenticate(&call.context.access, key).await? else {
+    let Credential::Key(hash, environment) = authenticate(&call.context.access, key).await? else {
         return Err(unknown_key());
     };
     let reader = Reader { environment, holder: Holder::Key(hash) };
@@ -180,9 +180,8 @@ fn no_key() -> Refusal {
     Refusal::no_credential("401: no sdk key", hint)
 }
 
-/// See [`no_key`].
 fn unknown_key() -> Refusal {
-    Refusal::unknown_key("403: ")
+    Refusal::invalid_key(&DeniedError::Unknown)
 }
 
 fn wrong_since_time() -> Refusal {

@@ -157,6 +157,11 @@ impl Directory {
         self.keys.get(hash).map(Arc::as_ref)
     }
 
+    /// Whether this key or token is among the expired ones that are kept.
+    pub fn has_expired(&self, hash: &KeyHash) -> bool {
+        self.expired.contains_key(hash)
+    }
+
     pub fn key_by_id(&self, id: KeyId) -> Option<&SdkKey> {
         self.keys.range(id.hashes()).next().map(|(_, key)| key.as_ref())
     }

@@ -28,7 +28,10 @@ impl FullDisks {
 
     async fn publish(&self) -> anyhow::Result<()> {
         let tenant = self.tenant.as_ref().context("the fault was not installed")?;
-        Ok(tenant.publish(Format::Json, r#"{"room":true}"#.to_owned()).await.map(drop)?)
+        Ok(tenant
+            .publish(Format::Json, format!(r#"{{"attempt":"{}"}}"#, uuid::Uuid::new_v4()))
+            .await
+            .map(drop)?)
     }
 }
 

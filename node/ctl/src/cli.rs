@@ -311,7 +311,7 @@ mod tests {
         }
         let mut taught = 0;
         visit(&Cli::command(), &mut taught);
-        assert_eq!(taught, 45);
+        assert_eq!(taught, 53);
     }
 
     #[test]

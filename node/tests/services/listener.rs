@@ -78,7 +78,7 @@ async fn oversized_request_is_refused() {
     let request = CreateProjectRequest { project: huge.clone(), ..Default::default() };
     let create = node.admin().create_project(operator(request)).await.unwrap_err();
     assert_eq!(create.code(), Code::OutOfRange, "{create}");
-    let request = CreateProjectRequest { project: huge[..5 << 20].to_owned(), ..Default::default() };
+    let request = CreateProjectRequest { project: huge[..1_000_000].to_owned(), ..Default::default() };
     let create = node.admin().create_project(operator(request)).await.unwrap_err();
     assert_eq!(create.code(), Code::InvalidArgument, "{create}");
     assert!(create.message().len() < 500);

@@ -17,12 +17,12 @@ const MAX_COPIED_BYTES: usize = 8 << 20;
 type Json = Box<RawValue>;
 type Mapping = BTreeMap<String, Json>;
 
-/// Whether the text is meant as YAML. Web pages and merge conflicts are left to the cluster, which names them.
+/// Whether the text is meant as YAML. The cluster names web pages, Markdown and merge conflicts.
 pub(super) fn is_flag_set(path: &str, text: &str) -> bool {
     let has_line = |start| text.lines().any(|line| line.starts_with(start));
     let is_named = path.ends_with(".yaml") || path.ends_with(".yml");
     let is_meant = match text.trim_start().chars().next() {
-        None | Some('<') => false,
+        None | Some('<' | '`') => false,
         Some('{') => is_named,
         Some(_) => is_named || has_line("flags:"),
     };
@@ -31,6 +31,16 @@ pub(super) fn is_flag_set(path: &str, text: &str) -> bool {
 
 /// The error names the line and the cause.
 pub(super) fn to_json(text: &str) -> Result<String, String> {
+    // Text from web pages has them. YAML reads one as a letter, which moves a key to another level.
+    let is_disguised = |line: &str| {
+        line.trim_start_matches([' ', '-']).starts_with('\u{a0}')
+            || line
+                .split_once(':')
+                .is_some_and(|(key, value)| !key.contains(['#', '"', '\'']) && value.starts_with('\u{a0}'))
+    };
+    if let Some(index) = text.lines().position(is_disguised) {
+        return Err(format!("line {}: a no-break space stands for a space: replace it", index + 1));
+    }
     let mut reader =
         Reader { parser: Parser::new_from_str(text), line: 1, anchors: HashMap::new(), copied_bytes: 0 };
     reader.document().map_err(|cause| format!("line {}: {cause}", reader.line))
@@ -194,6 +204,8 @@ mod tests {
             ("a: 1\na: 2", "line 2: \"a\" is in this mapping twice"),
             ("a: 1\n---\nb: 2", "line 3: a second document"),
             ("a: 1\nb: c: d", "line 2: "),
+            ("a:\n\u{a0}\u{a0}b: 1", "line 2: a no-break space"),
+            ("a:\u{a0}1", "line 1: a no-break space"),
             ("- !=\n", "begins a tag"),
             ("&a [*a]", "its own anchor"),
             (&"- ".repeat(1_000), "127 levels"),

@@ -8,9 +8,10 @@ use meridian_proto::config::Freshness;
 use crate::tls;
 
 /// Refusal reasons that a node gives before the change reaches the log.
-const REFUSED_BEFORE_LOG: [&str; 7] = [
+const REFUSED_BEFORE_LOG: [&str; 8] = [
     "configured-operator",
     "edge",
+    "format-change",
     "invalid-document",
     "none-would-serve",
     "unaccepted-change",

@@ -145,7 +145,7 @@ impl TryFrom<RollbackResponse> for Published {
 
     fn try_from(response: RollbackResponse) -> Result<Self, Error> {
         let release = required(response.release)?;
-        Ok(Self { release, warnings: response.warnings, revision: response.revision })
+        Ok(Self { release, warnings: Vec::new(), revision: response.revision })
     }
 }
 

@@ -12,6 +12,8 @@ use crate::text::{clean, millis, span};
 /// Applies to text only. JSON lists all findings.
 const MAX_FINDINGS_SHOWN: usize = 30;
 
+pub(crate) const SETTLED_HINT: &str = "the request made no version: either it found its document served already, or `outcome --settle` ended it";
+
 /// A failed command. As JSON, `{"error": {…}}`.
 #[derive(Debug, Serialize)]
 pub(crate) struct CommandError {
@@ -193,11 +195,13 @@ impl From<Error> for CommandError {
                             "correct the document; `meridian publish … --validate-only` checks it without publishing";
                         (Kind::DocumentRefused, hint.to_owned())
                     }
-                    "unaccepted-change" => {
+                    "abandoned" => (Kind::Failed, SETTLED_HINT.to_owned()),
+"format-change" | "unaccepted-change" => {
                         let names: Vec<_> = findings.iter().filter_map(|it| it.rule.rsplit('/').next()).collect();
                         // The log refuses a concurrent change of the format without findings.
                         let names = if names.is_empty() { "format".to_owned() } else { names.join(",") };
-                        (Kind::DocumentRefused, format!("if that is intended, add `--accept {names}`"))
+                        let kind = if reason == "format-change" { Kind::Failed } else { Kind::DocumentRefused };
+(kind, format!("if that is intended, add `--accept {names}`"))
                     }
                     "lifetime-over" => (Kind::Failed, "pass a lifetime, such as `--expires 7d`".to_owned()),
                     "no-earlier-version" => {
@@ -321,6 +325,7 @@ mod tests {
             (refused("invalid-document", vec![finding("$", Severity::Error)]), exit::DOCUMENT_REFUSED),
             (refused("exists", vec![]), exit::FAILED),
             (refused("placement-conflict", vec![]), exit::VERSION_CONFLICT),
+            (refused("format-change", vec![]), exit::FAILED),
             (refused("unaccepted-change", vec![]), exit::DOCUMENT_REFUSED),
             (refused("member-rules", vec![finding("", Severity::Error)]), exit::FAILED),
             (Error::NotFound { reason: text(), message: text() }, exit::NOT_FOUND),

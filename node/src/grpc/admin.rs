@@ -15,6 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::service::Interceptor;
 use tonic::{Code, Request, Response, Status};
 
+use super::shares::Shares;
 use super::status;
 use crate::auth::{self, Reason};
 use crate::reads::access::Access;
@@ -57,6 +58,7 @@ struct Shared {
     checks: Arc<Semaphore>,
     /// Bounds the validation of dry runs, apart from that of publishes.
     dry_runs: Arc<Semaphore>,
+    waiting_dry_runs: Shares<meridian_model::KeyId>,
     /// Bounds concurrent backups, which load the disk and the network.
     backups: Arc<Semaphore>,
     /// Bounds event streams, each of which queries every node once a second.
@@ -88,7 +90,17 @@ impl Admin {
     pub(super) fn new(handle: Handle, access: Arc<Access>) -> Self {
         let [checks, dry_runs, backups, tails] = [MAX_VALIDATIONS, MAX_DRY_RUNS, MAX_BACKUPS, MAX_TAILS]
             .map(|most| Arc::new(Semaphore::new(most)));
-        Self { shared: Arc::new(Shared { handle, access, checks, dry_runs, backups, tails }) }
+        Self {
+            shared: Arc::new(Shared {
+                handle,
+                access,
+                checks,
+                dry_runs,
+                waiting_dry_runs: Shares::new(),
+                backups,
+                tails,
+            }),
+        }
     }
 }
 
@@ -146,6 +158,12 @@ macro_rules! calls {
             type GetIdListStream = BoxStream<'static, Result<IdListPart, Status>>;
             type BackupStream = BoxStream<'static, Result<BackupPart, Status>>;
 
+            // Its handler builds the response, which has metadata.
+            async fn rollback(&self, request: Request<RollbackRequest>) -> Result<Response<RollbackResponse>, Status> {
+                let (caller, asked) = self.admit(request).await?;
+                caller.rollback(asked).await
+            }
+
             $(async fn $call(&self, request: Request<$request>) -> Result<Response<$response>, Status> {
                 let ($caller, $asked) = self.admit(request).await?;
                 $answer.map(Response::new)
@@ -180,7 +198,6 @@ calls! {
     publish(PublishRequest) -> PublishResponse: |caller, asked| caller.publish(asked).await;
     list_releases(ListReleasesRequest) -> ListReleasesResponse: |caller, asked| caller.list_releases(&asked);
     get_release(GetReleaseRequest) -> GetReleaseResponse: |caller, asked| caller.get_release(asked).await;
-    rollback(RollbackRequest) -> RollbackResponse: |caller, asked| caller.rollback(asked).await;
     change_id_list(ChangeIdListRequest) -> IdListChanged: |caller, asked| caller.change_id_list(asked).await;
     delete_id_list(DeleteIdListRequest) -> IdListChanged: |caller, asked| caller.delete_id_list(asked).await;
     list_id_lists(ListIdListsRequest) -> ListIdListsResponse:

@@ -14,6 +14,7 @@ meridian_model::names! {
     EDGE = "edge";
     EVENTS_WATCHED = "events-watched";
     EXISTS = "exists";
+    FORMAT_CHANGE = "format-change";
     ID_LIST_CONFLICT = "id-list-conflict";
     INVALID_DOCUMENT = "invalid-document";
     LIFETIME_OVER = "lifetime-over";

@@ -219,7 +219,7 @@ pub(super) fn reason(refusal: &Refusal) -> (Code, &'static str, u64) {
         Refusal::VersionConflict { current, .. } => {
             (Code::FailedPrecondition, reason::VERSION_CONFLICT, *current)
         }
-        Refusal::FormatChange { .. } => (Code::FailedPrecondition, reason::UNACCEPTED_CHANGE, 0),
+        Refusal::FormatChange { .. } => (Code::FailedPrecondition, reason::FORMAT_CHANGE, 0),
         Refusal::LimitReached { .. } => (Code::ResourceExhausted, reason::LIMIT_REACHED, 0),
         Refusal::PlacementConflict { current, .. } => {
             (Code::FailedPrecondition, reason::PLACEMENT_CONFLICT, *current)
@@ -254,7 +254,9 @@ pub(super) fn invalid_document(errors: &[Finding]) -> Status {
 pub(super) fn unaccepted(at: &meridian_model::EnvironmentRef, errors: &[Finding]) -> Status {
     let causes: Vec<&str> = errors.iter().map(|finding| &*finding.message).collect();
     let text = format!("{at} is left as it is, because {}", causes.join("; "));
-    with_findings(Code::FailedPrecondition, reason::UNACCEPTED_CHANGE, text, errors)
+    let changes_format = errors.iter().any(|finding| finding.rule == "change/format");
+    let reason = if changes_format { reason::FORMAT_CHANGE } else { reason::UNACCEPTED_CHANGE };
+    with_findings(Code::FailedPrecondition, reason, text, errors)
 }
 
 fn with_findings(code: Code, reason: &str, text: String, findings: &[Finding]) -> Status {

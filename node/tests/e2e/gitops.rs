@@ -101,13 +101,13 @@ fn format_change_requires_accept_flag() {
     assert_eq!(planned.code, 2, "{planned:?}");
     assert!(planned.stdout.contains("is statsig and becomes json"), "{planned:?}");
     let change = format!("{environment} needs");
-    cluster.meridian(&["apply", directory]).fails(5, &[&change, ".statsig.json", "--accept format"]);
+    cluster.meridian(&["apply", directory]).fails(1, &[&change, ".statsig.json", "--accept format"]);
     let publish = ["publish", &environment, original, "--format", "json"];
-    cluster.meridian(&publish).fails(5, &["--accept format"]);
+    cluster.meridian(&publish).fails(1, &["--accept format"]);
     assert_eq!(cluster.version(&environment), 1);
 
     assert!(cluster.meridian(&["apply", directory, "--accept", "format"]).ok().contains("version 2 (json"));
-    cluster.meridian(&["rollback", &environment, "--accept", "format"]).ok();
+    assert!(cluster.meridian(&["rollback", &environment]).ok().contains("change/format"));
     assert_eq!(cluster.meridian(&["drift", directory]).code, 2, "the bytes are the same, the format is not");
     let accepted = [&publish[..], &["--accept", "format"]].concat();
     assert!(cluster.meridian(&accepted).ok().contains("version 4 (json"));
@@ -132,7 +132,7 @@ fn yaml_saved_on_windows_is_applied_once_and_not_emptied_unasked() {
 
     fs::write(&path, "flags: {}").unwrap();
     cluster.meridian(&["apply", directory]).fails(5, &["--accept emptied"]);
-    cluster.publish(&environment, "json", "null", &[]).fails(5, &["becomes null", "--accept format,emptied"]);
+    cluster.publish(&environment, "json", "null", &[]).fails(1, &["becomes null", "--accept format,emptied"]);
     let plan = file(cluster.meridian(&["plan", directory, "--accept", "emptied", "--output", "json"]).stdout);
     assert!(cluster.meridian(&["apply", "--plan", plan.path().to_str().unwrap()]).ok().contains("version 2"));
 

@@ -127,16 +127,15 @@ async fn format_change_requires_accept_metadata() {
     for validate_only in [true, false] {
         let json = || PublishRequest { validate_only, ..publish(Format::Json, PROJECT) };
         let refused = admin.publish(operator(json())).await.unwrap_err();
-        assert_eq!((refused.code(), &*refusal(&refused).reason), (FailedPrecondition, "unaccepted-change"));
+        assert_eq!((refused.code(), &*refusal(&refused).reason), (FailedPrecondition, "format-change"));
         assert!(refused.message().contains("is statsig and becomes json"), "{refused}");
         let accepted = admin.publish(accepting_all(operator(json()))).await.unwrap().into_inner();
         assert_eq!(accepted.release.unwrap().version, 2);
     }
     assert_eq!(admin.publish(operator(first())).await.unwrap().into_inner().release, made, "a repeat");
-    let refused = admin.rollback(operator(rollback(0))).await.unwrap_err();
+    let refused = admin.rollback(operator(rollback(1))).await.unwrap_err();
     assert_eq!(refusal(&refused).findings[0].rule, "change/format");
-    let back =
-        admin.rollback(accepting_all(operator(rollback(0)))).await.unwrap().into_inner().release.unwrap();
+    let back = admin.rollback(operator(rollback(0))).await.unwrap().into_inner().release.unwrap();
     assert_eq!((back.version, back.format()), (3, Format::Statsig), "the same bytes as they were meant");
     node.stop().await;
 }

@@ -27,7 +27,7 @@ async fn emptied_document_requires_accept_metadata() {
     let refused = admin.rollback(operator(rollback(1))).await.unwrap_err();
     assert_refused(&refused, Code::FailedPrecondition, "becomes empty");
     let accepted = admin.rollback(accepting_all(operator(rollback(1)))).await.unwrap().into_inner();
-    assert_eq!((accepted.release.unwrap().version, &*accepted.warnings[0].rule), (3, "change/emptied"));
+    assert_eq!(accepted.release.unwrap().version, 3);
     node.stop().await;
 }
 

@@ -537,14 +537,12 @@ pub struct RollbackRequest {
     #[prost(string, tag = "6")]
     pub request_id: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RollbackResponse {
     #[prost(message, optional, tag = "1")]
     pub release: ::core::option::Option<super::super::config::v1::Release>,
     #[prost(uint64, tag = "2")]
     pub revision: u64,
-    #[prost(message, repeated, tag = "3")]
-    pub warnings: ::prost::alloc::vec::Vec<Finding>,
 }
 /// A named set of ids in an environment. The hash of an id is the first 6 bytes of its SHA-256.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2062,7 +2060,7 @@ pub mod admin_service_client {
                 .insert(GrpcMethod::new("meridian.admin.v1.AdminService", "ListLimits"));
             self.inner.unary(req, path, codec).await
         }
-        /// Refused with the reason `unaccepted-change` if it changes the format or empties the document, unless the metadata
+        /// Refused as `format-change` if it changes the format, or as `unaccepted-change` if it empties the document, unless the metadata
         /// `meridian-accept: format,emptied` accepts that. The document that is served already makes no version: the response
         /// has its release and the warning `change/none`. Send the metadata `meridian-dry-run: true` with `validate_only`.
         pub async fn publish(
@@ -2140,7 +2138,8 @@ pub mod admin_service_client {
                 .insert(GrpcMethod::new("meridian.admin.v1.AdminService", "GetRelease"));
             self.inner.unary(req, path, codec).await
         }
-        /// Publishes a new release with the document of an old one. The `change/` rules of `Publish` apply.
+        /// Publishes a new release with the document of an old one. The `change/` rules of `Publish` apply, except that
+        /// `to_version` 0 may change the format. Each metadata `meridian-warning-bin` of the response is a `Finding`.
         pub async fn rollback(
             &mut self,
             request: impl tonic::IntoRequest<super::RollbackRequest>,
@@ -2766,7 +2765,7 @@ pub mod admin_service_server {
             tonic::Response<super::ListLimitsResponse>,
             tonic::Status,
         >;
-        /// Refused with the reason `unaccepted-change` if it changes the format or empties the document, unless the metadata
+        /// Refused as `format-change` if it changes the format, or as `unaccepted-change` if it empties the document, unless the metadata
         /// `meridian-accept: format,emptied` accepts that. The document that is served already makes no version: the response
         /// has its release and the warning `change/none`. Send the metadata `meridian-dry-run: true` with `validate_only`.
         async fn publish(
@@ -2788,7 +2787,8 @@ pub mod admin_service_server {
             tonic::Response<super::GetReleaseResponse>,
             tonic::Status,
         >;
-        /// Publishes a new release with the document of an old one. The `change/` rules of `Publish` apply.
+        /// Publishes a new release with the document of an old one. The `change/` rules of `Publish` apply, except that
+        /// `to_version` 0 may change the format. Each metadata `meridian-warning-bin` of the response is a `Finding`.
         async fn rollback(
             &self,
             request: tonic::Request<super::RollbackRequest>,

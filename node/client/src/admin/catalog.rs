@@ -1,10 +1,11 @@
 //! Admin calls for projects, environments, keys and releases.
 
 use meridian_proto::admin::{
-    CreateEnvironmentRequest, CreateKeyRequest, CreateProjectRequest, Environment, GetReleaseRequest,
-    ListKeysRequest, ListProjectsRequest, ListReleasesRequest, ListReleasesResponse, Project, PublishRequest,
-    RevokeKeyRequest, RollbackRequest, RotateKeyRequest, SdkKey,
+    CreateEnvironmentRequest, CreateKeyRequest, CreateProjectRequest, Environment, Finding,
+    GetReleaseRequest, ListKeysRequest, ListProjectsRequest, ListReleasesRequest, ListReleasesResponse,
+    Project, PublishRequest, RevokeKeyRequest, RollbackRequest, RotateKeyRequest, SdkKey,
 };
+use prost::Message as _;
 use tonic::Request;
 use tonic::metadata::MetadataValue;
 
@@ -17,6 +18,9 @@ use crate::{Client, Published, StoredRelease};
 
 /// Metadata that keeps a dry run out of the node's byte budget for publishes.
 const DRY_RUN: &str = "meridian-dry-run";
+
+/// Metadata with a warning of a rollback.
+const WARNING: &str = "meridian-warning-bin";
 
 impl Client {
     /// All projects with their environments.
@@ -141,9 +145,19 @@ impl Client {
             let id = request_id(&mut message.request_id);
             let send = move |stubs: Stubs, mut request: Request<RollbackRequest>| {
                 accepted.iter().for_each(|accept| accept.add_to(&mut request));
-                async move { stubs.admin().rollback(request).await }
+                async move {
+                    let response = stubs.admin().rollback(request).await?;
+                    let warnings: Vec<Finding> = response
+                        .metadata()
+                        .get_all_bin(WARNING)
+                        .iter()
+                        .filter_map(|warning| Finding::decode(warning.to_bytes().ok()?).ok())
+                        .collect();
+                    Ok::<_, tonic::Status>(response.map(|response| (response, warnings)))
+                }
             };
-            self.caller.change(Effect::Change(&id), message, send).await?.try_into()
+            let (response, warnings) = self.caller.change(Effect::Change(&id), message, send).await?;
+            Ok(Published { warnings, ..Published::try_from(response)? })
         })
     }
 }

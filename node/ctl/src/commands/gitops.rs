@@ -15,7 +15,7 @@ use meridian_client::proto::admin::{
     Environment, ListKeysRequest, PublishRequest, SetLimitRequest, set_limit_request,
 };
 use meridian_client::proto::config::Format;
-use meridian_client::{Accept, Client, Error};
+use meridian_client::{Accept, Client, Error, Published};
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
@@ -24,7 +24,7 @@ use super::id_lists::changed;
 use super::publish::{Accepted, Change, ChangeKind};
 use super::quota::QuotaOverride;
 use crate::error::{CommandError, FindingView, Kind};
-use crate::format::file_endings;
+use crate::format::{file_endings, format_name};
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::{exit, input};
@@ -114,6 +114,10 @@ pub(crate) async fn apply(client: &Client, args: Apply, output: Output) -> Resul
     changes.retain(|change| !state.has(change));
     let mut accepted = args.accepted.accept;
     accepted.extend(plan.accepted.iter().filter_map(|name| Accept::of_rule(name)));
+    // Plans from older versions have only `format_now`.
+    for change in changes.iter_mut().filter(|change| change.format_now.is_some() && change.needs.is_empty()) {
+        change.needs.push(Accept::Format.as_str().to_owned());
+    }
     must_be_accepted(&changes, &accepted)?;
     limits.retain(|limit| state.limits.get(&limit.project) != Some(&limit.directory));
     let accept_removal = accepted.contains(&Accept::Removal);
@@ -150,8 +154,15 @@ fn must_be_accepted(changes: &[PlannedRelease], accepted: &[Accept]) -> Result<(
         return Ok(());
     }
     let message = format!("nothing was changed, because {}", refused.join("; "));
-    Err(CommandError::new(Kind::DocumentRefused, message)
-        .reason("unaccepted-change")
+    let changes_format =
+        !accepted.contains(&Accept::Format) && changes.iter().any(|change| change.format_now.is_some());
+    let (kind, reason) = if changes_format {
+        (Kind::Failed, "format-change")
+    } else {
+        (Kind::DocumentRefused, "unaccepted-change")
+    };
+    Err(CommandError::new(kind, message)
+        .reason(reason)
         .hint("`meridian plan` shows why. The ending of a file is its format, as in production.statsig.json"))
 }
 
@@ -171,19 +182,15 @@ async fn make_plan(
         let document = input::document(&file.path.to_string_lossy(), file.format)?;
         let head = state.head(&file.environment);
         let is_served = head.digest == digest(&document) && head.format() == Format::from(file.format);
+        // After a restore, clients may hold a lost version until the environment's next publish.
         if is_served && !state.was_restored {
             unchanged += 1;
             continue;
         }
         match plan_release(client, &state, file, document, &head, accepted).await {
-            // After a restore, clients may hold a lost version until the environment's next publish.
-            Ok(change)
-                if is_served && !change.warnings.iter().any(|text| text.ends_with("(history/gap)")) =>
-            {
-                unchanged += 1
-            }
+            Ok(None) => unchanged += 1,
             Err(problem) if is_served && problem.code == Kind::DocumentRefused => unchanged += 1,
-            Ok(change) => changes.push(id_lists::without_settled_warnings(change, &lists)),
+            Ok(Some(change)) => changes.push(id_lists::without_settled_warnings(change, &lists)),
             Err(problem) => {
                 if let Some(earlier) = refused.replace(problem) {
                     output.error(&earlier);
@@ -207,6 +214,7 @@ async fn make_plan(
     })
 }
 
+/// `None` if the publish would make no version.
 async fn plan_release(
     client: &Client,
     state: &ClusterState,
@@ -214,7 +222,7 @@ async fn plan_release(
     document: Bytes,
     head: &Environment,
     accepted: &[Accept],
-) -> Result<PlannedRelease, CommandError> {
+) -> Result<Option<PlannedRelease>, CommandError> {
     let path = path.display().to_string();
     let about = |error: Error| CommandError::from(error).about(&path);
     let (project, name) = environment.parts();
@@ -236,6 +244,9 @@ async fn plan_release(
         Err(Error::NotFound { .. }) if !is_there => Vec::new(),
         Err(error) => return Err(about(error)),
     };
+    if warnings.iter().any(|finding| finding.rule == Published::UNCHANGED) {
+        return Ok(None);
+    }
     let needs: BTreeSet<_> =
         warnings.iter().filter_map(|finding| Accept::of_rule(&finding.rule)).map(Accept::as_str).collect();
     let keys = match is_there {
@@ -254,11 +265,13 @@ async fn plan_release(
     let digest = digest(&document);
     let document = String::from_utf8(document.into())
         .map_err(|_| CommandError::local("is not UTF-8, which JSON has to be").about(&path))?;
-    Ok(PlannedRelease {
+    Ok(Some(PlannedRelease {
         project,
         environment: name,
         expect_version: head.version,
         format,
+        format_now: (head.version > 0 && head.format() != format.into())
+            .then(|| format_name(head.format).to_owned()),
         needs: needs.into_iter().map(str::to_owned).collect(),
         digest,
         document,
@@ -266,7 +279,7 @@ async fn plan_release(
         readers: Readers { regions: state.regions.clone(), sdk_keys: keys },
         diff,
         warnings: warnings.into_iter().map(|finding| FindingView::from(finding).text()).collect(),
-    })
+    }))
 }
 
 async fn publish(

@@ -26,6 +26,9 @@ pub(crate) async fn run(client: &Client, args: OutcomeArgs, output: Output) -> R
     let OutcomeArgs { request_id, settle } = args;
     let outcome = Outcome::new(request_id, client.outcome(&request_id.to_string(), settle).await?);
     output.show(&outcome)?;
+    if !settle && matches!(outcome.state, State::Abandoned) {
+        output.note(crate::error::SETTLED_HINT);
+    }
     match outcome.exit_code() {
         exit::OK => Ok(()),
         code => Err(Exit::Code(code)),

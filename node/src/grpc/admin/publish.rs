@@ -1,15 +1,20 @@
 //! Publishes and rollbacks.
 
-use meridian_model::formats::Finding;
+use meridian_model::formats::{Finding, change};
 use meridian_model::{EnvironmentRef, Format, Mutation, Outcome, Refusal, Release, Version};
-use meridian_proto::admin::{PublishRequest, PublishResponse, RollbackRequest, RollbackResponse};
-use tonic::{Code, Status};
+use meridian_proto::admin::{self, PublishRequest, PublishResponse, RollbackRequest, RollbackResponse};
+use prost::Message as _;
+use tonic::metadata::MetadataValue;
+use tonic::{Code, Response, Status};
 
 use super::caller::Caller;
 use super::change::text;
 use super::review::{Candidate, Review};
 use super::validation::{Queue, Valid};
 use crate::grpc::{lookup, status, wire};
+
+/// Metadata with a warning of a rollback. A new field would break the struct literals of applications.
+const WARNING: &str = "meridian-warning-bin";
 
 impl Caller {
     pub(super) async fn publish(&self, request: PublishRequest) -> Result<PublishResponse, Status> {
@@ -36,12 +41,7 @@ impl Caller {
         let expect_version = request.expect_version;
         let candidate = Candidate { at: &at, release: &release, content, expect_version };
         let respond = |release: &Release, findings: &[Finding], revision| {
-            let warnings = findings
-                .iter()
-                .chain(&warnings)
-                .map(wire::finding)
-                .chain(self.gap_before(&at, release.version))
-                .collect();
+            let warnings = self.warnings(&at, release, &[findings, &warnings].concat());
             Ok(PublishResponse { release: Some(wire::release(release)), warnings, revision })
         };
         if request.validate_only {
@@ -66,7 +66,14 @@ impl Caller {
         respond(&self.as_kept(&at, release), &findings, committed.revision)
     }
 
-    pub(super) async fn rollback(&self, request: RollbackRequest) -> Result<RollbackResponse, Status> {
+    pub(super) async fn rollback(
+        mut self,
+        request: RollbackRequest,
+    ) -> Result<Response<RollbackResponse>, Status> {
+        // Undoing the last publish is the way out of a wrong format.
+        if request.to_version == 0 {
+            self.accepted.0.push("format".to_owned());
+        }
         let change = self.change(&request.request_id)?;
         let at = lookup::environment_name(&request.project, &request.environment)?;
         let message = text("message", request.message)?;
@@ -76,9 +83,14 @@ impl Caller {
                 .map_err(|gone| status::refusal(&gone))
         };
         let respond = |release: &Release, findings: &[Finding], revision| {
-            let warnings =
-                findings.iter().map(wire::finding).chain(self.gap_before(&at, release.version)).collect();
-            Ok(RollbackResponse { release: Some(wire::release(release)), warnings, revision })
+            let mut response =
+                Response::new(RollbackResponse { release: Some(wire::release(release)), revision });
+            for warning in self.warnings(&at, release, findings) {
+                response
+                    .metadata_mut()
+                    .append_bin(WARNING, MetadataValue::from_bytes(&warning.encode_to_vec()));
+            }
+            Ok(response)
         };
         let to_version = match (request.to_version, self.outcome(change.id).await?) {
             // A retry would resolve version 0 differently, so it gets the recorded outcome.
@@ -109,6 +121,14 @@ impl Caller {
         // Only the release names the document. It is gone only after a thousand newer releases.
         let release = kept(published(&committed.outcome)?.0)?;
         respond(&release, &findings, committed.revision)
+    }
+
+    fn warnings(&self, at: &EnvironmentRef, release: &Release, findings: &[Finding]) -> Vec<admin::Finding> {
+        // Only the publish that makes the version crosses the gap.
+        let gap = self
+            .gap_before(at, release.version)
+            .filter(|_| !findings.contains(&change::none(release.version)));
+        findings.iter().map(wire::finding).chain(gap).collect()
     }
 
     /// The target of a rollback that names no version.

@@ -109,7 +109,7 @@ impl Caller {
         }
         let mut findings = Vec::from_iter(change::format(newest.format, release.format, &self.accepted));
         // Spares an ordinary publish the read of the old document.
-        if content != Content::Filled {
+        if content != Content::Filled && newest.digest != release.digest {
             findings.extend(change::emptied(self.content(queue, newest).await?, content, &self.accepted));
         }
         Ok(Review { findings, served: None })

@@ -16,8 +16,12 @@ use super::caller::Caller;
 use crate::grpc::status;
 use crate::render::cache;
 
-/// Publishes up to this size are validated on the request's task, which takes less than a millisecond.
+/// Publishes up to this size are validated on the request's task, which takes less than a millisecond. Flag sets
+/// are not, because their references can stand for megabytes.
 const MAX_INLINE_BYTES: usize = 16 << 10;
+
+/// Per operator, so that another operator's plan waits for only a few.
+const MAX_WAITING_DRY_RUNS: usize = 2;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Queue {
@@ -48,7 +52,7 @@ impl Caller {
             .id_lists_of(at)
             .map(|(list, _)| list.name.clone())
             .collect();
-        if queue == Queue::Publishes && plain.len() <= MAX_INLINE_BYTES {
+        if queue == Queue::Publishes && format != Format::Flagd && plain.len() <= MAX_INLINE_BYTES {
             return validate(
                 format,
                 &plain,
@@ -84,9 +88,14 @@ impl Caller {
     }
 
     async fn turn(&self, queue: Queue) -> Result<OwnedSemaphorePermit, Status> {
-        let turns = match queue {
-            Queue::Publishes => &self.shared.checks,
-            Queue::DryRuns => &self.shared.dry_runs,
+        let (turns, _place) = match queue {
+            Queue::Publishes => (&self.shared.checks, None),
+            Queue::DryRuns => {
+                let place =
+                    self.shared.waiting_dry_runs.take(1, vec![(self.operator.id(), MAX_WAITING_DRY_RUNS)]);
+                let busy = |_| status::busy("too many dry runs of this token wait: send fewer at once");
+                (&self.shared.dry_runs, Some(place.map_err(busy)?))
+            }
         };
         match tokio::time::timeout(self.time_left(), turns.clone().acquire_owned()).await {
             Ok(Ok(turn)) => Ok(turn),

@@ -38,7 +38,7 @@ fn refusal_has_code_and_stable_reason() {
                 asked: Format::Json,
             },
             Code::FailedPrecondition,
-            "unaccepted-change",
+            "format-change",
         ),
         (Refusal::LimitReached { what: environment(), limit: 9 }, Code::ResourceExhausted, "limit-reached"),
         (

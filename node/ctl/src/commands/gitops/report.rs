@@ -40,6 +40,8 @@ pub(crate) struct PlannedRelease {
     pub(crate) expect_version: u64,
     #[serde(with = "crate::format")]
     pub(crate) format: DocumentFormat,
+    /// The current format, if it changes.
+    pub(crate) format_now: Option<String>,
     /// The values of `--accept` that this change needs. Plans from older versions lack this field.
     #[serde(default)]
     pub(crate) needs: Vec<String>,
@@ -213,6 +215,7 @@ mod tests {
             environment: environment.into(),
             expect_version,
             format: DocumentFormat::Json,
+            format_now: needs.map(|_| "statsig".into()),
             needs: Vec::from_iter(needs.map(str::to_owned)),
             digest: "9f86".into(),
             document: "[ ]".into(),
@@ -236,9 +239,9 @@ mod tests {
         };
         let json = concat!(
             r#"{"cluster_id":"acme","message":"why","changes":["#,
-            r#"{"project":"shop","environment":"live","expect_version":41,"format":"json","needs":[],"digest":"9f86","document":"[ ]","request_id":"r","readers":{"regions":["a","b"],"sdk_keys":1},"diff":"","warnings":["warning: $: odd"]},"#,
-            r#"{"project":"shop","environment":"next","expect_version":7,"format":"json","needs":["format"],"digest":"9f86","document":"[ ]","request_id":"r","readers":{"regions":["a","b"],"sdk_keys":1},"diff":"","warnings":["warning: $: odd"]},"#,
-            r#"{"project":"shop","environment":"test","expect_version":0,"format":"json","needs":[],"digest":"9f86","document":"[ ]","request_id":"r","readers":{"regions":["a","b"],"sdk_keys":1},"diff":"--- a\n+++ b\n","warnings":["warning: $: odd"]}],"#,
+            r#"{"project":"shop","environment":"live","expect_version":41,"format":"json","format_now":null,"needs":[],"digest":"9f86","document":"[ ]","request_id":"r","readers":{"regions":["a","b"],"sdk_keys":1},"diff":"","warnings":["warning: $: odd"]},"#,
+            r#"{"project":"shop","environment":"next","expect_version":7,"format":"json","format_now":"statsig","needs":["format"],"digest":"9f86","document":"[ ]","request_id":"r","readers":{"regions":["a","b"],"sdk_keys":1},"diff":"","warnings":["warning: $: odd"]},"#,
+            r#"{"project":"shop","environment":"test","expect_version":0,"format":"json","format_now":null,"needs":[],"digest":"9f86","document":"[ ]","request_id":"r","readers":{"regions":["a","b"],"sdk_keys":1},"diff":"--- a\n+++ b\n","warnings":["warning: $: odd"]}],"#,
             r#""lists":[],"limits":[{"project":"shop","now":null,"directory":{"requests_per_second":5.0,"burst":9}}],"unchanged":7}"#,
         );
         check(
@@ -265,7 +268,7 @@ mod tests {
         );
         let read: Plan = serde_json::from_str(json).unwrap();
         assert_eq!(serde_json::to_string(&read).unwrap(), json);
-        let earlier = json.replace(r#""needs":[],"#, "");
+        let earlier = json.replace(r#""format_now":null,"needs":[],"#, "");
         assert!(serde_json::from_str::<Plan>(&earlier).is_ok(), "a plan of an earlier version");
     }
 

@@ -14,7 +14,7 @@ use crate::formats::{Findings, Severity, rule};
 const MAX_LEVELS: usize = 124;
 
 pub(super) struct Evaluators<'a> {
-    /// Each rule with the length of its text.
+    /// Each rule with the bytes that a reference to it adds.
     pub(super) by_name: BTreeMap<Cow<'a, str>, (Expression<'a>, usize)>,
     /// What references may still add. `None` after a bound was exceeded.
     room_bytes: Option<usize>,
@@ -32,7 +32,8 @@ impl<'a> Evaluators<'a> {
         let rules = root.member("$evaluators").map_or_else(Vec::new, Node::members);
         let own_bytes: usize = rules.iter().map(|(_, rule)| rule.text().len()).sum();
         let are_plain = rules.iter().all(|(_, rule)| is_plain(rule.text()));
-        let parsed = rules.into_iter().map(|(name, rule)| (name, (Expression::of(rule), rule.text().len())));
+        let parsed =
+            rules.into_iter().map(|(name, rule)| (name, (Expression::of(rule), inlined_bytes(rule.text()))));
         Self {
             by_name: parsed.collect(),
             are_plain,
@@ -89,6 +90,11 @@ impl<'a> Evaluators<'a> {
             (None, _) => Ok(room_bytes),
         }
     }
+}
+
+/// The renderer strips indentation, but reads at most four times the size of a document.
+fn inlined_bytes(rule: &str) -> usize {
+    rule.lines().map(|line| line.trim_ascii().len()).sum::<usize>().max(rule.len().div_ceil(4))
 }
 
 /// Providers substitute by regular expression, in order. Python treats backslashes as escapes, also those that

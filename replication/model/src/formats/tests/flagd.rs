@@ -139,3 +139,10 @@ fn many_evaluators_and_references_are_accepted() {
     let document = format!(r#"{{"flags":{{"f":{flag}}},"$evaluators":{{{}}}}}"#, evaluators.join(","));
     assert_eq!(check(Format::Flagd, document.as_bytes()).findings(), []);
 }
+
+#[test]
+fn indentation_of_evaluator_does_not_count_as_size() {
+    let flag = json!({"state": "ENABLED", "variants": {"on": 1}, "targeting": {"or": vec![json!({"$ref": "e"}); 100]}});
+    let set = json!({"flags": {"f": flag}, "$evaluators": {"e": {"in": ["a", vec!["Köln"; 2_500]]}}});
+    assert_eq!(check(Format::Flagd, format!("{set:#}").as_bytes()).findings(), []);
+}

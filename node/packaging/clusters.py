@@ -163,7 +163,9 @@ def run_chart(containers):
         containers.until(f"{document} is served", lambda: meridian("get", "shop/live", *flags) == document)
 
     founders = [f"--node={node}={region['name']}/a@{host_of(pods[node])}" for node, region in enumerate(regions, 1)]
-    made = json.loads(meridian("init", "cluster", "--cluster-id=acme", "--join-token", *founders, "--output=json"))
+    made = json.loads(
+        meridian("init", "cluster", "--cluster-id=acme", "--join-token", "--profile=wan", *founders, "--output=json")
+    )
     environment["MERIDIAN_TOKEN"] = made["operator_token"]
     release.create("meridian-secrets", {"MERIDIAN_JOIN__TOKEN": made["join_token"]})
     for node in [1, 2, 3]:

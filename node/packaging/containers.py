@@ -38,7 +38,8 @@ def prepare(binary):
 
 class Containers:
     def __init__(self):
-        self.work = Path(tempfile.mkdtemp())
+        # Volumes are in memory, because slow syncs on a busy disk prevent elections.
+        self.work = Path(tempfile.mkdtemp(dir="/run"))
         self.addresses = {}
         self.running = {}
 
@@ -63,9 +64,7 @@ class Containers:
         """`mounts` has the volume for each path."""
         if host not in self.addresses:
             self.connect(host)
-        # The volumes themselves are in /tmp, which is therefore covered last.
-        targets = sorted(mounts, key=lambda target: (target == "/tmp", target))
-        binds = [word for target in targets for word in (str(self.volume(mounts[target])), target)]
+        binds = [word for target in sorted(mounts) for word in (str(self.volume(mounts[target])), target)]
         script = 'while [ "$1" != -- ]; do mount --mkdir --bind "$1" "$2"; shift 2; done; shift; '
         script += 'mount -o remount,bind,ro /; exec "$@"'
         user = ["setpriv", f"--reuid={USER}", f"--regid={USER}", "--clear-groups", "--no-new-privs"]

@@ -23,11 +23,11 @@ def check(holds, why):
 class Cluster:
     """`meridian dev` on a data directory. It stops when this process ends, however that happens."""
 
-    def __init__(self, binary, data_dir, mode):
+    def __init__(self, binary, data_dir, mode, *options):
         self.binary = binary
         environment = {name: value for name, value in os.environ.items() if not name.startswith("MERIDIAN_")}
         command = [binary, "dev", "--base-port", "0", "--output", "json", "--until-stdin-closes"]
-        command += ["--data-dir", data_dir, "--tls", MODES[mode]]
+        command += ["--data-dir", data_dir, "--tls", MODES[mode], *options]
         started = time.monotonic()
         self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment, text=True)
         line = self.process.stdout.readline()

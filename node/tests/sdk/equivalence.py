@@ -43,9 +43,8 @@ class Project:
     def publish(self, cluster, environment):
         cluster.meridian("env", "create", environment)
         cluster.publish(environment, self.published, self.format, "--accept", "unknown-evaluator")
-        # The key comes last, so a node that knows it has the release too.
         key = cluster.meridian("key", "create", environment).strip()
-        self.sources["meridian"] = {"key": key} | {name: next(iter(cluster.ready[name].values())) for name in ("grpc", "http")}
+        self.sources["meridian"] = {"key": key} | {name: cluster.ready[name]["solo"] for name in ("grpc", "http")}
 
     def save(self, directory, port, key):
         """Puts the reference where flagd's providers read it, and where the file server has it for Statsig's SDKs."""
@@ -99,7 +98,7 @@ def main(directory, binary, *arguments):
     projects = [Project(*document) for document in documents or samples()]
     files = ThreadingHTTPServer(("127.0.0.1", 0), functools.partial(QuietFiles, directory=directory))
     threading.Thread(target=files.serve_forever, daemon=True).start()
-    cluster, held = Cluster(os.path.abspath(binary), directory / "cluster", "none"), []
+    cluster, held = Cluster(os.path.abspath(binary), directory / "cluster", "none", "--regions", "solo"), []
     try:
         for number, project in enumerate(projects):
             project.publish(cluster, f"demo/project-{number}")

@@ -115,13 +115,13 @@ fn intact_snapshot_of_a_newer_version_is_refused_and_kept() {
         let temp = tempfile::tempdir().unwrap();
         let file = write(&open(&temp), &small());
         let mut newer = golden();
-        newer[at] = 2;
+        newer[at] = 99;
         let end = newer.len() - 32;
         let checksum = Sha256::digest(&newer[..end]);
         newer[end..].copy_from_slice(&checksum);
         fs::write(file.path(), newer).unwrap();
         let result = open(&temp).newest();
-        assert!(matches!(result, Err(Error::UnknownVersion { found: 2, known: 1, .. })), "{result:?}");
+        assert!(matches!(result, Err(Error::UnknownVersion { found: 99, .. })), "{result:?}");
         assert!(file.path().exists());
     }
 }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use meridian::config::{self, Listen, Sources};
 use meridian::server::edge::Listeners;
 use meridian::server::{self};
-use meridian_proto::admin::{ListProjectsRequest, Role};
+use meridian_proto::admin::{ChangeIdListRequest, ListProjectsRequest, Role};
 use meridian_proto::config::{Demand, Format, GetConfigRequest, GetConfigResponse, WatchConfigRequest};
 use meridian_proto::relay::relay_service_client::RelayServiceClient;
 use meridian_proto::relay::{FollowRequest, ProveRequest};
@@ -13,7 +13,7 @@ use tonic::{Code, Status};
 
 use crate::client::*;
 use crate::daemon::{Answer, Cluster, Running, get, until};
-use crate::node::{KEY, bearing, next, operator, refusal};
+use crate::node::{KEY, Node, bearing, next, operator, refusal};
 use crate::statsig::PROJECT;
 
 /// The edges' operator token.
@@ -204,4 +204,33 @@ async fn each_edge_costs_one_stream() {
         edge.stop().await;
     }
     cluster.stop().await;
+}
+
+/// Calls without `meridian-state-version` are those of an edge that knows only version 1.
+#[tokio::test(flavor = "multi_thread")]
+async fn older_edge_behind_an_edge_holds_back_lists_and_never_gets_their_rows() {
+    let node = Node::start().await;
+    node.add_operator(EDGES, Role::Edge, &[]).await;
+    let edge = Edge::start(&[node.address]);
+    let older = || RelayServiceClient::new(edge.channel());
+    until("the node hears of the older edge", async || {
+        let _ = older().prove(bearing(ProveRequest::default(), EDGES)).await;
+        node.handle.catalog().edge_versions().oldest().is_some()
+    })
+    .await;
+    let list = ChangeIdListRequest {
+        project: shop(),
+        environment: live(),
+        name: "vip".into(),
+        ..Default::default()
+    };
+    let create = async || node.admin().change_id_list(operator(list.clone())).await;
+    assert_refused(&create().await.unwrap_err(), Code::FailedPrecondition, "the edge at 127.0.0.1");
+
+    edge.stop().await;
+    until("the edges are forgotten", async || create().await.is_ok()).await;
+    let request = bearing(FollowRequest { region: "a".to_owned(), ..Default::default() }, EDGES);
+    let mut stream = RelayServiceClient::new(node.channel()).follow(request).await.unwrap().into_inner();
+    assert_eq!(refusal(&next(&mut stream).await.unwrap_err()).reason, "upgrade-needed");
+    node.stop().await;
 }

@@ -62,7 +62,7 @@ proof:
     set -uo pipefail
     outcomes=()
     for recipe in chaos-full chaos-common-mode chaos-upgrade power-loss region-loss one-way rolling-restart bench-failover bench-overload bench \
-        soak "fuzz 600" "sim-soak --seeds 2000" terraform-mutants; do
+        soak "fuzz 600" "sim-soak --seeds 2000" terraform-upgrade terraform-mutants; do
         echo "== just $recipe"
         # shellcheck disable=SC2086 # a recipe and its arguments
         just $recipe && outcomes+=("passed   $recipe") || outcomes+=("FAILED   $recipe")
@@ -123,21 +123,27 @@ backup-s3 BINARY="target/release/meridian":
     node/tests/backup/s3.sh {{BINARY}}
 
 # Form, tests and policy of the Terraform modules, against the real daemon and a stand-in for AWS. Needs Terraform and PyPI.
-terraform-check BINARY="target/release/meridian":
-    terraform/check.sh {{BINARY}}
+terraform-check BINARY="target/release/meridian" *PARTS:
+    terraform/check.sh {{BINARY}} {{PARTS}}
 
-# Breaks the modules on purpose, and fails if their tests do not notice. Needs root. About three minutes.
+# Applies the released modules to a stand-in for AWS, upgrades them, and destroys the cluster.
+terraform-upgrade BINARY="target/release/meridian":
+    terraform/check.sh {{BINARY}} upgrade
+
+# Breaks the modules on purpose, and fails if their tests do not notice. Needs root.
 terraform-mutants BINARY="target/release/meridian":
-    terraform/mutants.sh {{BINARY}}
+    cargo build --release -p meridian-client --example keep_reading
+    terraform/check.sh {{BINARY}} mutants
 
 # Build and operate a local cluster of three regions with Terraform. Needs Terraform and root.
 terraform-local:
     cargo build --release -p meridian -p meridian-client --bins --example keep_reading
     terraform/examples/local/run.sh target/release/meridian target/release/examples/keep_reading
 
-# Regenerate the modules' READMEs and their list of the daemon's settings.
+# Regenerate the modules' READMEs, their copy of the unit, and their list of the daemon's settings.
 terraform-readme BINARY="target/release/meridian":
     terraform/readme.py
+    cp node/packaging/systemd/meridian.service node/packaging/systemd/sysusers.conf terraform/modules/region/machine/
     {{BINARY}} interface --settings > terraform/modules/configuration/known.json
 
 # Measure the cost of metrics and tracing (needs valgrind), and the log lines that sampling saves.

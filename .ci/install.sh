@@ -8,7 +8,7 @@ if ! said=$({ python3 -m venv target/tools && target/tools/bin/pip install --qui
 fi
 
 # One call, because apt-get and dpkg lock what they change.
-packages=(chromium curl e2fsprogs iproute2 jq libfaketime man-db nginx prometheus strace)
+packages=(chromium curl e2fsprogs iproute2 jq libfaketime man-db nftables nginx prometheus python3 strace systemd-container)
 if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then
     echo "SKIPPED installing ${packages[*]}: that takes root and apt-get"
     exit 0

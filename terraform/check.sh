@@ -1,87 +1,135 @@
 #!/usr/bin/env bash
-# Everything about the modules that can be known without an account: form, tables, tests with a stand-in for AWS and with the real
-# daemon, and policy. Usage: check.sh path/to/meridian. What a machine lacks is SKIPPED, with the reason.
-set -euo pipefail
+# Checks the modules without an AWS account. Usage: check.sh path/to/meridian [PART...]
+# The parts run side by side. What this machine cannot run is SKIPPED, with the reason.
+#
+#   form       formatting, generated files, the scripts for the CDN and for replacing a voter
+#   modules    the modules' own tests, with a mocked provider
+#   refusals   the messages of refused plans
+#   policy     checkov
+#   plans      the three-region example with the real provider against moto: options on and off
+#   days       machines that boot from the rendered files, and live through the days of a region
+#
+# These take minutes more, and run only when named:
+#
+#   upgrade    the released modules against moto, their upgrade, and destroy
+#   mutants    plants faults in the modules, which the tests have to notice
+#
+# AWS_PROVIDER_DIR names a directory with another version of the provider. KEEP_READING names that example of the client.
+# shellcheck source=node/tests/harness.sh
+source "$(dirname "$0")/../node/tests/harness.sh"
+shift
+[ $# -gt 0 ] || set -- form modules refusals policy plans days
+reader=$(realpath -m "${KEEP_READING:-$(dirname "$binary")/examples/keep_reading}")
+cd "$here"
+require terraform jq
+# Collecting garbage less often saves much of Terraform's time.
+export CHECKPOINT_DISABLE=1 TF_IN_AUTOMATION=1 TF_CLI_ARGS=-no-color AWS_EC2_METADATA_DISABLED=true GOGC=400
 
-binary=$(realpath "${1:?say which meridian binary}")
-cd "$(dirname "$0")"
-work=$(mktemp -d)
-policy=
-trap '[ -z "$policy" ] || kill "$policy" 2>/dev/null || true; rm -rf "$work"' EXIT
-export CHECKPOINT_DISABLE=1 TF_IN_AUTOMATION=1 TF_CLI_ARGS=-no-color
-# The tests ask the program that is on the path.
-ln -s "$binary" "$work/meridian"
-export PATH=$work:$PATH
-
-skip() { echo "SKIPPED $1"; }
-step() { printf -- '-- %s (%s s)\n' "$1" "$SECONDS"; }
-
-step "tables in the READMEs, settings of the daemon"
-./readme.py --check
-"$binary" interface --settings | diff modules/configuration/known.json - ||
-    { echo "known.json is not what the daemon knows: run \`just terraform-readme\`" >&2; exit 1; }
-
-if ! command -v terraform >/dev/null; then skip "the Terraform modules: terraform is not installed"; exit 0; fi
-policy() {
-    local venv=${CHECKOV_VENV:-"$PWD/../target/checkov-venv"}
-    if [ ! -x "$venv/bin/checkov" ] && ! { python3 -m venv "$venv" && "$venv/bin/pip" install --quiet --disable-pip-version-check 'checkov>=3,<4'; } 2>"$work/pip"; then
-        skip "policy: checkov is not installable: $(tail -n 1 "$work/pip")"
-        return
-    fi
-    "$venv/bin/checkov" --directory . --framework terraform --compact --quiet --skip-download
-}
-# Beside the others: it needs neither Terraform nor much memory.
-policy >"$work/policy" 2>&1 &
-policy=$!
-
-# A mirror of providers that lies on this machine is as good as the registry, and is there without a network.
-if [ ! -e "${TF_CLI_CONFIG_FILE:-}" ]; then
-    unset TF_CLI_CONFIG_FILE
-    mirror=$(find / -maxdepth 5 \( -path /proc -o -path /sys -o -path /tmp -o -name '.?*' -o -name target \) -prune -o \
+# Prints the directory of the AWS provider, from a mirror on this machine or from the registry.
+find_provider() {
+    local mirror
+    mirror=$(find / -maxdepth 3 \( -path /proc -o -path /sys -o -path /tmp -o -name '.?*' \) -prune -o \
         -type d -name registry.terraform.io -printf %h -quit 2>/dev/null || true)
-    if [ -d "$mirror/registry.terraform.io/hashicorp/aws" ]; then
-        export TF_CLI_CONFIG_FILE=$work/terraformrc
-        printf 'provider_installation {\n  filesystem_mirror {\n    path = "%s"\n  }\n}\n' "$mirror" >"$TF_CLI_CONFIG_FILE"
-    fi
-fi
+    [ -d "$mirror/registry.terraform.io/hashicorp/aws" ] || mirror=
+    cp modules/region/versions.tf "$work"
+    terraform -chdir="$work" init -input=false ${mirror:+"-plugin-dir=$mirror"} >"$work/init.log" 2>&1 || return 0
+    realpath "$work"/.terraform/providers/*/hashicorp/aws/*/*/
+}
 
-step "form"
-terraform fmt -check -recursive .
-if command -v shellcheck >/dev/null; then git ls-files '*.sh' | xargs shellcheck --severity=warning; else skip "shellcheck: it is not installed"; fi
+needs_provider() { [ -n "$provider" ] || skip "$part: there is neither a registry nor a mirror for the AWS provider"; }
+
+# Lets all commands of a part share one provider, which takes a second to start. Only mocks can, because they have no region.
+share_provider() {
+    needs_provider
+    local programs=("$provider"/terraform-provider-aws*)
+    "${programs[0]}" -debug >"$work/$part.provider" 2>/dev/null &
+    # shellcheck disable=SC2064 # the id of this process
+    trap "kill $!" EXIT
+    until_ok grep TF_REATTACH_PROVIDERS= "$work/$part.provider"
+    TF_REATTACH_PROVIDERS=$(grep --only-matching '{.*}' "$work/$part.provider")
+    export TF_REATTACH_PROVIDERS
+}
 
 test_in() {
-    step "$1"
-    export TF_DATA_DIR=$work/data/$1
-    if ! terraform -chdir="$1" init -input=false >"$work/log" 2>&1; then
-        if grep --quiet 'registry.terraform.io' "$work/log"; then skip "$1: there is neither a registry nor a mirror for its provider"; return; fi
-        cat "$work/log" >&2
-        exit 1
-    fi
-    terraform -chdir="$1" test
+    echo "$1"
+    terraform -chdir="$1" get >/dev/null
+    terraform -chdir="$1" test "${@:2}"
 }
 
-# One after the other: each provider takes half a gigabyte.
-test_in modules/topology
-test_in modules/configuration
-test_in modules/global
-if [ "$(id -u)" = 0 ]; then
+check_form() {
+    local stale="is out of date: run \`just terraform-readme\`"
+    ./readme.py --check
+    "$binary" interface --settings | diff modules/configuration/known.json - || fail "known.json $stale"
+    for file in meridian.service sysusers.conf; do
+        diff "../node/packaging/systemd/$file" "modules/region/machine/$file" || fail "the copy of $file $stale"
+    done
+    terraform fmt -check -recursive .
+    for file in examples/*/*.example image/*.hcl; do terraform fmt - <"$file" | diff "$file" -; done
+    tests/replace.sh
+    require node
+    node tests/uncacheable.js
+}
+
+check_modules() {
+    test_in modules/topology
+    test_in modules/configuration
+    share_provider
     test_in modules/region
-    test_in examples/aws-single-region-dev
-    test_in examples/aws-three-regions
-else
-    skip "the regions in AWS: the first start of a machine can only be played by root"
-fi
+    test_in modules/global
+    test_in examples/aws-single-region-dev -var-file=terraform.tfvars.example
+}
 
-step "what is said when a plan is refused"
-if ! command -v jq >/dev/null; then
-    skip "refusals: there is no jq"
-else
-    DATA=$work/data ./refusals.sh "$([ ! -d "$work/data/modules/region/providers" ] || echo all)"
-fi
+check_refusals() {
+    share_provider
+    tests/refusals.sh
+}
 
-step "policy"
-status=0
-wait "$policy" || status=$?
-cat "$work/policy"
-[ "$status" = 0 ] || exit "$status"
-step "done"
+check_policy() {
+    local venv=${CHECKOV_VENV:-$target/checkov-venv}
+    [ -x "$venv/bin/checkov" ] || reason=$(install_packages pip "$venv" 'checkov>=3,<4') || skip "policy: $reason"
+    # Examples and tests have no resources of their own, and would have each module checked once for every use.
+    "$venv/bin/checkov" --directory modules --skip-path tests --framework terraform --compact --quiet --skip-download
+}
+
+check_plans() {
+    local venv=$target/moto-venv isolated=(unshare --map-root-user --net --pid --mount-proc --kill-child)
+    needs_provider
+    "${isolated[@]}" ip link set lo up || skip "plans: this machine gives no network namespaces"
+    reason=$(install_packages pip "$venv" 'moto[server,s3]>=5,<6') || skip "plans: $reason"
+    "${isolated[@]}" "$venv/bin/python" -B tests/plans.py "$work/$part" "$part"
+}
+
+check_upgrade() { check_plans; }
+
+check_days() {
+    share_provider
+    tests/days/run.sh "$binary" "$reader"
+}
+
+check_mutants() {
+    share_provider
+    tests/mutants.sh "$binary" "$reader"
+}
+
+for part; do declare -F "check_$part" >/dev/null || fail "there is no part $part: the head of $0 lists them"; done
+provider=${AWS_PROVIDER_DIR:-$(find_provider)}
+# With an override, Terraform does not hash the provider's 700 MB for every command.
+export TF_CLI_CONFIG_FILE=$work/terraformrc
+printf 'provider_installation {\n  dev_overrides { "hashicorp/aws" = "%s" }\n}\n' "${provider:-$work}" >"$TF_CLI_CONFIG_FILE"
+
+declare -A running
+for part; do
+    (
+        export TF_DATA_DIR=$work/$part.data
+        "check_$part"
+        echo "passed after $SECONDS s"
+    ) >"$work/$part.out" 2>&1 &
+    running[$part]=$!
+done
+failed=()
+for part; do
+    wait "${running[$part]}" || failed+=("$part")
+    echo "-- $part"
+    cat "$work/$part.out"
+done
+[ ${#failed[@]} = 0 ] || fail "Terraform: ${failed[*]}"

@@ -36,3 +36,5 @@ scrape_configs:
     relabel_configs:
       - { source_labels: [__meta_ec2_instance_id], target_label: instance_id }
       - { source_labels: [__meta_ec2_availability_zone], target_label: availability_zone }
+      # Edges sign their own certificates. Scrape them with a copy of this job that keeps them and sets insecure_skip_verify.
+      - { source_labels: [__meta_ec2_tag_Role], regex: edge, action: drop }

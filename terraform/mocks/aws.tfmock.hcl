@@ -53,3 +53,15 @@ mock_resource "aws_wafv2_web_acl" {
 mock_resource "aws_cloudfront_distribution" {
   defaults = { domain_name = "d111111abcdef8.cloudfront.net", hosted_zone_id = "Z2FDTNDATAQYW2" }
 }
+mock_resource "aws_cloudfront_function" {
+  defaults = { arn = "arn:aws:cloudfront::123456789012:function/acme-uncacheable" }
+}
+mock_data "aws_ami" {
+  defaults = { architecture = "arm64", root_device_name = "/dev/sda1" }
+}
+mock_data "aws_ec2_instance_type" {
+  defaults = { supported_architectures = ["arm64"] }
+}
+mock_data "aws_ec2_instance_type_offerings" {
+  defaults = { locations = ["us-east-1a", "us-east-1b", "us-east-1c", "eu-west-1a", "eu-west-1b", "eu-west-1c"] }
+}

@@ -1,5 +1,5 @@
 # Three voters and a learner in one region, to try things out in AWS. If the region is lost, so is the cluster; `terraform
-# destroy` removes all of it, backups too.
+# destroy` removes all of it, backups too. To save an authority, its learner can sign for voters.
 
 terraform {
   required_version = ">= 1.9.0, < 2.0.0"
@@ -7,7 +7,7 @@ terraform {
   required_providers {
     aws = {
       source  = "hashicorp/aws"
-      version = ">= 5.60.0, < 6.0.0"
+      version = ">= 5.60.0, < 7.0.0"
     }
   }
 }
@@ -28,6 +28,7 @@ module "authority" {
   source     = "../../modules/authority"
   cluster_id = var.cluster_id
   region     = var.region
+  tags       = var.tags
 }
 
 module "region" {
@@ -48,4 +49,6 @@ module "region" {
   learners                 = { min = 1, max = 2, instance_type = "t4g.small", volume_gib = 10 }
   settings                 = { raft = { profile = "lan" } }
   may_be_destroyed         = true
+  permissions_boundary_arn = var.permissions_boundary_arn
+  tags                     = var.tags
 }

@@ -16,7 +16,7 @@ variable "account_id" {
 }
 
 variable "image_id" {
-  description = "Image of the machines."
+  description = "Image of the machines, for arm64."
   type        = string
 }
 
@@ -45,4 +45,17 @@ variable "operator_networks" {
   description = "Networks of operators."
   type        = list(string)
   default     = []
+}
+
+variable "permissions_boundary_arn" {
+  description = "Policy that bounds the roles of the machines."
+  type        = string
+  default     = null
+}
+
+variable "tags" {
+  description = "Tags for every resource that takes them."
+  type        = map(string)
+  default     = {}
+  nullable    = false
 }

@@ -9,7 +9,7 @@ terraform {
   required_providers {
     aws = {
       source  = "hashicorp/aws"
-      version = ">= 5.60.0, < 6.0.0"
+      version = ">= 5.60.0, < 7.0.0"
     }
   }
 }
@@ -44,6 +44,9 @@ locals {
   authority_certificates = [
     module.authority_us_east_1.certificate, module.authority_us_west_2.certificate, module.authority_eu_west_1.certificate,
   ]
+  learner_authority_certificates = [
+    module.learner_authority_us_east_1.certificate, module.learner_authority_us_west_2.certificate, module.learner_authority_eu_west_1.certificate,
+  ]
   # Up to 110 ms between voters.
   settings = { raft = { profile = "wan" } }
 }
@@ -53,6 +56,16 @@ module "authority_us_east_1" {
   providers  = { aws = aws.us_east_1 }
   cluster_id = var.cluster_id
   region     = "us-east-1"
+  tags       = var.tags
+}
+
+module "learner_authority_us_east_1" {
+  source     = "../../modules/authority"
+  providers  = { aws = aws.us_east_1 }
+  cluster_id = var.cluster_id
+  region     = "us-east-1"
+  name       = "learners"
+  tags       = var.tags
 }
 
 module "authority_us_west_2" {
@@ -60,6 +73,16 @@ module "authority_us_west_2" {
   providers  = { aws = aws.us_west_2 }
   cluster_id = var.cluster_id
   region     = "us-west-2"
+  tags       = var.tags
+}
+
+module "learner_authority_us_west_2" {
+  source     = "../../modules/authority"
+  providers  = { aws = aws.us_west_2 }
+  cluster_id = var.cluster_id
+  region     = "us-west-2"
+  name       = "learners"
+  tags       = var.tags
 }
 
 module "authority_eu_west_1" {
@@ -67,6 +90,16 @@ module "authority_eu_west_1" {
   providers  = { aws = aws.eu_west_1 }
   cluster_id = var.cluster_id
   region     = "eu-west-1"
+  tags       = var.tags
+}
+
+module "learner_authority_eu_west_1" {
+  source     = "../../modules/authority"
+  providers  = { aws = aws.eu_west_1 }
+  cluster_id = var.cluster_id
+  region     = "eu-west-1"
+  name       = "learners"
+  tags       = var.tags
 }
 
 module "us_east_1" {
@@ -79,6 +112,7 @@ module "us_east_1" {
   image_id                 = var.regions["us-east-1"].image_id
   listener_certificate_arn = var.regions["us-east-1"].certificate_arn
   join_token_secret_arn    = var.regions["us-east-1"].join_token_secret_arn
+  edges                    = var.regions["us-east-1"].edges
   authority_arn            = module.authority_us_east_1.arn
   authority_certificates   = local.authority_certificates
   join_token_sha256        = var.join_token_sha256
@@ -87,6 +121,11 @@ module "us_east_1" {
   oncall_endpoints         = var.oncall_endpoints
   settings                 = local.settings
   may_be_destroyed         = var.may_be_destroyed
+  permissions_boundary_arn = var.permissions_boundary_arn
+  tags                     = var.tags
+
+  learner_authority_arn          = var.separate_learners ? module.learner_authority_us_east_1.arn : null
+  learner_authority_certificates = local.learner_authority_certificates
 }
 
 module "us_west_2" {
@@ -99,6 +138,7 @@ module "us_west_2" {
   image_id                 = var.regions["us-west-2"].image_id
   listener_certificate_arn = var.regions["us-west-2"].certificate_arn
   join_token_secret_arn    = var.regions["us-west-2"].join_token_secret_arn
+  edges                    = var.regions["us-west-2"].edges
   authority_arn            = module.authority_us_west_2.arn
   authority_certificates   = local.authority_certificates
   join_token_sha256        = var.join_token_sha256
@@ -107,6 +147,11 @@ module "us_west_2" {
   oncall_endpoints         = var.oncall_endpoints
   settings                 = local.settings
   may_be_destroyed         = var.may_be_destroyed
+  permissions_boundary_arn = var.permissions_boundary_arn
+  tags                     = var.tags
+
+  learner_authority_arn          = var.separate_learners ? module.learner_authority_us_west_2.arn : null
+  learner_authority_certificates = local.learner_authority_certificates
 }
 
 module "eu_west_1" {
@@ -119,6 +164,7 @@ module "eu_west_1" {
   image_id                 = var.regions["eu-west-1"].image_id
   listener_certificate_arn = var.regions["eu-west-1"].certificate_arn
   join_token_secret_arn    = var.regions["eu-west-1"].join_token_secret_arn
+  edges                    = var.regions["eu-west-1"].edges
   authority_arn            = module.authority_eu_west_1.arn
   authority_certificates   = local.authority_certificates
   join_token_sha256        = var.join_token_sha256
@@ -127,6 +173,11 @@ module "eu_west_1" {
   oncall_endpoints         = var.oncall_endpoints
   settings                 = local.settings
   may_be_destroyed         = var.may_be_destroyed
+  permissions_boundary_arn = var.permissions_boundary_arn
+  tags                     = var.tags
+
+  learner_authority_arn          = var.separate_learners ? module.learner_authority_eu_west_1.arn : null
+  learner_authority_certificates = local.learner_authority_certificates
 }
 
 module "east_to_west" {
@@ -134,6 +185,7 @@ module "east_to_west" {
   providers = { aws.one = aws.us_east_1, aws.other = aws.us_west_2 }
   one       = module.us_east_1.network
   other     = module.us_west_2.network
+  tags      = var.tags
 }
 
 module "east_to_europe" {
@@ -141,6 +193,7 @@ module "east_to_europe" {
   providers = { aws.one = aws.us_east_1, aws.other = aws.eu_west_1 }
   one       = module.us_east_1.network
   other     = module.eu_west_1.network
+  tags      = var.tags
 }
 
 module "west_to_europe" {
@@ -148,6 +201,7 @@ module "west_to_europe" {
   providers = { aws.one = aws.us_west_2, aws.other = aws.eu_west_1 }
   one       = module.us_west_2.network
   other     = module.eu_west_1.network
+  tags      = var.tags
 }
 
 module "global" {
@@ -157,6 +211,7 @@ module "global" {
   domain              = var.domain
   zone_id             = var.zone_id
   cdn_certificate_arn = var.cdn_certificate_arn
+  tags                = var.tags
   regions = {
     us-east-1 = module.us_east_1.balancer
     us-west-2 = module.us_west_2.balancer

@@ -20,11 +20,12 @@ variable "zone_id" {
 }
 
 variable "regions" {
-  description = "What has to be there before, in each region: the image, the certificate for clients, the secret with the join token."
+  description = "What has to be there before, in each region: the image, the certificate for clients, the secret with the join token. `edges` adds edges."
   type = map(object({
     image_id              = string
     certificate_arn       = optional(string)
     join_token_secret_arn = string
+    edges                 = optional(object({ token_secret_arn = string }))
   }))
 
   validation {
@@ -71,4 +72,24 @@ variable "lost_disks" {
   description = "Voter by name, and how many disks it has lost."
   type        = map(number)
   default     = {}
+}
+
+variable "separate_learners" {
+  description = "Let authorities of their own sign for learners. A cluster from before these authorities sets it to false until its voters are rolled."
+  type        = bool
+  default     = true
+  nullable    = false
+}
+
+variable "permissions_boundary_arn" {
+  description = "Policy that bounds the roles of the machines."
+  type        = string
+  default     = null
+}
+
+variable "tags" {
+  description = "Tags for every resource that takes them."
+  type        = map(string)
+  default     = {}
+  nullable    = false
 }

@@ -5,7 +5,7 @@ set -euo pipefail
 
 skip() { echo "SKIPPED the local cluster: $1"; exit 0; }
 [ "$(id -u)" = 0 ] || skip "network namespaces need root"
-for tool in terraform jq curl ip nsenter; do command -v "$tool" >/dev/null || skip "there is no $tool"; done
+for tool in terraform jq curl ip nsenter nft openssl; do command -v "$tool" >/dev/null || skip "there is no $tool"; done
 probe=meridian-probe-$$
 ip netns add "$probe" 2>/dev/null || skip "this machine gives no network namespaces"
 ip netns delete "$probe"
@@ -59,7 +59,11 @@ publish() {
 reached_everybody() {
     local node
     for node in $(addresses); do
-        meridian get shop/live --at-least-version "$version" --endpoints "${node#*=}" --deadline 1m | grep --quiet "$version" || return 1
+        # On a busy machine a connection can time out, and the command has no other node to try.
+        for _ in 1 2 3 4 5; do
+            meridian get shop/live --at-least-version "$version" --endpoints "${node#*=}" --deadline 1m | grep --quiet "$version" && continue 2
+        done
+        return 1
     done
 }
 
@@ -73,6 +77,12 @@ step "project" meridian project create shop
 step "environment" meridian env create shop/live
 step "publish" publish
 step "it has reached every node" reached_everybody
+as_in_the_cloud() {
+    [ "$(stat --format %u .cluster/nodes/us-east-1/data/identity)" = 740 ] &&
+        fails "(28)" nsenter --net=/run/netns/local-wan curl -sS --max-time 1 http://10.78.1.16:7401 &&
+        fails "verification failed" openssl verify -CAfile .cluster/nodes/us-east-1/ca.pem .cluster/nodes/ap-south-learner-1/peer.pem
+}
+step "nodes have a user and a firewall, and learners another authority" as_in_the_cloud
 
 step "learners: from one to three" apply -var learners=3
 nsenter --net=/run/netns/local-wan "$reader_binary" --endpoints "$(addresses | paste -sd ,)" --region ap-south \
@@ -108,8 +118,8 @@ step "a setting that a node refuses: none is stopped" \
 # A later version, which has another byte at its end; and one that cannot even start.
 new=$work/new broken=$work/broken
 { cat "$TF_VAR_meridian"; echo; } >"$new"
-printf '#!/bin/sh\n[ "$1" != serve ] || { echo "out of order" >&2; exit 1; }\nexec %q "$@"\n' "$TF_VAR_meridian" >"$broken"
-chmod +x "$new" "$broken"
+printf '#!/bin/sh\n[ "$1" != serve ] || { echo "out of order" >&2; exit 1; }\nexec %q "$@"\n' "$new" >"$broken"
+chmod 755 "$work" "$new" "$broken"
 step "a version that does not start: the first node is down, and the roll ends" \
     fails "out of order" apply "${keep[@]}" -var "meridian=$broken"
 [ "$(jq --argjson before "$before" '$before - . | length' <<<"$(running)")" = 1 ] || { meridian status; echo "FAILED: more than one node was touched" >&2; exit 1; }
@@ -118,7 +128,7 @@ step "a version that starts, with another setting: node after node, and the lear
     apply "${keep[@]}" -var learners=2 -var "meridian=$new" -var 'settings={limits={streams=40000}}'
 run_it() {
     local pid
-    for pid in $(meridian status --output json | jq '.nodes[].pid'); do [ "$(readlink "/proc/$pid/exe")" = "$new" ] || return 1; done
+    for pid in $(meridian status --output json | jq '.nodes[].pid'); do [ "/proc/$pid/exe" -ef "$new" ] || return 1; done
 }
 step "every node runs it" run_it
 step "publish" publish
@@ -132,7 +142,8 @@ last=$(grep answered "$work/reader" | tail -n 1)
 echo "the application: ${last##*region }"
 grep --quiet ' 0 failed, 0 backwards' <<<"$last" || { echo "FAILED: reads" >&2; grep -v answered "$work/reader" >&2; exit 1; }
 
+pids=$(meridian status --output json | jq '.nodes[].pid')
 step "destroy" terraform destroy "${state[@]}" -input=false -auto-approve "${keep[@]}"
-left=$(ip netns list | grep '^local-' || true)$(ls -d .cluster 2>/dev/null || true)$(pgrep -f "$PWD/.cluster" || true)
+left=$(ip netns list | grep '^local-' || true)$(ls -d .cluster 2>/dev/null || true)$(for pid in $pids; do readlink "/proc/$pid/exe" || true; done)
 [ -z "$left" ] || { echo "FAILED: destroy left this behind: $left" >&2; exit 1; }
 echo "OK: nothing is left behind"

@@ -5,14 +5,14 @@ resource "aws_acmpca_certificate_authority" "this" {
   type                            = "ROOT"
   usage_mode                      = "SHORT_LIVED_CERTIFICATE"
   permanent_deletion_time_in_days = 30
-  tags                            = { Cluster = var.cluster_id }
+  tags                            = merge(var.tags, { Cluster = var.cluster_id })
 
   certificate_authority_configuration {
     key_algorithm     = "EC_prime256v1"
     signing_algorithm = "SHA256WITHECDSA"
     subject {
       organization = var.cluster_id
-      common_name  = "Meridian authority, ${var.region}"
+      common_name  = "Meridian ${var.name}, ${var.region}"
     }
   }
 }

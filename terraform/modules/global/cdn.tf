@@ -31,6 +31,13 @@ resource "aws_cloudfront_cache_policy" "config" {
   }
 }
 
+resource "aws_cloudfront_function" "uncacheable" {
+  count   = local.cdn
+  name    = "${var.cluster_id}-uncacheable"
+  runtime = "cloudfront-js-2.0"
+  code    = templatefile("${path.module}/uncacheable.js", { origin = "https://http.${var.domain}:8443" })
+}
+
 resource "aws_cloudfront_distribution" "config" {
   #checkov:skip=CKV_AWS_86:Nodes count requests. A log of each would be a record of users that nobody needs.
   #checkov:skip=CKV_AWS_310:The origin is a name that leads to whichever region serves.
@@ -45,6 +52,7 @@ resource "aws_cloudfront_distribution" "config" {
   comment         = "${var.cluster_id}: config over HTTP"
   aliases         = ["config.${var.domain}"]
   web_acl_id      = aws_wafv2_web_acl.cdn[0].arn
+  tags            = local.tags
 
   origin {
     origin_id   = "nearest"
@@ -63,6 +71,10 @@ resource "aws_cloudfront_distribution" "config" {
     viewer_protocol_policy = "https-only"
     cache_policy_id        = aws_cloudfront_cache_policy.config[0].id
     compress               = true
+    function_association {
+      event_type   = "viewer-request"
+      function_arn = aws_cloudfront_function.uncacheable[0].arn
+    }
   }
   # What went wrong is asked again soon.
   dynamic "custom_error_response" {
@@ -102,6 +114,7 @@ resource "aws_wafv2_web_acl" "cdn" {
   count = local.cdn
   name  = "${var.cluster_id}-cdn"
   scope = "CLOUDFRONT"
+  tags  = local.tags
 
   default_action {
     allow {}

@@ -25,7 +25,7 @@ variable "zone_id" {
 
 variable "regions" {
   description = "Output `balancer` of the module region, by region."
-  type        = map(object({ dns_name = string, zone_id = string, alarm = string }))
+  type        = map(object({ dns_name = string, zone_id = string, alarm = string, public = optional(bool, false) }))
 
   validation {
     condition     = length(var.regions) > 0
@@ -66,4 +66,11 @@ variable "requests_per_5_minutes" {
     condition     = var.requests_per_5_minutes >= 100 && var.requests_per_5_minutes <= 2000000000
     error_message = "requests_per_5_minutes is ${var.requests_per_5_minutes}: the firewall takes 100 to 2,000,000,000."
   }
+}
+
+variable "tags" {
+  description = "Tags for every resource that takes them."
+  type        = map(string)
+  default     = {}
+  nullable    = false
 }

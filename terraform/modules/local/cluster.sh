@@ -8,6 +8,9 @@ set -euo pipefail
 
 wan=$CLUSTER-wan
 region=$CLUSTER-region-${REGION:-}
+authorities=$DIRECTORY/authorities
+# The id that the package gives the user meridian.
+user=740
 
 # Not before the directory is known to be ours: it is removed with the cluster.
 may_begin() {
@@ -22,6 +25,10 @@ cluster_up() {
     cd "$DIRECTORY"
     # The authority comes with a first certificate, which nobody uses.
     "$MERIDIAN" cert dev --dir "$DIRECTORY/certificates" --cluster-id "$CLUSTER" --node 1=localhost >/dev/null
+    # With a release that cannot tell authorities apart, that one signs for all nodes.
+    if [[ $("$MERIDIAN" interface --settings 2>/dev/null) == *learner_ca_file* ]]; then
+        install -D --mode 644 certificates/ca.pem "$authorities/first-voter/ca.pem"
+    fi
     for token in operator join; do
         od -An -N24 -tx1 /dev/urandom | tr -d ' \n' >"$token-token"
         sha256sum <"$token-token" | cut -d ' ' -f 1 >"$token-token-sha256"
@@ -45,6 +52,37 @@ region_up() {
     ip -n "$region" link set uplink master lan up
     ip -n "$region" link set lan up
     ip -n "$wan" link set "region-$NUMBER" master wan up
+    [ -d "$authorities" ] || return 0
+    exec 9<"$authorities"
+    flock 9
+    for role in voter learner; do
+        [ -d "$authorities/$REGION-$role" ] ||
+            "$MERIDIAN" cert dev --dir "$authorities/$REGION-$role" --cluster-id "$CLUSTER" --node 1=localhost >/dev/null
+    done
+    cat "$authorities"/*/ca.pem >"$DIRECTORY/certificates/ca.pem"
+    # Running nodes load these by themselves.
+    for home in "$DIRECTORY"/nodes/*; do [ ! -e "$home/ca.pem" ] || trust; done
+}
+
+trust() {
+    cat "$authorities"/*-voter/ca.pem >"$home/ca.pem"
+    cat "$authorities"/*-learner/ca.pem >"$home/learner-ca.pem"
+}
+
+# As the security groups in AWS do it for voters. Operators and clients have the first address of the network.
+firewall() {
+    command -v nft >/dev/null || { echo "$NAME has no firewall, because nft is not installed" >&2; return; }
+    nsenter --net="/run/netns/$node" nft --file - <<RULES
+table ip meridian {
+    chain input {
+        type filter hook input priority 0; policy drop
+        iif lo accept
+        ct state established,related accept
+        ip saddr ${ADDRESS%.*.*}.0.1 tcp dport != 7401 accept
+        ip saddr != ${ADDRESS%.*.*}.0.1 tcp dport 7400-7401 accept
+    }
+}
+RULES
 }
 
 region_down() {
@@ -59,13 +97,15 @@ of_node() {
 }
 
 node_up() {
-    local port=port-${ADDRESS##*.}
+    local port=port-${ADDRESS##*.} signer=$authorities/$REGION-${SIGNER:-voter}
+    [ -d "$authorities" ] || signer=$DIRECTORY/certificates
     ip netns add "$node"
     ip -n "$region" link add "$port" type veth peer name eth0 netns "$node"
     ip -n "$region" link set "$port" master lan up
     ip -n "$node" link set lo up
     ip -n "$node" address add "$ADDRESS/16" dev eth0
     ip -n "$node" link set eth0 up
+    firewall
 
     # A learner has an id for each of its lives, as an instance in a cloud has: ids are not used again.
     [ -n "${NODE_ID:-}" ] || NODE_ID=$((16#$(od -An -N6 -tx1 /dev/urandom | tr -d ' \n')))
@@ -75,19 +115,21 @@ node_up() {
         echo "$NODE_ID" >"$home/id"
     fi
     # One at a time: each call renews what clients show, too.
-    flock "$DIRECTORY/certificates" "$MERIDIAN" cert dev --renew --dir "$DIRECTORY/certificates" --cluster-id "$CLUSTER" \
+    flock "$signer" "$MERIDIAN" cert dev --renew --dir "$signer" --cluster-id "$CLUSTER" \
         --node "$NODE_ID=$ADDRESS,localhost" --days 365 >/dev/null
-    mv "$DIRECTORY/certificates/node-$NODE_ID"/*.pem "$home/"
+    mv "$signer/node-$NODE_ID"/*.pem "$home/"
     cat >"$home/environment" <<VARIABLES
 MERIDIAN_NODE_ID=$NODE_ID
 MERIDIAN_ZONE=$ZONE
-MERIDIAN_DATA_DIR=$home/data
 MERIDIAN_ADVERTISE__GRPC=$ADDRESS:7400
 MERIDIAN_ADVERTISE__PEER=$ADDRESS:7401
 MERIDIAN_AUTH__OPERATOR_TOKEN_SHA256=$(cat "$DIRECTORY/operator-token-sha256")
 MERIDIAN_JOIN__TOKEN_SHA256=$(cat "$DIRECTORY/join-token-sha256")
-MERIDIAN_JOIN__TOKEN_FILE=$DIRECTORY/join-token
 VARIABLES
+    if [ -d "$authorities" ]; then
+        trust
+        echo MERIDIAN_PEER_TLS__LEARNER_CA_FILE=/run/node/learner-ca.pem >>"$home/environment"
+    fi
     start
 }
 
@@ -110,15 +152,23 @@ what_to_run() {
 check() {
     local variables
     mapfile -t variables <"$home/environment"
-    meridian=(nsenter --net="/run/netns/$node" env -i "${variables[@]}" "$MERIDIAN")
-    "${meridian[@]}" check-config "$home/node.json" >/dev/null
+    cp "$DIRECTORY/join-token" "$home/"
+    chown "$user:$user" "$home" "$home"/*
+    # The node sees its directory and the program in a /run of its own, because its user may not enter the directories above them.
+    meridian=(nsenter --net="/run/netns/$node" unshare --mount sh -ec 'mount -t tmpfs tmpfs /run
+        mkdir /run/node; mount --bind "$0" /run/node
+        touch /run/meridian; mount --bind "$1" /run/meridian
+        shift; cd /run/node; exec "$@"' "$home" "$MERIDIAN" setpriv --reuid "$user" --regid "$user" --clear-groups
+        env -i "${variables[@]}" MERIDIAN_DATA_DIR=/run/node/data MERIDIAN_JOIN__TOKEN_FILE=/run/node/join-token /run/meridian)
+    "${meridian[@]}" check-config /run/node/node.json >/dev/null
 }
 
 start() {
     check
+    chown --recursive "$user:$user" "$home"
     what_to_run >"$home/running"
     # Terraform waits until nobody has its pipes any more, and Ctrl-C is for Terraform.
-    setsid "${meridian[@]}" serve --config "$home/node.json" >>"$home/log" 2>&1 </dev/null &
+    setsid "${meridian[@]}" serve --config /run/node/node.json >>"$home/log" 2>&1 </dev/null &
 }
 
 stop() {

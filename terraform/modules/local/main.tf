@@ -119,7 +119,7 @@ resource "terraform_data" "voter" {
 # A learner joins by itself, and leaves for good when it is destroyed.
 resource "terraform_data" "learner" {
   for_each         = module.topology.learners
-  input            = merge(local.environments[each.key], { ROLE = "learner" })
+  input            = merge(local.environments[each.key], { ROLE = "learner", SIGNER = var.separate_learners ? "learner" : "voter" })
   triggers_replace = [terraform_data.region[each.value.region].id, each.value]
   depends_on       = [terraform_data.configuration, terraform_data.voter]
 

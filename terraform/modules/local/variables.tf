@@ -58,3 +58,10 @@ variable "settings" {
   type        = any
   default     = {}
 }
+
+variable "separate_learners" {
+  description = "Let authorities of their own sign for new learners, which then cannot be promoted."
+  type        = bool
+  default     = true
+  nullable    = false
+}

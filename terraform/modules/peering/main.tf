@@ -5,14 +5,14 @@ resource "aws_vpc_peering_connection" "this" {
   vpc_id      = var.one.vpc_id
   peer_vpc_id = var.other.vpc_id
   peer_region = var.other.region
-  tags        = { Name = "${var.one.region} ${var.other.region}" }
+  tags        = merge(var.tags, { Name = "${var.one.region} ${var.other.region}" })
 }
 
 resource "aws_vpc_peering_connection_accepter" "this" {
   provider                  = aws.other
   vpc_peering_connection_id = aws_vpc_peering_connection.this.id
   auto_accept               = true
-  tags                      = { Name = "${var.one.region} ${var.other.region}" }
+  tags                      = merge(var.tags, { Name = "${var.one.region} ${var.other.region}" })
 }
 
 resource "aws_route" "one" {

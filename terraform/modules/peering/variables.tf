@@ -12,3 +12,10 @@ variable "other" {
     error_message = "Both sides are ${var.one.region}: a region needs no way to itself."
   }
 }
+
+variable "tags" {
+  description = "Tags for every resource that takes them."
+  type        = map(string)
+  default     = {}
+  nullable    = false
+}

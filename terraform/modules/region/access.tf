@@ -6,17 +6,35 @@ locals {
   # With which a machine is let in: where each kind finds it.
   token_secrets = merge({ voter = var.join_token_secret_arn, learner = var.join_token_secret_arn }, var.edges == null ? {} : { edge = var.edges.token_secret_arn })
 
+  # IAM cannot restrict the names in a certificate, so only a second authority keeps a learner from signing as a voter.
+  signers = { voter = var.authority_arn, learner = var.learner_authority_arn == null ? var.authority_arn : var.learner_authority_arn }
+  may_sign = { for kind, authority in local.signers : kind => [
+    {
+      Sid      = "SignCertificates"
+      Effect   = "Allow"
+      Action   = ["acm-pca:IssueCertificate"]
+      Resource = [authority]
+      # Certificates of nodes, never an authority's.
+      Condition = { StringEquals = { "acm-pca:TemplateArn" = local.certificate_template } }
+    },
+    { Sid = "ReadCertificates", Effect = "Allow", Action = ["acm-pca:GetCertificate"], Resource = [authority] },
+  ] }
+
+  # Not AmazonSSMManagedInstanceCore, which may read every parameter of the account.
+  may_open_shell = {
+    Sid       = "Shell"
+    Effect    = "Allow"
+    Action    = ["ssm:UpdateInstanceInformation", "ssmmessages:CreateControlChannel", "ssmmessages:CreateDataChannel", "ssmmessages:OpenControlChannel", "ssmmessages:OpenDataChannel"]
+    Resource  = ["*"]
+    Condition = { StringEquals = { "aws:RequestedRegion" = var.region } }
+  }
+
+  log_group_arn = "arn:aws:logs:${var.region}:${var.account_id}:log-group:${local.prefix}"
+
   may = merge({
     all = [
-      {
-        Sid      = "SignCertificates"
-        Effect   = "Allow"
-        Action   = ["acm-pca:IssueCertificate"]
-        Resource = [var.authority_arn]
-        # Certificates of nodes, never an authority's.
-        Condition = { StringEquals = { "acm-pca:TemplateArn" = local.certificate_template } }
-      },
-      { Sid = "ReadCertificates", Effect = "Allow", Action = ["acm-pca:GetCertificate"], Resource = [var.authority_arn] },
+      { Sid = "Authorities", Effect = "Allow", Action = ["ssm:GetParameter"], Resource = ["arn:aws:ssm:${var.region}:${var.account_id}:parameter${local.prefix}/*"] },
+      { Sid = "Logs", Effect = "Allow", Action = ["logs:CreateLogStream", "logs:PutLogEvents"], Resource = ["${local.log_group_arn}:*"] },
       {
         Sid       = "Report"
         Effect    = "Allow"
@@ -48,7 +66,7 @@ locals {
       {
         Sid      = "JoinAndLeave"
         Effect   = "Allow"
-        Action   = ["autoscaling:CompleteLifecycleAction"]
+        Action   = ["autoscaling:CompleteLifecycleAction", "autoscaling:SetInstanceHealth"]
         Resource = ["arn:aws:autoscaling:${var.region}:${var.account_id}:autoScalingGroup:*:autoScalingGroupName/${group.name}"]
       },
     ]
@@ -56,8 +74,9 @@ locals {
 }
 
 resource "aws_iam_role" "node" {
-  for_each = local.token_secrets
-  name     = "${var.cluster_id}-${each.key}-${var.region}"
+  for_each             = local.token_secrets
+  name                 = "${var.cluster_id}-${each.key}-${var.region}"
+  permissions_boundary = var.permissions_boundary_arn
   assume_role_policy = jsonencode({
     Version   = "2012-10-17"
     Statement = [{ Effect = "Allow", Action = "sts:AssumeRole", Principal = { Service = "ec2.amazonaws.com" } }]
@@ -69,11 +88,13 @@ resource "aws_iam_role_policy" "node" {
   for_each = aws_iam_role.node
   name     = "node"
   role     = each.value.name
-  policy = jsonencode({ Version = "2012-10-17", Statement = concat(
+  policy = jsonencode({ Version = "2012-10-17", Statement = flatten([
     [{ Sid = "Token", Effect = "Allow", Action = ["secretsmanager:GetSecretValue"], Resource = [local.token_secrets[each.key]] }],
     local.may.all,
-    [for statement in local.may[each.key] : statement],
-  ) })
+    [for kind, statements in local.may_sign : statements if kind == each.key],
+    var.shell ? [local.may_open_shell] : [],
+    local.may[each.key],
+  ]) })
 }
 
 resource "aws_iam_instance_profile" "node" {
@@ -98,6 +119,14 @@ resource "aws_kms_key" "this" {
         Action    = ["kms:Decrypt", "kms:GenerateDataKey*"]
         Resource  = "*"
         Condition = { StringEquals = { "aws:SourceAccount" = var.account_id } }
+      },
+      {
+        Sid       = "Logs"
+        Effect    = "Allow"
+        Principal = { Service = "logs.${var.region}.amazonaws.com" }
+        Action    = ["kms:Encrypt*", "kms:Decrypt*", "kms:ReEncrypt*", "kms:GenerateDataKey*", "kms:Describe*"]
+        Resource  = "*"
+        Condition = { ArnEquals = { "kms:EncryptionContext:aws:logs:arn" = local.log_group_arn } }
       },
     ]
   })

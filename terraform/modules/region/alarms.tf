@@ -13,6 +13,23 @@ resource "aws_sns_topic_subscription" "oncall" {
   endpoint  = each.value
 }
 
+check "alarms_reach_an_engineer" {
+  assert {
+    condition     = var.may_be_destroyed || length(var.oncall_endpoints) > 0
+    error_message = "oncall_endpoints is empty, so the alarms of ${var.region} page no engineer unless you subscribe to the output oncall_topic_arn."
+  }
+}
+
+resource "aws_cloudwatch_event_rule" "refresh_failed" {
+  name = "${var.cluster_id}-refresh-failed"
+  tags = local.tags
+  event_pattern = jsonencode({
+    source      = ["aws.autoscaling"]
+    detail-type = ["EC2 Auto Scaling Instance Refresh Failed"]
+    detail      = { AutoScalingGroupName = [for group in local.readers : group.name] }
+  })
+}
+
 locals {
   region_dimensions = { Cluster = var.cluster_id, Region = var.region }
   clients_served    = { LoadBalancer = aws_lb.this.arn_suffix, TargetGroup = aws_lb_target_group.this["grpc"].arn_suffix }
@@ -42,6 +59,27 @@ locals {
       what      = "A certificate of a node ends in less than two days: renewals fail"
       namespace = "Meridian", metric = "CertificateDays", dimensions = local.region_dimensions
       statistic = "Minimum", is = "LessThanThreshold", threshold = 2, minutes = 60, silence = "breaching"
+    }
+    voter-silent = {
+      # A dead voter reports nothing, so the leader reports it, in the leader's region.
+      what      = "A voter does not answer the leader: `meridian status` names it"
+      namespace = "Meridian", metric = "SilentVoters", dimensions = local.region_dimensions
+      statistic = "Maximum", is = "GreaterThanThreshold", threshold = 0, minutes = 10, silence = "notBreaching"
+    }
+    voter-behind = {
+      what      = "A voter lacks more than 1,000 log entries: `meridian status` names it"
+      namespace = "Meridian", metric = "VoterLagEntries", dimensions = local.region_dimensions
+      statistic = "Maximum", is = "GreaterThanThreshold", threshold = 1000, minutes = 10, silence = "notBreaching"
+    }
+    disk = {
+      what      = "A data disk of this region is more than 80 % full: raise volume_gib"
+      namespace = "Meridian", metric = "DiskPercent", dimensions = local.region_dimensions
+      statistic = "Maximum", is = "GreaterThanThreshold", threshold = 80, minutes = 5, silence = "notBreaching"
+    }
+    refresh-failed = {
+      what      = "New learners or edges did not come up, and the old ones stay: see the log group ${local.prefix}"
+      namespace = "AWS/Events", metric = "TriggeredRules", dimensions = { RuleName = aws_cloudwatch_event_rule.refresh_failed.name }
+      statistic = "Sum", is = "GreaterThanThreshold", threshold = 0, minutes = 1, silence = "notBreaching"
     }
     backups = {
       # Only the leader takes them: no other region has anything to say.

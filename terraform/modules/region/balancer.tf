@@ -1,4 +1,4 @@
-# The door for clients: TLS with a certificate that they trust, and behind it TLS again, to whoever is ready.
+# The door for clients: TLS with a certificate that they trust, and behind it TLS again, to the nodes that are ready.
 
 locals {
   listeners = {
@@ -9,20 +9,22 @@ locals {
 
 resource "aws_lb" "this" {
   #checkov:skip=CKV_AWS_91:Nodes count requests and say whom they turn away. A log of each connection would be a record of users that nobody needs.
+  #checkov:skip=CKV_AWS_152:It has, unless cross_zone says otherwise.
   #checkov:skip=CKV_AWS_150:It has, unless may_be_destroyed says otherwise.
   name                             = "${var.cluster_id}-clients"
   load_balancer_type               = "network"
-  subnets                          = aws_subnet.balancer[*].id
+  subnets                          = local.balancer_subnet_ids
   security_groups                  = [aws_security_group.balancer.id]
-  enable_cross_zone_load_balancing = true
+  enable_cross_zone_load_balancing = var.cross_zone
   enable_deletion_protection       = !var.may_be_destroyed
   tags                             = local.tags
+  depends_on                       = [aws_route.internet]
 }
 
 resource "aws_lb_target_group" "this" {
   for_each             = local.listeners
   name                 = "${var.cluster_id}-${each.key}"
-  vpc_id               = aws_vpc.this.id
+  vpc_id               = local.vpc_id
   port                 = local.ports[each.key]
   protocol             = "TLS"
   preserve_client_ip   = true

@@ -3,7 +3,7 @@
 resource "aws_security_group" "voters" {
   name        = "${var.cluster_id}-voters"
   description = "Voters: other nodes, and operators"
-  vpc_id      = aws_vpc.this.id
+  vpc_id      = local.vpc_id
   tags        = local.tags
 }
 
@@ -11,7 +11,7 @@ resource "aws_security_group" "learners" {
   #checkov:skip=CKV2_AWS_5:It is attached, by the launch template of its group, which finds it in local.readers.
   name        = "${var.cluster_id}-learners"
   description = "Learners: other nodes, operators, and clients through the load balancer"
-  vpc_id      = aws_vpc.this.id
+  vpc_id      = local.vpc_id
   tags        = local.tags
 }
 
@@ -20,21 +20,21 @@ resource "aws_security_group" "edges" {
   count       = var.edges == null ? 0 : 1
   name        = "${var.cluster_id}-edges"
   description = "Edges: clients through the load balancer"
-  vpc_id      = aws_vpc.this.id
+  vpc_id      = local.vpc_id
   tags        = local.tags
 }
 
 resource "aws_security_group" "balancer" {
   name        = "${var.cluster_id}-balancer"
   description = "Load balancer: clients"
-  vpc_id      = aws_vpc.this.id
+  vpc_id      = local.vpc_id
   tags        = local.tags
 }
 
 resource "aws_security_group" "endpoints" {
   name        = "${var.cluster_id}-endpoints"
   description = "Services of AWS: nodes"
-  vpc_id      = aws_vpc.this.id
+  vpc_id      = local.vpc_id
   tags        = local.tags
 }
 
@@ -48,15 +48,16 @@ locals {
   }
 }
 
-# Raft, both ways.
+# Raft, and the probes that nodes send to each other's gRPC port. One range covers both, because a group takes 60 rules.
 resource "aws_vpc_security_group_ingress_rule" "peers" {
   for_each          = { for pair in setproduct(keys(local.node_groups), local.node_networks) : join(" ", pair) => pair }
   security_group_id = local.node_groups[each.value[0]]
   description       = "Other nodes"
   cidr_ipv4         = each.value[1]
   ip_protocol       = "tcp"
-  from_port         = local.ports.peer
-  to_port           = local.ports.peer
+  from_port         = local.ports.grpc
+  to_port           = each.value[0] == "voters" ? local.ports.peer : local.ports.operator
+  tags              = local.tags
 }
 
 resource "aws_vpc_security_group_egress_rule" "peers" {
@@ -65,8 +66,9 @@ resource "aws_vpc_security_group_egress_rule" "peers" {
   description       = "Other nodes"
   cidr_ipv4         = each.value[1]
   ip_protocol       = "tcp"
-  from_port         = local.ports.peer
-  to_port           = local.ports.peer
+  from_port         = local.ports.grpc
+  to_port           = local.ports.operator
+  tags              = local.tags
 }
 
 resource "aws_vpc_security_group_ingress_rule" "operators" {
@@ -77,6 +79,18 @@ resource "aws_vpc_security_group_ingress_rule" "operators" {
   ip_protocol       = "tcp"
   from_port         = local.ports.grpc
   to_port           = local.ports.grpc
+  tags              = local.tags
+}
+
+resource "aws_vpc_security_group_ingress_rule" "monitoring" {
+  for_each          = { for pair in setproduct(keys(local.machines_of), var.operator_networks) : join(" ", pair) => pair }
+  security_group_id = local.machines_of[each.value[0]]
+  description       = "Operators: metrics, console, and the full API of learners"
+  cidr_ipv4         = each.value[1]
+  ip_protocol       = "tcp"
+  from_port         = local.ports.admin
+  to_port           = local.ports.operator
+  tags              = local.tags
 }
 
 # Edges follow voters, of their own region as long as one answers. Each asks for one stream.
@@ -88,6 +102,7 @@ resource "aws_vpc_security_group_ingress_rule" "edges" {
   ip_protocol       = "tcp"
   from_port         = local.ports.grpc
   to_port           = local.ports.grpc
+  tags              = local.tags
 }
 
 resource "aws_vpc_security_group_egress_rule" "edges" {
@@ -98,6 +113,7 @@ resource "aws_vpc_security_group_egress_rule" "edges" {
   ip_protocol       = "tcp"
   from_port         = local.ports.grpc
   to_port           = local.ports.grpc
+  tags              = local.tags
 }
 
 resource "aws_vpc_security_group_egress_rule" "endpoints" {
@@ -108,16 +124,41 @@ resource "aws_vpc_security_group_egress_rule" "endpoints" {
   ip_protocol                  = "tcp"
   from_port                    = 443
   to_port                      = 443
+  tags                         = local.tags
 }
 
-resource "aws_vpc_security_group_egress_rule" "s3" {
-  for_each          = local.node_groups
+resource "aws_vpc_security_group_egress_rule" "https" {
+  for_each          = local.own_endpoints ? {} : local.machines_of
   security_group_id = each.value
-  description       = "Backups"
-  prefix_list_id    = aws_vpc_endpoint.s3.prefix_list_id
+  description       = "Services of AWS, through the endpoints or the NAT gateway of the given VPC"
+  cidr_ipv4         = "0.0.0.0/0"
   ip_protocol       = "tcp"
   from_port         = 443
   to_port           = 443
+  tags              = local.tags
+}
+
+# Private DNS sends every machine of the VPC to these endpoints, so closing them would cut the others off from AWS.
+resource "aws_vpc_security_group_ingress_rule" "neighbours" {
+  count             = !local.own_vpc && local.own_endpoints ? 1 : 0
+  security_group_id = aws_security_group.endpoints.id
+  description       = "Other machines of the given VPC"
+  cidr_ipv4         = local.here.network
+  ip_protocol       = "tcp"
+  from_port         = 443
+  to_port           = 443
+  tags              = local.tags
+}
+
+resource "aws_vpc_security_group_egress_rule" "s3" {
+  for_each          = local.own_endpoints ? local.node_groups : {}
+  security_group_id = each.value
+  description       = "Backups"
+  prefix_list_id    = aws_vpc_endpoint.s3[0].prefix_list_id
+  ip_protocol       = "tcp"
+  from_port         = 443
+  to_port           = 443
+  tags              = local.tags
 }
 
 resource "aws_vpc_security_group_ingress_rule" "endpoints" {
@@ -128,6 +169,7 @@ resource "aws_vpc_security_group_ingress_rule" "endpoints" {
   ip_protocol                  = "tcp"
   from_port                    = 443
   to_port                      = 443
+  tags                         = local.tags
 }
 
 # Clients: to the load balancer, and from there to learners and edges.
@@ -139,6 +181,7 @@ resource "aws_vpc_security_group_ingress_rule" "clients" {
   ip_protocol       = "tcp"
   from_port         = local.listeners.grpc.port
   to_port           = local.listeners.grpc.port
+  tags              = local.tags
 }
 
 resource "aws_vpc_security_group_ingress_rule" "http_clients" {
@@ -149,6 +192,7 @@ resource "aws_vpc_security_group_ingress_rule" "http_clients" {
   ip_protocol       = "tcp"
   from_port         = local.listeners.http.port
   to_port           = local.listeners.http.port
+  tags              = local.tags
 }
 
 resource "aws_vpc_security_group_ingress_rule" "cdn" {
@@ -159,6 +203,7 @@ resource "aws_vpc_security_group_ingress_rule" "cdn" {
   ip_protocol       = "tcp"
   from_port         = local.listeners.http.port
   to_port           = local.listeners.http.port
+  tags              = local.tags
 }
 
 resource "aws_vpc_security_group_egress_rule" "balancer" {
@@ -169,6 +214,7 @@ resource "aws_vpc_security_group_egress_rule" "balancer" {
   ip_protocol                  = "tcp"
   from_port                    = each.value.port
   to_port                      = each.value.port
+  tags                         = local.tags
 }
 
 resource "aws_vpc_security_group_ingress_rule" "balancer" {
@@ -179,4 +225,5 @@ resource "aws_vpc_security_group_ingress_rule" "balancer" {
   ip_protocol                  = "tcp"
   from_port                    = each.value.port
   to_port                      = each.value.port
+  tags                         = local.tags
 }

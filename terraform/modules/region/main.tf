@@ -18,6 +18,9 @@ locals {
   backups = "${var.cluster_id}-backups-${var.account_id}-${var.region}"
   # Where nodes stand, everywhere. Nothing else has an address there.
   node_networks = flatten([for region in var.topology.regions : region.subnets])
-  tags          = { Cluster = var.cluster_id }
-  ports         = { grpc = 7400, peer = 7401, http = 7402, admin = 7403 }
+  tags          = merge(var.tags, { Cluster = var.cluster_id })
+  # Names the log group and the parameters.
+  prefix = "/meridian/${var.cluster_id}"
+  # Learners and edges serve only SDKs on `grpc`, because the load balancer leads there. Their full API is on `operator`.
+  ports = { grpc = 7400, peer = 7401, http = 7402, admin = 7403, operator = 7404 }
 }

@@ -1,4 +1,4 @@
-# Whoever serves clients comes and goes with the load: learners, which are members of the cluster, and edges, which follow it. A
+# Machines that serve clients come and go with the load: learners, which are members of the cluster, and edges, which follow it. A
 # machine counts once it has everything, and is gone once it has let go of its readers; a learner has left the cluster then.
 
 locals {
@@ -11,6 +11,11 @@ locals {
     volume_gib     = group.volume_gib
     cpu_percent    = group.cpu_percent
   } if group != null }
+
+  hooks = {
+    join  = { transition = "autoscaling:EC2_INSTANCE_LAUNCHING", seconds = 900, otherwise = "ABANDON" }
+    leave = { transition = "autoscaling:EC2_INSTANCE_TERMINATING", seconds = 300, otherwise = "CONTINUE" }
+  }
 }
 
 resource "aws_launch_template" "reader" {
@@ -19,7 +24,7 @@ resource "aws_launch_template" "reader" {
   image_id               = var.image_id
   instance_type          = each.value.instance_type
   vpc_security_group_ids = [each.value.security_group]
-  user_data              = base64encode(local.user_data[each.key])
+  user_data              = local.packed_user_data[each.key]
   tags                   = local.tags
 
   iam_instance_profile {
@@ -31,27 +36,31 @@ resource "aws_launch_template" "reader" {
     http_put_response_hop_limit = 1
   }
   block_device_mappings {
-    device_name = "/dev/xvda"
+    device_name = data.aws_ami.image_id.root_device_name
     ebs {
       volume_type = "gp3"
       volume_size = each.value.volume_gib
       encrypted   = true
     }
   }
-  tag_specifications {
-    resource_type = "instance"
-    tags          = merge(local.tags, { Name = each.value.name })
+  dynamic "tag_specifications" {
+    for_each = ["instance", "volume", "network-interface"]
+    content {
+      resource_type = tag_specifications.value
+      tags          = merge(local.tags, { Name = each.value.name, Role = each.key })
+    }
   }
 }
 
 resource "aws_autoscaling_group" "reader" {
-  for_each                  = local.readers
-  name                      = each.value.name
-  min_size                  = each.value.min
-  max_size                  = each.value.max
-  vpc_zone_identifier       = aws_subnet.nodes[*].id
-  target_group_arns         = [for group in aws_lb_target_group.this : group.arn]
-  health_check_type         = "ELB"
+  for_each            = local.readers
+  name                = each.value.name
+  min_size            = each.value.min
+  max_size            = each.value.max
+  vpc_zone_identifier = local.node_subnet_ids
+  target_group_arns   = [for group in aws_lb_target_group.this : group.arn]
+  # Not "ELB", which would end every drained or lagging node. A machine reports its dead daemon itself.
+  health_check_type         = "EC2"
   health_check_grace_period = 300
   default_instance_warmup   = 60
   wait_for_capacity_timeout = "0"
@@ -60,17 +69,15 @@ resource "aws_autoscaling_group" "reader" {
     id      = aws_launch_template.reader[each.key].id
     version = aws_launch_template.reader[each.key].latest_version
   }
-  initial_lifecycle_hook {
-    name                 = "join"
-    lifecycle_transition = "autoscaling:EC2_INSTANCE_LAUNCHING"
-    heartbeat_timeout    = 900
-    default_result       = "ABANDON"
-  }
-  initial_lifecycle_hook {
-    name                 = "leave"
-    lifecycle_transition = "autoscaling:EC2_INSTANCE_TERMINATING"
-    heartbeat_timeout    = 300
-    default_result       = "CONTINUE"
+  dynamic "initial_lifecycle_hook" {
+    for_each = local.hooks
+    iterator = hook
+    content {
+      name                 = hook.key
+      lifecycle_transition = hook.value.transition
+      heartbeat_timeout    = hook.value.seconds
+      default_result       = hook.value.otherwise
+    }
   }
   # A new image or configuration: new machines first, then the old ones go.
   instance_refresh {
@@ -80,16 +87,28 @@ resource "aws_autoscaling_group" "reader" {
       max_healthy_percentage = 150
     }
   }
-  tag {
-    key                 = "Cluster"
-    value               = var.cluster_id
-    propagate_at_launch = true
+  dynamic "tag" {
+    for_each = local.tags
+    content {
+      key                 = tag.key
+      value               = tag.value
+      propagate_at_launch = tag.key != "Name" && tag.key != "Role"
+    }
   }
   lifecycle {
-    ignore_changes = [desired_capacity]
+    ignore_changes = [desired_capacity, initial_lifecycle_hook]
   }
-  # They take addresses at random.
-  depends_on = [aws_ec2_subnet_cidr_reservation.voters]
+  depends_on = [terraform_data.boot_needs]
+}
+
+# The initial hooks cover the first machines of a group, but cannot be changed. These can.
+resource "aws_autoscaling_lifecycle_hook" "reader" {
+  for_each               = { for pair in setproduct(keys(local.readers), keys(local.hooks)) : join(" ", pair) => pair }
+  autoscaling_group_name = aws_autoscaling_group.reader[each.value[0]].name
+  name                   = each.value[1]
+  lifecycle_transition   = local.hooks[each.value[1]].transition
+  heartbeat_timeout      = local.hooks[each.value[1]].seconds
+  default_result         = local.hooks[each.value[1]].otherwise
 }
 
 resource "aws_autoscaling_policy" "reader" {

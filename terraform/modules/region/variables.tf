@@ -51,7 +51,7 @@ variable "account_id" {
 }
 
 variable "image_id" {
-  description = "Image of the machines: Amazon Linux 2023, or another one with systemd, cloud-init, the AWS command line, curl and openssl, and with the program at /usr/local/bin/meridian."
+  description = "Image of the machines, for the architecture of the instance types (by default arm64); `terraform/image` builds one. Amazon Linux 2023, or another one with systemd, cloud-init, the AWS command line, curl and openssl, and with the program at /usr/local/bin/meridian."
   type        = string
 
   validation {
@@ -90,6 +90,28 @@ variable "authority_certificates" {
     condition     = length(var.authority_certificates) > 0
     error_message = "authority_certificates is empty: nodes would trust nobody. Give the output `certificate` of the module authority, of each region."
   }
+}
+
+variable "learner_authority_arn" {
+  description = "A second authority of this region, which signs for its learners. Without it learners use `authority_arn`, and can sign themselves a voter's certificate. With it they cannot be promoted."
+  type        = string
+  default     = null
+
+  validation {
+    condition     = var.learner_authority_arn == null || (can(regex("^arn:aws[a-z-]*:acm-pca:${var.region}:", var.learner_authority_arn)) && var.learner_authority_arn != var.authority_arn)
+    error_message = "learner_authority_arn is not a second authority of ${var.region}: use the module authority there once more."
+  }
+  validation {
+    condition     = var.learner_authority_arn == null || length(var.learner_authority_certificates) > 0
+    error_message = "learner_authority_certificates is empty, so voters would refuse the learners: give the certificate of each region's authority for learners."
+  }
+}
+
+variable "learner_authority_certificates" {
+  description = "Certificates of the learners' authorities of all regions, PEM. Roll the voters after the first is added or the last is removed."
+  type        = list(string)
+  default     = []
+  nullable    = false
 }
 
 variable "join_token_secret_arn" {
@@ -161,7 +183,7 @@ variable "learners" {
 }
 
 variable "edges" {
-  description = "Edges, which serve clients beside the learners and cost the cluster one stream each: at least `min` and at most `max`, the rest as with learners. `token_secret_arn` is a secret of this region that holds a token with the role `edge` as its text. The voters of a region take edges, also those of other regions, if it has some itself."
+  description = "Edges, which serve clients beside the learners and cost the cluster one stream each: at least `min` and at most `max`, the rest as with learners. `token_secret_arn` is a secret of this region that holds a token with the role `edge` as its text."
   type = object({
     token_secret_arn = string
     min              = optional(number, 2)
@@ -203,6 +225,10 @@ variable "operator_networks" {
     condition     = !contains(var.operator_networks, "0.0.0.0/0")
     error_message = "operator_networks holds 0.0.0.0/0, and a flood from there would reach the voters: name the networks of your operators."
   }
+  validation {
+    condition     = alltrue([for network in var.operator_networks : can(cidrnetmask(network))])
+    error_message = "operator_networks holds something that is not an IPv4 network: write networks such as 10.200.0.0/16."
+  }
 }
 
 variable "oncall_endpoints" {
@@ -212,7 +238,58 @@ variable "oncall_endpoints" {
 }
 
 variable "may_be_destroyed" {
-  description = "Let `terraform destroy` remove everything, voters' data and backups too. For trying things out. Changing it touches no disk. To true it is refused until Terraform forgets what keeps the disks: `terraform state rm 'module.….terraform_data.keeps_disk'`."
+  description = "Let `terraform destroy` remove everything, voters' data and backups too. For trying things out. Changing it touches no disk. To true it is refused until Terraform forgets what keeps the voters: `terraform state rm module.….terraform_data.keeps_{disk,machine}`."
   type        = bool
   default     = false
+}
+
+variable "vpc" {
+  description = "An existing VPC instead of a new one: its `id`, three `node_subnet_ids` in the order of the topology's `zones` and `subnets`, their `route_table_id`, and public `balancer_subnet_ids` in the same zones. Set `create_endpoints = false` if the subnets reach AWS already."
+  type = object({
+    id                  = string
+    node_subnet_ids     = list(string)
+    balancer_subnet_ids = list(string)
+    route_table_id      = string
+    create_endpoints    = optional(bool, true)
+  })
+  default = null
+
+  validation {
+    condition     = try(length(var.vpc.node_subnet_ids) == 3 && length(var.vpc.balancer_subnet_ids) == 3, true)
+    error_message = "vpc needs three node_subnet_ids and three balancer_subnet_ids, one in each zone."
+  }
+}
+
+variable "shell" {
+  description = "Let Session Manager open shells on the machines. The image needs SSM Agent 3.3.40 or later."
+  type        = bool
+  default     = true
+  nullable    = false
+}
+
+variable "log_days" {
+  description = "How long CloudWatch Logs keeps the logs of machines: a period that it offers, such as 7, 30, 90 or 365."
+  type        = number
+  default     = 30
+  nullable    = false
+}
+
+variable "cross_zone" {
+  description = "Let the load balancer send clients to other zones. Switch it off if many clients share a NAT gateway, because their connections can collide, and keep a learner in each zone."
+  type        = bool
+  default     = true
+  nullable    = false
+}
+
+variable "permissions_boundary_arn" {
+  description = "Policy that bounds the roles of the machines."
+  type        = string
+  default     = null
+}
+
+variable "tags" {
+  description = "Tags for every resource that takes them."
+  type        = map(string)
+  default     = {}
+  nullable    = false
 }

@@ -3,7 +3,7 @@
 
 resource "aws_network_interface" "voter" {
   for_each        = local.voters
-  subnet_id       = aws_subnet.nodes[index(local.here.zones, each.value.zone)].id
+  subnet_id       = local.node_subnet_ids[index(local.here.zones, each.value.zone)]
   private_ips     = [each.value.address]
   security_groups = [aws_security_group.voters.id]
   tags            = merge(local.tags, { Name = "${var.cluster_id}-${each.key}" })
@@ -37,6 +37,16 @@ resource "terraform_data" "keeps_disk" {
   }
 }
 
+# Refuses every plan that would end the machines of voters, which Terraform does all at once: another network, VPC or cluster_id.
+resource "terraform_data" "keeps_machine" {
+  for_each         = var.may_be_destroyed ? {} : local.voters
+  triggers_replace = [aws_network_interface.voter[each.key].id, aws_autoscaling_group.voter[each.key].id]
+
+  lifecycle {
+    prevent_destroy = true
+  }
+}
+
 # Clusters with may_be_destroyed had their disks at this address.
 moved {
   from = aws_ebs_volume.disposable
@@ -57,7 +67,7 @@ resource "aws_launch_template" "voter" {
   name          = "${var.cluster_id}-${each.key}"
   image_id      = var.image_id
   instance_type = var.voter.instance_type
-  user_data     = base64encode(local.user_data[each.key])
+  user_data     = local.packed_user_data[each.key]
   tags          = local.tags
 
   iam_instance_profile {
@@ -73,15 +83,18 @@ resource "aws_launch_template" "voter" {
     http_put_response_hop_limit = 1
   }
   block_device_mappings {
-    device_name = "/dev/xvda"
+    device_name = data.aws_ami.image_id.root_device_name
     ebs {
       volume_type = "gp3"
       encrypted   = true
     }
   }
-  tag_specifications {
-    resource_type = "instance"
-    tags          = merge(local.tags, { Name = "${var.cluster_id}-${each.key}" })
+  dynamic "tag_specifications" {
+    for_each = ["instance", "volume"]
+    content {
+      resource_type = tag_specifications.value
+      tags          = merge(local.tags, { Name = "${var.cluster_id}-${each.key}", Role = "voter" })
+    }
   }
 }
 
@@ -101,9 +114,13 @@ resource "aws_autoscaling_group" "voter" {
     id      = aws_launch_template.voter[each.key].id
     version = aws_launch_template.voter[each.key].latest_version
   }
-  tag {
-    key                 = "Cluster"
-    value               = var.cluster_id
-    propagate_at_launch = true
+  dynamic "tag" {
+    for_each = local.tags
+    content {
+      key                 = tag.key
+      value               = tag.value
+      propagate_at_launch = tag.key != "Name" && tag.key != "Role"
+    }
   }
+  depends_on = [terraform_data.boot_needs]
 }

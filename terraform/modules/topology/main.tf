@@ -2,7 +2,7 @@
 
 locals {
   # A quarter of the region's network for each zone. The last quarter is left to load balancers and the like.
-  subnets = { for name, region in var.regions : name => [for zone in range(3) : cidrsubnet(region.network, 2, zone)] }
+  subnets = { for name, region in var.regions : name => [for zone in range(3) : try(region.subnets[zone], cidrsubnet(region.network, 2, zone))] }
 
   voters = merge([for name, region in var.regions : {
     for slot in range(region.voters) : "${name}-${slot + 1}" => {

@@ -1,9 +1,10 @@
 variable "regions" {
-  description = "Each region by name: `number` (1 to 99, its own for good, since its nodes' ids begin with it), `network` (CIDR), `zones`, how many `voters` and how many `learners` it has."
+  description = "Each region by name: `number` (1 to 99, its own for good, since its nodes' ids begin with it), `network` (CIDR), `zones`, how many `voters` and how many `learners` it has. In an existing network, `subnets` gives the CIDR for nodes in each zone."
   type = map(object({
     number   = number
     network  = string
     zones    = list(string)
+    subnets  = optional(list(string))
     voters   = optional(number, 0)
     learners = optional(number, 0)
   }))
@@ -27,6 +28,12 @@ variable "regions" {
   validation {
     condition     = alltrue([for region in var.regions : length(region.zones) == 3 && length(distinct(region.zones)) == 3])
     error_message = "regions: name three different zones in each, so that one of them may be lost."
+  }
+  validation {
+    condition = alltrue([for region in var.regions : try(length(region.subnets) == 3 && length(distinct(region.subnets)) == 3 && alltrue([for subnet in region.subnets :
+      split("/", subnet)[1] <= 26 && cidrhost("${cidrhost(subnet, 0)}/${split("/", region.network)[1]}", 0) == cidrhost(region.network, 0)
+    ]), false) if region.subnets != null])
+    error_message = "regions: subnets are three different CIDRs inside the region's network, each a /26 or larger, because voters take the addresses 16 to 31."
   }
   validation {
     condition = alltrue(flatten([for region in var.regions : [for count in [region.voters, region.learners] :

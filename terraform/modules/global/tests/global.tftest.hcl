@@ -7,7 +7,7 @@ variables {
   domain     = "flags.example.com"
   zone_id    = "Z0123456789ABCDEFGHIJ"
   regions = {
-    us-east-1 = { dns_name = "one.elb.us-east-1.amazonaws.com", zone_id = "Z26RNL4JYFTOTI", alarm = "acme-nobody-serves" }
+    us-east-1 = { dns_name = "one.elb.us-east-1.amazonaws.com", zone_id = "Z26RNL4JYFTOTI", alarm = "acme-nobody-serves", public = true }
     eu-west-1 = { dns_name = "two.elb.eu-west-1.amazonaws.com", zone_id = "Z2IFOLAFXWLO4F", alarm = "acme-nobody-serves" }
   }
 }
@@ -45,6 +45,14 @@ run "the_cdn_keeps_answers_apart_and_not_for_long" {
   assert {
     condition     = aws_cloudfront_distribution.config[0].web_acl_id == aws_wafv2_web_acl.cdn[0].arn && one([for rule in aws_wafv2_web_acl.cdn[0].rule : one(one(rule.statement).rate_based_statement).limit if rule.name == "rate"]) == 20000
     error_message = "one address cannot ask without end"
+  }
+  assert {
+    condition     = one(aws_cloudfront_distribution.config[0].default_cache_behavior[0].function_association).event_type == "viewer-request" && strcontains(aws_cloudfront_function.uncacheable[0].code, output.endpoints.http)
+    error_message = "demands are refused before the cache, with the address that serves them"
+  }
+  assert {
+    condition     = alltrue([for record in aws_route53_record.nearest : record.health_check_id == aws_route53_health_check.both[record.set_identifier].id]) && [for check in aws_route53_health_check.outside : check.disabled] == [true, false]
+    error_message = "a public region is also checked from outside"
   }
 }
 

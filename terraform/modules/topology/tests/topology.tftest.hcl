@@ -132,3 +132,15 @@ run "a_disk_of_nobody_cannot_be_lost" {
   }
   expect_failures = [var.lost_disks]
 }
+
+run "given_subnets_hold_the_voters" {
+  command = plan
+  variables {
+    allow_regional_loss = true
+    regions             = { a = { number = 1, voters = 3, network = "10.1.0.0/16", zones = ["x", "y", "z"], subnets = ["10.1.7.0/24", "10.1.8.0/24", "10.1.9.64/26"] } }
+  }
+  assert {
+    condition     = [for voter in output.voters : voter.address] == ["10.1.7.16", "10.1.8.16", "10.1.9.80"]
+    error_message = "one in each subnet"
+  }
+}

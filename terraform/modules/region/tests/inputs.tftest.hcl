@@ -1,0 +1,82 @@
+mock_provider "aws" {
+  source = "../../mocks"
+}
+
+run "without_edges_nothing_is_there_for_them" {
+  command = plan
+  assert {
+    condition     = keys(aws_autoscaling_group.reader) == ["learner"] && keys(aws_iam_role.node) == ["learner", "voter"] && length(aws_security_group.edges) == 0
+    error_message = "neither a group nor a role nor a way in"
+  }
+  assert {
+    condition     = length(aws_vpc_security_group_ingress_rule.edges) == 0
+    error_message = "no rule for edges"
+  }
+}
+
+run "bad_input_is_refused" {
+  command = plan
+  variables {
+    image_id                 = "latest"
+    listener_certificate_arn = null
+    authority_arn            = null
+    learners                 = { min = 0 }
+    edges                    = { token_secret_arn = "edge-token", min = 5, max = 4 }
+    operator_networks        = ["0.0.0.0/0"]
+    join_token_sha256        = []
+  }
+  expect_failures = [
+    var.image_id, var.listener_certificate_arn, var.authority_arn, var.learners, var.edges, var.operator_networks, var.join_token_sha256,
+  ]
+}
+
+run "an_unknown_region_is_refused" {
+  command = plan
+  variables {
+    region = "us-west-1"
+  }
+  expect_failures = [var.region]
+}
+
+run "too_little_room_for_the_clients_of_a_lost_region_is_refused" {
+  command = plan
+  variables {
+    learners = { min = 4, max = 5 }
+  }
+  expect_failures = [var.learners]
+}
+
+run "a_given_vpc_is_used_as_it_is" {
+  command = plan
+  variables {
+    vpc = { id = "vpc-1", node_subnet_ids = ["subnet-a", "subnet-b", "subnet-c"], balancer_subnet_ids = ["subnet-d", "subnet-e", "subnet-f"], route_table_id = "rtb-1", create_endpoints = false }
+  }
+  override_data {
+    target = data.aws_subnet.given[0]
+    values = { vpc_id = "vpc-1", cidr_block = "10.10.0.0/18", availability_zone = "us-east-1a" }
+  }
+  override_data {
+    target = data.aws_subnet.given[1]
+    values = { vpc_id = "vpc-1", cidr_block = "10.10.64.0/18", availability_zone = "us-east-1b" }
+  }
+  override_data {
+    target = data.aws_subnet.given[2]
+    values = { vpc_id = "vpc-1", cidr_block = "10.10.128.0/18", availability_zone = "us-east-1c" }
+  }
+  assert {
+    condition     = length(aws_vpc.this) + length(aws_subnet.nodes) + length(aws_default_security_group.none) + length(aws_route.internet) + length(aws_vpc_endpoint.service) == 0
+    error_message = "the module makes no network, and leaves the default group alone"
+  }
+  assert {
+    condition     = aws_network_interface.voter["us-east-1-2"].subnet_id == "subnet-b" && aws_lb.this.subnets == toset(var.vpc.balancer_subnet_ids) && keys(aws_vpc_security_group_egress_rule.https) == ["learners", "voters"]
+    error_message = "machines stand in the given subnets, and reach AWS from there"
+  }
+}
+
+run "alarms_without_a_pager_give_a_warning" {
+  command = plan
+  variables {
+    oncall_endpoints = []
+  }
+  expect_failures = [check.alarms_reach_an_engineer]
+}

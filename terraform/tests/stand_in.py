@@ -1,0 +1,115 @@
+# mypy: ignore-errors
+"""Runs moto on loopback, with what an operator creates before the first apply, and with the parts of AWS that moto lacks."""
+
+import functools
+import logging
+import os
+from typing import Any
+
+import boto3
+from moto.autoscaling.models import FakeAutoScalingGroup, FakeScalingPolicy, LifecycleHook
+from moto.autoscaling.responses import AutoScalingResponse
+from moto.core import responses
+from moto.ec2.models import ec2_backends
+from moto.ec2.models.launch_templates import LaunchTemplate
+from moto.ec2.models.security_groups import SecurityGroupRule
+from moto.ec2.responses.security_groups import SecurityGroups
+from moto.route53 import models as route53
+from moto.route53.responses import Route53
+from moto.server import ThreadedMotoServer
+
+REGIONS = ["us-east-1", "us-west-2", "eu-west-1"]
+
+
+def start() -> dict[str, Any]:
+    """Returns the variables that name what it has created."""
+    logging.getLogger("werkzeug").setLevel(logging.ERROR)
+    fill_gaps()
+    server = ThreadedMotoServer("127.0.0.1", 0, verbose=False)
+    server.start()
+    os.environ.update(
+        AWS_ENDPOINT_URL=f"http://127.0.0.1:{server.get_host_and_port()[1]}",
+        AWS_ACCESS_KEY_ID="test",
+        AWS_SECRET_ACCESS_KEY="test",
+        AWS_EC2_METADATA_DISABLED="true",
+        AWS_MAX_ATTEMPTS="3",
+        MOTO_EC2_LOAD_DEFAULT_AMIS="false",
+    )
+    boto3.client("s3", "us-east-2").create_bucket(
+        Bucket="acme-terraform", CreateBucketConfiguration={"LocationConstraint": "us-east-2"}
+    )
+    zone = boto3.client("route53", REGIONS[0]).create_hosted_zone(Name="example.com", CallerReference="test")["HostedZone"]["Id"]
+    return {"zone_id": zone.split("/")[-1], "regions": {region: prepare(region) for region in REGIONS}}
+
+
+def prepare(region):
+    image = ec2_backends["123456789012"][region].register_image("meridian")
+    image.architecture, image.root_device_name = "arm64", "/dev/xvda"
+    return {
+        "image_id": image.id,
+        "certificate_arn": boto3.client("acm", region).request_certificate(DomainName="grpc.example.com")["CertificateArn"],
+        "join_token_secret_arn": boto3.client("secretsmanager", region).create_secret(Name="acme-join", SecretString="x")["ARN"],
+    }
+
+
+def volumes() -> list[str]:
+    found = [volume for region in REGIONS for volume in boto3.client("ec2", region).describe_volumes()["Volumes"]]
+    return [volume["VolumeId"] for volume in found if volume["Encrypted"]]
+
+
+def after(owner, method):
+    """Runs the decorated function after a method of moto, with the object and the result."""
+    original = getattr(owner, method)
+
+    def decorate(function):
+        def both(self, *arguments, **named):
+            result = original(self, *arguments, **named)
+            function(self, result)
+            return result
+
+        setattr(owner, method, both)
+        return function
+
+    return decorate
+
+
+def fill_gaps():
+    """Makes moto return what it was given. Otherwise every plan would show changes that AWS does not cause."""
+    # Groups launch nothing here: days.py boots the machines.
+    FakeAutoScalingGroup.replace_autoscaling_group_instances = lambda *_: None
+    route53.create_route53_zone_id = lambda **_: "Z0123456789ABCDEFGHIJ"
+    AutoScalingResponse.start_instance_refresh = lambda _: responses.ActionResult({"InstanceRefreshId": "1"})
+    responses.method_names_from_class = functools.cache(responses.method_names_from_class)
+    route53.HealthCheck.health_check_config = property(lambda check: check.given)
+    LaunchTemplate.tags = property(LaunchTemplate.get_tags, lambda *_: None)
+    SecurityGroupRule.description = None
+
+    @after(Route53, "create_health_check")
+    def _(request, answer):
+        answer.result["HealthCheck"].given = request._get_param("HealthCheckConfig")
+
+    @after(LifecycleHook, "__init__")
+    def _(hook, _):
+        hook.role_arn = hook.notification_target_arn = None
+
+    @after(AutoScalingResponse, "create_auto_scaling_group")
+    def _(request, _):
+        group = request.autoscaling_backend.autoscaling_groups[request._get_param("AutoScalingGroupName")]
+        group.default_instance_warmup = request._get_param("DefaultInstanceWarmup")
+
+    @after(FakeScalingPolicy, "__init__")
+    def _(policy, _):
+        policy.enabled, policy.predictive_scaling_configuration = True, None
+
+    @after(LaunchTemplate, "__init__")
+    def _(template, _):
+        data = template.versions[0].data
+        data["TagSpecifications"] = [it for it in data["TagSpecifications"] if it["ResourceType"] != "launch-template"]
+
+    @after(SecurityGroups, "authorize_security_group_ingress")
+    @after(SecurityGroups, "authorize_security_group_egress")
+    def _(request, answer):
+        [given] = request._get_param("IpPermissions")
+        [source] = given.get("IpRanges") or given.get("UserIdGroupPairs") or given["PrefixListIds"]
+        for rule in answer.result["SecurityGroupRules"]:
+            rule.description = source.get("Description")

@@ -36,5 +36,16 @@ scrape_configs:
     relabel_configs:
       - { source_labels: [__meta_ec2_instance_id], target_label: instance_id }
       - { source_labels: [__meta_ec2_availability_zone], target_label: availability_zone }
-      # Edges sign their own certificates. Scrape them with a copy of this job that keeps them and sets insecure_skip_verify.
       - { source_labels: [__meta_ec2_tag_Role], regex: edge, action: drop }
+
+  # Edges in AWS sign their own certificates.
+  - job_name: meridian-ec2-edges
+    scheme: https
+    tls_config: { insecure_skip_verify: true }
+    ec2_sd_configs:
+      - region: us-east-1
+        port: 7403
+        filters:
+          - { name: "tag:Cluster", values: [acme] }
+          - { name: "tag:Role", values: [edge] }
+          - { name: instance-state-name, values: [running] }

@@ -40,12 +40,7 @@ breaks "an even number of voters" topology topology/variables.tf '% 2 == 1' '% 2
 breaks "a region with a majority" topology topology/variables.tf 'region.voters * 2 < sum' 'region.voters < sum'
 breaks "networks that overlap" topology topology/outputs.tf 'length(local.overlaps) == 0' 'length(local.overlaps) >= 0'
 breaks "probes that the firewall drops" region region/firewall.tf 'from_port         = local.ports.grpc' 'from_port = local.ports.peer'
-breaks "a disk in the clear" region region/voters.tf 'encrypted         = true
-  kms_key_id        = aws_kms_key.this.arn
-  tags              = merge(local.tags, { Name = "${var.cluster_id}-${each.value.name}" })
-}' 'encrypted         = false
-  tags              = merge(local.tags, { Name = "${var.cluster_id}-${each.value.name}" })
-}'
+breaks "a disk in the clear" region region/voters.tf 'encrypted         = true' 'encrypted = false'
 breaks "disks of a released rehearsal that are made anew" released region/voters.tf 'moved {
   from = aws_ebs_volume.disposable
   to   = aws_ebs_volume.voter

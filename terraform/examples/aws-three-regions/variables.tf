@@ -75,9 +75,9 @@ variable "lost_disks" {
 }
 
 variable "separate_learners" {
-  description = "Let authorities of their own sign for learners. A cluster from before these authorities sets it to false until its voters are rolled."
+  description = "Let authorities of their own sign for learners. Set it in every new cluster. A cluster from before these authorities rolls its voters first."
   type        = bool
-  default     = true
+  default     = false
   nullable    = false
 }
 

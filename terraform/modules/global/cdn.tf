@@ -22,7 +22,7 @@ resource "aws_cloudfront_cache_policy" "config" {
     headers_config {
       header_behavior = "whitelist"
       headers {
-        items = ["Authorization"]
+        items = ["Authorization", "Origin", "Access-Control-Request-Method", "Access-Control-Request-Headers"]
       }
     }
     query_strings_config {
@@ -66,7 +66,7 @@ resource "aws_cloudfront_distribution" "config" {
   }
   default_cache_behavior {
     target_origin_id       = "nearest"
-    allowed_methods        = ["GET", "HEAD"]
+    allowed_methods        = ["GET", "HEAD", "OPTIONS"]
     cached_methods         = ["GET", "HEAD"]
     viewer_protocol_policy = "https-only"
     cache_policy_id        = aws_cloudfront_cache_policy.config[0].id

@@ -139,11 +139,12 @@ resource "aws_vpc_security_group_egress_rule" "https" {
 }
 
 # Private DNS sends every machine of the VPC to these endpoints, so closing them would cut the others off from AWS.
+# A VPC can have further networks, and endpoints have only private addresses.
 resource "aws_vpc_security_group_ingress_rule" "neighbours" {
   count             = !local.own_vpc && local.own_endpoints ? 1 : 0
   security_group_id = aws_security_group.endpoints.id
   description       = "Other machines of the given VPC"
-  cidr_ipv4         = local.here.network
+  cidr_ipv4         = "0.0.0.0/0"
   ip_protocol       = "tcp"
   from_port         = 443
   to_port           = 443

@@ -23,6 +23,13 @@ resource "aws_ebs_volume" "voter" {
   encrypted         = true
   kms_key_id        = aws_kms_key.this.arn
   tags              = merge(local.tags, { Name = "${var.cluster_id}-${each.value.name}" })
+  # For a module block that is removed, which also removes the guard below.
+  final_snapshot = !var.may_be_destroyed
+
+  lifecycle {
+    # The provider answers a change with a modification of the volume, which AWS may refuse.
+    ignore_changes = [final_snapshot]
+  }
 }
 
 # Refuses every plan that would delete a voter's disk: `terraform destroy`, another zone, a voter that left the topology. It is

@@ -44,8 +44,9 @@ start() {
         environment >"$etc/environment.new"
         mv "$etc/environment.new" "$etc/environment"
     fi
-    touch /run/meridian-alive
-    systemctl start meridian-certificates.timer meridian-report.timer meridian.service
+    touch /run/meridian-alive /run/meridian-followed
+    # A daemon that fails must not fail this verb, because a repeat would undo an operator's `systemctl stop`.
+    systemctl start --no-block meridian-certificates.timer meridian-report.timer meridian.service
 }
 
 mount_volume() {
@@ -127,8 +128,10 @@ certificates() {
         mv "$next/copy" "$etc/${file##*/}"
         # An edge reads its authorities only when it starts. The timer's random delay spreads these restarts.
         if [ "$ROLE $file" = "edge $next/ca.pem" ]; then restart=true; fi
+        # The daemon may have refused certificates that expired while the machine was off.
+        if [ "$(systemctl show --value --property=ExecMainStatus meridian.service)" = 2 ]; then restart=true; fi
     done
-    if $restart; then systemctl try-restart meridian.service; fi
+    if $restart && [ "$(systemctl is-active meridian.service)" != inactive ]; then systemctl restart --no-block meridian.service; fi
 }
 
 # sign FILE NAMES: makes a key and a certificate, unless they are there.
@@ -161,7 +164,7 @@ report() {
         aws autoscaling set-instance-health --instance-id "$instance" --health-status Unhealthy
     fi
     metrics=$({ daemon metrics --fail || true; } | awk -v disk="$(df --output=pcent "$data" | tr -dc 0-9)" \
-        -v now="$(date +%s)" -v began="$(stat --format %Y "$etc/environment")" -v interval="$BACKUP_INTERVAL_MS" \
+        -v now="$(date +%s)" -v began="$(stat --format %Y /run/meridian-followed)" -v interval="$BACKUP_INTERVAL_MS" \
         -v dimensions="Dimensions=[{Name=Cluster,Value=$CLUSTER},{Name=Region,Value=$REGION}]" '
         function say(name, value) { printf "MetricName=%s,Value=%.3f,%s\n", name, value, dimensions }
         { name = $1; sub(/[{].*/, "", name) }
@@ -177,6 +180,8 @@ report() {
             if (ends) say("CertificateDays", (ends - now) / 86400)
             if (leads) { say("SilentVoters", silent); say("VoterLagEntries", lag); say("BackupIntervals", (now - newest) * 1000 / interval) }
         }')
+    # A new leader does not know of its predecessor's backups, so their age counts from its election.
+    [[ $metrics == *BackupIntervals* ]] || touch /run/meridian-followed
     # shellcheck disable=SC2086 # one word for each metric
     aws cloudwatch put-metric-data --namespace Meridian --metric-data $metrics
 }

@@ -187,7 +187,7 @@ def run_chart(containers):
     regions[0] |= {"learners": [4], "edges": 1}
     release.upgrade()
     backup = containers.volume("backups") / "acme.backup"
-    meridian("backup", backup)
+    containers.until("a backup is taken", lambda: meridian("backup", backup))
     os.chown(backup, USER, USER)
     print("chart: voters, a learner and an edge are ready")
 

@@ -106,7 +106,7 @@ pub(crate) async fn run(node: &LocalNode, prover: &Prover) -> FatalError {
         };
         if !why.is_empty() && why != logged {
             match standing {
-                Standing::Silent => tracing::info!("this member hears no leader: {why}"),
+                Standing::Silent => tracing::info!("waiting for a leader: {why}"),
                 _ => tracing::info!("waiting to be let in: {why}"),
             }
         }

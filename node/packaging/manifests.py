@@ -51,7 +51,9 @@ def pod_labels(manifests, *kinds):
 
 
 def selects(selector, labels):
-    listed = all(labels.get(it["key"]) in it["values"] for it in selector.get("matchExpressions", []))
+    listed = all(
+        (labels.get(it["key"]) in it["values"]) == (it["operator"] == "In") for it in selector.get("matchExpressions", [])
+    )
     return listed and selector.get("matchLabels", selector).items() <= labels.items()
 
 
@@ -82,8 +84,11 @@ def check_access(manifests):
     ]:
         rules = [rule for rule in policy["spec"]["ingress"] if any(selects(it["podSelector"], labels) for it in rule["from"])]
         assert {port["port"] for rule in rules for port in rule["ports"]} == expected, labels
+    for service in of_kind(manifests, "Service"):
+        assert ("externalTrafficPolicy" in service["spec"]) == (service["spec"].get("type") == "LoadBalancer"), service
     for workload in of_kind(manifests, "StatefulSet", "Job", "Deployment"):
         pod = workload["spec"]["template"]["spec"]
+        assert workload["spec"]["template"]["metadata"]["annotations"] == EVERYTHING["podAnnotations"], workload
         is_member = workload["kind"] != "Deployment"
         assert (pod.get("serviceAccountName") == RELEASE) == is_member, workload
         assert (pod["containers"][0]["envFrom"] == EVERYTHING["envFrom"]) == is_member, workload

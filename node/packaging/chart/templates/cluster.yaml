@@ -15,7 +15,7 @@ spec:
     - { name: peer, port: 7401, targetPort: peer }
     - { name: admin, port: 7403, targetPort: admin }
 ---
-# Evicts one pod at a time across all regions, so that a majority remains.
+# Evicts one voter at a time across all regions, so that a majority remains.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -27,6 +27,29 @@ spec:
   selector:
     matchLabels:
       {{- include "meridian.selector" . | nindent 6 }}
+    matchExpressions:
+      - { key: meridian/role, operator: NotIn, values: [learner] }
+{{- $learners := list }}
+{{- range .Values.regions }}
+  {{- $learners = concat $learners (.learners | default list) }}
+{{- end }}
+{{- if $learners }}
+---
+# Learners have their own budget, because drained ones are not ready and would use up that of the voters.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ .Release.Name }}-learners
+  labels:
+    {{- include "meridian.labels" . | nindent 4 }}
+spec:
+  maxUnavailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector:
+    matchLabels:
+      {{- include "meridian.selector" . | nindent 6 }}
+      meridian/role: learner
+{{- end }}
 {{- if (.Values.serviceAccount).create }}
 ---
 apiVersion: v1

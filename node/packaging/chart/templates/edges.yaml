@@ -84,6 +84,10 @@ metadata:
   {{- end }}
 spec:
   type: {{ $.Values.edges.serviceType | default "ClusterIP" }}
+  {{- if has $.Values.edges.serviceType (list "NodePort" "LoadBalancer") }}
+  # Keeps the addresses of clients, which limits and network policies go by.
+  externalTrafficPolicy: Local
+  {{- end }}
   selector:
     {{- $selector | nindent 4 }}
   ports:

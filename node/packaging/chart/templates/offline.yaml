@@ -27,6 +27,11 @@ metadata:
 spec:
   backoffLimit: 0
   template:
+    {{- with .Values.podAnnotations }}
+    metadata:
+      annotations:
+        {{- toYaml . | nindent 8 }}
+    {{- end }}
     spec:
       {{- include "meridian.pod" (dict "Values" $.Values "region" $node.region) | nindent 6 }}
       serviceAccountName: {{ include "meridian.serviceAccount" $ }}

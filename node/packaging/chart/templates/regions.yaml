@@ -26,6 +26,9 @@ spec:
       labels:
         {{- include "meridian.labels" $ | nindent 8 }}
         {{- include "meridian.setLabels" $set | nindent 8 }}
+        {{- with $set.role }}
+        meridian/role: {{ . }}
+        {{- end }}
       {{- with $.Values.podAnnotations }}
       annotations:
         {{- toYaml . | nindent 8 }}

@@ -98,7 +98,12 @@ def main() -> None:
     run("ip link set lo up")
     for name in [name for name in os.environ if name.startswith("AWS_") or name.lower().endswith("_proxy")]:
         del os.environ[name]
-    plain = stand_in.start() | {"may_be_destroyed": True, "separate_learners": False, "tags": {}, "oncall_endpoints": []}
+    plain: dict[str, Any] = stand_in.start() | {
+        "may_be_destroyed": True,
+        "separate_learners": False,
+        "tags": {},
+        "oncall_endpoints": [],
+    }
     east = plain["regions"]["us-east-1"]
     optional = plain | {
         "may_be_destroyed": False,

@@ -17,7 +17,7 @@ use axum::http::header::{ALLOW, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, V
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum::routing::{any, get};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use meridian_model::Format;
 use serde::Deserialize;
@@ -49,7 +49,11 @@ pub(super) type File = Result<Option<Path<String>>, PathRejection>;
 pub(crate) fn routes() -> Router<Context> {
     let specs = |version| {
         let handler = move |State(context), file, request| specs(context, version, file, request);
-        get(handler).post(handler).fallback(only_read)
+        match version {
+            // The released interface lists these routes for any method.
+            SpecVersion::V1 => any(only_read).get(handler).post(handler),
+            SpecVersion::V2 => get(handler).post(handler).fallback(only_read),
+        }
     };
     Router::new()
         .route("/v2/download_config_specs", specs(SpecVersion::V2))

@@ -124,7 +124,7 @@ fn id_list_that_a_rule_names_is_a_warning_until_it_exists() {
     project["condition_map"]["everyone"] = json!({
         "type": "unit_id", "idType": "userID", "operator": "not_in_segment_list", "targetValue": "blocked",
     });
-    assert!(cluster.publish(&at, "statsig", &project.to_string(), &[]).ok().contains(WARNING));
+    assert!(cluster.publish(&at, "statsig", project.to_string(), &[]).ok().contains(WARNING));
 
     fs::create_dir_all(format!("{directory}/{at}.lists")).unwrap();
     fs::write(format!("{directory}/{at}.statsig.json"), format!("{project:#}")).unwrap();

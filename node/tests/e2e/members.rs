@@ -147,16 +147,17 @@ fn member_change_impossible_is_refused_even_if_forced() {
 #[test]
 fn outcome_reports_and_settles_requests() {
     let cluster = ManualCluster::seeded(1, "1");
+    cluster.publish("2").ok();
     let done = "00000000-0000-4000-8000-000000000001";
     cluster.meridian(&["rollback", "shop/live", "--to", "1", "--request-id", done]).ok();
     let answer = cluster.meridian(&["outcome", done, "--output", "json"]).json();
-    assert_eq!((&answer["state"], &answer["version"]), (&"done".into(), &2.into()));
+    assert_eq!((&answer["state"], &answer["version"]), (&"done".into(), &3.into()));
 
     let never = "00000000-0000-4000-8000-000000000002";
     let asked = cluster.meridian(&["outcome", never]);
     assert_eq!((asked.code, asked.stdout.contains("--settle")), (8, true), "{asked:#?}");
     let settled = cluster.meridian(&["outcome", never, "--settle"]);
     assert_eq!((settled.code, settled.stdout.as_str()), (1, "not done, and it never will be\n"));
-    cluster.meridian(&["rollback", "shop/live", "--to", "1", "--request-id", never]).fails(1, &[]);
-    assert_eq!(cluster.meridian(&["get", "shop/live", "--output", "json"]).json()["version"], 2);
+    cluster.meridian(&["rollback", "shop/live", "--to", "2", "--request-id", never]).fails(1, &[]);
+    assert_eq!(cluster.meridian(&["get", "shop/live", "--output", "json"]).json()["version"], 3);
 }

@@ -44,7 +44,7 @@ fn drain_moves_clients_to_other_regions() {
     let read = cluster.meridian(&["get", "demo/production", "--output", "json"]).json();
     assert_ne!(read["region"], "a");
 
-    let document = cluster.meridian(&["get", "demo/production"]).ok();
+    let document = cluster.meridian(&["get", "demo/production"]).ok().replace("everyone", "all");
     cluster.publish("demo/production", "statsig", document, &["--deadline", "20s"]).ok();
     let second = watch.json_line();
     assert_eq!(second["version"], 2);

@@ -44,7 +44,8 @@ async fn drain_ends_streams_and_undrain_restores_service() {
         .await;
 
     assert_eq!(drain(&cluster, id, false).await, [id]);
-    until("not ready", async || node.probe("/readyz").await.body == "draining\n").await;
+    until("new streams are refused", async || node.config().watch_config(watch()).await.is_err()).await;
+    assert_eq!(node.probe("/readyz").await.body, "draining\n");
     assert_eq!(node.reads(KEY).await, Ok(()), "single reads are answered until the window ends");
     assert_eq!(node.config().watch_config(watch()).await.unwrap_err().code(), Code::Unavailable);
     for stream in &mut streams {

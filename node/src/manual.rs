@@ -75,7 +75,7 @@ mod tests {
     fn version_starts_with_release() {
         let version = Cli::command().render_long_version();
         let release = concat!("meridian ", env!("CARGO_PKG_VERSION"), "\ncommit ");
-        assert!(version.starts_with(release) && version.contains("state 1"), "{version}");
+        assert!(version.starts_with(release) && version.contains("state 2"), "{version}");
     }
 
     #[test]

@@ -36,6 +36,7 @@ fn history() -> Vec<Command> {
             hash,
             prefix: "secret-1".into(),
             label: "web".into(),
+            targets: None,
             valid_for_ms: Some(86_400_000),
         },
         Mutation::RotateKey {

@@ -178,7 +178,11 @@ calls! {
     list_projects(ListProjectsRequest) -> ListProjectsResponse: |caller, _| caller.list_projects();
     create_environment(CreateEnvironmentRequest) -> CreateEnvironmentResponse:
         |caller, asked| caller.create_environment(asked).await;
-    create_key(CreateKeyRequest) -> CreateKeyResponse: |caller, asked| caller.create_key(asked).await;
+    create_key(CreateKeyRequest) -> CreateKeyResponse: |caller, asked| caller.create_key(asked, None).await;
+    create_bound_key(CreateBoundKeyRequest) -> CreateBoundKeyResponse:
+        |_caller, _| Err(Status::unimplemented("this node makes no payloads"));
+    get_payload(GetPayloadRequest) -> meridian_proto::config::GetConfigResponse:
+        |_caller, _| Err(Status::unimplemented("this node makes no payloads"));
     list_keys(ListKeysRequest) -> ListKeysResponse: |caller, asked| caller.list_keys(&asked);
     revoke_key(RevokeKeyRequest) -> RevokeKeyResponse: |caller, asked| caller.revoke_key(asked).await;
     rotate_key(RotateKeyRequest) -> RotateKeyResponse: |caller, asked| caller.rotate_key(asked).await;

@@ -34,6 +34,7 @@ impl Shop {
             hash: KeyHash::of(secret),
             prefix: secret[..8].to_owned(),
             label: String::new(),
+            targets: None,
             valid_for_ms: None,
         });
     }

@@ -63,6 +63,10 @@ fn table(key_id: &str, operator_id: &str) -> Vec<Row> {
         row!("CreateKey" create_key Admin Shop CreateKeyRequest {
             project: shop(), environment: live(), request_id: id(), ..Default::default()
         }),
+        row!("CreateBoundKey" create_bound_key Admin Shop CreateBoundKeyRequest {
+            key: Some(CreateKeyRequest { project: shop(), ..Default::default() }), targets: Vec::new(),
+        }),
+        row!("GetPayload" get_payload Reader Shop GetPayloadRequest { project: shop(), ..Default::default() }),
         row!("ListKeys" list_keys Reader Any ListKeysRequest::default()),
         row!("ListKeys" list_keys Reader Shop ListKeysRequest { project: shop(), environment: live() }),
         row!("RevokeKey" revoke_key Admin Shop RevokeKeyRequest { id: key(), request_id: id() }),

@@ -77,6 +77,9 @@ pub struct SdkKey {
     /// Absent: until it is revoked.
     #[prost(uint64, optional, tag = "7")]
     pub expires_at_ms: ::core::option::Option<u64>,
+    /// Empty: the key reads whole documents.
+    #[prost(string, repeated, tag = "8")]
+    pub targets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateKeyRequest {
@@ -99,6 +102,22 @@ pub struct CreateKeyRequest {
 pub struct CreateKeyResponse {
     #[prost(message, optional, tag = "1")]
     pub key: ::core::option::Option<SdkKey>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateBoundKeyRequest {
+    #[prost(message, optional, tag = "1")]
+    pub key: ::core::option::Option<CreateKeyRequest>,
+    /// 1 to 8 names of 1 to 64 bytes. They never change.
+    #[prost(string, repeated, tag = "2")]
+    pub targets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CreateBoundKeyResponse {
+    #[prost(message, optional, tag = "1")]
+    pub key: ::core::option::Option<SdkKey>,
+    /// `target/empty` for each target that has no object.
+    #[prost(message, repeated, tag = "2")]
+    pub warnings: ::prost::alloc::vec::Vec<Finding>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListKeysRequest {
@@ -503,6 +522,21 @@ pub struct ListReleasesResponse {
     /// Pass as `before_version` for the next page; 0 when there is none.
     #[prost(uint64, tag = "2")]
     pub next_before_version: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetPayloadRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub environment: ::prost::alloc::string::String,
+    /// 0 means the release that this node's region serves.
+    #[prost(uint64, tag = "3")]
+    pub version: u64,
+    /// As in `CreateBoundKeyRequest`.
+    #[prost(string, repeated, tag = "4")]
+    pub targets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "5")]
+    pub demand: ::core::option::Option<super::super::config::v1::Demand>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetReleaseRequest {
@@ -1733,6 +1767,33 @@ pub mod admin_service_client {
                 .insert(GrpcMethod::new("meridian.admin.v1.AdminService", "CreateKey"));
             self.inner.unary(req, path, codec).await
         }
+        /// Creates a key that reads only the payload of its targets. An older leader answers UNIMPLEMENTED.
+        pub async fn create_bound_key(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CreateBoundKeyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CreateBoundKeyResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v1.AdminService/CreateBoundKey",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("meridian.admin.v1.AdminService", "CreateBoundKey"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         pub async fn list_keys(
             &mut self,
             request: impl tonic::IntoRequest<super::ListKeysRequest>,
@@ -2085,6 +2146,31 @@ pub mod admin_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("meridian.admin.v1.AdminService", "Publish"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns what a key with these targets reads.
+        pub async fn get_payload(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetPayloadRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::super::super::config::v1::GetConfigResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v1.AdminService/GetPayload",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("meridian.admin.v1.AdminService", "GetPayload"));
             self.inner.unary(req, path, codec).await
         }
         /// Newest first. Reads this node's applied state: any node answers.
@@ -2669,6 +2755,14 @@ pub mod admin_service_server {
             tonic::Response<super::CreateKeyResponse>,
             tonic::Status,
         >;
+        /// Creates a key that reads only the payload of its targets. An older leader answers UNIMPLEMENTED.
+        async fn create_bound_key(
+            &self,
+            request: tonic::Request<super::CreateBoundKeyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CreateBoundKeyResponse>,
+            tonic::Status,
+        >;
         async fn list_keys(
             &self,
             request: tonic::Request<super::ListKeysRequest>,
@@ -2772,6 +2866,14 @@ pub mod admin_service_server {
             &self,
             request: tonic::Request<super::PublishRequest>,
         ) -> std::result::Result<tonic::Response<super::PublishResponse>, tonic::Status>;
+        /// Returns what a key with these targets reads.
+        async fn get_payload(
+            &self,
+            request: tonic::Request<super::GetPayloadRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::super::super::config::v1::GetConfigResponse>,
+            tonic::Status,
+        >;
         /// Newest first. Reads this node's applied state: any node answers.
         async fn list_releases(
             &self,
@@ -3183,6 +3285,51 @@ pub mod admin_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CreateKeySvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v1.AdminService/CreateBoundKey" => {
+                    #[allow(non_camel_case_types)]
+                    struct CreateBoundKeySvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::CreateBoundKeyRequest>
+                    for CreateBoundKeySvc<T> {
+                        type Response = super::CreateBoundKeyResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CreateBoundKeyRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::create_bound_key(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreateBoundKeySvc(inner);
                         let codec = crate::codec::Prost::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -3813,6 +3960,51 @@ pub mod admin_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PublishSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v1.AdminService/GetPayload" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetPayloadSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::GetPayloadRequest>
+                    for GetPayloadSvc<T> {
+                        type Response = super::super::super::config::v1::GetConfigResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetPayloadRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::get_payload(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetPayloadSvc(inner);
                         let codec = crate::codec::Prost::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

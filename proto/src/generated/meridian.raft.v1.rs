@@ -17,7 +17,7 @@ pub struct Command {
     pub traceparent: ::prost::alloc::string::String,
     #[prost(
         oneof = "command::Mutation",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 32, 33"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 32, 33, 34"
     )]
     pub mutation: ::core::option::Option<command::Mutation>,
 }
@@ -71,6 +71,9 @@ pub mod command {
         Reinstate(super::Reinstate),
         #[prost(message, tag = "33")]
         SkipVersions(super::SkipVersions),
+        /// A command of its own, because an older program would ignore `targets`.
+        #[prost(message, tag = "34")]
+        CreateBoundKey(super::CreateKey),
     }
 }
 /// Decodes only this field of a `Command`.
@@ -116,8 +119,11 @@ pub struct CreateKey {
     /// Absent: until it is revoked. Relative to the command's time, so that a retry is identical.
     #[prost(uint64, optional, tag = "6")]
     pub valid_for_ms: ::core::option::Option<u64>,
+    /// Only in `create_bound_key`.
+    #[prost(string, repeated, tag = "7")]
+    pub targets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// A new key with the same environment, label and quota. The old one expires after the overlap.
+/// A new key with the same environment, label, targets and quota. The old one expires after the overlap.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RotateKey {
     #[prost(bytes = "bytes", tag = "1")]
@@ -515,6 +521,9 @@ pub struct KeyRow {
     pub created_at_ms: u64,
     #[prost(uint64, optional, tag = "6")]
     pub expires_at_ms: ::core::option::Option<u64>,
+    /// Only in a bound key. Its row key is of another kind, because an older program would ignore this field.
+    #[prost(string, repeated, tag = "7")]
+    pub targets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// An operator's token.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -12,6 +12,12 @@ pub const MAX_ENVIRONMENTS: usize = 20_000;
 /// Enough for one key per service during rotation, and few enough to list.
 pub const MAX_KEYS_PER_ENVIRONMENT: usize = 100;
 
+/// An application, and the libraries that it shares with others.
+pub const MAX_TARGETS_PER_KEY: usize = 8;
+
+/// As long as the name of a project.
+pub const MAX_TARGET_NAME_BYTES: usize = 64;
+
 /// One token per person and pipeline of a large company, doubled for rotation.
 pub const MAX_OPERATORS: usize = 10_000;
 

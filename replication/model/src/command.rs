@@ -1,6 +1,6 @@
 //! Log commands. A decision depends only on the command and the state.
 
-use crate::credential::Role;
+use crate::credential::{Role, Targets};
 use crate::document::Document;
 use crate::fleet::NodeId;
 use crate::id_list::{IdListChange, IdListRef};
@@ -49,8 +49,9 @@ pub enum Mutation {
         label: String,
         /// `None` means until revoked. Durations are relative, so that a retry is an identical request.
         valid_for_ms: Option<u64>,
+        targets: Option<Targets>,
     },
-    /// Replaces the key `id` with a new one that has the same environment, label and quota.
+    /// Replaces the key `id` with a new one that has the same environment, label, targets and quota.
     RotateKey {
         id: KeyId,
         hash: KeyHash,
@@ -166,6 +167,7 @@ impl Mutation {
             Self::Reinstate { .. } | Self::SkipVersions { .. } => 2,
             Self::RaiseStateVersion { version } => *version,
             Self::Publish { keep_format: true, .. } => 2,
+            Self::CreateKey { targets: Some(_), .. } => 3,
             Self::Tick
             | Self::CreateProject { .. }
             | Self::CreateEnvironment { .. }

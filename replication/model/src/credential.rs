@@ -2,10 +2,13 @@
 
 use crate::ids::{EnvironmentRef, KeyHash};
 use crate::quota::QuotaOverride;
+use crate::row::RowKey;
 
 mod operator;
+mod targets;
 
 pub use operator::{Operator, OperatorNameError, Role, parse_operator_name};
+pub use targets::{Targets, TargetsError};
 
 /// A stored key. The secret is never stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,6 +21,18 @@ pub struct SdkKey {
     pub created_at_ms: u64,
     /// The first tick at or after this time removes the key.
     pub expires_at_ms: Option<u64>,
+    /// `None` for a key that reads whole documents.
+    pub targets: Option<Targets>,
+}
+
+impl SdkKey {
+    pub fn target_names(&self) -> &[String] {
+        self.targets.as_ref().map_or(&[], Targets::names)
+    }
+
+    pub(crate) fn row_key(&self) -> RowKey {
+        if self.targets.is_some() { RowKey::BoundKey(self.hash) } else { RowKey::Key(self.hash) }
+    }
 }
 
 /// An expired credential. It grants no access, and an operator can reinstate it.

@@ -28,6 +28,7 @@ use crate::quota::QuotaTarget;
 /// | 17 | ID list chunk | per 1,024 entries | the last one grows | as for 16, then 0, index (u64 big-endian) |
 /// | 18 | expired credential | per key or token that can be reinstated | never | SHA-256 of the secret |
 /// | 19 | version floor | one, after a restore or a recovery | offline | – |
+/// | 20 | bound key | per SDK key with targets | rotation | SHA-256 of the secret |
 ///
 /// Names contain no zero byte, so encoded keys sort like their parts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,6 +38,7 @@ pub enum RowKey {
     Environment(EnvironmentRef),
     Release(EnvironmentRef, Version),
     Key(KeyHash),
+    BoundKey(KeyHash),
     Request(u64),
     Placement,
     Drained(NodeId),
@@ -77,6 +79,7 @@ const ID_LIST: u8 = 16;
 const ID_LIST_CHUNK: u8 = 17;
 const EXPIRED: u8 = 18;
 const VERSION_FLOOR: u8 = 19;
+const BOUND_KEY: u8 = 20;
 
 const QUOTA_OF_PROJECT: u8 = 1;
 const QUOTA_OF_KEY: u8 = 2;
@@ -102,6 +105,7 @@ impl RowKey {
                 environment(RELEASE, at, &tail)
             }
             Self::Key(hash) => [&[KEY][..], &hash.0].concat(),
+            Self::BoundKey(hash) => [&[BOUND_KEY][..], &hash.0].concat(),
             Self::Request(sequence) => numbered(REQUEST, *sequence),
             Self::Placement => vec![PLACEMENT],
             Self::Drained(node) => numbered(DRAINED, *node),
@@ -128,14 +132,18 @@ impl RowKey {
 
     /// The state version that introduced the kind of an encoded key.
     pub fn state_version(bytes: &[u8]) -> u32 {
-        if bytes.first() < Some(&STATE_VERSION) { 1 } else { 2 }
+        match bytes.first() {
+            None | Some(..STATE_VERSION) => 1,
+            Some(STATE_VERSION..BOUND_KEY) => 2,
+            Some(BOUND_KEY..) => 3,
+        }
     }
 
     /// Whether an encoded key belongs to [`Directory::edge_keys`](crate::state::Directory::edge_keys).
     pub fn is_for_edges(bytes: &[u8]) -> bool {
         matches!(
             bytes.first(),
-            Some(&(PROJECT | ENVIRONMENT | KEY | OPERATOR | QUOTA | ID_LIST | ID_LIST_CHUNK))
+            Some(&(PROJECT | ENVIRONMENT | KEY | BOUND_KEY | OPERATOR | QUOTA | ID_LIST | ID_LIST_CHUNK))
         )
     }
 
@@ -169,6 +177,7 @@ impl RowKey {
                 Self::Release(environment(at.strip_suffix(&[0])?)?, u64::from_be_bytes(*version))
             }
             KEY => Self::Key(KeyHash(rest.try_into().ok()?)),
+            BOUND_KEY => Self::BoundKey(KeyHash(rest.try_into().ok()?)),
             REQUEST => Self::Request(number(rest)?),
             PLACEMENT if rest.is_empty() => Self::Placement,
             DRAINED => Self::Drained(number(rest)?),
@@ -210,6 +219,7 @@ mod tests {
             (RowKey::Environment(at.clone()), b"\x03web\0prod"),
             (RowKey::Release(at, 258), b"\x04web\0prod\0\0\0\0\0\0\0\x01\x02"),
             (RowKey::Key(KeyHash([7; 32])), &[&[5][..], &[7; 32]].concat()),
+            (RowKey::BoundKey(KeyHash([7; 32])), &[&[20][..], &[7; 32]].concat()),
             (RowKey::Request(1), b"\x06\0\0\0\0\0\0\0\x01"),
             (RowKey::Placement, b"\x07"),
             (RowKey::Drained(2), b"\x08\0\0\0\0\0\0\0\x02"),

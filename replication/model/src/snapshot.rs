@@ -39,7 +39,8 @@ impl State {
             .releases
             .iter()
             .map(|((at, version), r)| (RowKey::Release(at.clone(), *version), wire::release_row(r)));
-        let keys = directory.keys.iter().map(|(hash, key)| (RowKey::Key(*hash), wire::key_row(key)));
+        let keys = directory.keys.unbound().map(|key| (key.row_key(), wire::key_row(key)));
+        let bound_keys = directory.keys.bound().map(|key| (key.row_key(), wire::key_row(key)));
         let requests =
             self.requests.iter().map(|(sequence, r)| (RowKey::Request(sequence), wire::request_row(r)));
         let fleet = &directory.fleet;
@@ -84,6 +85,7 @@ impl State {
             .chain(id_lists)
             .chain(expired)
             .chain(floor)
+            .chain(bound_keys)
             .map(|(key, row)| (key.encode(), row))
     }
 
@@ -142,7 +144,7 @@ impl Directory {
             RowKey::Project(name) => self.project(name).map(wire::project_row),
             RowKey::Environment(at) => self.environment(at).map(wire::environment_row),
             RowKey::Release(at, version) => self.release(at, *version).map(|it| wire::release_row(it)),
-            RowKey::Key(hash) => self.key(hash).map(wire::key_row),
+            RowKey::Key(hash) | RowKey::BoundKey(hash) => self.keys.in_row(key, hash).map(wire::key_row),
             RowKey::Request(_) => None,
             RowKey::Placement => (fleet.placement.version > 0).then(|| wire::placement_row(&fleet.placement)),
             RowKey::Drained(node) => fleet.drained_since_ms(*node).map(wire::drained_row),
@@ -165,7 +167,11 @@ impl Directory {
             RowKey::Project(name) => drop(self.projects.remove_mut(name)),
             RowKey::Environment(at) => drop(self.environments.remove_mut(at)),
             RowKey::Release(at, version) => drop(self.releases.remove_mut(&(at.clone(), *version))),
-            RowKey::Key(hash) => self.keys.remove(hash),
+            RowKey::Key(hash) | RowKey::BoundKey(hash) => {
+                if self.keys.in_row(key, hash).is_some() {
+                    self.keys.remove(hash);
+                }
+            }
             RowKey::Expired(hash) => drop(self.expired.remove_mut(hash)),
             RowKey::Drained(node) => drop(self.fleet.drained.remove_mut(node)),
             RowKey::Retired(node) => drop(self.fleet.retired.remove_mut(node)),
@@ -202,7 +208,13 @@ impl Directory {
                 let release = wire::read_release_row(*version, row)?;
                 self.releases.insert_mut((at.clone(), *version), Arc::new(release));
             }
-            RowKey::Key(hash) => self.keys.insert(wire::read_key_row(*hash, row)?),
+            RowKey::Key(hash) | RowKey::BoundKey(hash) => {
+                let read = wire::read_key_row(*hash, row)?;
+                if read.row_key() != *key {
+                    return Err(DecodeError::Field("targets"));
+                }
+                self.keys.insert(read);
+            }
             RowKey::Request(_) => return Err(DecodeError::Field("key")),
             RowKey::Placement => self.fleet.placement = Arc::new(wire::read_placement_row(row)?),
             RowKey::Drained(node) => self.fleet.drained.insert_mut(*node, wire::read_drained_row(row)?),

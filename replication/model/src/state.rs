@@ -161,9 +161,17 @@ impl State {
                 self.put_environment(environment, created, changes);
                 Ok(Outcome::Done)
             }
-            Mutation::CreateKey { environment, hash, prefix, label, valid_for_ms } => {
+            Mutation::CreateKey { environment, hash, prefix, label, valid_for_ms, targets } => {
                 let expires_at_ms = expires_at(time_ms, valid_for_ms);
-                let key = SdkKey { hash, environment, prefix, label, created_at_ms: time_ms, expires_at_ms };
+                let key = SdkKey {
+                    hash,
+                    environment,
+                    prefix,
+                    label,
+                    created_at_ms: time_ms,
+                    expires_at_ms,
+                    targets,
+                };
                 self.create_key(key, changes)
             }
             Mutation::RotateKey { id, hash, prefix, overlap_ms, valid_for_ms } => {

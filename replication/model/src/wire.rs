@@ -7,7 +7,7 @@ use prost::Message as _;
 
 use crate::checksum;
 use crate::command::{Command, Mutation};
-use crate::credential::Role;
+use crate::credential::{Role, Targets};
 use crate::document::{Document, Encoding, Format};
 use crate::ids::{Digest, EnvironmentRef, KeyHash, KeyId, Name, NameError, RequestId};
 use crate::outcome::{Outcome, Refusal};
@@ -132,14 +132,18 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
         Mutation::CreateEnvironment { .. } => {
             To::CreateEnvironment(pb::CreateEnvironment { project, environment })
         }
-        Mutation::CreateKey { hash, prefix, label, valid_for_ms, .. } => To::CreateKey(pb::CreateKey {
-            project,
-            environment,
-            hash: Bytes::copy_from_slice(&hash.0),
-            prefix: prefix.clone(),
-            label: label.clone(),
-            valid_for_ms: *valid_for_ms,
-        }),
+        Mutation::CreateKey { hash, prefix, label, valid_for_ms, targets, .. } => {
+            let key = pb::CreateKey {
+                project,
+                environment,
+                hash: Bytes::copy_from_slice(&hash.0),
+                prefix: prefix.clone(),
+                label: label.clone(),
+                valid_for_ms: *valid_for_ms,
+                targets: targets.iter().flat_map(Targets::names).cloned().collect(),
+            };
+            if targets.is_some() { To::CreateBoundKey(key) } else { To::CreateKey(key) }
+        }
         Mutation::RotateKey { id, hash, prefix, overlap_ms, valid_for_ms } => To::RotateKey(pb::RotateKey {
             id: Bytes::copy_from_slice(&id.0),
             hash: Bytes::copy_from_slice(&hash.0),
@@ -236,11 +240,12 @@ fn mutation_from_proto(mutation: pb::command::Mutation) -> Result<Mutation, Deco
         From::CreateEnvironment(m) => {
             Mutation::CreateEnvironment { environment: EnvironmentRef::parse(&m.project, &m.environment)? }
         }
-        From::CreateKey(m) => Mutation::CreateKey {
+        From::CreateKey(m) | From::CreateBoundKey(m) => Mutation::CreateKey {
             environment: EnvironmentRef::parse(&m.project, &m.environment)?,
             hash: KeyHash(array(&m.hash, "hash")?),
             prefix: m.prefix,
             label: m.label,
+            targets: targets_from_proto(m.targets)?,
             valid_for_ms: m.valid_for_ms,
         },
         From::RotateKey(m) => Mutation::RotateKey {
@@ -487,6 +492,10 @@ fn refusal_from_proto(refused: pb::Refused) -> Result<Refusal, DecodeError> {
         19 => Refusal::LifetimeOver(subject),
         _ => return Err(DecodeError::Field("reason")),
     })
+}
+
+fn targets_from_proto(names: Vec<String>) -> Result<Option<Targets>, DecodeError> {
+    (!names.is_empty()).then(|| Targets::new(names)).transpose().map_err(|_| DecodeError::Field("targets"))
 }
 
 fn names(texts: &[String]) -> Result<Vec<Name>, NameError> {

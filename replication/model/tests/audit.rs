@@ -131,7 +131,14 @@ fn audit_detail_keeps_facts_despite_long_texts() {
     let (label, name, valid_for_ms) = ("ä".repeat(500), "ä".repeat(500), Some(8));
     let prefix = || "visible-".to_owned();
     check(
-        Mutation::CreateKey { environment: shop(), hash: hash(1), prefix: prefix(), label, valid_for_ms },
+        Mutation::CreateKey {
+            environment: shop(),
+            hash: hash(1),
+            prefix: prefix(),
+            label,
+            targets: None,
+            valid_for_ms,
+        },
         &["visible-… of shop/live", "valid for 8 ms"],
     );
     check(

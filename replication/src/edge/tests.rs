@@ -113,6 +113,7 @@ async fn chained_edges_match_member() {
         hash,
         prefix: "secret".to_owned(),
         label: String::new(),
+        targets: None,
         valid_for_ms: None,
     };
     let operator = Mutation::CreateOperator {

@@ -45,7 +45,14 @@ fn proposal() -> impl Strategy<Value = Option<EntryPayload>> {
             let id = KeyHash([0; 32]).id();
             let mutation = match kind {
                 0 => publish(size, text),
-                1 => Mutation::CreateKey { environment, hash, prefix, label: text, valid_for_ms },
+                1 => Mutation::CreateKey {
+                    environment,
+                    hash,
+                    prefix,
+                    label: text,
+                    targets: None,
+                    valid_for_ms,
+                },
                 2 => Mutation::RotateKey { id, hash, prefix, overlap_ms: 1, valid_for_ms },
                 3 => Mutation::CreateOperator {
                     hash,

@@ -359,6 +359,8 @@ admin_service! {
     create_environment(CreateEnvironmentRequest, id request_id) -> CreateEnvironmentResponse = Default::default();
     create_key(CreateKeyRequest, id request_id) -> CreateKeyResponse =
         CreateKeyResponse { key: Some(SdkKey::default()) };
+    create_bound_key(CreateBoundKeyRequest) -> CreateBoundKeyResponse = Default::default();
+    get_payload(GetPayloadRequest) -> GetConfigResponse = Default::default();
     list_keys(ListKeysRequest) -> ListKeysResponse = Default::default();
     revoke_key(RevokeKeyRequest, id request_id) -> RevokeKeyResponse =
         RevokeKeyResponse { key: Some(SdkKey::default()) };

@@ -210,6 +210,7 @@ mod tests {
             label: "web".into(),
             created_at_ms: NOW_MS - 60_000,
             expires_at_ms,
+            targets: Vec::new(),
         }
     }
 

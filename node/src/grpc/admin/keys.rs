@@ -1,6 +1,6 @@
 //! SDK keys. The client generates a secret, and the node keeps only its hash and prefix.
 
-use meridian_model::{KeyHash, KeyId, Mutation, SdkKey};
+use meridian_model::{KeyHash, KeyId, Mutation, SdkKey, Targets};
 use meridian_proto::admin::{
     self, CreateKeyRequest, CreateKeyResponse, ListKeysRequest, ListKeysResponse, RevokeKeyRequest,
     RevokeKeyResponse, RotateKeyRequest, RotateKeyResponse,
@@ -13,13 +13,19 @@ use super::change::{overlap, text, validity};
 use crate::grpc::{MAX_RESPONSE_BYTES, lookup, status, wire};
 
 impl Caller {
-    pub(super) async fn create_key(&self, request: CreateKeyRequest) -> Result<CreateKeyResponse, Status> {
+    pub(super) async fn create_key(
+        &self,
+        request: CreateKeyRequest,
+        targets: Option<Targets>,
+    ) -> Result<CreateKeyResponse, Status> {
         let change = self.change(&request.request_id)?;
         let environment = lookup::environment_name(&request.project, &request.environment)?;
         let label = text("label", request.label)?;
         let valid_for_ms = validity(request.valid_for_ms)?;
         let (hash, prefix) = self.new_secret(&request.secret)?;
-        change.commit(Mutation::CreateKey { environment, hash, prefix, label, valid_for_ms }).await?;
+        change
+            .commit(Mutation::CreateKey { environment, hash, prefix, label, valid_for_ms, targets })
+            .await?;
         // The key is missing only for a retry after its revocation.
         let key = self.sdk_key(&hash).unwrap_or_else(|| only_id(hash.id()));
         Ok(CreateKeyResponse { key: Some(key) })

@@ -82,6 +82,8 @@ table! {
     CreateEnvironmentRequest => |request| Project(Admin, &request.project);
 
     CreateKeyRequest => |request| Project(Admin, &request.project);
+    CreateBoundKeyRequest => |request| Project(Admin, request.key.as_ref().map_or("", |key| &key.project));
+    GetPayloadRequest => |request| Project(Reader, &request.project);
     ListKeysRequest => |request| in_project_or_somewhere(Reader, &request.project, &request.environment);
     RevokeKeyRequest => |request| OfCredential(Admin, &request.id);
     RotateKeyRequest => |request| OfCredential(Admin, &request.id);

@@ -7,7 +7,7 @@ use super::expiry::Credential;
 use super::{Changes, State};
 use crate::audit::{self, DONE, Record, action};
 use crate::command::{Command, Mutation};
-use crate::credential::{Operator, Role, SdkKey};
+use crate::credential::{Operator, Role, SdkKey, Targets};
 use crate::ids::{EnvironmentRef, KeyId, Name, Version};
 use crate::outcome::Outcome;
 use crate::quota::QuotaTarget;
@@ -75,12 +75,12 @@ impl State {
                 ..plain(action::CREATE_PROJECT, project.to_string(), "")
             },
             Mutation::CreateEnvironment { environment } => at(action::CREATE_ENVIRONMENT, environment, ""),
-            Mutation::CreateKey { environment, hash, prefix, label, valid_for_ms } => Record {
+            Mutation::CreateKey { environment, hash, prefix, label, valid_for_ms, targets } => Record {
                 subject: hash.id().to_string(),
                 ..at(
                     action::CREATE_KEY,
                     environment,
-                    key_detail(environment, prefix, &validity(*valid_for_ms), label),
+                    key_detail(environment, prefix, &validity(*valid_for_ms), targets.as_ref(), label),
                 )
             },
             Mutation::RotateKey { id, hash, overlap_ms, valid_for_ms, .. } => {
@@ -173,9 +173,13 @@ impl State {
 
     fn about_key(&self, action: &str, id: KeyId, detail: &str) -> Record {
         match self.directory.known_key(id) {
-            Some(SdkKey { environment, prefix, label, .. }) => Record {
+            Some(SdkKey { environment, prefix, label, targets, .. }) => Record {
                 subject: id.to_string(),
-                ..at(action, environment, joined([detail, &key_detail(environment, prefix, "", label)]))
+                ..at(
+                    action,
+                    environment,
+                    joined([detail, &key_detail(environment, prefix, "", targets.as_ref(), label)]),
+                )
             },
             None => plain(action, id.to_string(), detail),
         }
@@ -202,8 +206,15 @@ fn at(action: &str, environment: &EnvironmentRef, detail: impl Into<String>) -> 
 
 // A detail is truncated at its end. Text chosen by the client comes last, so that it cannot displace facts.
 
-fn key_detail(environment: &EnvironmentRef, prefix: &str, validity: &str, label: &str) -> String {
-    joined([&format!("{prefix}… of {environment}"), validity, label])
+fn key_detail(
+    environment: &EnvironmentRef,
+    prefix: &str,
+    validity: &str,
+    targets: Option<&Targets>,
+    label: &str,
+) -> String {
+    let bound = targets.map_or_else(String::new, |targets| format!("bound to {targets}"));
+    joined([&format!("{prefix}… of {environment}"), validity, &bound, label])
 }
 
 fn operator_detail(role: Role, prefix: &str, name: &str, projects: &[Name]) -> String {

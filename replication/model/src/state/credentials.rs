@@ -100,7 +100,7 @@ impl State {
     pub(super) fn drop_key(&mut self, hash: &KeyHash, changes: &mut Changes) {
         let Some(key) = self.directory.keys.get(hash).cloned() else { return };
         self.expiring.remove(key.expires_at_ms, Credential::Key(*hash));
-        self.remove_row(RowKey::Key(*hash), changes);
+        self.remove_row(key.row_key(), changes);
         self.put_quota(QuotaTarget::Key(hash.id()), None, changes);
         self.count_keys(&key.environment, |count| count.saturating_sub(1), changes);
         // Makes open streams check their key again.
@@ -214,7 +214,7 @@ impl State {
         let old_expires_at_ms = self.directory.key(&hash).and_then(|old| old.expires_at_ms);
         self.expiring.remove(old_expires_at_ms, Credential::Key(hash));
         self.expiring.add(key.expires_at_ms, Credential::Key(hash));
-        self.edit_row(RowKey::Key(hash), changes, |directory| directory.keys.insert(key));
+        self.edit_row(key.row_key(), changes, |directory| directory.keys.insert(key));
     }
 
     fn put_operator(&mut self, operator: Operator, changes: &mut Changes) {

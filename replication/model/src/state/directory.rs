@@ -9,7 +9,7 @@ use rpds::RedBlackTreeMapSync;
 
 use super::keys::Keys;
 use crate::audit::{self, Chain, Link};
-use crate::credential::{Expired, ExpiredCredential, Operator, SdkKey};
+use crate::credential::{Expired, ExpiredCredential, Operator, SdkKey, Targets};
 use crate::document::Format;
 use crate::fleet::Fleet;
 use crate::id_list::{IdList, IdListRef};
@@ -151,6 +151,11 @@ impl Directory {
     /// All SDK keys, by hash.
     pub fn keys(&self) -> impl Iterator<Item = &SdkKey> {
         self.keys.iter().map(|(_, key)| key.as_ref())
+    }
+
+    /// The targets of each bound key of an environment.
+    pub fn key_targets(&self, at: &EnvironmentRef) -> impl Iterator<Item = &Targets> {
+        self.keys.targets_in(at)
     }
 
     pub fn key(&self, hash: &KeyHash) -> Option<&SdkKey> {

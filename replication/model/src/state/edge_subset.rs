@@ -35,10 +35,11 @@ impl Directory {
         let projects = projects.keys().cloned().map(RowKey::Project);
         projects
             .chain(environments.keys().cloned().map(RowKey::Environment))
-            .chain(keys.iter().map(|(hash, _)| RowKey::Key(*hash)))
+            .chain(keys.unbound().map(SdkKey::row_key))
             .chain(operators.keys().copied().map(RowKey::Operator))
             .chain(quotas.keys().cloned().map(RowKey::Quota))
             .chain(self.id_list_keys())
+            .chain(keys.bound().map(SdkKey::row_key))
     }
 
     /// Encodes a row. `None` if it does not exist or is not part of the subset.
@@ -65,7 +66,7 @@ impl Directory {
             RowKey::Project(project) | RowKey::Quota(QuotaTarget::Project(project)) => from_ref(project),
             RowKey::Environment(at) | RowKey::Release(at, _) => from_ref(&at.project),
             RowKey::IdList(at) | RowKey::IdListChunk(at, _) => from_ref(&at.environment.project),
-            RowKey::Key(hash) => of_key(self.key(hash)),
+            RowKey::Key(hash) | RowKey::BoundKey(hash) => of_key(self.keys.in_row(key, hash)),
             RowKey::Quota(QuotaTarget::Key(id)) => of_key(self.key_by_id(*id)),
             RowKey::Operator(hash) => self.operator(hash).map_or(&[][..], |operator| &operator.projects),
             RowKey::Clock
@@ -86,7 +87,9 @@ impl Directory {
     pub fn readers_of(&self, key: &RowKey) -> Vec<EnvironmentRef> {
         match key {
             RowKey::Environment(at) | RowKey::Release(at, _) => vec![at.clone()],
-            RowKey::Key(hash) => self.key(hash).map(|key| key.environment.clone()).into_iter().collect(),
+            RowKey::Key(hash) | RowKey::BoundKey(hash) => {
+                self.key(hash).map(|key| key.environment.clone()).into_iter().collect()
+            }
             RowKey::Operator(hash) => {
                 let Some(operator) = self.operator(hash) else { return Vec::new() };
                 let readable = |at: &&EnvironmentRef| {

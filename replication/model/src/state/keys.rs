@@ -6,8 +6,9 @@ use std::sync::Arc;
 use foldhash::quality::RandomState;
 use rpds::{HashTrieMapSync, RedBlackTreeMapSync};
 
-use crate::credential::SdkKey;
-use crate::ids::KeyHash;
+use crate::credential::{SdkKey, Targets};
+use crate::ids::{EnvironmentRef, KeyHash};
+use crate::row::RowKey;
 
 /// Two maps of the same keys. Every request looks up a key, which takes fourteen cache misses in a tree of
 /// ten thousand. Iteration needs the tree, because its order is the same on all nodes.
@@ -15,6 +16,8 @@ use crate::ids::KeyHash;
 pub(crate) struct Keys {
     ordered: RedBlackTreeMapSync<KeyHash, Arc<SdkKey>>,
     hashed: HashTrieMapSync<KeyHash, Arc<SdkKey>, RandomState>,
+    /// The bound keys by environment, because every publish asks for them.
+    targets: RedBlackTreeMapSync<(EnvironmentRef, KeyHash), Targets>,
 }
 
 impl PartialEq for Keys {
@@ -28,6 +31,25 @@ impl Eq for Keys {}
 impl Keys {
     pub(crate) fn get(&self, hash: &KeyHash) -> Option<&Arc<SdkKey>> {
         self.hashed.get(hash)
+    }
+
+    /// Checks the kind of the row too. An operator can revoke a secret and import it as a key of the other
+    /// kind, and an edge may get both rows in one change.
+    pub(crate) fn in_row(&self, row: &RowKey, hash: &KeyHash) -> Option<&SdkKey> {
+        self.get(hash).map(Arc::as_ref).filter(|key| key.row_key() == *row)
+    }
+
+    pub(crate) fn unbound(&self) -> impl Iterator<Item = &SdkKey> {
+        self.ordered.values().map(Arc::as_ref).filter(|key| key.targets.is_none())
+    }
+
+    pub(crate) fn bound(&self) -> impl Iterator<Item = &SdkKey> {
+        self.ordered.values().map(Arc::as_ref).filter(|key| key.targets.is_some())
+    }
+
+    pub(crate) fn targets_in(&self, at: &EnvironmentRef) -> impl Iterator<Item = &Targets> {
+        let [first, last] = [0, u8::MAX].map(|byte| (at.clone(), KeyHash([byte; 32])));
+        self.targets.range(first..=last).map(|(_, targets)| targets)
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -47,11 +69,17 @@ impl Keys {
 
     pub(crate) fn insert(&mut self, key: SdkKey) {
         let (hash, key) = (key.hash, Arc::new(key));
+        self.remove(&hash);
+        if let Some(targets) = &key.targets {
+            self.targets.insert_mut((key.environment.clone(), hash), targets.clone());
+        }
         self.ordered.insert_mut(hash, key.clone());
         self.hashed.insert_mut(hash, key);
     }
 
     pub(crate) fn remove(&mut self, hash: &KeyHash) {
+        let Some(key) = self.hashed.get(hash) else { return };
+        self.targets.remove_mut(&(key.environment.clone(), *hash));
         self.ordered.remove_mut(hash);
         self.hashed.remove_mut(hash);
     }

@@ -9,7 +9,7 @@ use prost::Message as _;
 use super::{
     DecodeError, array, format_from_proto, format_to_proto, names, outcome_from_proto, outcome_to_proto,
     quota_from_proto, quota_to_proto, request_id_from_proto, request_id_to_proto, role_from_proto,
-    role_to_proto,
+    role_to_proto, targets_from_proto,
 };
 use crate::audit::{Head, Link, Record};
 use crate::credential::{Expired, ExpiredCredential, Operator, SdkKey};
@@ -126,6 +126,7 @@ pub(crate) fn key_row(key: &SdkKey) -> Vec<u8> {
         label: key.label.clone(),
         created_at_ms: key.created_at_ms,
         expires_at_ms: key.expires_at_ms,
+        targets: key.target_names().to_vec(),
     }
     .encode_to_vec()
 }
@@ -137,6 +138,7 @@ pub(crate) fn read_key_row(hash: KeyHash, row: &[u8]) -> Result<SdkKey, DecodeEr
         environment: EnvironmentRef::parse(&row.project, &row.environment)?,
         prefix: row.prefix,
         label: row.label,
+        targets: targets_from_proto(row.targets)?,
         created_at_ms: row.created_at_ms,
         expires_at_ms: row.expires_at_ms,
     })

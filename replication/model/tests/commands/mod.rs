@@ -72,8 +72,9 @@ fn mutation() -> impl Strategy<Value = Mutation> {
         3 => Just(Mutation::Tick),
         2 => (0..2u8).prop_map(|n| Mutation::CreateProject { project: format!("p{n}").parse().unwrap() }),
         3 => environment().prop_map(|environment| Mutation::CreateEnvironment { environment }),
-        2 => (environment(), hash(), soon()).prop_map(|(environment, hash, valid_for_ms)| Mutation::CreateKey {
+        2 => (environment(), hash(), soon(), 0..3usize).prop_map(|(environment, hash, valid_for_ms, n)| Mutation::CreateKey {
             environment, hash, prefix: "secret-a".into(), label: "app".into(), valid_for_ms,
+            targets: meridian_model::Targets::new(["web", "ios"].into_iter().take(n)).ok(),
         }),
         2 => (id(), hash(), 0..3_000u64, soon()).prop_map(|(id, hash, overlap_ms, valid_for_ms)| {
             Mutation::RotateKey { id, hash, prefix: "secret-b".into(), overlap_ms, valid_for_ms }

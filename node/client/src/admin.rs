@@ -8,4 +8,6 @@ pub(crate) mod events;
 mod expired;
 pub(crate) mod id_lists;
 pub(crate) mod operators;
+pub(crate) mod publish_options;
 pub(crate) mod quota;
+mod rollouts;

@@ -145,6 +145,7 @@ pub use admin::accept::Accept;
 pub use admin::backup::Backup;
 pub use admin::events::LiveEvents;
 pub use admin::id_lists::IdSet;
+pub use admin::publish_options::PublishOptions;
 pub use client::{Client, Counts, NodeHealth};
 pub use dial::Keepalive;
 pub use endpoint::{Endpoint, EndpointError};

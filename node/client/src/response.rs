@@ -57,6 +57,10 @@ pub struct Published {
 impl Published {
     /// The rule of the warning that the document was served already. The release is then the existing one.
     pub const UNCHANGED: &str = "change/none";
+    /// The rule of the warning that the version goes stage by stage. Its message has the times.
+    pub const SCHEDULE: &str = "rollout/schedule";
+    /// The rule of the warning that no rollout policy applies. It comes only on request.
+    pub const NO_POLICY: &str = "rollout/no-policy";
 }
 
 /// The outcome of a change.

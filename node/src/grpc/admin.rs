@@ -202,6 +202,14 @@ calls! {
     publish(PublishRequest) -> PublishResponse: |caller, asked| caller.publish(asked).await;
     list_releases(ListReleasesRequest) -> ListReleasesResponse: |caller, asked| caller.list_releases(&asked);
     get_release(GetReleaseRequest) -> GetReleaseResponse: |caller, asked| caller.get_release(asked).await;
+    set_rollout_policy(SetRolloutPolicyRequest) -> SetRolloutPolicyResponse:
+        |_caller, _| Err(Status::unimplemented("set_rollout_policy"));
+    use_rollout_policy(UseRolloutPolicyRequest) -> UseRolloutPolicyResponse:
+        |_caller, _| Err(Status::unimplemented("use_rollout_policy"));
+    list_rollouts(ListRolloutsRequest) -> ListRolloutsResponse:
+        |_caller, _| Err(Status::unimplemented("list_rollouts"));
+    change_rollout(ChangeRolloutRequest) -> ChangeRolloutResponse:
+        |_caller, _| Err(Status::unimplemented("change_rollout"));
     change_id_list(ChangeIdListRequest) -> IdListChanged: |caller, asked| caller.change_id_list(asked).await;
     delete_id_list(DeleteIdListRequest) -> IdListChanged: |caller, asked| caller.delete_id_list(asked).await;
     list_id_lists(ListIdListsRequest) -> ListIdListsResponse:

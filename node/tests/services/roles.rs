@@ -111,6 +111,16 @@ fn table(key_id: &str, operator_id: &str) -> Vec<Row> {
         row!("Rollback" rollback Publisher Shop RollbackRequest {
             project: shop(), environment: live(), request_id: id(), ..Default::default()
         }),
+        row!("SetRolloutPolicy" set_rollout_policy Admin Cluster SetRolloutPolicyRequest::default()),
+        row!("SetRolloutPolicy" set_rollout_policy Reader Any SetRolloutPolicyRequest {
+            validate_only: true, ..Default::default()
+        }),
+        row!("UseRolloutPolicy" use_rollout_policy Admin Shop UseRolloutPolicyRequest {
+            project: shop(), ..Default::default()
+        }),
+        row!("ListRollouts" list_rollouts Reader Any ListRolloutsRequest::default()),
+        row!("ListRollouts" list_rollouts Reader Shop ListRolloutsRequest { project: shop(), ..Default::default() }),
+        row!("ChangeRollout" change_rollout Publisher Shop ChangeRolloutRequest { project: shop(), ..Default::default() }),
         row!("ChangeIdList" change_id_list Publisher Shop ChangeIdListRequest { project: shop(), ..Default::default() }),
         row!("DeleteIdList" delete_id_list Publisher Shop DeleteIdListRequest { project: shop(), ..Default::default() }),
         row!("ListIdLists" list_id_lists Reader Shop ListIdListsRequest { project: shop(), environment: live() }),

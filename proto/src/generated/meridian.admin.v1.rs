@@ -578,6 +578,379 @@ pub struct RollbackResponse {
     #[prost(uint64, tag = "2")]
     pub revision: u64,
 }
+/// The stages of a rollout, how long each one bakes, and what is watched. Responses fill in all defaults.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RolloutPolicy {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Without the last stage, which is always all other regions. Empty in a request for `default`: the two regions
+    /// with the fewest open streams.
+    #[prost(message, repeated, tag = "2")]
+    pub stages: ::prost::alloc::vec::Vec<rollout_policy::Stage>,
+    /// Whole seconds.
+    #[prost(uint64, tag = "3")]
+    pub bake_ms: u64,
+    /// Each stage waits for an operator's advance.
+    #[prost(bool, tag = "4")]
+    pub confirm: bool,
+    /// `on`, `watch` or `off`, by signal: `crash-loop`, `rejected`, `missing-name`, `service-level`. Absent: `on`.
+    #[prost(map = "string, string", tag = "5")]
+    pub guards: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// A change that only switches objects reaches all regions at once.
+    #[prost(bool, tag = "6")]
+    pub switches_now: bool,
+    /// The limits of the checks at publish: `growth-percent`, `growth-bytes`, `removed-percent`, `removed-objects`,
+    /// `changed-percent`, `changed-objects`, `blank-objects`.
+    #[prost(map = "string, uint32", tag = "7")]
+    pub limits: ::std::collections::HashMap<::prost::alloc::string::String, u32>,
+}
+/// Nested message and enum types in `RolloutPolicy`.
+pub mod rollout_policy {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Stage {
+        #[prost(string, repeated, tag = "1")]
+        pub regions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    }
+}
+/// A policy and its reach.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RolloutPolicyStatus {
+    #[prost(message, optional, tag = "1")]
+    pub policy: ::core::option::Option<RolloutPolicy>,
+    /// The known regions of the last stage.
+    #[prost(string, repeated, tag = "2")]
+    pub other_regions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// How many of the environments that the caller may read use it.
+    #[prost(uint32, tag = "3")]
+    pub environments: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SetRolloutPolicyRequest {
+    #[prost(message, optional, tag = "1")]
+    pub policy: ::core::option::Option<RolloutPolicy>,
+    /// Removes the policy of that name. Refused while an environment has chosen it.
+    #[prost(bool, tag = "2")]
+    pub remove: bool,
+    /// Allows a region that no member and no connected edge has.
+    #[prost(bool, tag = "3")]
+    pub force: bool,
+    /// Dry run, which a reader may ask for.
+    #[prost(bool, tag = "4")]
+    pub validate_only: bool,
+    #[prost(string, tag = "5")]
+    pub request_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SetRolloutPolicyResponse {
+    /// Absent after a removal.
+    #[prost(message, optional, tag = "1")]
+    pub status: ::core::option::Option<RolloutPolicyStatus>,
+    #[prost(string, repeated, tag = "2")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UseRolloutPolicyRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub environment: ::prost::alloc::string::String,
+    /// `now` is the built-in policy without stages.
+    #[prost(string, tag = "3")]
+    pub policy: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub request_id: ::prost::alloc::string::String,
+}
+/// Has no status if publishes go to all regions at once.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UseRolloutPolicyResponse {
+    #[prost(message, optional, tag = "1")]
+    pub status: ::core::option::Option<RolloutPolicyStatus>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListRolloutsRequest {
+    /// Empty: all that the caller may read.
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Empty: all of the project that have chosen a policy or had a rollout.
+    #[prost(string, tag = "2")]
+    pub environment: ::prost::alloc::string::String,
+    /// Only environments with a running rollout.
+    #[prost(bool, tag = "3")]
+    pub running: bool,
+    /// With `environment`: asks for the progress of this version. A member that cannot catch up is then UNAVAILABLE.
+    #[prost(uint64, tag = "4")]
+    pub version: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListRolloutsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub policies: ::prost::alloc::vec::Vec<RolloutPolicyStatus>,
+    #[prost(message, repeated, tag = "2")]
+    pub environments: ::prost::alloc::vec::Vec<EnvironmentRollout>,
+    #[prost(message, optional, tag = "3")]
+    pub progress: ::core::option::Option<RolloutProgress>,
+    /// The member could not catch up with a leader.
+    #[prost(bool, tag = "4")]
+    pub may_be_stale: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct EnvironmentRollout {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub environment: ::prost::alloc::string::String,
+    /// The policy that the environment has chosen. Empty: `default`, if that exists.
+    #[prost(string, tag = "3")]
+    pub policy: ::prost::alloc::string::String,
+    /// The running or last rollout. Absent: it had none.
+    #[prost(message, optional, tag = "4")]
+    pub rollout: ::core::option::Option<Rollout>,
+    /// The documents that the last revert or abort took away, as hex SHA-256, and its reason.
+    #[prost(string, repeated, tag = "5")]
+    pub reverted_digests: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, tag = "6")]
+    pub reverted_reason: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "7")]
+    pub newest_version: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Rollout {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub environment: ::prost::alloc::string::String,
+    /// The version that began it.
+    #[prost(uint64, tag = "3")]
+    pub version: u64,
+    /// The version of the begun stages. A switch in the middle raises it, and `from_version` too.
+    #[prost(uint64, tag = "4")]
+    pub newest_version: u64,
+    /// The version of the other stages. A revert restores its document.
+    #[prost(uint64, tag = "5")]
+    pub from_version: u64,
+    #[prost(string, tag = "6")]
+    pub author: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub message: ::prost::alloc::string::String,
+    #[prost(string, tag = "8")]
+    pub policy: ::prost::alloc::string::String,
+    #[prost(enumeration = "rollout::State", tag = "9")]
+    pub state: i32,
+    /// The current stage, from 1.
+    #[prost(uint32, tag = "10")]
+    pub stage: u32,
+    #[prost(message, repeated, tag = "11")]
+    pub stages: ::prost::alloc::vec::Vec<rollout::Stage>,
+    #[prost(uint64, tag = "12")]
+    pub bake_ms: u64,
+    /// Of the current stage.
+    #[prost(uint64, tag = "13")]
+    pub baked_ms: u64,
+    /// Each stage waits for an operator's advance.
+    #[prost(bool, tag = "14")]
+    pub confirm: bool,
+    /// The reason and the actor of the last step.
+    #[prost(string, tag = "15")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(string, tag = "16")]
+    pub operator: ::prost::alloc::string::String,
+    /// Why the cluster does not go on. Empty if it does.
+    #[prost(string, tag = "17")]
+    pub hold: ::prost::alloc::string::String,
+    /// What a guard in the mode `watch` would have done, when and why.
+    #[prost(string, tag = "18")]
+    pub dry_run: ::prost::alloc::string::String,
+    /// Its documents, as hex SHA-256.
+    #[prost(string, repeated, tag = "19")]
+    pub digests: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Nested message and enum types in `Rollout`.
+pub mod rollout {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Stage {
+        /// Empty in the last stage: all other regions.
+        #[prost(string, repeated, tag = "1")]
+        pub regions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+        #[prost(uint64, tag = "2")]
+        pub serves: u64,
+        /// While the rollout runs: the clients with a config stream, and those of them that have the new version.
+        #[prost(uint64, tag = "3")]
+        pub clients: u64,
+        #[prost(uint64, tag = "4")]
+        pub updated_clients: u64,
+        /// What the guards see. Empty before the stage begins.
+        #[prost(string, tag = "5")]
+        pub result: ::prost::alloc::string::String,
+    }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        Unspecified = 0,
+        Baking = 1,
+        Paused = 2,
+        Done = 3,
+        Reverted = 4,
+        Aborted = 5,
+        Superseded = 6,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "STATE_UNSPECIFIED",
+                Self::Baking => "STATE_BAKING",
+                Self::Paused => "STATE_PAUSED",
+                Self::Done => "STATE_DONE",
+                Self::Reverted => "STATE_REVERTED",
+                Self::Aborted => "STATE_ABORTED",
+                Self::Superseded => "STATE_SUPERSEDED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STATE_UNSPECIFIED" => Some(Self::Unspecified),
+                "STATE_BAKING" => Some(Self::Baking),
+                "STATE_PAUSED" => Some(Self::Paused),
+                "STATE_DONE" => Some(Self::Done),
+                "STATE_REVERTED" => Some(Self::Reverted),
+                "STATE_ABORTED" => Some(Self::Aborted),
+                "STATE_SUPERSEDED" => Some(Self::Superseded),
+                _ => None,
+            }
+        }
+    }
+}
+/// How far one version has come.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RolloutProgress {
+    /// STATE_DONE also for a version that went to all regions at once. Unspecified if the audit log no longer has it.
+    #[prost(enumeration = "rollout::State", tag = "1")]
+    pub state: i32,
+    /// Why it was reverted, aborted or superseded.
+    #[prost(string, tag = "2")]
+    pub reason: ::prost::alloc::string::String,
+    /// The nodes of the first stage serve it; the nodes of all regions do.
+    #[prost(bool, tag = "3")]
+    pub in_first_stage: bool,
+    #[prost(bool, tag = "4")]
+    pub in_all_regions: bool,
+    /// The clients with a config stream, and those of them that have it.
+    #[prost(uint64, tag = "5")]
+    pub clients: u64,
+    #[prost(uint64, tag = "6")]
+    pub updated_clients: u64,
+    /// A sample of the nodes and clients that should have it and do not.
+    #[prost(message, repeated, tag = "7")]
+    pub laggards: ::prost::alloc::vec::Vec<rollout_progress::Laggard>,
+}
+/// Nested message and enum types in `RolloutProgress`.
+pub mod rollout_progress {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Laggard {
+        /// A client's address, or `node 5`.
+        #[prost(string, tag = "1")]
+        pub name: ::prost::alloc::string::String,
+        #[prost(string, tag = "2")]
+        pub region: ::prost::alloc::string::String,
+        /// The label and the beginning of the id of a client's key.
+        #[prost(string, tag = "3")]
+        pub key: ::prost::alloc::string::String,
+        /// The version that it has. 0: unknown.
+        #[prost(uint64, tag = "4")]
+        pub version: u64,
+        #[prost(string, tag = "5")]
+        pub why: ::prost::alloc::string::String,
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeRolloutRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub environment: ::prost::alloc::string::String,
+    #[prost(enumeration = "change_rollout_request::Action", tag = "3")]
+    pub action: i32,
+    /// Required, for the audit log.
+    #[prost(string, tag = "4")]
+    pub reason: ::prost::alloc::string::String,
+    /// The `version` and `stage` of the rollout that the operator saw. 0: the current one. An abort ignores the stage.
+    #[prost(uint64, tag = "5")]
+    pub version: u64,
+    #[prost(uint32, tag = "6")]
+    pub stage: u32,
+    #[prost(string, tag = "7")]
+    pub request_id: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `ChangeRolloutRequest`.
+pub mod change_rollout_request {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Action {
+        Unspecified = 0,
+        Advance = 1,
+        Pause = 2,
+        Resume = 3,
+        Abort = 4,
+    }
+    impl Action {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "ACTION_UNSPECIFIED",
+                Self::Advance => "ACTION_ADVANCE",
+                Self::Pause => "ACTION_PAUSE",
+                Self::Resume => "ACTION_RESUME",
+                Self::Abort => "ACTION_ABORT",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "ACTION_UNSPECIFIED" => Some(Self::Unspecified),
+                "ACTION_ADVANCE" => Some(Self::Advance),
+                "ACTION_PAUSE" => Some(Self::Pause),
+                "ACTION_RESUME" => Some(Self::Resume),
+                "ACTION_ABORT" => Some(Self::Abort),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ChangeRolloutResponse {
+    #[prost(message, optional, tag = "1")]
+    pub rollout: ::core::option::Option<Rollout>,
+}
 /// A named set of ids in an environment. The hash of an id is the first 6 bytes of its SHA-256.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IdList {
@@ -2124,6 +2497,11 @@ pub mod admin_service_client {
         /// Refused as `format-change` if it changes the format, or as `unaccepted-change` if it empties the document, unless the metadata
         /// `meridian-accept: format,emptied` accepts that. The document that is served already makes no version: the response
         /// has its release and the warning `change/none`. Send the metadata `meridian-dry-run: true` with `validate_only`.
+        ///
+        /// The version follows the environment's rollout policy, and the warning `rollout/schedule` says when each region
+        /// gets it. The metadata `meridian-policy-bin` names another policy. `meridian-rollout` lists options: `now` (all
+        /// regions at once; needs `meridian-reason-bin`), `again` (allows a reverted document), `replace` (aborts a running
+        /// rollout first) and `hint` (asks for the warning `rollout/no-policy`).
         pub async fn publish(
             &mut self,
             request: impl tonic::IntoRequest<super::PublishRequest>,
@@ -2248,6 +2626,114 @@ pub mod admin_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("meridian.admin.v1.AdminService", "Rollback"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Creates, replaces or removes a policy. A running rollout keeps its copy of the old one.
+        pub async fn set_rollout_policy(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetRolloutPolicyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetRolloutPolicyResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v1.AdminService/SetRolloutPolicy",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("meridian.admin.v1.AdminService", "SetRolloutPolicy"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Chooses the policy of an environment.
+        pub async fn use_rollout_policy(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UseRolloutPolicyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UseRolloutPolicyResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v1.AdminService/UseRolloutPolicy",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("meridian.admin.v1.AdminService", "UseRolloutPolicy"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Any member answers. It catches up with the leader first, if it can.
+        pub async fn list_rollouts(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListRolloutsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListRolloutsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v1.AdminService/ListRollouts",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("meridian.admin.v1.AdminService", "ListRollouts"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Refused as `rollout-moved` if the named version or stage is over, and otherwise as `no-rollout` if none runs.
+        pub async fn change_rollout(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ChangeRolloutRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ChangeRolloutResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v1.AdminService/ChangeRollout",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("meridian.admin.v1.AdminService", "ChangeRollout"),
+                );
             self.inner.unary(req, path, codec).await
         }
         /// Changes an ID list as a whole or not at all. Creates a missing list, unless `removed` has ids.
@@ -2862,6 +3348,11 @@ pub mod admin_service_server {
         /// Refused as `format-change` if it changes the format, or as `unaccepted-change` if it empties the document, unless the metadata
         /// `meridian-accept: format,emptied` accepts that. The document that is served already makes no version: the response
         /// has its release and the warning `change/none`. Send the metadata `meridian-dry-run: true` with `validate_only`.
+        ///
+        /// The version follows the environment's rollout policy, and the warning `rollout/schedule` says when each region
+        /// gets it. The metadata `meridian-policy-bin` names another policy. `meridian-rollout` lists options: `now` (all
+        /// regions at once; needs `meridian-reason-bin`), `again` (allows a reverted document), `replace` (aborts a running
+        /// rollout first) and `hint` (asks for the warning `rollout/no-policy`).
         async fn publish(
             &self,
             request: tonic::Request<super::PublishRequest>,
@@ -2896,6 +3387,38 @@ pub mod admin_service_server {
             request: tonic::Request<super::RollbackRequest>,
         ) -> std::result::Result<
             tonic::Response<super::RollbackResponse>,
+            tonic::Status,
+        >;
+        /// Creates, replaces or removes a policy. A running rollout keeps its copy of the old one.
+        async fn set_rollout_policy(
+            &self,
+            request: tonic::Request<super::SetRolloutPolicyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetRolloutPolicyResponse>,
+            tonic::Status,
+        >;
+        /// Chooses the policy of an environment.
+        async fn use_rollout_policy(
+            &self,
+            request: tonic::Request<super::UseRolloutPolicyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UseRolloutPolicyResponse>,
+            tonic::Status,
+        >;
+        /// Any member answers. It catches up with the leader first, if it can.
+        async fn list_rollouts(
+            &self,
+            request: tonic::Request<super::ListRolloutsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListRolloutsResponse>,
+            tonic::Status,
+        >;
+        /// Refused as `rollout-moved` if the named version or stage is over, and otherwise as `no-rollout` if none runs.
+        async fn change_rollout(
+            &self,
+            request: tonic::Request<super::ChangeRolloutRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ChangeRolloutResponse>,
             tonic::Status,
         >;
         /// Changes an ID list as a whole or not at all. Creates a missing list, unless `removed` has ids.
@@ -4140,6 +4663,188 @@ pub mod admin_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RollbackSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v1.AdminService/SetRolloutPolicy" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetRolloutPolicySvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::SetRolloutPolicyRequest>
+                    for SetRolloutPolicySvc<T> {
+                        type Response = super::SetRolloutPolicyResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetRolloutPolicyRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::set_rollout_policy(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetRolloutPolicySvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v1.AdminService/UseRolloutPolicy" => {
+                    #[allow(non_camel_case_types)]
+                    struct UseRolloutPolicySvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::UseRolloutPolicyRequest>
+                    for UseRolloutPolicySvc<T> {
+                        type Response = super::UseRolloutPolicyResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UseRolloutPolicyRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::use_rollout_policy(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UseRolloutPolicySvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v1.AdminService/ListRollouts" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListRolloutsSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::ListRolloutsRequest>
+                    for ListRolloutsSvc<T> {
+                        type Response = super::ListRolloutsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListRolloutsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::list_rollouts(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListRolloutsSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v1.AdminService/ChangeRollout" => {
+                    #[allow(non_camel_case_types)]
+                    struct ChangeRolloutSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::ChangeRolloutRequest>
+                    for ChangeRolloutSvc<T> {
+                        type Response = super::ChangeRolloutResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ChangeRolloutRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::change_rollout(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ChangeRolloutSvc(inner);
                         let codec = crate::codec::Prost::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

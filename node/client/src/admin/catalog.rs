@@ -9,7 +9,7 @@ use prost::Message as _;
 use tonic::Request;
 use tonic::metadata::MetadataValue;
 
-use super::accept::Accept;
+use super::publish_options::PublishOptions;
 use crate::change::Effect;
 use crate::read::ReadMode;
 use crate::response::{Answer, required};
@@ -105,21 +105,20 @@ impl Client {
 
     /// Publishes a document, or only checks it if `validate_only` is set.
     pub fn publish(&self, message: PublishRequest) -> Answer<'_, Published> {
-        self.publish_accepting(message, &[])
+        self.publish_with(message, PublishOptions::default())
     }
 
-    /// Like [`Client::publish`], but allows the listed effects.
-    pub fn publish_accepting(
+    /// Like [`Client::publish`], with options.
+    pub fn publish_with(
         &self,
         mut message: PublishRequest,
-        accepted: &[Accept],
+        options: PublishOptions,
     ) -> Answer<'_, Published> {
-        let accepted = accepted.to_vec();
         Box::pin(async move {
             let id = request_id(&mut message.request_id);
             let effect = if message.validate_only { Effect::None } else { Effect::Change(&id) };
             let send = move |stubs: Stubs, mut request: Request<PublishRequest>| {
-                accepted.iter().for_each(|accept| accept.add_to(&mut request));
+                options.add_to(&mut request);
                 if request.get_ref().validate_only {
                     request.metadata_mut().insert(DRY_RUN, MetadataValue::from_static("true"));
                 }
@@ -131,20 +130,19 @@ impl Client {
 
     /// Publishes the document of an old release again.
     pub fn rollback(&self, message: RollbackRequest) -> Answer<'_, Published> {
-        self.rollback_accepting(message, &[])
+        self.rollback_with(message, PublishOptions::default())
     }
 
-    /// Like [`Client::rollback`], but allows the listed effects.
-    pub fn rollback_accepting(
+    /// Like [`Client::rollback`], with the options `accept`, `reason` and `again`.
+    pub fn rollback_with(
         &self,
         mut message: RollbackRequest,
-        accepted: &[Accept],
+        options: PublishOptions,
     ) -> Answer<'_, Published> {
-        let accepted = accepted.to_vec();
         Box::pin(async move {
             let id = request_id(&mut message.request_id);
             let send = move |stubs: Stubs, mut request: Request<RollbackRequest>| {
-                accepted.iter().for_each(|accept| accept.add_to(&mut request));
+                options.add_to(&mut request);
                 async move {
                     let response = stubs.admin().rollback(request).await?;
                     let warnings: Vec<Finding> = response

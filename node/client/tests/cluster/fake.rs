@@ -397,6 +397,10 @@ admin_service! {
     set_limit(SetLimitRequest, id request_id) -> SetLimitResponse =
         SetLimitResponse { limit: Some(Limit::default()) };
     list_limits(ListLimitsRequest) -> ListLimitsResponse = Default::default();
+    set_rollout_policy(SetRolloutPolicyRequest, id request_id) -> SetRolloutPolicyResponse = Default::default();
+    use_rollout_policy(UseRolloutPolicyRequest, id request_id) -> UseRolloutPolicyResponse = Default::default();
+    list_rollouts(ListRolloutsRequest) -> ListRolloutsResponse = Default::default();
+    change_rollout(ChangeRolloutRequest, id request_id) -> ChangeRolloutResponse = Default::default();
     change_id_list(ChangeIdListRequest, id request_id) -> IdListChanged = Default::default();
     delete_id_list(DeleteIdListRequest, id request_id) -> IdListChanged = Default::default();
     list_id_lists(ListIdListsRequest) -> ListIdListsResponse = Default::default();

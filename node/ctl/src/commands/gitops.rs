@@ -15,7 +15,7 @@ use meridian_client::proto::admin::{
     Environment, ListKeysRequest, PublishRequest, SetLimitRequest, set_limit_request,
 };
 use meridian_client::proto::config::Format;
-use meridian_client::{Accept, Client, Error, Published};
+use meridian_client::{Accept, Client, Error, PublishOptions, Published};
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
@@ -238,7 +238,7 @@ async fn plan_release(
     let is_there = state.environments.contains_key(&environment.to_string());
     // The plan reports these changes instead of failing on them.
     let accepted = [accepted, &[Accept::Format, Accept::Emptied]].concat();
-    let warnings = match client.publish_accepting(dry_run, &accepted).await {
+    let warnings = match client.publish_with(dry_run, PublishOptions::accepting(&accepted)).await {
         Ok(published) => published.warnings,
         // Nodes validate first, so the document is valid. `apply` creates the environment.
         Err(Error::NotFound { .. }) if !is_there => Vec::new(),
@@ -304,7 +304,8 @@ async fn publish(
         validate_only: false,
         request_id,
     };
-    let published = client.publish_accepting(message, accepted).await.map_err(retry_hint)?;
+    let published =
+        client.publish_with(message, PublishOptions::accepting(accepted)).await.map_err(retry_hint)?;
     output.show(&Change::new(ChangeKind::Publish, &name, published))
 }
 

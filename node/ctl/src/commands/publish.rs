@@ -6,7 +6,7 @@ use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use meridian_client::proto::admin::{PublishRequest, RollbackRequest};
 use meridian_client::proto::config::Format;
-use meridian_client::{Accept, Client, Options, Published};
+use meridian_client::{Accept, Client, Options, PublishOptions, Published};
 use serde::Serialize;
 
 use super::history::Release;
@@ -108,7 +108,7 @@ pub(crate) async fn publish(global: &Global, publish: Publish, output: Output) -
     if publish.show_trace {
         output.note(&format!("trace {}", trace.id()));
     }
-    let published = client.publish_accepting(message, &accepted.accept).await?;
+    let published = client.publish_with(message, PublishOptions::accepting(&accepted.accept)).await?;
     let change = Change::new(kind, &environment, published);
     output.show(&Change { trace_id: Some(trace.id().to_owned()), ..change })
 }
@@ -123,7 +123,7 @@ pub(crate) async fn rollback(client: &Client, rollback: Rollback, output: Output
         message,
         request_id: retry.id(),
     };
-    let published = client.rollback_accepting(message, &accepted.accept).await?;
+    let published = client.rollback_with(message, PublishOptions::accepting(&accepted.accept)).await?;
     output.show(&Change::new(ChangeKind::Rollback, &environment, published))
 }
 

@@ -65,7 +65,7 @@ macro_rules! table {
         /// Refuses a token whose role suffices for no request of this method. An empty request needs the
         /// least role, except for a dry run.
         pub(super) fn check_role(operator: &auth::Operator, method: &str) -> Result<(), PermissionError> {
-            if method == "Publish" {
+            if matches!(method, "Publish" | "SetRolloutPolicy") {
                 return operator.must_somewhere(Reader);
             }
             $(if stringify!($request).strip_suffix("Request") == Some(method) {
@@ -110,6 +110,11 @@ table! {
     RollbackRequest => |request| Project(Publisher, &request.project);
     ListReleasesRequest => |request| Project(Reader, &request.project);
     GetReleaseRequest => |request| Project(Reader, &request.project);
+
+    SetRolloutPolicyRequest => |request| if request.validate_only { Somewhere(Reader) } else { Cluster(Admin) };
+    UseRolloutPolicyRequest => |request| Project(Admin, &request.project);
+    ListRolloutsRequest => |request| in_project_or_somewhere(Reader, &request.project, &request.environment);
+    ChangeRolloutRequest => |request| Project(Publisher, &request.project);
 
     ChangeIdListRequest => |request| Project(Publisher, &request.project);
     DeleteIdListRequest => |request| Project(Publisher, &request.project);

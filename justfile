@@ -61,7 +61,7 @@ proof:
     #!/usr/bin/env bash
     set -uo pipefail
     outcomes=()
-    for recipe in chaos-full chaos-common-mode chaos-upgrade power-loss region-loss one-way rolling-restart bench-failover bench-overload bench \
+    for recipe in chaos-full chaos-common-mode chaos-rollouts chaos-upgrade power-loss region-loss one-way rolling-restart bench-failover bench-overload bench \
         soak "fuzz 600" "sim-soak --seeds 2000" terraform-upgrade terraform-mutants; do
         echo "== just $recipe"
         # shellcheck disable=SC2086 # a recipe and its arguments
@@ -260,6 +260,10 @@ chaos-ci BINARY="target/release/meridian" CHAOS="target/release/meridian-chaos":
 # Repeat all faults for an hour, enough to prove 99.99 %. `--duration 5m` is one round.
 chaos-full *ARGS:
     @just scenario full --duration 60m {{ARGS}}
+
+# Seven staged rollouts under faults. Nine minutes.
+chaos-rollouts *ARGS:
+    @just scenario rollouts {{ARGS}}
 
 # Faults that all nodes share, including ten minutes of full disks. A quarter of an hour.
 chaos-common-mode *ARGS:

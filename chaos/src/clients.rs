@@ -111,7 +111,7 @@ impl Clients {
         seed: u64,
         recorder: &Recorder,
     ) -> anyhow::Result<Self> {
-        let names: Vec<String> = scenario.regions.iter().map(|region| region.name.clone()).collect();
+        let names = &cluster.regions;
         let regions = u16::try_from(names.len())?;
         let load = &scenario.load;
         let publishes = u64::from(load.publishes_per_s) * duration.as_secs();
@@ -124,14 +124,14 @@ impl Clients {
         let recorder = recorder.clone();
         let shared = Group { region: 0, regions, recorder, environments, newest, stop: stopped };
 
-        let client = Client::new(cluster.options(&names[0], &names)?)?;
+        let client = Client::new(cluster.options(&names[0])?)?;
         prepare(client, &shared, seed).await?;
-        for (region, name) in (0..).zip(&names) {
+        for (region, name) in (0..).zip(names) {
             let runtime = cluster.network.host(cluster.client_hosts[usize::from(region)]).runtime()?;
             let handle = runtime.handle().clone();
             clients.regions.push(runtime);
             let group = Group { region, ..shared.clone() };
-            let options = cluster.options(name, &names)?;
+            let options = cluster.options(name)?;
             let of = |deadline| Client::new(Options { deadline, ..options.clone() });
             let (reader, writer) = (of(READ_DEADLINE)?, of(PUBLISH_DEADLINE)?);
             // Linearizable reads wait for a leader, as publishes do.

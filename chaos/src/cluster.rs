@@ -33,6 +33,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Node>,
+    pub(crate) regions: Vec<String>,
     /// The region of each node.
     pub(crate) region_of: Vec<usize>,
     /// The disk of each node; empty where this machine cannot make any.
@@ -121,6 +122,7 @@ impl Cluster {
         }
         let mut cluster = Self {
             nodes: started,
+            regions: regions.iter().map(|region| region.name.clone()).collect(),
             region_of,
             disks,
             network,
@@ -142,9 +144,9 @@ impl Cluster {
     }
 
     /// Returns the options for a client in a region.
-    pub(crate) fn options(&self, region: &str, regions: &[String]) -> anyhow::Result<Options> {
+    pub(crate) fn options(&self, region: &str) -> anyhow::Result<Options> {
         let endpoints = self.nodes.iter().zip(&self.region_of);
-        let endpoints = endpoints.map(|(node, of)| format!("{}={}", regions[*of], node.grpc).parse());
+        let endpoints = endpoints.map(|(node, of)| format!("{}={}", self.regions[*of], node.grpc).parse());
         let endpoints: Vec<Endpoint> = endpoints.collect::<Result<_, _>>()?;
         Ok(Options { endpoints, region: Some(region.to_owned()), ..self.operator_options([]) })
     }
@@ -203,6 +205,7 @@ impl Cluster {
                 let followers: Vec<usize> = followers.collect();
                 vec![followers[self.random.below(followers.len())]]
             }
+            Target::FirstStage => vec![0],
             Target::All => (0..self.nodes.len()).collect(),
         })
     }

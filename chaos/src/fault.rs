@@ -36,6 +36,7 @@ mod partition;
 mod pause;
 mod power_loss;
 mod rolling;
+mod rollout;
 mod slow_link;
 mod swizzle;
 mod sync;
@@ -44,6 +45,7 @@ mod tenant;
 pub(crate) use class::{Class, Target};
 use each::Each;
 use rolling::Rolling;
+pub(crate) use rollout::Expectation;
 use sync::SyncFault;
 
 /// The methods are called in the order of their declaration.
@@ -218,6 +220,10 @@ impl Injector<'_> {
             Class::ExpiredCertificates => {
                 self.steps(expired_certificates::ExpiredCertificates, planned, victims).await
             }
+            Class::Rollout => {
+                let expected = planned.expect.clone().expect("the scenario was validated");
+                self.steps(rollout::Rollout::new(expected), planned, Vec::new()).await
+            }
             Class::FlippedBytes => self.steps(flipped_bytes::FlippedBytes::new(node), planned, victims).await,
         }
     }
@@ -282,10 +288,11 @@ impl Injector<'_> {
 /// Returns the regions that may lag during a fault: all of them if it can affect the leader.
 fn lagging(cluster: &Cluster, class: Class, target: Target, victims: &[usize], is_alone: bool) -> Vec<u16> {
     let mut regions: Vec<usize> = match target {
+        _ if class == Class::Rollout => Vec::new(),
         Target::Follower if class != Class::Bridge && is_alone => {
             victims.iter().map(|node| cluster.region_of[*node]).collect()
         }
-        Target::Follower | Target::Leader | Target::All => cluster.region_of.clone(),
+        _ => cluster.region_of.clone(),
     };
     regions.dedup();
     regions.into_iter().map(|region| u16::try_from(region).expect("regions are few")).collect()

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use serde::Deserialize;
 
-use crate::fault::{Class, Target};
+use crate::fault::{Class, Expectation, Target};
 use crate::network::Quality;
 use crate::recording::Requirements;
 
@@ -91,6 +91,8 @@ pub(crate) struct Planned {
     pub(crate) for_s: u64,
     pub(crate) class: Class,
     pub(crate) target: Target,
+    /// How a rollout must go.
+    pub(crate) expect: Option<Expectation>,
     /// Nested faults, which target other nodes.
     #[serde(default)]
     pub(crate) meanwhile: Vec<Planned>,
@@ -235,7 +237,10 @@ fn check_faults(faults: &[Planned], field_path: &str, amid: Option<&Planned>) ->
         let refuse = |field: &str, problem: String| {
             Err(ScenarioError { field_path: format!("{field_path}[{index}].{field}"), problem })
         };
-        let &Planned { at_s, for_s, class, target, ref meanwhile } = fault;
+        let &Planned { at_s, for_s, class, target, ref expect, ref meanwhile } = fault;
+        if expect.is_some() != (class == Class::Rollout) {
+            return refuse("expect", "a rollout needs it, and no other class takes it".to_owned());
+        }
         if !class.takes(target) {
             return refuse("target", format!("{class} takes no such target"));
         }
@@ -247,14 +252,15 @@ fn check_faults(faults: &[Planned], field_path: &str, amid: Option<&Planned>) ->
             if !meanwhile.is_empty() {
                 return refuse("meanwhile", "two faults at a time are the most".to_owned());
             }
-            if target == Target::All || target == Target::Leader && amid.target == Target::Leader {
+            let overlaps = target == Target::All || target == Target::Leader && amid.target == Target::Leader;
+            if overlaps && amid.class != Class::Rollout {
                 return refuse(
                     "target",
                     "it has to be another node than that of the fault around it".to_owned(),
                 );
             }
         } else if !meanwhile.is_empty() {
-            if !class.allows_nesting() || target == Target::All {
+            if !class.allows_nesting() || target == Target::All && class != Class::Rollout {
                 return refuse("meanwhile", format!("nothing else can be done during {class} of {target}"));
             }
             if check_faults(meanwhile, &format!("{field_path}[{index}].meanwhile"), Some(fault))? > for_s {

@@ -56,6 +56,8 @@ pub(crate) enum Class {
     /// Documents that are expensive to parse or to render.
     BadDocument,
     ExpiredCertificates,
+    /// A release that goes region by region.
+    Rollout,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,11 +67,13 @@ pub(crate) enum Target {
     Leader,
     /// A random follower, or its region.
     Follower,
+    /// The first node of the first region, or that region.
+    FirstStage,
     All,
 }
 
 impl Class {
-    pub(crate) const ALL: [Self; 25] = [
+    pub(crate) const ALL: [Self; 26] = [
         Self::Kill,
         Self::Pause,
         Self::RegionLoss,
@@ -95,6 +99,7 @@ impl Class {
         Self::FlippedBytes,
         Self::BadDocument,
         Self::ExpiredCertificates,
+        Self::Rollout,
     ];
 
     pub(crate) fn takes(self, target: Target) -> bool {
@@ -105,7 +110,8 @@ impl Class {
             | Self::Upgrade
             | Self::Downgrade
             | Self::BadDocument
-            | Self::ExpiredCertificates => target == Target::All,
+            | Self::ExpiredCertificates
+            | Self::Rollout => target == Target::All,
             Self::Pause
             | Self::Stop
             | Self::RegionLoss
@@ -136,7 +142,8 @@ impl Class {
             | Self::FullDisk
             | Self::CpuSqueeze
             | Self::Descriptors
-            | Self::SlowSync => true,
+            | Self::SlowSync
+            | Self::Rollout => true,
             Self::Bridge
             | Self::Flapping
             | Self::Swizzle
@@ -179,7 +186,8 @@ impl Class {
             | Self::ClientFlood
             | Self::FlippedBytes
             | Self::BadDocument
-            | Self::ExpiredCertificates => None,
+            | Self::ExpiredCertificates
+            | Self::Rollout => None,
             Self::PowerLoss | Self::FullDisk => Some(Facility::Disk),
             Self::CpuSqueeze => Some(Facility::Cpu),
             Self::MemorySqueeze => Some(Facility::Memory),

@@ -10,7 +10,7 @@ use meridian_client::{Client, Error, Options, Published};
 
 use crate::cluster::Cluster;
 
-const ENVIRONMENT: &str = "live";
+pub(super) const ENVIRONMENT: &str = "live";
 
 /// A debug build takes seconds to check a large document.
 const TIMEOUT: Duration = Duration::from_secs(30);

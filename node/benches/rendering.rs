@@ -46,6 +46,7 @@ fn served(bytes: usize, version: u64) -> Served {
         message: String::new(),
         time_ms: version,
         rollback_of: None,
+        follows: None,
     };
     Served::new(Arc::new(release), document)
 }

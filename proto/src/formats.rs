@@ -17,7 +17,7 @@ pub const SNAPSHOT: u32 = 1;
 
 /// The meaning of log commands, and the rows that they produce. This is the newest version that the program
 /// knows. A cluster starts at 1, and raises its version when it first uses a newer feature.
-pub const STATE: u32 = 2;
+pub const STATE: u32 = 3;
 
 /// The gRPC metadata in which an edge reports its [`STATE`]. Edges of version 1 do not send it.
 pub const STATE_METADATA: &str = "meridian-state-version";

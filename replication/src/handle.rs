@@ -17,7 +17,7 @@ use crate::member::{MemberState, NodeStatus, Running, Shutdown};
 use crate::membership::{state_version, ticks};
 use crate::platform::offload;
 use crate::reads::barrier::BarrierError;
-use crate::reads::catalog::Catalog;
+use crate::reads::catalog::{Catalog, View};
 use crate::reads::leader_clock::Reading;
 use crate::reads::readiness::Readiness;
 use crate::reads::replica::Replica;
@@ -101,7 +101,7 @@ impl Handle {
         request_id: RequestId,
         actor: String,
         origin: String,
-        mutation: Mutation,
+        mut mutation: Mutation,
         timeout: Duration,
     ) -> Result<Committed, ProposeError> {
         let deadline = Instant::now() + timeout;
@@ -109,6 +109,17 @@ impl Handle {
             return Err(ProposeError::Stopping);
         }
         self.check_leader()?;
+        if mutation.state_version() >= 3
+            && let Some(view) = Box::pin(self.view_below(3, timeout)).await?
+        {
+            // Neither an override nor a refused command is worth the way back to the previous release.
+            mutation = mutation.without_overrides();
+            if mutation.state_version() >= 3
+                && let Some(refusal) = view.directory.refusal_of(mutation.clone())
+            {
+                return Ok(Committed { revision: view.revision, outcome: Outcome::Refused(refusal) });
+            }
+        }
         if let version @ 2.. = mutation.state_version() {
             // Boxed, so that this rare path does not enlarge every proposal's future.
             Box::pin(state_version::require(&self.state.coordinator, version, deadline)).await?;
@@ -143,6 +154,15 @@ impl Handle {
             },
             Ok(Err(error)) => Err(self.refused(error)),
         }
+    }
+
+    /// The newest view, if its state version is below `version`. A new leader may not have applied a raise yet.
+    async fn view_below(&self, version: u32, timeout: Duration) -> Result<Option<Arc<View>>, ProposeError> {
+        let below = || Some(self.catalog().view()).filter(|view| view.directory.state_version() < version);
+        if below().is_some() {
+            self.barrier(timeout).await.map_err(|_| self.state.refusal())?;
+        }
+        Ok(below())
     }
 
     /// Fails with the reason unless this node leads.
@@ -181,8 +201,11 @@ impl Handle {
         }
     }
 
-    /// Reads the document of a release from disk. `None` if the release is not kept any more.
+    /// Reads the document of a release, usually from disk. `None` if the release is not kept any more.
     pub async fn document(&self, release: &Release) -> Result<Option<Document>, ReadError> {
+        if let Some(document) = self.catalog().view().standby.find(release) {
+            return Ok(Some(document));
+        }
         let (store, release) = (self.state.store.clone(), release.clone());
         let before = self.check_store();
         let read = offload(move || store.document(&release)).await.map_err(|_| ReadError::Stopping)?;

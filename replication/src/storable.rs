@@ -51,7 +51,7 @@ pub(crate) fn membership_bytes(membership: &Membership) -> usize {
 /// The part of a command that is stored outside of rows, or spread over many.
 fn bulk_bytes(mutation: &Mutation) -> usize {
     match mutation {
-        Mutation::Publish { document, .. } => document.stored.len(),
+        Mutation::Publish { .. } => mutation.documents().map(|document| document.stored.len()).sum(),
         Mutation::ChangeIdList { change, .. } => {
             (change.added.iter().len() + change.removed.iter().len()) * HASH_BYTES
         }

@@ -98,6 +98,7 @@ async fn old_releases_and_rollbacks_come_from_the_disk() {
         to_version: 2,
         expect_version: Some(5),
         message: String::new(),
+        overrides: Default::default(),
     };
     let (_, outcome) = cluster.propose(rollback).await;
     assert!(matches!(outcome, Outcome::Published { version: 6, .. }), "{outcome:?}");

@@ -64,6 +64,8 @@ fn history() -> Vec<Command> {
             expect_version: Some(0),
             message: "the first".into(),
             keep_format: true,
+            pace: Default::default(),
+            overrides: Default::default(),
         },
         Mutation::Tick,
     ];

@@ -17,6 +17,7 @@ meridian_model::names! {
     FORMAT_CHANGE = "format-change";
     ID_LIST_CONFLICT = "id-list-conflict";
     INVALID_DOCUMENT = "invalid-document";
+    INVALID_POLICY = "invalid-policy";
     LIFETIME_OVER = "lifetime-over";
     LIMIT_REACHED = "limit-reached";
     MASS_REMOVAL = "mass-removal";
@@ -28,13 +29,18 @@ meridian_model::names! {
     NOTHING_PUBLISHED = "nothing-published";
     OTHER_DRILL = "other-drill";
     PLACEMENT_CONFLICT = "placement-conflict";
+    POLICY_IN_USE = "policy-in-use";
     REQUEST_ID_REUSED = "request-id-reused";
+    REVERTED_BEFORE = "reverted-before";
+    ROLLOUT_MOVED = "rollout-moved";
+    ROLLOUT_RUNNING = "rollout-running";
     UNACCEPTED_CHANGE = "unaccepted-change";
     UNKNOWN_ENVIRONMENT = "unknown-environment";
     UNKNOWN_ID_LIST = "unknown-id-list";
     UNKNOWN_KEY = "unknown-key";
     UNKNOWN_NODE = "unknown-node";
     UNKNOWN_OPERATOR = "unknown-operator";
+    UNKNOWN_POLICY = "unknown-policy";
     UNKNOWN_PROJECT = "unknown-project";
     UNKNOWN_REGION = "unknown-region";
     UNKNOWN_VERSION = "unknown-version";

@@ -65,6 +65,8 @@ impl Shop {
             expect_version: None,
             message: String::new(),
             keep_format: false,
+            pace: Default::default(),
+            overrides: Default::default(),
         });
     }
 

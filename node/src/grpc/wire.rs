@@ -137,6 +137,7 @@ mod tests {
             message: "m".to_owned(),
             time_ms: 4,
             rollback_of: Some(1),
+            follows: None,
         });
         assert_eq!(
             shown,

@@ -228,6 +228,7 @@ mod tests {
             message: String::new(),
             time_ms,
             rollback_of: None,
+            follows: None,
         };
         Served::new(Arc::new(release), document)
     }

@@ -37,6 +37,8 @@ impl Commands {
             expect_version: None,
             message: String::new(),
             keep_format: false,
+            pace: Default::default(),
+            overrides: Default::default(),
         })
     }
 }

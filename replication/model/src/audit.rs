@@ -25,6 +25,9 @@ pub const DONE: &str = "done";
 /// The values of [`Record::action`].
 pub mod action {
     crate::names! {
+        ABORT_ROLLOUT = "abort-rollout";
+        ADVANCE_ROLLOUT = "advance-rollout";
+        BEGIN_STAGE = "begin-stage";
         CHANGE_ID_LIST = "change-id-list";
         CLEAR_LIMIT = "clear-limit";
         CREATE_ENVIRONMENT = "create-environment";
@@ -35,22 +38,32 @@ pub mod action {
         DRAIN = "drain";
         EXPIRE_KEY = "expire-key";
         EXPIRE_OPERATOR = "expire-operator";
+        FINISH_ROLLOUT = "finish-rollout";
         MOVE_POINTER = "move-pointer";
         NOTE = "note";
+        PAUSE_ROLLOUT = "pause-rollout";
         PUBLISH = "publish";
+        PUBLISH_NOW = "publish-now";
         RAISE_STATE_VERSION = "raise-state-version";
         REINSTATE = "reinstate";
+        REMOVE_ROLLOUT_POLICY = "remove-rollout-policy";
+        RESUME_ROLLOUT = "resume-rollout";
         RETIRE = "retire";
+        REVERT_ROLLOUT = "revert-rollout";
         REVOKE_KEY = "revoke-key";
         REVOKE_OPERATOR = "revoke-operator";
         ROLLBACK = "rollback";
+        ROLLOUT_VERDICT = "rollout-verdict";
         ROTATE_KEY = "rotate-key";
         ROTATE_OPERATOR = "rotate-operator";
         SET_LIMIT = "set-limit";
         SET_PLACEMENT = "set-placement";
+        SET_ROLLOUT_POLICY = "set-rollout-policy";
         SETTLE = "settle";
         SKIP_VERSIONS = "skip-versions";
+        SUPERSEDE_ROLLOUT = "supersede-rollout";
         UNDRAIN = "undrain";
+        USE_ROLLOUT_POLICY = "use-rollout-policy";
     }
 }
 

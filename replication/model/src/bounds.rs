@@ -93,3 +93,18 @@ pub const MAX_EVENTS: usize = 1_000;
 
 /// Regions with a pointer of their own, per environment.
 pub const MAX_REGION_POINTERS: usize = 64;
+
+/// Many environments share a policy, so a cluster needs few.
+pub const MAX_POLICIES: usize = 100;
+
+/// The stages that a policy names. A rollout's row keeps a text for each.
+pub const MAX_STAGES: usize = 16;
+
+/// A week shows every pattern of traffic.
+pub const MAX_BAKE_S: u64 = 7 * 24 * 3_600;
+
+/// The controller looks at each of them every second.
+pub const MAX_RUNNING_ROLLOUTS: usize = 1_000;
+
+/// A rollout remembers its first document, which a pipeline may send again, and those of its last switches.
+pub const MAX_ROLLOUT_DIGESTS: usize = 16;

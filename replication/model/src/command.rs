@@ -6,6 +6,7 @@ use crate::fleet::NodeId;
 use crate::id_list::{IdListChange, IdListRef};
 use crate::ids::{EnvironmentRef, KeyHash, KeyId, Name, RequestId, Version};
 use crate::quota::{QuotaOverride, QuotaTarget};
+use crate::rollout::{Overrides, Pace, Policy, Step};
 
 /// One entry of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -100,7 +101,7 @@ pub enum Mutation {
         /// `None` restores the default quota.
         quota: Option<QuotaOverride>,
     },
-    /// A new release, served in every region.
+    /// A new release. It begins a rollout if a policy with stages counts for it.
     Publish {
         environment: EnvironmentRef,
         /// The proposer validates it, because validation may differ between versions and replicas must not.
@@ -110,14 +111,34 @@ pub enum Mutation {
         message: String,
         /// Refuse if the newest release has another format. False in logs of earlier versions.
         keep_format: bool,
+        pace: Pace,
+        overrides: Overrides,
     },
     /// A new release with the document of a kept one, served in every region.
     Rollback {
         environment: EnvironmentRef,
-        /// 0 means the version before the newest. Only logs of earlier versions contain it.
+        /// 0 aborts the running rollout. In logs of earlier versions it means the version before the newest.
         to_version: Version,
         expect_version: Option<Version>,
         message: String,
+        overrides: Overrides,
+    },
+    SetRolloutPolicy {
+        name: Name,
+        /// `None` removes it. The proposer checks that its regions exist.
+        policy: Option<Policy>,
+    },
+    UseRolloutPolicy {
+        environment: EnvironmentRef,
+        /// `None` returns to the default policy.
+        policy: Option<Name>,
+    },
+    /// Changes the running rollout of `version`. A late or repeated step is refused.
+    StepRollout {
+        environment: EnvironmentRef,
+        version: Version,
+        step: Step,
+        reason: String,
     },
     ChangeIdList {
         list: IdListRef,
@@ -160,9 +181,40 @@ pub enum Mutation {
 }
 
 impl Mutation {
+    /// The documents that the command carries.
+    pub fn documents(&self) -> impl Iterator<Item = &Document> {
+        let documents = match self {
+            Self::Publish { document, pace: Pace::Switch(other), .. } => [Some(document), Some(&**other)],
+            Self::Publish { document, .. } => [Some(document), None],
+            _ => [None; 2],
+        };
+        documents.into_iter().flatten()
+    }
+
+    /// The same change for a cluster that has never had a policy, and so has nothing to override. A reason
+    /// moves into the message, so that the audit still has it.
+    pub fn without_overrides(mut self) -> Self {
+        if let Self::Publish { pace: pace @ Pace::Now, .. } = &mut self {
+            *pace = Pace::Policy;
+        }
+        if let Self::Publish { message, overrides, .. } | Self::Rollback { message, overrides, .. } =
+            &mut self
+        {
+            let overrides = Overrides { replace: false, again: false, ..std::mem::take(overrides) };
+            if !overrides.reason.is_empty() {
+                let gap = if message.is_empty() { "" } else { " " };
+                *message = format!("{message}{gap}({})", overrides.describe());
+            }
+        }
+        self
+    }
+
     /// The state version that the cluster must have before the leader proposes this.
     pub fn state_version(&self) -> u32 {
         match self {
+            Self::SetRolloutPolicy { .. } | Self::UseRolloutPolicy { .. } | Self::StepRollout { .. } => 3,
+            Self::Publish { pace: Pace::Named(_) | Pace::Now | Pace::Switch(_), .. } => 3,
+            Self::Publish { overrides, .. } | Self::Rollback { overrides, .. } if !overrides.is_empty() => 3,
             Self::ChangeIdList { .. } | Self::DeleteIdList { .. } => 2,
             Self::Reinstate { .. } | Self::SkipVersions { .. } => 2,
             Self::RaiseStateVersion { version } => *version,

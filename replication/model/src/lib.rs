@@ -7,7 +7,7 @@
 //! | [`ids`] | validated names, versions and digests |
 //! | [`document`] | the compressed bytes of a config |
 //! | [`formats`] | validation rules, one file per document format |
-//! | [`project`], [`credential`], [`quota`], [`id_list`], [`fleet`] | the parts of the state |
+//! | [`project`], [`rollout`], [`credential`], [`quota`], [`id_list`], [`fleet`] | the parts of the state |
 //! | [`bounds`] | fixed sizes |
 //! | [`audit`] | the hash-chained audit log |
 //! | [`command`], [`outcome`] | log commands and their results |
@@ -31,6 +31,7 @@ mod names;
 pub mod outcome;
 pub mod project;
 pub mod quota;
+pub mod rollout;
 pub mod row;
 pub mod snapshot;
 pub mod state;

@@ -2,6 +2,7 @@
 
 use crate::document::Format;
 use crate::ids::Version;
+use crate::rollout::duration_text;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
@@ -48,6 +49,29 @@ pub enum Refusal {
     IdListConflict(String),
     #[error("the change removes {removed} of the {ids} ids in {list}")]
     MassRemoval { list: String, removed: u64, ids: u64 },
+    #[error("rollout policy {0} does not exist: `meridian rollout policy show` lists the policies")]
+    UnknownPolicy(String),
+    #[error("{0}")]
+    InvalidPolicy(String),
+    #[error(
+        "rollout policy {policy} is in use by {environment} ({count} in all): choose another one with `meridian rollout \
+         use`, and let its rollouts end"
+    )]
+    PolicyInUse { policy: String, environment: String, count: u64 },
+    /// `left_s` is `None` if the rollout waits for an operator.
+    #[error(
+        "{environment} is rolling out version {version}, which {}: wait with `meridian rollout wait`, publish with \
+         --replace, or in an emergency use --now --reason TEXT",
+        time_left(*.left_s)
+    )]
+    RolloutRunning { environment: String, version: Version, left_s: Option<u64> },
+    #[error("the rollout of {0} has moved on or ended meanwhile: look at `meridian rollout status {0}`")]
+    RolloutMoved(String),
+    #[error(
+        "this document was taken back from {environment} with the rollout of version {version}: correct it, or use \
+         --again"
+    )]
+    RevertedBefore { environment: String, version: Version },
     /// A bound of [`crate::bounds`] is reached.
     #[error("the limit of {limit} {what} is reached")]
     LimitReached { what: String, limit: u64 },
@@ -60,4 +84,8 @@ pub enum Refusal {
     Abandoned,
     #[error("the request id was used for a different request: make a new one")]
     RequestIdReused,
+}
+
+fn time_left(left_s: Option<u64>) -> String {
+    left_s.map_or("waits for an operator".to_owned(), |left_s| format!("has {} left", duration_text(left_s)))
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::document::Format;
 use crate::ids::{Digest, Name, Version};
+use crate::rollout::{Rollout, Staged};
 
 /// A project: a name for a set of environments.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +25,8 @@ pub struct Environment {
     pub key_count: u32,
     /// The lowest number that a new release may get. 0 unless the cluster was restored or recovered.
     pub version_floor: Version,
+    /// Present while a rollout runs.
+    pub staged: Option<Staged>,
 }
 
 impl Environment {
@@ -42,6 +45,23 @@ impl Environment {
         self.last_time_ms = time_ms.max(self.last_time_ms.saturating_add(1));
         self.served.move_everywhere(self.head);
         (self.head, self.last_time_ms)
+    }
+
+    /// Lets the regions serve what the running rollout allows.
+    pub(crate) fn follow(&mut self, running: Option<&Rollout>) {
+        self.staged = running.and_then(|running| {
+            let (digest, stage_began_at_ms) = (*running.digests.last()?, running.stages.last()?.began_at_ms);
+            Some(Staged { version: running.version, from: running.from, digest, stage_began_at_ms })
+        });
+        match running {
+            None => {}
+            Some(running) if running.is_last_stage() => self.served.move_everywhere(running.newest),
+            Some(running) => {
+                let reached = running.policy.stages.iter().take(running.stages.len()).flatten();
+                let by_region = reached.map(|region| (region.clone(), running.newest)).collect();
+                self.served = ServedPointer { everywhere: running.from, by_region };
+            }
+        }
     }
 }
 
@@ -93,4 +113,6 @@ pub struct Release {
     pub time_ms: u64,
     /// The version whose document this release restored.
     pub rollback_of: Option<Version>,
+    /// The version before this one in the history, if the versions between are those of an unfinished rollout.
+    pub follows: Option<Version>,
 }

@@ -29,6 +29,8 @@ use crate::quota::QuotaTarget;
 /// | 18 | expired credential | per key or token that can be reinstated | never | SHA-256 of the secret |
 /// | 19 | version floor | one, after a restore or a recovery | offline | – |
 /// | 20 | bound key | per SDK key with targets | rotation | SHA-256 of the secret |
+/// | 22 | rollout policy | per policy | by hand | name |
+/// | 23 | rollout | per environment that chose a policy or had a rollout | every step | project, 0, name |
 ///
 /// Names contain no zero byte, so encoded keys sort like their parts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,6 +55,8 @@ pub enum RowKey {
     IdListChunk(IdListRef, u64),
     Expired(KeyHash),
     VersionFloor,
+    Policy(Name),
+    Rollout(EnvironmentRef),
 }
 
 /// The bytes are not a row key that this version knows.
@@ -80,6 +84,8 @@ const ID_LIST_CHUNK: u8 = 17;
 const EXPIRED: u8 = 18;
 const VERSION_FLOOR: u8 = 19;
 const BOUND_KEY: u8 = 20;
+const POLICY: u8 = 22;
+const ROLLOUT: u8 = 23;
 
 const QUOTA_OF_PROJECT: u8 = 1;
 const QUOTA_OF_KEY: u8 = 2;
@@ -107,6 +113,8 @@ impl RowKey {
             Self::Key(hash) => [&[KEY][..], &hash.0].concat(),
             Self::BoundKey(hash) => [&[BOUND_KEY][..], &hash.0].concat(),
             Self::Request(sequence) => numbered(REQUEST, *sequence),
+            Self::Policy(name) => [&[POLICY], name.as_str().as_bytes()].concat(),
+            Self::Rollout(at) => environment(ROLLOUT, at, &[]),
             Self::Placement => vec![PLACEMENT],
             Self::Drained(node) => numbered(DRAINED, *node),
             Self::Retired(node) => numbered(RETIRED, *node),
@@ -178,6 +186,8 @@ impl RowKey {
             }
             KEY => Self::Key(KeyHash(rest.try_into().ok()?)),
             BOUND_KEY => Self::BoundKey(KeyHash(rest.try_into().ok()?)),
+            POLICY => Self::Policy(name(rest)?),
+            ROLLOUT => Self::Rollout(environment(rest)?),
             REQUEST => Self::Request(number(rest)?),
             PLACEMENT if rest.is_empty() => Self::Placement,
             DRAINED => Self::Drained(number(rest)?),
@@ -217,6 +227,8 @@ mod tests {
             (RowKey::Clock, b"\x01"),
             (RowKey::Project("web".parse().unwrap()), b"\x02web"),
             (RowKey::Environment(at.clone()), b"\x03web\0prod"),
+            (RowKey::Policy("quick".parse().unwrap()), b"\x16quick"),
+            (RowKey::Rollout(at.clone()), b"\x17web\0prod"),
             (RowKey::Release(at, 258), b"\x04web\0prod\0\0\0\0\0\0\0\x01\x02"),
             (RowKey::Key(KeyHash([7; 32])), &[&[5][..], &[7; 32]].concat()),
             (RowKey::BoundKey(KeyHash([7; 32])), &[&[20][..], &[7; 32]].concat()),

@@ -66,6 +66,10 @@ impl State {
         let head = (audit.head.sequence > 0).then(|| (RowKey::AuditHead, wire::audit_head_row(audit.head)));
         let version = directory.row(&RowKey::StateVersion).map(|row| (RowKey::StateVersion, row));
         let id_lists = directory.id_list_keys().filter_map(|key| directory.row(&key).map(|row| (key, row)));
+        let policies =
+            directory.policies().map(|(name, p)| (RowKey::Policy(name.clone()), wire::policy_row(p)));
+        let rollouts =
+            directory.rollouts().map(|(at, r)| (RowKey::Rollout(at.clone()), wire::rollout_row(r)));
         clock
             .into_iter()
             .chain(projects)
@@ -86,6 +90,8 @@ impl State {
             .chain(expired)
             .chain(floor)
             .chain(bound_keys)
+            .chain(policies)
+            .chain(rollouts)
             .map(|(key, row)| (key.encode(), row))
     }
 
@@ -138,13 +144,17 @@ impl Directory {
         let Self { fleet, audit, .. } = self;
         match key {
             RowKey::StateVersion => self.state_version.map(wire::state_version_row),
-            RowKey::Clock => self.clock_ms.map(|time_ms| wire::clock_row(time_ms, self.expiry_held_until_ms)),
+            RowKey::Clock => {
+                self.clock_ms.map(|time_ms| wire::clock_row(time_ms, self.expiry_held_until_ms, self.ticks))
+            }
             RowKey::Expired(hash) => self.expired.get(hash).map(wire::expired_row),
             RowKey::VersionFloor => self.version_floor.map(wire::version_floor_row),
             RowKey::Project(name) => self.project(name).map(wire::project_row),
             RowKey::Environment(at) => self.environment(at).map(wire::environment_row),
             RowKey::Release(at, version) => self.release(at, *version).map(|it| wire::release_row(it)),
             RowKey::Key(hash) | RowKey::BoundKey(hash) => self.keys.in_row(key, hash).map(wire::key_row),
+            RowKey::Policy(name) => self.policy(name).map(|policy| wire::policy_row(policy)),
+            RowKey::Rollout(at) => self.rollouts.get(at).map(wire::rollout_row),
             RowKey::Request(_) => None,
             RowKey::Placement => (fleet.placement.version > 0).then(|| wire::placement_row(&fleet.placement)),
             RowKey::Drained(node) => fleet.drained_since_ms(*node).map(wire::drained_row),
@@ -161,7 +171,7 @@ impl Directory {
         }
     }
 
-    /// Removes a row if it exists. The kinds that have a single row are never removed.
+    /// Removes a row if it exists. Rollouts and the kinds that have a single row are never removed.
     pub fn remove_row(&mut self, key: &RowKey) {
         match key {
             RowKey::Project(name) => drop(self.projects.remove_mut(name)),
@@ -181,7 +191,9 @@ impl Directory {
             RowKey::IdListChunk(at, index) => drop(self.id_list_chunks.remove_mut(&(at.clone(), *index))),
             RowKey::Quota(target) => drop(self.quotas.remove_mut(target)),
             RowKey::Audit(sequence) => drop(self.audit.links.remove_mut(sequence)),
+            RowKey::Policy(name) => drop(self.policies.remove_mut(name)),
             RowKey::Clock
+            | RowKey::Rollout(_)
             | RowKey::Request(_)
             | RowKey::VersionFloor
             | RowKey::Placement
@@ -195,8 +207,9 @@ impl Directory {
         match key {
             RowKey::StateVersion => self.state_version = Some(wire::read_state_version_row(row)?),
             RowKey::Clock => {
-                let (time_ms, held_until_ms) = wire::read_clock_row(row)?;
-                (self.clock_ms, self.expiry_held_until_ms) = (Some(time_ms), held_until_ms);
+                let (time_ms, held_until_ms, ticks) = wire::read_clock_row(row)?;
+                (self.clock_ms, self.expiry_held_until_ms, self.ticks) =
+                    (Some(time_ms), held_until_ms, ticks);
             }
             RowKey::Expired(hash) => self.expired.insert_mut(*hash, wire::read_expired_row(*hash, row)?),
             RowKey::VersionFloor => self.version_floor = Some(wire::read_version_floor_row(row)?),
@@ -215,6 +228,10 @@ impl Directory {
                 }
                 self.keys.insert(read);
             }
+            RowKey::Policy(name) => {
+                self.policies.insert_mut(name.clone(), Arc::new(wire::read_policy_row(row)?))
+            }
+            RowKey::Rollout(at) => self.put_rollouts(at, wire::read_rollout_row(row)?),
             RowKey::Request(_) => return Err(DecodeError::Field("key")),
             RowKey::Placement => self.fleet.placement = Arc::new(wire::read_placement_row(row)?),
             RowKey::Drained(node) => self.fleet.drained.insert_mut(*node, wire::read_drained_row(row)?),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::audit::Record;
 use crate::bounds;
 use crate::command::{Command, Mutation};
 use crate::credential::{Operator, SdkKey};
@@ -22,14 +23,19 @@ mod fleet;
 mod history;
 mod id_lists;
 mod keys;
+mod policies;
+mod publish;
 mod quota;
 mod requests;
+mod rollout;
 mod tally;
 
 use credentials::{Successor, expires_at};
 pub use directory::Directory;
 pub(crate) use expiry::Expiring;
 use fleet::By;
+pub use publish::PublishPlan;
+use publish::Terms;
 pub(crate) use requests::{Remembered, Requests};
 pub use tally::Tally;
 
@@ -66,6 +72,8 @@ pub struct Changes {
     pub dropped_documents: Vec<Digest>,
     /// Environments whose streams must check their release and credential again.
     pub touched: Vec<EnvironmentRef>,
+    /// Audit records that follow the command's own. Empty when `apply` returns.
+    consequences: Vec<Record>,
 }
 
 impl State {
@@ -113,7 +121,7 @@ impl State {
         let record = self.draft_record(&command);
         let outcome = self.decide(command, changes).unwrap_or_else(Outcome::Refused);
         if let Some(record) = record {
-            self.record(record, &outcome, changes);
+            self.record_with_consequences(record, &outcome, changes);
         }
         outcome
     }
@@ -195,54 +203,40 @@ impl State {
                 self.delete_id_list(list, accept_removal, changes)
             }
             Mutation::Reinstate { id, valid_for_ms } => self.reinstate(id, valid_for_ms, time_ms, changes),
-            Mutation::SkipVersions { floor } => Ok(self.skip_versions(floor, changes)),
-            Mutation::SetQuota { target, quota } => self.set_quota(target, quota, changes),
-            Mutation::Publish { environment, document, expect_version, message, keep_format } => {
-                let mut head = self.require_environment(&environment)?;
-                check_version(&environment, &head, expect_version)?;
-                if keep_format {
-                    self.directory.must_have_format(&environment, document.format)?;
-                }
-                let (version, time_ms) = head.advance(time_ms);
-                let Document { digest, format, size_bytes, .. } = document;
-                let (author, rollback_of) = (actor, None);
-                let release =
-                    Release { version, digest, format, size_bytes, author, message, time_ms, rollback_of };
-                if !self.document_uses.contains_key(&document.digest) {
-                    changes.new_documents.push(document);
-                }
-                Ok(self.add_release(environment, head, release, changes))
+            Mutation::SkipVersions { floor } => {
+                self.pause_rollouts(&By { actor, time_ms }, changes);
+                Ok(self.skip_versions(floor, changes))
             }
-            Mutation::Rollback { environment, to_version, expect_version, message } => {
-                let mut head = self.require_environment(&environment)?;
-                check_version(&environment, &head, expect_version)?;
-                let to_version = match (to_version, head.head) {
-                    (0, 0 | 1) => return Err(Refusal::NoEarlierVersion(environment.to_string())),
-                    (0, newest) => newest - 1,
-                    (chosen, _) => chosen,
-                };
-                let old = self.require_version(&environment, to_version)?;
-                let (version, time_ms) = head.advance(time_ms);
-                let rollback_of = Some(to_version);
-                let release = Release { version, time_ms, author: actor, message, rollback_of, ..*old };
-                Ok(self.add_release(environment, head, release, changes))
+            Mutation::SetQuota { target, quota } => self.set_quota(target, quota, changes),
+            Mutation::Publish {
+                environment,
+                document,
+                expect_version,
+                message,
+                keep_format,
+                pace,
+                overrides,
+            } => {
+                let edit = self.edit(environment, By { actor, time_ms }, changes)?;
+                self.publish(edit, document, keep_format, pace, Terms { expect_version, message, overrides })
+            }
+            Mutation::Rollback { environment, to_version, expect_version, message, overrides } => {
+                let edit = self.edit(environment, By { actor, time_ms }, changes)?;
+                self.rollback(edit, to_version, Terms { expect_version, message, overrides })
             }
             Mutation::MovePointer { environment, version, regions } => {
-                let mut head = self.require_environment(&environment)?;
-                self.require_version(&environment, version)?;
-                if regions.is_empty() {
-                    head.served.move_everywhere(version);
-                }
-                head.served.by_region.extend(regions.into_iter().map(|region| (region, version)));
-                within(
-                    head.served.by_region.len(),
-                    bounds::MAX_REGION_POINTERS + 1,
-                    "regions with a pointer",
-                )?;
-                self.put_environment(environment.clone(), head, changes);
-                self.forget_old_releases(&environment, changes);
-                changes.touched.push(environment);
-                Ok(Outcome::Done)
+                self.move_pointer(self.edit(environment, By { actor, time_ms }, changes)?, version, regions)
+            }
+            Mutation::SetRolloutPolicy { name, policy: Some(policy) } => {
+                self.set_policy(name, policy, changes)
+            }
+            Mutation::SetRolloutPolicy { name, policy: None } => self.remove_policy(name, changes),
+            Mutation::UseRolloutPolicy { environment, policy } => {
+                self.use_policy(&environment, policy, changes)
+            }
+            Mutation::StepRollout { environment, version, step, reason } => {
+                let edit = self.edit(environment, By { actor, time_ms }, changes)?;
+                self.step_rollout(edit, version, step, reason)
             }
             Mutation::SetPlacement { regions, repair_after_ms, expect_version } => {
                 let by = By { actor, time_ms };
@@ -261,21 +255,6 @@ impl State {
         }
     }
 
-    fn add_release(
-        &mut self,
-        at: EnvironmentRef,
-        head: Environment,
-        release: Release,
-        changes: &mut Changes,
-    ) -> Outcome {
-        let Release { version, time_ms, .. } = release;
-        self.put_release(at.clone(), release, changes);
-        self.put_environment(at.clone(), head, changes);
-        self.forget_old_releases(&at, changes);
-        changes.touched.push(at);
-        Outcome::Published { version, time_ms }
-    }
-
     fn require_project(&self, name: &Name) -> Result<&Project, Refusal> {
         self.directory.project(name).ok_or_else(|| Refusal::UnknownProject(name.to_string()))
     }
@@ -291,21 +270,20 @@ impl State {
     }
 }
 
+impl Directory {
+    /// The refusal that a command of state version 3 would get. Those depend on the directory alone.
+    pub fn refusal_of(&self, mutation: Mutation) -> Option<Refusal> {
+        let mut scratch = State { directory: self.clone(), ..State::default() };
+        scratch.decide(Command::by_cluster("", mutation, 0), &mut Changes::default()).err()
+    }
+}
+
 /// Refuses unless one more item fits.
 fn within(count: usize, limit: usize, what: &str) -> Result<(), Refusal> {
     if count < limit {
         Ok(())
     } else {
         Err(Refusal::LimitReached { what: what.to_owned(), limit: limit as u64 })
-    }
-}
-
-fn check_version(at: &EnvironmentRef, head: &Environment, expected: Option<Version>) -> Result<(), Refusal> {
-    match expected {
-        Some(expected) if expected != head.head => {
-            Err(Refusal::VersionConflict { environment: at.to_string(), current: head.head, expected })
-        }
-        _ => Ok(()),
     }
 }
 

@@ -10,13 +10,15 @@ use crate::command::{Command, Mutation};
 use crate::credential::{Role, Targets};
 use crate::document::{Document, Encoding, Format};
 use crate::ids::{Digest, EnvironmentRef, KeyHash, KeyId, Name, NameError, RequestId};
-use crate::outcome::{Outcome, Refusal};
 use crate::quota::{QuotaOverride, QuotaTarget};
 
 mod id_lists;
+mod outcomes;
+mod rollouts;
 mod rows;
 
 pub(crate) use id_lists::{id_list_chunk_row, id_list_row, read_id_list_chunk_row, read_id_list_row};
+pub(crate) use rollouts::{policy_row, read_policy_row, read_rollout_row, rollout_row};
 pub(crate) use rows::*;
 pub use rows::{audit_head_row, audit_row, read_audit_head_row, read_audit_row};
 
@@ -84,13 +86,20 @@ fn request_id_from_proto(id: &[u8]) -> Result<Option<RequestId>, DecodeError> {
 
 /// A short checksum of a mutation. A document is represented by its digest.
 pub(crate) fn fingerprint(mutation: &Mutation) -> [u8; 8] {
-    let mut mutation = mutation_to_proto(mutation);
-    if let pb::command::Mutation::Publish(pb::Publish { document: Some(document), keep_format, .. }) =
-        &mut mutation
+    // The leader sets `keep_format` and drops overrides by the state version, which may rise between attempts.
+    let mut mutation = match mutation.state_version() {
+        ..3 => mutation_to_proto(mutation),
+        3.. => mutation_to_proto(&mutation.clone().without_overrides()),
+    };
+    if let pb::command::Mutation::Publish(pb::Publish {
+        document: Some(document), keep_format, pace, ..
+    }) = &mut mutation
     {
-        // The leader sets it by the state version, which may rise between two attempts.
         *keep_format = false;
         document.stored = Bytes::new();
+        if let Some(pb::publish::Pace::Switched(document)) = pace {
+            document.stored = Bytes::new();
+        }
     }
     let asked = pb::Command { mutation: Some(mutation), ..Default::default() };
     let [a, b, c, d, e, f, g, h, ..] = checksum::of([&asked.encode_to_vec()]);
@@ -104,6 +113,8 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
         | Mutation::CreateKey { environment, .. }
         | Mutation::Publish { environment, .. }
         | Mutation::Rollback { environment, .. }
+        | Mutation::UseRolloutPolicy { environment, .. }
+        | Mutation::StepRollout { environment, .. }
         | Mutation::MovePointer { environment, .. } => {
             (environment.project.to_string(), environment.environment.to_string())
         }
@@ -118,6 +129,7 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
         | Mutation::DeleteIdList { .. }
         | Mutation::Reinstate { .. }
         | Mutation::SkipVersions { .. }
+        | Mutation::SetRolloutPolicy { .. }
         | Mutation::SetQuota { .. }
         | Mutation::SetPlacement { .. }
         | Mutation::Drain { .. }
@@ -190,7 +202,7 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
             }),
             quota: quota.map(quota_to_proto),
         }),
-        Mutation::Publish { document, expect_version, message, keep_format, .. } => {
+        Mutation::Publish { document, expect_version, message, keep_format, pace, overrides, .. } => {
             To::Publish(pb::Publish {
                 project,
                 environment,
@@ -198,14 +210,35 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
                 expect_version: *expect_version,
                 message: message.clone(),
                 keep_format: *keep_format,
+                pace: rollouts::pace_to_proto(pace),
+                overrides: rollouts::overrides_to_proto(overrides),
             })
         }
-        Mutation::Rollback { to_version, expect_version, message, .. } => To::Rollback(pb::Rollback {
+        Mutation::Rollback { to_version, expect_version, message, overrides, .. } => {
+            To::Rollback(pb::Rollback {
+                project,
+                environment,
+                to_version: *to_version,
+                expect_version: *expect_version,
+                message: message.clone(),
+                overrides: rollouts::overrides_to_proto(overrides),
+            })
+        }
+        Mutation::SetRolloutPolicy { name, policy } => To::SetRolloutPolicy(pb::SetRolloutPolicy {
+            name: name.to_string(),
+            policy: policy.as_ref().map(rollouts::policy_to_proto),
+        }),
+        Mutation::UseRolloutPolicy { policy, .. } => To::UseRolloutPolicy(pb::UseRolloutPolicy {
             project,
             environment,
-            to_version: *to_version,
-            expect_version: *expect_version,
-            message: message.clone(),
+            policy: policy.as_ref().map(Name::to_string),
+        }),
+        Mutation::StepRollout { version, step, reason, .. } => To::StepRollout(pb::StepRollout {
+            project,
+            environment,
+            version: *version,
+            reason: reason.clone(),
+            step: Some(rollouts::step_to_proto(*step)),
         }),
         Mutation::MovePointer { version, regions, .. } => To::MovePointer(pb::MovePointer {
             project,
@@ -294,12 +327,29 @@ fn mutation_from_proto(mutation: pb::command::Mutation) -> Result<Mutation, Deco
             expect_version: m.expect_version,
             message: m.message,
             keep_format: m.keep_format,
+            pace: rollouts::pace_from_proto(m.pace)?,
+            overrides: rollouts::overrides_from_proto(m.overrides),
         },
         From::Rollback(m) => Mutation::Rollback {
             environment: EnvironmentRef::parse(&m.project, &m.environment)?,
             to_version: m.to_version,
             expect_version: m.expect_version,
             message: m.message,
+            overrides: rollouts::overrides_from_proto(m.overrides),
+        },
+        From::SetRolloutPolicy(m) => Mutation::SetRolloutPolicy {
+            name: m.name.parse()?,
+            policy: m.policy.map(rollouts::policy_from_proto).transpose()?,
+        },
+        From::UseRolloutPolicy(m) => Mutation::UseRolloutPolicy {
+            environment: EnvironmentRef::parse(&m.project, &m.environment)?,
+            policy: m.policy.map(|name| name.parse()).transpose()?,
+        },
+        From::StepRollout(m) => Mutation::StepRollout {
+            environment: EnvironmentRef::parse(&m.project, &m.environment)?,
+            version: m.version,
+            step: rollouts::step_from_proto(m.step)?,
+            reason: m.reason,
         },
         From::MovePointer(m) => Mutation::MovePointer {
             environment: EnvironmentRef::parse(&m.project, &m.environment)?,
@@ -402,96 +452,6 @@ fn quota_to_proto(quota: QuotaOverride) -> pb::Quota {
 fn quota_from_proto(quota: pb::Quota) -> QuotaOverride {
     let pb::Quota { requests_per_1000_s, burst } = quota;
     QuotaOverride { requests_per_1000_s, burst }
-}
-
-fn outcome_to_proto(outcome: &Outcome) -> pb::outcome::Result {
-    match outcome {
-        Outcome::Done => pb::outcome::Result::Done(pb::Done {}),
-        Outcome::Published { version, time_ms } => {
-            pb::outcome::Result::Published(pb::Published { version: *version, time_ms: *time_ms })
-        }
-        &Outcome::IdListChanged { added, removed, ids, created } => {
-            pb::outcome::Result::IdListChanged(pb::IdListChanged { added, removed, ids, created })
-        }
-        Outcome::Refused(refusal) => pb::outcome::Result::Refused(refusal_to_proto(refusal)),
-    }
-}
-
-fn outcome_from_proto(outcome: pb::outcome::Result) -> Result<Outcome, DecodeError> {
-    Ok(match outcome {
-        pb::outcome::Result::Done(_) => Outcome::Done,
-        pb::outcome::Result::Published(p) => Outcome::Published { version: p.version, time_ms: p.time_ms },
-        pb::outcome::Result::IdListChanged(pb::IdListChanged { added, removed, ids, created }) => {
-            Outcome::IdListChanged { added, removed, ids, created }
-        }
-        pb::outcome::Result::Refused(refused) => Outcome::Refused(refusal_from_proto(refused)?),
-    })
-}
-
-/// The reasons' numbers are stored: never reuse one.
-fn refusal_to_proto(refusal: &Refusal) -> pb::Refused {
-    let refused = |reason, subject: &str, number, expected| pb::Refused {
-        reason,
-        subject: subject.to_owned(),
-        number,
-        expected,
-    };
-    match refusal {
-        Refusal::UnknownProject(name) => refused(1, name, 0, 0),
-        Refusal::UnknownEnvironment(name) => refused(2, name, 0, 0),
-        Refusal::UnknownKey(id) => refused(3, id, 0, 0),
-        Refusal::UnknownVersion { environment, version } => refused(4, environment, *version, 0),
-        Refusal::Exists(what) => refused(5, what, 0, 0),
-        Refusal::VersionConflict { environment, current, expected } => {
-            refused(6, environment, *current, *expected)
-        }
-        Refusal::LimitReached { what, limit } => refused(7, what, *limit, 0),
-        Refusal::RequestIdReused => refused(8, "", 0, 0),
-        Refusal::NoEarlierVersion(name) => refused(9, name, 0, 0),
-        Refusal::PlacementConflict { current, expected } => refused(10, "", *current, *expected),
-        Refusal::Abandoned => refused(11, "", 0, 0),
-        Refusal::UnknownOperator(id) => refused(12, id, 0, 0),
-        Refusal::NotExpired(id) => refused(18, id, 0, 0),
-        Refusal::LifetimeOver(id) => refused(19, id, 0, 0),
-        Refusal::FormatChange { environment, current, asked } => {
-            let [current, asked] = [*current, *asked].map(|format| format_to_proto(format) as u64);
-            refused(13, environment, current, asked)
-        }
-        Refusal::UnknownIdList(list) => refused(14, list, 0, 0),
-        Refusal::IdListConflict(list) => refused(15, list, 0, 0),
-        Refusal::MassRemoval { list, removed, ids } => refused(16, list, *removed, *ids),
-    }
-}
-
-fn refusal_from_proto(refused: pb::Refused) -> Result<Refusal, DecodeError> {
-    let pb::Refused { reason, subject, number, expected } = refused;
-    Ok(match reason {
-        1 => Refusal::UnknownProject(subject),
-        2 => Refusal::UnknownEnvironment(subject),
-        3 => Refusal::UnknownKey(subject),
-        4 => Refusal::UnknownVersion { environment: subject, version: number },
-        5 => Refusal::Exists(subject),
-        6 => Refusal::VersionConflict { environment: subject, current: number, expected },
-        7 => Refusal::LimitReached { what: subject, limit: number },
-        8 => Refusal::RequestIdReused,
-        9 => Refusal::NoEarlierVersion(subject),
-        10 => Refusal::PlacementConflict { current: number, expected },
-        11 => Refusal::Abandoned,
-        12 => Refusal::UnknownOperator(subject),
-        13 => {
-            let format = |number: u64| {
-                let format = i32::try_from(number).ok().and_then(|number| pb::Format::try_from(number).ok());
-                format_from_proto(format.unwrap_or_default())
-            };
-            Refusal::FormatChange { environment: subject, current: format(number)?, asked: format(expected)? }
-        }
-        14 => Refusal::UnknownIdList(subject),
-        15 => Refusal::IdListConflict(subject),
-        16 => Refusal::MassRemoval { list: subject, removed: number, ids: expected },
-        18 => Refusal::NotExpired(subject),
-        19 => Refusal::LifetimeOver(subject),
-        _ => return Err(DecodeError::Field("reason")),
-    })
 }
 
 fn targets_from_proto(names: Vec<String>) -> Result<Option<Targets>, DecodeError> {

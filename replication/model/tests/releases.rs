@@ -11,7 +11,16 @@ impl Cluster {
     fn publish(&mut self, format: Format, text: &str, keep_format: bool) -> Outcome {
         let document = Document::seal(format, text.to_owned().into());
         let (environment, expect_version, message) = (shop(), None, String::new());
-        self.apply(Mutation::Publish { environment, document, expect_version, message, keep_format }).outcome
+        self.apply(Mutation::Publish {
+            environment,
+            document,
+            expect_version,
+            message,
+            keep_format,
+            pace: Default::default(),
+            overrides: Default::default(),
+        })
+        .outcome
     }
 }
 

@@ -130,6 +130,7 @@ async fn chained_edges_match_member() {
         to_version: 1,
         expect_version: None,
         message: String::new(),
+        overrides: Default::default(),
     };
     let elsewhere = vec!["eu-west".parse().unwrap()];
     for (mutation, documents) in [
@@ -195,6 +196,8 @@ fn publish(environment: &str, text: &str) -> Mutation {
         expect_version: None,
         message: String::new(),
         keep_format: false,
+        pace: Default::default(),
+        overrides: Default::default(),
     }
 }
 

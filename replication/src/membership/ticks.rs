@@ -18,6 +18,12 @@ use crate::types::EncodedCommand;
 /// How often the leader commits its clock. The `fresh_as_of` of a response is older by up to this.
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// A tick that takes longer to commit is late. A stage is shorter than its bake time by at most this.
+const PROMPT_COMMIT: Duration = Duration::from_millis(500);
+
+/// Longer than a slow commit. It ends the wait for entries that another leader has removed.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Followers compare too, so that a new leader knows the time at once.
 pub(crate) async fn run(cluster: Arc<Coordinator>) {
     let comparing = async {
@@ -27,20 +33,36 @@ pub(crate) async fn run(cluster: Arc<Coordinator>) {
             compare_clocks(&cluster).await;
         }
     };
-    let ticking = async {
-        let (mut interval, mut held_since) = (ticker(TICK_INTERVAL), None);
-        loop {
-            interval.tick().await;
-            if !cluster.raft.is_leader() {
-                held_since = None;
-            } else if let Some(time_ms) = tick_time(&cluster, &mut held_since).await {
-                let tick = wire::encode_command(&Command::by_cluster("", Mutation::Tick, time_ms));
-                // A failed tick is not repeated, because the next one replaces it.
-                let _ = timeout(TICK_INTERVAL, cluster.raft.client_write(EncodedCommand(tick))).await;
+    let _: ((), ()) = join(comparing, commit_ticks(&cluster)).await;
+}
+
+/// From state version 3 on, ticks measure bake times. So they must not pile up without a majority and commit
+/// together, or closely follow a late tick or one of the previous leader.
+async fn commit_ticks(cluster: &Arc<Coordinator>) {
+    let last_tick = || cluster.catalog.view().tallied.map(|(index, _)| index);
+    let (mut interval, mut held_since) = (ticker(TICK_INTERVAL), None);
+    let (mut seen, mut was_prompt) = (None, false);
+    loop {
+        let mut due = interval.tick().await;
+        let seen_before = std::mem::replace(&mut seen, last_tick());
+        if !cluster.raft.is_leader() {
+            (held_since, was_prompt) = (None, false);
+            continue;
+        }
+        if !was_prompt && cluster.state_version() >= 3 {
+            let is_applied = apply_own_log(cluster, due + APPLY_TIMEOUT).await.is_some();
+            interval.reset();
+            (due, seen) = (Instant::now(), last_tick());
+            if !is_applied || seen != seen_before {
+                continue;
             }
         }
-    };
-    let _: ((), ()) = join(comparing, ticking).await;
+        let Some(time_ms) = tick_time(cluster, &mut held_since).await else { continue };
+        let tick = wire::encode_command(&Command::by_cluster("", Mutation::Tick, time_ms));
+        // A failed tick is not repeated, because the next one replaces it.
+        let written = timeout(TICK_INTERVAL, cluster.raft.client_write(EncodedCommand(tick))).await;
+        was_prompt = matches!(written, Ok(Ok(_))) && due.elapsed() <= PROMPT_COMMIT;
+    }
 }
 
 /// Compares the clocks unless a majority has answered since the start. Returns whether one has.
@@ -89,8 +111,7 @@ async fn tick_time(cluster: &Arc<Coordinator>, held_since: &mut Option<Instant>)
     }
     // A new leader may not have applied the newest credentials yet.
     let deadline = Instant::now() + TICK_INTERVAL;
-    let last_index = cluster.raft.with_metrics(|metrics| metrics.last_log_index.unwrap_or(0));
-    timeout_at(deadline, cluster.catalog.reached(last_index)).await.ok()?;
+    apply_own_log(cluster, deadline).await?;
 
     let (view, time_ms) = (cluster.catalog.view(), cluster.raft.clock.now_ms());
     let is_jump = view.directory.is_jump(time_ms);
@@ -109,6 +130,12 @@ async fn tick_time(cluster: &Arc<Coordinator>, held_since: &mut Option<Instant>)
         return Some(view.fresh_as_of_ms());
     }
     Some(time_ms)
+}
+
+/// Waits until the view has all entries that this node's log has now. `None` at the deadline.
+async fn apply_own_log(cluster: &Coordinator, deadline: Instant) -> Option<()> {
+    let last_index = cluster.raft.with_metrics(|metrics| metrics.last_log_index.unwrap_or(0));
+    timeout_at(deadline, cluster.catalog.reached(last_index)).await.ok()
 }
 
 #[cfg(test)]

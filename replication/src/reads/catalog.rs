@@ -3,6 +3,7 @@
 //! Applying commands publishes a new [`View`]. Loading the current one never waits, blocks a writer, or
 //! touches the disk (invariant I7).
 
+mod standby;
 mod watchers;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -27,6 +28,7 @@ use crate::reads::changelog::Changelog;
 use crate::reads::edge_versions::EdgeVersions;
 use crate::trace::Cause;
 
+use standby::Standby;
 pub use watchers::Subscription;
 use watchers::Watchers;
 
@@ -55,7 +57,7 @@ pub struct Arrivals {
 /// A release that arrived through replication of the log, not from the disk or in a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Arrival {
-    /// Unix milliseconds by the leader's clock.
+    /// The time at which the region's pointer moved, in Unix milliseconds by the leader's clock.
     pub published_ms: u64,
     /// The time at which it became visible on this node.
     pub seen_at: Instant,
@@ -70,6 +72,8 @@ pub struct View {
     /// The releases that this node's region serves. A hash map, because every fetch looks here and a tree of
     /// ten thousand names costs fourteen cache misses.
     pub(crate) served: HashTrieMapSync<EnvironmentRef, Arc<Served>, RandomState>,
+    /// Empty on an edge.
+    pub(crate) standby: Standby,
     /// Index of the last tick, and the tally of the whole state after it.
     pub(crate) tallied: Option<(u64, Tally)>,
     /// The earliest expiry of a valid credential. `None` on an edge.
@@ -197,7 +201,7 @@ impl Catalog {
         self.watchers.wake_all();
     }
 
-    /// Records the publish times of releases that just became visible.
+    /// Records releases that just became visible, see [`Arrival::published_ms`].
     pub(crate) fn arrived(&self, published_ms: &[u64]) {
         /// Enough samples to estimate the propagation time.
         const MAX_ENTRIES: usize = 1_024;

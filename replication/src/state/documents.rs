@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use meridian_model::state::Changes;
-use meridian_model::{Digest, Document, Mutation, wire};
+use meridian_model::{Digest, Document, wire};
 
 use crate::storage::Error;
 use crate::storage::log::{LogFiles, LogStore};
@@ -16,7 +16,7 @@ use crate::types::{Entry, EntryPayload};
 #[derive(Clone, Default)]
 pub(crate) struct DocumentIndex {
     snapshot: Option<SnapshotFile>,
-    /// Documents that were published after the snapshot: at most one for each log entry.
+    /// Documents that were published after the snapshot: at most two for each log entry.
     logged: BTreeMap<Digest, Logged>,
     pub(crate) count: u64,
     /// Size of all documents in a snapshot file.
@@ -101,19 +101,17 @@ impl Location {
         match self {
             Self::Snapshot(file) => file.document(digest),
             Self::Log { index } => {
-                let document = log.entry(*index)?.and_then(|entry| published(entry.payload));
+                let document = log.entry(*index)?.and_then(|entry| published(entry.payload, digest));
                 Ok(document.as_ref().map(wire::encode_document))
             }
         }
     }
 }
 
-fn published(payload: EntryPayload) -> Option<Document> {
+fn published(payload: EntryPayload, digest: &Digest) -> Option<Document> {
     let EntryPayload::Normal(command) = payload else { return None };
-    let Mutation::Publish { document, .. } = wire::decode_command(command.0).ok()?.mutation else {
-        return None;
-    };
-    Some(document)
+    let command = wire::decode_command(command.0).ok()?;
+    command.mutation.documents().find(|document| document.digest == *digest).cloned()
 }
 
 pub(crate) fn missing(digest: &Digest) -> Error {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use futures::{Stream, StreamExt as _};
+use meridian_model::state::Directory;
 use meridian_model::{Digest, Document, EnvironmentRef, Mutation, Name, Outcome, Release, RequestId};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
@@ -92,7 +93,7 @@ impl StateMachine {
         let mut is_tick = false;
         let result = self.applied.apply(entry, |command| {
             is_tick = matches!(command.mutation, Mutation::Tick);
-            if let Mutation::Publish { document, .. } = &command.mutation {
+            for document in command.mutation.documents() {
                 batch.documents.insert(document.digest, document.clone());
             }
         })?;
@@ -125,14 +126,23 @@ impl StateMachine {
             };
             let before = self.view.served.get(at);
             if before.is_none_or(|before| before.release.version < release.version) {
-                arrived.push(release.time_ms);
+                let stage = self.view.directory.running_rollout(at).and_then(|running| running.stages.last());
+                arrived.push(release.time_ms.max(stage.map_or(0, |stage| stage.began_at_ms)));
             }
-            let document = match (batch.documents.get(&release.digest), before) {
-                (Some(document), _) => document.clone(),
-                (None, Some(before)) if before.release.digest == release.digest => before.document.clone(),
-                // A rollback, or a pointer that moved to an older release.
-                (None, _) => block_in_place(|| load(&self.store, &release))?,
+            let in_memory = |release: &Release| match (batch.documents.get(&release.digest), before) {
+                (Some(document), _) => Some(document.clone()),
+                (None, Some(before)) if before.release.digest == release.digest => {
+                    Some(before.document.clone())
+                }
+                (None, _) => self.view.standby.find(release),
             };
+            let document = match in_memory(&release) {
+                Some(document) => document,
+                // A rollback, or a rollout whose documents did not fit into memory.
+                None => block_in_place(|| load(&self.store, &release))?,
+            };
+            let standby = rolled_out(&self.view.directory, at).filter_map(in_memory).collect();
+            self.view.standby.set(at, standby);
             self.view.served.insert_mut(at.clone(), Arc::new(Served::new(release, document)));
         }
         if was_behind {
@@ -162,8 +172,17 @@ fn view_of(applied: &AppliedState, region: &Name, store: &Store) -> Result<View,
         if let Some(release) = directory.served(at, region) {
             view.served.insert_mut(at.clone(), Arc::new(Served::new(release.clone(), load(store, release)?)));
         }
+        let standby = rolled_out(directory, at).map(|release| load(store, release));
+        view.standby.set(at, standby.collect::<Result<_, _>>()?);
     }
     Ok(view)
+}
+
+/// The two releases of a running rollout.
+fn rolled_out<'a>(directory: &'a Directory, at: &'a EnvironmentRef) -> impl Iterator<Item = &'a Release> {
+    let versions =
+        directory.running_rollout(at).into_iter().flat_map(|running| [running.from, running.newest]);
+    versions.filter_map(|version| directory.release(at, version).map(Arc::as_ref))
 }
 
 fn load(store: &Store, release: &Release) -> Result<Document, Error> {

@@ -58,6 +58,8 @@ async fn publish(handle: &Handle, bytes: usize, times: usize) {
         expect_version: None,
         message,
         keep_format: false,
+        pace: Default::default(),
+        overrides: Default::default(),
     };
     for _ in 0..times {
         propose(handle, publish.clone()).await;

@@ -31,7 +31,15 @@ fn checked(actor: String, mutation: Mutation) -> Option<EntryPayload> {
 fn publish(bytes: usize, message: String) -> Mutation {
     let document =
         Document { stored: vec![1; bytes].into(), ..Document::seal(Format::Json, vec![1; 1 << 16].into()) };
-    Mutation::Publish { environment: shop(), document, expect_version: None, message, keep_format: false }
+    Mutation::Publish {
+        environment: shop(),
+        document,
+        expect_version: None,
+        message,
+        keep_format: false,
+        pace: Default::default(),
+        overrides: Default::default(),
+    }
 }
 
 /// Sizes lie on both sides of each bound.
@@ -62,7 +70,13 @@ fn proposal() -> impl Strategy<Value = Option<EntryPayload>> {
                     projects: names,
                     valid_for_ms,
                 },
-                4 => Mutation::Rollback { environment, to_version: 1, expect_version: None, message: text },
+                4 => Mutation::Rollback {
+                    environment,
+                    to_version: 1,
+                    expect_version: None,
+                    message: text,
+                    overrides: Default::default(),
+                },
                 5 => Mutation::SetPlacement { regions: names, repair_after_ms: None, expect_version: None },
                 6 => Mutation::Drain { nodes: vec![100; size], undrain: key == 0 },
                 _ => Mutation::Note { text },

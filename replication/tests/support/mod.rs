@@ -247,6 +247,8 @@ pub fn publish(at: &EnvironmentRef, document: Document) -> Mutation {
         expect_version: None,
         message: String::new(),
         keep_format: false,
+        pace: Default::default(),
+        overrides: Default::default(),
     }
 }
 

@@ -37,6 +37,7 @@ impl Caller {
             message: message.clone(),
             time_ms: 0,
             rollback_of: None,
+            follows: None,
         };
         let expect_version = request.expect_version;
         let candidate = Candidate { at: &at, release: &release, content, expect_version };
@@ -59,8 +60,15 @@ impl Caller {
         // ignore the field, and would diverge.
         let keep_format =
             !self.accepted.has_format() && self.handle().catalog().view().directory.state_version() >= 2;
-        let mutation =
-            Mutation::Publish { environment: at.clone(), document, expect_version, message, keep_format };
+        let mutation = Mutation::Publish {
+            environment: at.clone(),
+            document,
+            expect_version,
+            message,
+            keep_format,
+            pace: Default::default(),
+            overrides: Default::default(),
+        };
         let committed = change.commit(mutation).await?;
         (release.version, release.time_ms) = published(&committed.outcome)?;
         respond(&self.as_kept(&at, release), &findings, committed.revision)
@@ -116,7 +124,13 @@ impl Caller {
         if let Some((served, revision)) = served {
             return respond(&served, &findings, revision);
         }
-        let mutation = Mutation::Rollback { environment: at.clone(), to_version, expect_version, message };
+        let mutation = Mutation::Rollback {
+            environment: at.clone(),
+            to_version,
+            expect_version,
+            message,
+            overrides: Default::default(),
+        };
         let committed = change.commit(mutation).await?;
         // Only the release names the document. It is gone only after a thousand newer releases.
         let release = kept(published(&committed.outcome)?.0)?;

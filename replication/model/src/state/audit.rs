@@ -11,11 +11,19 @@ use crate::credential::{Operator, Role, SdkKey, Targets};
 use crate::ids::{EnvironmentRef, KeyId, Name, Version};
 use crate::outcome::Outcome;
 use crate::quota::QuotaTarget;
+use crate::rollout::{Pace, Policy, Signal, Step};
 use crate::row::RowKey;
 use crate::wire;
 
 /// The actor of an expiry.
 const CLOCK: &str = "clock";
+
+impl Changes {
+    /// Adds a record for a consequence of the command.
+    pub(super) fn audit(&mut self, action: &str, environment: &EnvironmentRef, detail: String) {
+        self.consequences.push(at(action, environment, detail));
+    }
+}
 
 impl State {
     /// Drafts a command's record before the decision. `None` for ticks, whose expiries get a record each.
@@ -36,6 +44,23 @@ impl State {
             Credential::Operator(hash) => self.about_operator(action::EXPIRE_OPERATOR, hash.id(), ""),
         };
         Record { time_ms: clock_ms, actor: CLOCK.to_owned(), ..about }
+    }
+
+    pub(super) fn record_with_consequences(
+        &mut self,
+        record: Record,
+        outcome: &Outcome,
+        changes: &mut Changes,
+    ) {
+        let mut consequences = std::mem::take(&mut changes.consequences);
+        for consequence in &mut consequences {
+            (consequence.time_ms, consequence.request_id) = (record.time_ms, record.request_id);
+            (consequence.actor, consequence.origin) = (record.actor.clone(), record.origin.clone());
+        }
+        self.record(record, outcome, changes);
+        for consequence in consequences {
+            self.record(consequence, &Outcome::Done, changes);
+        }
     }
 
     /// Completes a record with its outcome and appends it.
@@ -132,18 +157,45 @@ impl State {
                     }
                 }
             }
-            Mutation::Publish { environment, document, message, .. } => {
-                let detail = joined([&format!("sha256 {}", document.digest), message]);
-                self.about_release(action::PUBLISH, environment, detail)
+            Mutation::Publish { environment, document, message, pace, overrides, .. } => {
+                let (action, pace) = match pace {
+                    Pace::Policy => (action::PUBLISH, String::new()),
+                    Pace::Named(policy) => (action::PUBLISH, format!("policy {policy}")),
+                    Pace::Now => (action::PUBLISH_NOW, String::new()),
+                    Pace::Switch(_) => (action::PUBLISH_NOW, "both documents of the rollout".to_owned()),
+                };
+                let detail =
+                    joined([&format!("sha256 {}", document.digest), &pace, &overrides.describe(), message]);
+                self.about_release(action, environment, detail)
             }
-            Mutation::Rollback { environment, to_version, message, .. } => {
+            Mutation::SetRolloutPolicy { name, policy: Some(policy) } => {
+                plain(action::SET_ROLLOUT_POLICY, name.to_string(), policy_detail(policy))
+            }
+            Mutation::SetRolloutPolicy { name, policy: None } => {
+                plain(action::REMOVE_ROLLOUT_POLICY, name.to_string(), "")
+            }
+            Mutation::UseRolloutPolicy { environment, policy } => {
+                at(action::USE_ROLLOUT_POLICY, environment, policy.as_ref().map_or("", Name::as_str))
+            }
+            Mutation::StepRollout { environment, version, step, reason } => {
+                self.about_step(environment, *version, *step, reason)
+            }
+            Mutation::Rollback { environment, to_version, message, overrides, .. } => {
+                if let (0, Some(last)) = (to_version, self.directory.last_rollout(environment)) {
+                    let reason = joined([&overrides.describe(), message]);
+                    return Some(self.about_step(environment, last.version, Step::Abort, &reason));
+                }
                 let newest = self.directory.environment(environment).map_or(0, |head| head.head);
                 let version = if *to_version == 0 { newest.saturating_sub(1) } else { *to_version };
                 let detail = match self.directory.release(environment, version) {
                     Some(release) => format!("to version {version}, sha256 {}", release.digest),
                     None => format!("to version {version}"),
                 };
-                self.about_release(action::ROLLBACK, environment, joined([&detail, message]))
+                self.about_release(
+                    action::ROLLBACK,
+                    environment,
+                    joined([&detail, &overrides.describe(), message]),
+                )
             }
             Mutation::MovePointer { environment, version, regions } => {
                 let regions: Vec<&str> = regions.iter().map(|region| region.as_str()).collect();
@@ -164,6 +216,22 @@ impl State {
             Mutation::Settle => plain(action::SETTLE, "request".to_owned(), ""),
             Mutation::Note { text } => plain(action::NOTE, "cluster".to_owned(), text.clone()),
         })
+    }
+
+    fn about_step(&self, environment: &EnvironmentRef, version: Version, step: Step, reason: &str) -> Record {
+        let (action, what) = match step {
+            Step::Baked { .. } => (action::ADVANCE_ROLLOUT, "baked".to_owned()),
+            Step::Advance { .. } => (action::ADVANCE_ROLLOUT, String::new()),
+            Step::Pause { .. } => (action::PAUSE_ROLLOUT, String::new()),
+            Step::Resume { .. } => (action::RESUME_ROLLOUT, String::new()),
+            Step::Abort => (action::ABORT_ROLLOUT, String::new()),
+            Step::Revert(signal) => (action::REVERT_ROLLOUT, signal.to_string()),
+            Step::Verdict(signal) => {
+                let verb = if signal.reverts() { "reverted" } else { "held" };
+                (action::ROLLOUT_VERDICT, format!("would have been {verb} by {signal}"))
+            }
+        };
+        self.about_release(action, environment, joined([&format!("version {version}"), &what, reason]))
     }
 
     fn about_release(&self, action: &str, environment: &EnvironmentRef, detail: String) -> Record {
@@ -229,12 +297,24 @@ fn operator_detail(role: Role, prefix: &str, name: &str, projects: &[Name]) -> S
     joined([&format!("{role} {scope}"), &format!("{name} ({prefix}…)"), &projects.join(", ")])
 }
 
+fn policy_detail(policy: &Policy) -> String {
+    let guards = Signal::ALL.map(|signal| format!("{signal}={}", policy.guards.mode(signal).as_str()));
+    let stages: Vec<String> = policy.stages.iter().map(|regions| regions.join("+")).collect();
+    joined([
+        &format!("bake {} s", policy.bake_s),
+        if policy.confirm { "confirm" } else { "" },
+        if policy.switches_now { "switches now" } else { "" },
+        &guards.join(", "),
+        &format!("stages [{}]", stages.join(", ")),
+    ])
+}
+
 fn validity(valid_for_ms: Option<u64>) -> String {
     valid_for_ms.map_or_else(String::new, |ms| format!("valid for {ms} ms"))
 }
 
 /// Joins the non-empty parts.
-fn joined<const N: usize>(parts: [&str; N]) -> String {
+pub(super) fn joined<const N: usize>(parts: [&str; N]) -> String {
     parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("; ")
 }
 

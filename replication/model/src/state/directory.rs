@@ -17,6 +17,7 @@ use crate::ids::{EnvironmentRef, KeyHash, KeyId, Name, Version};
 use crate::outcome::Refusal;
 use crate::project::{Environment, Project, Release};
 use crate::quota::{QuotaOverride, QuotaTarget};
+use crate::rollout::{Policy, Rollout, Rollouts};
 
 /// The maps are ordered, so that all nodes iterate alike. Each kind of row has its own map, because one
 /// shared tree would be deeper and slow down every read.
@@ -37,6 +38,11 @@ pub struct Directory {
     pub(crate) quotas: RedBlackTreeMapSync<QuotaTarget, QuotaOverride>,
     pub(crate) id_lists: RedBlackTreeMapSync<IdListRef, IdList>,
     pub(crate) id_list_chunks: RedBlackTreeMapSync<(IdListRef, u64), Bytes>,
+    pub(crate) policies: RedBlackTreeMapSync<Name, Arc<Policy>>,
+    pub(crate) rollouts: RedBlackTreeMapSync<EnvironmentRef, Rollouts>,
+    /// Derived from `rollouts`, not stored.
+    pub(crate) running: RedBlackTreeMapSync<EnvironmentRef, Arc<Rollout>>,
+    pub(crate) ticks: u64,
     pub(crate) fleet: Fleet,
     pub(crate) audit: Chain,
 }
@@ -123,12 +129,15 @@ impl Directory {
     }
 
     /// The default target of a rollback: the newest release that has a different document and was not itself
-    /// rolled back. The history of a rollback continues before the release that it restored.
+    /// rolled back, reverted or superseded. The history of a rollback continues before the release that it
+    /// restored.
     pub fn earlier_version(&self, at: &EnvironmentRef) -> Option<Version> {
         let newest = self.release(at, self.environment(at)?.head)?;
         let mut release = newest;
-        while (release.digest, release.format) == (newest.digest, newest.format) {
-            release = match release.rollback_of {
+        while (release.digest, release.format) == (newest.digest, newest.format)
+            || self.reverted_with(at, release.digest).is_some()
+        {
+            release = match release.rollback_of.or(release.follows) {
                 Some(restored) => self.release(at, restored)?,
                 None => self.releases(at, 0..release.version).next_back()?,
             };

@@ -1,7 +1,7 @@
 //! The subset of the state that edges receive.
 //!
 //! It has projects, environments, credentials, quotas, ID lists and served releases. It excludes the fleet,
-//! the audit log and older releases.
+//! the audit log, rollouts and older releases.
 
 use std::slice::from_ref;
 
@@ -29,6 +29,10 @@ impl Directory {
             expiry_held_until_ms: _,
             expired: _,
             version_floor: _,
+            policies: _,
+            rollouts: _,
+            running: _,
+            ticks: _,
             fleet: _,
             audit: _,
         } = self;
@@ -74,6 +78,8 @@ impl Directory {
             | RowKey::Request(_)
             | RowKey::Expired(_)
             | RowKey::VersionFloor
+            | RowKey::Policy(_)
+            | RowKey::Rollout(_)
             | RowKey::Placement
             | RowKey::Drained(_)
             | RowKey::Retired(_)
@@ -106,6 +112,8 @@ impl Directory {
             | RowKey::Request(_)
             | RowKey::Expired(_)
             | RowKey::VersionFloor
+            | RowKey::Policy(_)
+            | RowKey::Rollout(_)
             | RowKey::Placement
             | RowKey::Drained(_)
             | RowKey::Retired(_)

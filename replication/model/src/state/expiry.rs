@@ -76,6 +76,7 @@ impl State {
                 directory.expiry_held_until_ms = time_ms.saturating_add(bounds::EXPIRY_HOLD_MS);
             }
             directory.set_clock(time_ms);
+            directory.ticks += u64::from(!directory.running.is_empty());
         });
         if time_ms < self.directory.expiry_held_until_ms {
             return;

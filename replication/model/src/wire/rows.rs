@@ -6,10 +6,11 @@ use bytes::Bytes;
 use meridian_proto::raft as pb;
 use prost::Message as _;
 
+use super::outcomes::{outcome_from_proto, outcome_to_proto};
+use super::rollouts::{staged_from_proto, staged_to_proto};
 use super::{
-    DecodeError, array, format_from_proto, format_to_proto, names, outcome_from_proto, outcome_to_proto,
-    quota_from_proto, quota_to_proto, request_id_from_proto, request_id_to_proto, role_from_proto,
-    role_to_proto, targets_from_proto,
+    DecodeError, array, format_from_proto, format_to_proto, names, quota_from_proto, quota_to_proto,
+    request_id_from_proto, request_id_to_proto, role_from_proto, role_to_proto, targets_from_proto,
 };
 use crate::audit::{Head, Link, Record};
 use crate::credential::{Expired, ExpiredCredential, Operator, SdkKey};
@@ -19,13 +20,13 @@ use crate::project::{Environment, Project, Release, ServedPointer};
 use crate::quota::QuotaOverride;
 use crate::state::Remembered;
 
-pub(crate) fn clock_row(time_ms: u64, expiry_held_until_ms: u64) -> Vec<u8> {
-    pb::ClockRow { time_ms, expiry_held_until_ms }.encode_to_vec()
+pub(crate) fn clock_row(time_ms: u64, expiry_held_until_ms: u64, ticks: u64) -> Vec<u8> {
+    pb::ClockRow { time_ms, expiry_held_until_ms, ticks }.encode_to_vec()
 }
 
-pub(crate) fn read_clock_row(row: &[u8]) -> Result<(u64, u64), DecodeError> {
-    let pb::ClockRow { time_ms, expiry_held_until_ms } = pb::ClockRow::decode(row)?;
-    Ok((time_ms, expiry_held_until_ms))
+pub(crate) fn read_clock_row(row: &[u8]) -> Result<(u64, u64, u64), DecodeError> {
+    let pb::ClockRow { time_ms, expiry_held_until_ms, ticks } = pb::ClockRow::decode(row)?;
+    Ok((time_ms, expiry_held_until_ms, ticks))
 }
 
 pub(crate) fn version_floor_row(floor: Version) -> Vec<u8> {
@@ -71,6 +72,7 @@ pub(crate) fn environment_row(environment: &Environment) -> Vec<u8> {
         served_by_region: served.by_region.iter().map(pointer).collect(),
         key_count: environment.key_count,
         version_floor: environment.version_floor,
+        staged: environment.staged.map(staged_to_proto),
     }
     .encode_to_vec()
 }
@@ -88,6 +90,7 @@ pub(crate) fn read_environment_row(row: &[u8]) -> Result<Environment, DecodeErro
         served: ServedPointer { everywhere: row.served_everywhere, by_region },
         key_count: row.key_count,
         version_floor: row.version_floor,
+        staged: row.staged.map(staged_from_proto).transpose()?,
     })
 }
 
@@ -100,6 +103,7 @@ pub(crate) fn release_row(release: &Release) -> Vec<u8> {
         message: release.message.clone(),
         time_ms: release.time_ms,
         rollback_of: release.rollback_of.unwrap_or(0),
+        follows: release.follows,
     }
     .encode_to_vec()
 }
@@ -115,6 +119,7 @@ pub(crate) fn read_release_row(version: Version, row: &[u8]) -> Result<Release, 
         message: row.message,
         time_ms: row.time_ms,
         rollback_of: Some(row.rollback_of).filter(|version| *version > 0),
+        follows: row.follows,
     })
 }
 

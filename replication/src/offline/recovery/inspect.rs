@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use meridian_model::rollout::Step;
 use meridian_model::{Command, Mutation, Outcome};
 use meridian_proto::formats;
 use openraft::storage::{RaftLogReader as _, RaftLogStorage as _};
@@ -209,6 +210,22 @@ fn describe(command: &Command) -> Option<Unconfirmed> {
         Mutation::DeleteIdList { list, .. } => format!("delete {list}"),
         Mutation::Publish { environment, .. } => format!("publish {environment}"),
         Mutation::Rollback { environment, .. } => format!("roll back {environment}"),
+        Mutation::SetRolloutPolicy { name, policy: Some(_) } => format!("set rollout policy {name}"),
+        Mutation::SetRolloutPolicy { name, policy: None } => format!("remove rollout policy {name}"),
+        Mutation::UseRolloutPolicy { environment, .. } => {
+            format!("choose the rollout policy of {environment}")
+        }
+        Mutation::StepRollout { environment, version, step, .. } => {
+            let verb = match step {
+                Step::Baked { .. } | Step::Advance { .. } => "advance",
+                Step::Pause { .. } => "pause",
+                Step::Resume { .. } => "resume",
+                Step::Abort => "abort",
+                Step::Revert(_) => "revert",
+                Step::Verdict(_) => "record a verdict on",
+            };
+            format!("{verb} the rollout of {environment} version {version}")
+        }
         Mutation::MovePointer { environment, version, .. } => {
             format!("serve version {version} of {environment}")
         }

@@ -1,0 +1,118 @@
+//! Protobuf conversions of outcomes and refusals, which are stored for retries.
+
+use meridian_proto::raft as pb;
+
+use super::{DecodeError, format_from_proto, format_to_proto};
+use crate::outcome::{Outcome, Refusal};
+
+pub(super) fn outcome_to_proto(outcome: &Outcome) -> pb::outcome::Result {
+    match outcome {
+        Outcome::Done => pb::outcome::Result::Done(pb::Done {}),
+        Outcome::Published { version, time_ms } => {
+            pb::outcome::Result::Published(pb::Published { version: *version, time_ms: *time_ms })
+        }
+        &Outcome::IdListChanged { added, removed, ids, created } => {
+            pb::outcome::Result::IdListChanged(pb::IdListChanged { added, removed, ids, created })
+        }
+        Outcome::Refused(refusal) => pb::outcome::Result::Refused(refusal_to_proto(refusal)),
+    }
+}
+
+pub(super) fn outcome_from_proto(outcome: pb::outcome::Result) -> Result<Outcome, DecodeError> {
+    Ok(match outcome {
+        pb::outcome::Result::Done(_) => Outcome::Done,
+        pb::outcome::Result::Published(p) => Outcome::Published { version: p.version, time_ms: p.time_ms },
+        pb::outcome::Result::IdListChanged(pb::IdListChanged { added, removed, ids, created }) => {
+            Outcome::IdListChanged { added, removed, ids, created }
+        }
+        pb::outcome::Result::Refused(refused) => Outcome::Refused(refusal_from_proto(refused)?),
+    })
+}
+
+/// The reasons' numbers are stored: never reuse one.
+fn refusal_to_proto(refusal: &Refusal) -> pb::Refused {
+    let refused = |reason, subject: &str, number, expected| pb::Refused {
+        reason,
+        subject: subject.to_owned(),
+        number,
+        expected,
+    };
+    match refusal {
+        Refusal::UnknownProject(name) => refused(1, name, 0, 0),
+        Refusal::UnknownEnvironment(name) => refused(2, name, 0, 0),
+        Refusal::UnknownKey(id) => refused(3, id, 0, 0),
+        Refusal::UnknownVersion { environment, version } => refused(4, environment, *version, 0),
+        Refusal::Exists(what) => refused(5, what, 0, 0),
+        Refusal::VersionConflict { environment, current, expected } => {
+            refused(6, environment, *current, *expected)
+        }
+        Refusal::LimitReached { what, limit } => refused(7, what, *limit, 0),
+        Refusal::RequestIdReused => refused(8, "", 0, 0),
+        Refusal::NoEarlierVersion(name) => refused(9, name, 0, 0),
+        Refusal::PlacementConflict { current, expected } => refused(10, "", *current, *expected),
+        Refusal::Abandoned => refused(11, "", 0, 0),
+        Refusal::UnknownOperator(id) => refused(12, id, 0, 0),
+        Refusal::NotExpired(id) => refused(18, id, 0, 0),
+        Refusal::LifetimeOver(id) => refused(19, id, 0, 0),
+        Refusal::FormatChange { environment, current, asked } => {
+            let [current, asked] = [*current, *asked].map(|format| format_to_proto(format) as u64);
+            refused(13, environment, current, asked)
+        }
+        Refusal::UnknownIdList(list) => refused(14, list, 0, 0),
+        Refusal::IdListConflict(list) => refused(15, list, 0, 0),
+        Refusal::MassRemoval { list, removed, ids } => refused(16, list, *removed, *ids),
+        Refusal::UnknownPolicy(name) => refused(22, name, 0, 0),
+        Refusal::InvalidPolicy(why) => refused(23, why, 0, 0),
+        Refusal::PolicyInUse { policy, environment, count } => {
+            refused(24, &format!("{policy} {environment}"), *count, 0)
+        }
+        Refusal::RolloutRunning { environment, version, left_s } => {
+            refused(25, environment, *version, left_s.unwrap_or(u64::MAX))
+        }
+        Refusal::RolloutMoved(environment) => refused(26, environment, 0, 0),
+        Refusal::RevertedBefore { environment, version } => refused(27, environment, *version, 0),
+    }
+}
+
+fn refusal_from_proto(refused: pb::Refused) -> Result<Refusal, DecodeError> {
+    let pb::Refused { reason, subject, number, expected } = refused;
+    Ok(match reason {
+        1 => Refusal::UnknownProject(subject),
+        2 => Refusal::UnknownEnvironment(subject),
+        3 => Refusal::UnknownKey(subject),
+        4 => Refusal::UnknownVersion { environment: subject, version: number },
+        5 => Refusal::Exists(subject),
+        6 => Refusal::VersionConflict { environment: subject, current: number, expected },
+        7 => Refusal::LimitReached { what: subject, limit: number },
+        8 => Refusal::RequestIdReused,
+        9 => Refusal::NoEarlierVersion(subject),
+        10 => Refusal::PlacementConflict { current: number, expected },
+        11 => Refusal::Abandoned,
+        12 => Refusal::UnknownOperator(subject),
+        13 => {
+            let format = |number: u64| {
+                let format = i32::try_from(number).ok().and_then(|number| pb::Format::try_from(number).ok());
+                format_from_proto(format.unwrap_or_default())
+            };
+            Refusal::FormatChange { environment: subject, current: format(number)?, asked: format(expected)? }
+        }
+        14 => Refusal::UnknownIdList(subject),
+        15 => Refusal::IdListConflict(subject),
+        16 => Refusal::MassRemoval { list: subject, removed: number, ids: expected },
+        18 => Refusal::NotExpired(subject),
+        19 => Refusal::LifetimeOver(subject),
+        22 => Refusal::UnknownPolicy(subject),
+        23 => Refusal::InvalidPolicy(subject),
+        24 => {
+            let (policy, environment) = subject.split_once(' ').ok_or(DecodeError::Field("subject"))?;
+            Refusal::PolicyInUse { policy: policy.into(), environment: environment.into(), count: number }
+        }
+        25 => {
+            let left_s = Some(expected).filter(|left_s| *left_s != u64::MAX);
+            Refusal::RolloutRunning { environment: subject, version: number, left_s }
+        }
+        26 => Refusal::RolloutMoved(subject),
+        27 => Refusal::RevertedBefore { environment: subject, version: number },
+        _ => return Err(DecodeError::Field("reason")),
+    })
+}

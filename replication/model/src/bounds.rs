@@ -4,6 +4,14 @@
 /// and the other fields.
 pub const MAX_DOCUMENT_BYTES: usize = 4_190_000;
 
+/// Ten times the objects of a real project of the largest size. A document with more has no index.
+pub const MAX_OBJECTS: usize = 50_000;
+/// See [`MAX_OBJECTS`].
+pub const MAX_REFERENCES: usize = 200_000;
+
+/// Bounds the work for each reference. An object with a longer id belongs to `rest`.
+pub const MAX_OBJECT_ID_BYTES: usize = 1_024;
+
 /// Twice the cluster size that the design targets.
 pub const MAX_PROJECTS: usize = 20_000;
 /// See [`MAX_PROJECTS`].

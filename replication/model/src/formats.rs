@@ -10,12 +10,13 @@
 
 pub mod change;
 mod findings;
-mod flagd;
-mod json;
+pub(crate) mod flagd;
+pub(crate) mod graph;
+pub(crate) mod json;
 mod not_json;
-mod path;
+pub(crate) mod path;
 mod shape;
-mod statsig;
+pub(crate) mod statsig;
 
 use std::fmt;
 
@@ -56,7 +57,17 @@ pub fn check(format: Format, document: &[u8]) -> Report {
 
 /// Like [`check`]. Returns `None` if it was cancelled.
 pub fn check_with(format: Format, document: &[u8], options: Options<'_>) -> Option<Report> {
-    let mut findings = Findings::new(options);
+    check_parts(format, document, options, &|_| true)
+}
+
+/// Like [`check_with`], but reports only the places that `concerns` selects, and an excess of size.
+pub(crate) fn check_parts(
+    format: Format,
+    document: &[u8],
+    options: Options<'_>,
+    concerns: &dyn Fn(&Path<'_>) -> bool,
+) -> Option<Report> {
+    let mut findings = Findings::new(options, concerns);
     let limit = max_document_bytes(format);
     if document.len() > limit {
         let text = format_args!(
@@ -121,6 +132,9 @@ pub mod rule {
         JSON_DUPLICATE_KEY = "json/duplicate-key";
         JSON_INVALID = "json/invalid";
         JSON_NOT_UTF8 = "json/not-utf8";
+        OBJECTS_CONFLICT = "objects/conflict";
+        OBJECTS_DANGLING = "objects/dangling";
+        OBJECTS_OPENS = "objects/opens";
         STATSIG_DISABLED_WITH_RULES = "statsig/disabled-with-rules";
         STATSIG_GATE_CYCLE = "statsig/gate-cycle";
         STATSIG_MISSING_KEY = "statsig/missing-key";
@@ -128,7 +142,6 @@ pub mod rule {
         STATSIG_OUT_OF_RANGE = "statsig/out-of-range";
         STATSIG_UNKNOWN_CONDITION = "statsig/unknown-condition";
         STATSIG_UNKNOWN_ID_LIST = "statsig/unknown-id-list";
-        STATSIG_UNKNOWN_REFERENCE = "statsig/unknown-reference";
         STATSIG_UNKNOWN_VALUE = "statsig/unknown-value";
         STATSIG_WRONG_TYPE = "statsig/wrong-type";
     }

@@ -8,6 +8,7 @@
 //! | [`document`] | the compressed bytes of a config |
 //! | [`formats`] | validation rules, one file per document format |
 //! | [`project`], [`rollout`], [`credential`], [`quota`], [`id_list`], [`fleet`] | the parts of the state |
+//! | [`objects`] | the gates, flags and other objects in a document: their index, and changes of them |
 //! | [`bounds`] | fixed sizes |
 //! | [`audit`] | the hash-chained audit log |
 //! | [`command`], [`outcome`] | log commands and their results |
@@ -28,6 +29,7 @@ pub mod formats;
 pub mod id_list;
 pub mod ids;
 mod names;
+pub mod objects;
 pub mod outcome;
 pub mod project;
 pub mod quota;

@@ -14,6 +14,7 @@ pub(super) struct Findings<'a> {
     pub(super) options: Options<'a>,
     /// The member of a schema that is being checked. Equal messages about two members are two causes.
     pub(super) field: &'static str,
+    concerns: &'a dyn Fn(&Path<'_>) -> bool,
     causes: Vec<Cause>,
     /// Indexes into `causes`.
     by_rule: BTreeMap<(&'static str, Severity), Vec<usize>>,
@@ -27,8 +28,15 @@ struct Cause {
 }
 
 impl<'a> Findings<'a> {
-    pub(super) fn new(options: Options<'a>) -> Self {
-        Self { options, field: "", causes: Vec::new(), by_rule: BTreeMap::new(), left_out: BTreeMap::new() }
+    pub(super) fn new(options: Options<'a>, concerns: &'a dyn Fn(&Path<'_>) -> bool) -> Self {
+        Self {
+            options,
+            concerns,
+            field: "",
+            causes: Vec::new(),
+            by_rule: BTreeMap::new(),
+            left_out: BTreeMap::new(),
+        }
     }
 
     pub(super) fn is_cancelled(&self) -> bool {
@@ -59,6 +67,9 @@ impl<'a> Findings<'a> {
         path: &Path<'_>,
         message: fmt::Arguments<'_>,
     ) {
+        if rule != rule::DOCUMENT_TOO_LARGE && !(self.concerns)(path) {
+            return;
+        }
         let (message, field) = (message.to_string(), self.field);
         let of_rule = self.by_rule.entry((rule, severity)).or_default();
         let is_same = |cause: &Cause| cause.field == field && cause.first.message == message;

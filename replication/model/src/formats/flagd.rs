@@ -5,7 +5,7 @@
 //! providers.
 
 mod evaluators;
-mod expression;
+pub(crate) mod expression;
 mod logic;
 
 use std::borrow::Cow;

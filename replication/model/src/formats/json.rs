@@ -105,10 +105,10 @@ impl<'de> Visitor<'de> for Walk<'_, '_> {
 
 /// A key that borrows from the document unless it has escapes.
 #[derive(Deserialize)]
-pub(super) struct Key<'a>(#[serde(borrow)] pub(super) Cow<'a, str>);
+pub(crate) struct Key<'a>(#[serde(borrow)] pub(crate) Cow<'a, str>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     Null,
     Bool,
     Number,
@@ -132,26 +132,37 @@ impl fmt::Display for Kind {
 
 /// One value of a document that [`parse`] has read. Reading it again cannot fail.
 #[derive(Clone, Copy)]
-pub(super) struct Node<'a>(&'a str);
+pub(crate) struct Node<'a>(&'a str);
 
 impl<'a> Node<'a> {
     /// The root of a document that passed [`parse`] earlier. Any other text has no members.
-    pub(super) fn checked(document: &'a [u8]) -> Self {
+    pub(crate) fn checked(document: &'a [u8]) -> Self {
         Self(std::str::from_utf8(document).unwrap_or_default().trim_ascii())
     }
 
+    /// A value in text that is known to be JSON.
+    pub(crate) fn of(json: &'a str) -> Self {
+        Self(json.trim_ascii())
+    }
+
+    /// Its position in the text that it was read from.
+    pub(crate) fn span_in(self, whole: &[u8]) -> std::ops::Range<usize> {
+        let start = self.0.as_ptr().addr() - whole.as_ptr().addr();
+        start..start + self.0.len()
+    }
+
     /// Whether this is `{}`, `[]` or `""`.
-    pub(super) fn is_empty(self) -> bool {
+    pub(crate) fn is_empty(self) -> bool {
         let inside = self.0.strip_prefix(['{', '[']);
         inside.map_or(self.0 == "\"\"", |inside| inside.trim_ascii_start().len() == 1)
     }
 
     /// The source text.
-    pub(super) fn text(self) -> &'a str {
+    pub(crate) fn text(self) -> &'a str {
         self.0
     }
 
-    pub(super) fn kind(self) -> Kind {
+    pub(crate) fn kind(self) -> Kind {
         match self.0.as_bytes().first() {
             Some(b'{') => Kind::Object,
             Some(b'[') => Kind::Array,
@@ -163,41 +174,46 @@ impl<'a> Node<'a> {
     }
 
     /// The members of an object, in document order. Empty for other types.
-    pub(super) fn members(self) -> Vec<(Cow<'a, str>, Self)> {
+    pub(crate) fn members(self) -> Vec<(Cow<'a, str>, Self)> {
         self.read::<Members<'a>>(Kind::Object).map_or_else(Vec::new, |Members(members)| members)
     }
 
     /// The member of an object with this key.
-    pub(super) fn member(self, key: &str) -> Option<Self> {
-        self.members().into_iter().find(|(name, _)| name == key).map(|(_, node)| node)
+    pub(crate) fn member(self, key: &str) -> Option<Self> {
+        find(&self.members(), key)
     }
 
     /// The items of an array. Empty for other types.
-    pub(super) fn items(self) -> Vec<Self> {
+    pub(crate) fn items(self) -> Vec<Self> {
         let raw: Vec<&'a RawValue> = self.read(Kind::Array).unwrap_or_default();
         raw.into_iter().map(|item| Self(item.get())).collect()
     }
 
-    pub(super) fn string(self) -> Option<Cow<'a, str>> {
+    pub(crate) fn string(self) -> Option<Cow<'a, str>> {
         self.read(Kind::String).map(|Key(text)| text)
     }
 
-    pub(super) fn number(self) -> Option<f64> {
+    pub(crate) fn number(self) -> Option<f64> {
         self.read(Kind::Number)
     }
 
     /// A number written without fraction and exponent.
-    pub(super) fn integer(self) -> Option<i128> {
+    pub(crate) fn integer(self) -> Option<i128> {
         self.0.parse().ok()
     }
 
-    pub(super) fn is_false(self) -> bool {
+    pub(crate) fn is_false(self) -> bool {
         self.0 == "false"
     }
 
     fn read<T: Deserialize<'a>>(self, kind: Kind) -> Option<T> {
         (self.kind() == kind).then(|| serde_json::from_str(self.0).ok())?
     }
+}
+
+/// The member with this key, among those that [`Node::members`] has read.
+pub(crate) fn find<'a>(members: &[(Cow<'a, str>, Node<'a>)], key: &str) -> Option<Node<'a>> {
+    members.iter().find(|(name, _)| name == key).map(|(_, node)| *node)
 }
 
 struct Members<'a>(Vec<(Cow<'a, str>, Node<'a>)>);

@@ -4,6 +4,7 @@
 //! They silently drop a malformed gate or config. Both are errors here. The top-level `has_updates`, `time`
 //! and `checksum` are not checked, because the server overwrites them.
 
+pub(crate) mod project;
 mod references;
 
 use super::json::{Kind, Node};

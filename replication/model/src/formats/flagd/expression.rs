@@ -7,8 +7,9 @@ use std::fmt;
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 
 use crate::formats::json::{Key, Node};
+use crate::formats::path::Path;
 
-pub(super) enum Expression<'a> {
+pub(crate) enum Expression<'a> {
     Null,
     Bool(bool),
     Integer(i64),
@@ -20,20 +21,34 @@ pub(super) enum Expression<'a> {
 }
 
 impl<'a> Expression<'a> {
-    pub(super) fn of(node: Node<'a>) -> Self {
+    pub(crate) fn of(node: Node<'a>) -> Self {
         serde_json::from_str(node.text()).expect("the whole document was read before, its parts are JSON")
     }
 
     /// The operator and its operand. An object with several members is a value, not an operation.
-    pub(super) fn operation(&self) -> Option<(&str, &Self)> {
+    pub(crate) fn operation(&self) -> Option<(&str, &Self)> {
         match self {
             Self::Object(members) if members.len() == 1 => Some((&members[0].0, &members[0].1)),
             _ => None,
         }
     }
 
+    /// Visits the name in each `$ref`.
+    pub(crate) fn references(&self, path: &Path<'_>, visit: &mut dyn FnMut(&str, &Path<'_>)) {
+        match self {
+            _ if let Some(("$ref", Self::Text(name))) = self.operation() => visit(name, &path.key("$ref")),
+            Self::List(items) => {
+                items.iter().enumerate().for_each(|(index, item)| item.references(&path.index(index), visit));
+            }
+            Self::Object(members) => {
+                members.iter().for_each(|(key, value)| value.references(&path.key(key), visit))
+            }
+            Self::Null | Self::Bool(_) | Self::Integer(_) | Self::Float | Self::Text(_) => {}
+        }
+    }
+
     /// The arguments that an operand stands for. A single one needs no list.
-    pub(super) fn arguments(&self) -> &[Self] {
+    pub(crate) fn arguments(&self) -> &[Self] {
         match self {
             Self::List(items) => items,
             single => std::slice::from_ref(single),

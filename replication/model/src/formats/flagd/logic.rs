@@ -19,22 +19,36 @@ pub(super) fn check(
     evaluators: &Evaluators<'_>,
     findings: &mut Findings,
 ) {
+    check_operators(expression, path, findings);
+    expression.references(path, &mut |name, path| {
+        if !evaluators.by_name.contains_key(name) {
+            let severity = findings.options.accepted.severity(rule::FLAGD_UNKNOWN_EVALUATOR);
+            let text = format_args!(
+                "{} is not in $evaluators: providers return the application's default",
+                Quoted(name)
+            );
+            findings.add(severity, rule::FLAGD_UNKNOWN_EVALUATOR, path, text);
+        }
+    });
+}
+
+fn check_operators(expression: &Expression<'_>, path: &Path<'_>, findings: &mut Findings) {
     match expression {
         List(items) => {
             for (index, item) in findings.until_cancelled(items).enumerate() {
-                check(item, &path.index(index), evaluators, findings);
+                check_operators(item, &path.index(index), findings);
             }
         }
         Object(members) => {
             for (key, value) in findings.until_cancelled(members) {
                 let path = &path.key(key);
                 if members.len() == 1 {
-                    check_operation(key, value, path, evaluators, findings);
+                    check_operation(key, value, path, findings);
                 } else if arity(key).is_some() {
                     let text = format_args!("an operator must be the only member of its object");
                     findings.warning(rule::FLAGD_WRONG_ARGUMENT, path, text);
                 }
-                check(value, path, evaluators, findings);
+                check_operators(value, path, findings);
             }
         }
         Null | Bool(_) | Integer(_) | Float | Text(_) => {}
@@ -106,13 +120,7 @@ fn arity(operator: &str) -> Option<(usize, usize)> {
     })
 }
 
-fn check_operation(
-    operator: &str,
-    operand: &Expression<'_>,
-    path: &Path<'_>,
-    evaluators: &Evaluators<'_>,
-    findings: &mut Findings,
-) {
+fn check_operation(operator: &str, operand: &Expression<'_>, path: &Path<'_>, findings: &mut Findings) {
     let Some((least, most)) = arity(operator) else {
         let text = format_args!(
             "{} is not an operator that all flagd providers know: the others return the application's default",
@@ -120,15 +128,7 @@ fn check_operation(
         );
         return findings.warning(rule::FLAGD_UNKNOWN_OPERATOR, path, text);
     };
-    if let ("$ref", Text(name)) = (operator, operand) {
-        if !evaluators.by_name.contains_key(&**name) {
-            let severity = findings.options.accepted.severity(rule::FLAGD_UNKNOWN_EVALUATOR);
-            let text = format_args!(
-                "{} is not in $evaluators: providers return the application's default",
-                Quoted(name)
-            );
-            findings.add(severity, rule::FLAGD_UNKNOWN_EVALUATOR, path, text);
-        }
+    if let ("$ref", Text(_)) = (operator, operand) {
         return;
     }
     let mut wrong = |path: &Path<'_>, expected: &str| {

@@ -5,81 +5,61 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::SPECS;
-use crate::formats::json::{Kind, Node};
+use super::project::{CONDITIONS, Link, OVERRIDE_RULES, Project, Rule};
+use crate::formats::graph::{Connection, Type};
+use crate::formats::json::{Node, find};
 use crate::formats::path::{Path, Quoted};
 use crate::formats::{Findings, rule};
 
 const GATES: &str = "feature_gates";
-const CONFIGS: &str = "dynamic_configs";
-const LAYERS: &str = "layer_configs";
-const CONDITIONS: &str = "condition_map";
-
-/// The way to a name, and the part of the project that must have it. `*` is each member or item.
-const REFERENCES: [(&[&str], &str); 9] = [
-    (&[LAYERS, "*", "rules", "*", "configDelegate"], CONFIGS),
-    (&["experiment_to_layer", "*"], LAYERS),
-    (&["param_stores", "*", "parameters", "*", "gate_name"], GATES),
-    (&["param_stores", "*", "parameters", "*", "config_name"], CONFIGS),
-    (&["param_stores", "*", "parameters", "*", "experiment_name"], CONFIGS),
-    (&["param_stores", "*", "parameters", "*", "layer_name"], LAYERS),
-    (&["overrides", "*", "*", "rules", "*", "rule_name"], "override_rules"),
-    (&["cmab_configs", "*", "targetingGateName"], GATES),
-    (&["session_replay_info", "targeting_gate"], GATES),
-];
-
-type Name<'a> = Cow<'a, str>;
-
-/// The members of each top-level member.
-struct Project<'a>(BTreeMap<Name<'a>, BTreeMap<Name<'a>, Node<'a>>>);
 
 /// A condition that asks a gate.
-struct GateCondition<'a> {
+struct GateCondition {
     /// The gate's position among all gates. A long name would be compared once for each rule.
     gate: usize,
-    kind: Name<'a>,
+    passes: bool,
 }
 
 pub(super) fn check(root: Node<'_>, findings: &mut Findings) {
-    let parts = root.members();
-    let project = Project(
-        parts.iter().map(|(key, part)| (key.clone(), part.members().into_iter().collect())).collect(),
-    );
-    for (way, target) in REFERENCES {
-        if let Some((key, part)) = parts.iter().find(|(key, _)| key == way[0]) {
-            project.follow(*part, &way[1..], target, &Path::Root.key(key), findings);
+    let project = Project::new(&root.members());
+    project.links(|_, _, link, path| check_link(&project, &link, path, findings));
+    project.override_rules(|_, name, path| {
+        if !project.has(OVERRIDE_RULES, &name) {
+            findings.warning(
+                rule::OBJECTS_DANGLING,
+                path,
+                format_args!("{} is not in {OVERRIDE_RULES}", Quoted(&name)),
+            );
         }
-    }
+    });
     let gates: Vec<_> = project.part(GATES).collect();
-    let conditions = project.gate_conditions(&gates, findings);
-    let is_holdout = |(_, gate): &(_, Node<'_>)| string(*gate, "entity").as_deref() == Some("holdout");
-    let holdouts: Vec<bool> = gates.iter().map(is_holdout).collect();
+    let conditions = gate_conditions(&project, &gates, findings);
+    let holdouts: Vec<bool> = gates.iter().map(|(_, gate)| has(*gate, "entity", "holdout")).collect();
     // Pairs of a gate and a gate that asks it.
     let mut askers = BTreeSet::new();
     for part in SPECS {
         let path = Path::Root.key(part);
         for (position, (name, spec)) in findings.until_cancelled(project.part(part)).enumerate() {
-            let path = path.key(name);
+            let (path, spec) = (path.key(name), spec.members());
             let path = path.key("rules");
             let mut has_own_rule = false;
-            for (index, rule) in
-                findings.until_cancelled(spec.member("rules").map_or_else(Vec::new, Node::items)).enumerate()
-            {
-                let names = project.conditions_of(rule, &path.index(index), findings);
+            for (index, rule) in findings.until_cancelled(Rule::of_spec(&spec)).enumerate() {
+                let names = check_rule(&project, rule, &path.index(index), findings);
                 let asked = || names.iter().filter_map(|name| conditions.get(&**name));
-                has_own_rule |= !asked().any(|asked| asked.kind == "pass_gate" && holdouts[asked.gate]);
+                has_own_rule |= !asked().any(|asked| asked.passes && holdouts[asked.gate]);
                 if part == GATES {
                     askers.extend(asked().map(|asked| (asked.gate, position)));
                 }
             }
-            if has_own_rule && spec.member("enabled").is_some_and(Node::is_false) {
+            if has_own_rule && find(&spec, "enabled").is_some_and(Node::is_false) {
                 let text =
                     format_args!("disabled: served without its rules, except those that ask a holdout");
                 findings.warning(rule::STATSIG_DISABLED_WITH_RULES, &path, text);
             }
         }
     }
-    for (name, rule) in findings.until_cancelled(project.part("override_rules")) {
-        project.conditions_of(rule, &Path::Root.key("override_rules").key(name), findings);
+    for (name, rule) in findings.until_cancelled(project.part(OVERRIDE_RULES)) {
+        check_rule(&project, Rule::new(rule), &Path::Root.key(OVERRIDE_RULES).key(name), findings);
     }
     for gate in endless_gates(gates.len(), &askers) {
         let text = format_args!("its rules lead into a cycle of gates, which SDKs cannot evaluate");
@@ -87,112 +67,83 @@ pub(super) fn check(root: Node<'_>, findings: &mut Findings) {
     }
 }
 
-impl<'a> Project<'a> {
-    /// The members of a part, sorted by name.
-    fn part(&self, key: &'static str) -> impl Iterator<Item = (&str, Node<'a>)> {
-        self.0.get(key).into_iter().flatten().map(|(name, node)| (&**name, *node))
-    }
-
-    fn has(&self, key: &str, name: &str) -> bool {
-        self.0.get(key).is_some_and(|part| part.contains_key(name))
-    }
-
-    fn follow(&self, node: Node<'_>, way: &[&str], target: &str, path: &Path<'_>, findings: &mut Findings) {
-        let Some((step, rest)) = way.split_first() else {
-            if let Some(name) = node.string().filter(|name| !name.is_empty() && !self.has(target, name)) {
-                findings.warning(
-                    rule::STATSIG_UNKNOWN_REFERENCE,
-                    path,
-                    format_args!("{} is not in {target}", Quoted(&name)),
-                );
-            }
-            return;
-        };
-        for (key, value) in
-            findings.until_cancelled(node.members()).filter(|(key, _)| *step == "*" || key == step)
-        {
-            self.follow(value, rest, target, &path.key(&key), findings);
-        }
-        for (index, item) in findings.until_cancelled(node.items()).enumerate() {
-            self.follow(item, rest, target, &path.index(index), findings);
-        }
-    }
-
-    /// Checks the names in all conditions, and returns the conditions that ask one of `gates`.
-    fn gate_conditions(
-        &self,
-        gates: &[(&str, Node<'a>)],
-        findings: &mut Findings,
-    ) -> BTreeMap<&str, GateCondition<'a>> {
-        let (path, mut found) = (Path::Root.key(CONDITIONS), BTreeMap::new());
-        for (id, condition) in findings.until_cancelled(self.part(CONDITIONS)) {
-            let (path, kind) = (path.key(id), string(condition, "type").unwrap_or_default());
-            check_id_list(condition, &path, findings);
-            let effect = match &*kind {
-                "pass_gate" => "no user meets this condition",
-                "fail_gate" => "every user meets this condition",
-                "experiment_group" => {
-                    self.follow(condition, &["field"], CONFIGS, &path, findings);
-                    continue;
-                }
-                _ => continue,
-            };
-            let name = string(condition, "targetValue").unwrap_or_default();
-            if let Ok(gate) = gates.binary_search_by_key(&&*name, |(name, _)| name) {
-                found.insert(id, GateCondition { gate, kind });
-            } else {
-                let text = format_args!("{} is not in {GATES}: {effect}", Quoted(&name));
-                findings.warning(rule::STATSIG_UNKNOWN_REFERENCE, &path.key("targetValue"), text);
-            }
-        }
-        found
-    }
-
-    /// Checks and returns the names of a rule's conditions.
-    fn conditions_of(&self, rule: Node<'a>, path: &Path<'_>, findings: &mut Findings) -> Vec<Name<'a>> {
-        let Some(conditions) = rule.member("conditions").filter(|node| node.kind() == Kind::Array) else {
-            return Vec::new();
-        };
-        let (path, mut names) = (&path.key("conditions"), Vec::new());
-        if conditions.is_empty() {
-            findings.warning(
-                rule::STATSIG_NO_CONDITIONS,
-                path,
-                format_args!("a rule without conditions passes everyone"),
-            );
-        }
-        for (index, name) in findings.until_cancelled(conditions.items()).enumerate() {
-            let Some(name) = name.string() else { continue };
-            if self.has(CONDITIONS, &name) {
-                names.push(name);
-            } else {
-                let text =
-                    format_args!("{} is not in condition_map: SDKs give up on the whole spec", Quoted(&name));
-                findings.error(rule::STATSIG_UNKNOWN_CONDITION, &path.index(index), text);
-            }
-        }
-        names
-    }
+fn check_link(project: &Project<'_>, link: &Link<'_>, path: &Path<'_>, findings: &mut Findings) {
+    let Some(map) = link.to.map().filter(|map| !project.has(map, &link.name)) else { return };
+    let effect = match link.connection {
+        Connection::Passes => ": no user meets this condition",
+        Connection::Fails => ": every user meets this condition",
+        _ => "",
+    };
+    findings.warning(
+        rule::OBJECTS_DANGLING,
+        path,
+        format_args!("{} is not in {map}{effect}", Quoted(&link.name)),
+    );
 }
 
-fn check_id_list(condition: Node<'_>, path: &Path<'_>, findings: &mut Findings) {
-    let users = match string(condition, "operator").as_deref() {
-        Some("in_segment_list") => "no user",
-        Some("not_in_segment_list") => "every user",
-        _ => return,
-    };
-    let name = string(condition, "targetValue").unwrap_or_default();
+/// Checks the names in all conditions, and returns the conditions that ask one of `gates`.
+fn gate_conditions<'p>(
+    project: &'p Project<'_>,
+    gates: &[(&str, Node<'_>)],
+    findings: &mut Findings,
+) -> BTreeMap<&'p str, GateCondition> {
+    let (path, mut found) = (Path::Root.key(CONDITIONS), BTreeMap::new());
+    for (id, condition) in findings.until_cancelled(project.part(CONDITIONS)) {
+        let Some((link, field)) = Link::of_condition(condition) else { continue };
+        let path = path.key(id);
+        match (link.to, gates.binary_search_by_key(&&*link.name, |(name, _)| name)) {
+            (Type::Gate, Ok(gate)) => {
+                found.insert(id, GateCondition { gate, passes: link.connection == Connection::Passes });
+            }
+            (Type::List, _) => check_id_list(condition, &link.name, &path.key(field), findings),
+            _ => check_link(project, &link, &path.key(field), findings),
+        }
+    }
+    found
+}
+
+/// Checks the names in a rule, and returns those of its conditions.
+fn check_rule<'a>(
+    project: &Project<'_>,
+    rule: Rule<'a>,
+    path: &Path<'_>,
+    findings: &mut Findings,
+) -> Vec<Cow<'a, str>> {
+    if let Some(link) = &rule.delegate {
+        check_link(project, link, &path.key("configDelegate"), findings);
+    }
+    let Some(conditions) = rule.conditions else { return Vec::new() };
+    let (path, mut names) = (&path.key("conditions"), Vec::new());
+    if conditions.is_empty() {
+        let text = format_args!("a rule without conditions passes everyone");
+        findings.warning(rule::STATSIG_NO_CONDITIONS, path, text);
+    }
+    for (index, name) in findings.until_cancelled(conditions).enumerate() {
+        let Some(name) = name.string() else { continue };
+        if project.has(CONDITIONS, &name) {
+            names.push(name);
+        } else {
+            let text =
+                format_args!("{} is not in condition_map: SDKs give up on the whole spec", Quoted(&name));
+            findings.error(rule::STATSIG_UNKNOWN_CONDITION, &path.index(index), text);
+        }
+    }
+    names
+}
+
+fn check_id_list(condition: Node<'_>, name: &str, path: &Path<'_>, findings: &mut Findings) {
     if !findings.options.id_lists.iter().any(|list| list.as_str() == name) {
+        let users = if has(condition, "operator", "in_segment_list") { "no user" } else { "every user" };
         let text = format_args!(
             "list {} does not exist: {users} meets this condition until `meridian list add` creates it",
-            Quoted(&name)
+            Quoted(name)
         );
-        findings.warning(rule::STATSIG_UNKNOWN_ID_LIST, &path.key("targetValue"), text);
+        findings.warning(rule::STATSIG_UNKNOWN_ID_LIST, path, text);
     }
 }
 
-fn string<'a>(of: Node<'a>, key: &str) -> Option<Name<'a>> {
-    of.member(key)?.string()
+fn has(object: Node<'_>, key: &str, text: &str) -> bool {
+    object.member(key).and_then(Node::string).as_deref() == Some(text)
 }
 
 /// The gates that a topological sort leaves over.

@@ -12,12 +12,12 @@ fn statsig_reference_without_target_is_reported() {
     let parameter = r#"{"ref_type": "layer", "param_type": "string", "layer_name": "d", "param_name": "p"}"#;
     let misspelt = asks.replace("pass", "fail").replace("\"h\"", "\"hh\"");
     let rows: &[(&str, &str, &[&str])] = &[
-        ("/condition_map/c", &misspelt, &["warning statsig/unknown-reference @.targetValue"]),
-        ("/condition_map/c/targetValue", "-", &["warning statsig/unknown-reference @"]),
+        ("/condition_map/c", &misspelt, &["warning objects/dangling @.targetValue"]),
+        ("/condition_map/c/targetValue", "-", &["warning objects/dangling @"]),
         ("/condition_map/c/targetValue", "\"g\"", &["warning statsig/gate-cycle $.feature_gates.g"]),
-        ("/condition_map/c", group, &["warning statsig/unknown-reference @.field"]),
-        ("/experiment_to_layer/d", "\"gone\"", &["warning statsig/unknown-reference @"]),
-        ("/param_stores/p/parameters/a", parameter, &["warning statsig/unknown-reference @.layer_name"]),
+        ("/condition_map/c", group, &["warning objects/dangling @.field"]),
+        ("/experiment_to_layer/d", "\"gone\"", &["warning objects/dangling @"]),
+        ("/param_stores/p/parameters/a", parameter, &["warning objects/dangling @.layer_name"]),
         // Its only rule asks a holdout, and is served.
         ("/feature_gates/g/enabled", "false", &[]),
     ];

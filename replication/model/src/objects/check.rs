@@ -1,0 +1,165 @@
+//! Checks a document whose objects were changed, and tells the effect of each change.
+
+use std::collections::{BTreeSet, HashSet};
+
+use bytes::Bytes;
+
+use super::scan::is_rest;
+use super::text::{Layout, entries};
+use super::{Change, Connection, Id, Index, Object, ObjectError, REST, Reference, Shown, Type};
+use crate::formats::json::Node;
+use crate::formats::path::Path;
+use crate::formats::statsig::project::CONDITIONS;
+use crate::formats::{self, Finding, Options, Severity, rule};
+
+/// Further objects are only counted, so that the answer stays small.
+const MAX_OPENS: usize = 100;
+
+/// Returns the index of the `edited` document, and warnings.
+///
+/// Only findings of the changed objects count. Switches are not validated at all, because a kill switch must
+/// also work on an object that an older build accepted.
+pub fn check(
+    old: &Index,
+    changes: &[(Id, Change)],
+    edited: Bytes,
+    options: Options<'_>,
+) -> Result<(Index, Vec<Finding>), ObjectError> {
+    let format = old.format();
+    let validate = |concerns: &dyn Fn(&Path<'_>) -> bool| {
+        let report =
+            formats::check_parts(format, &edited, options, concerns).ok_or(ObjectError::Cancelled)?;
+        if report.is_accepted() {
+            Ok(report.findings().to_vec())
+        } else {
+            Err(ObjectError::Invalid(report.errors().cloned().collect()))
+        }
+    };
+    if edited.len() > formats::max_document_bytes(format) {
+        validate(&|_| false)?;
+    }
+    let new = Index::new(format, edited.clone())?;
+    let written =
+        changes.iter().filter(|(id, change)| !matches!(change, Change::Switch(_)) && old.differs(&new, id));
+    let written: Vec<&str> = written.map(|(id, _)| &**id).collect();
+    let mut warnings = Vec::new();
+    if !written.is_empty() {
+        refuse_dangling(&new.newly_dangling(old).collect::<Vec<_>>())?;
+        let scope = Scope::new(old, &new, &written);
+        warnings = validate(&|path| scope.has(path))?;
+    }
+    warnings.extend(opens(old, &new, changes));
+    Ok((new, warnings))
+}
+
+/// What the change of an object means for users.
+pub fn effect(old: &Index, new: &Index, id: &str) -> String {
+    let (before, after) = match (old.get(id), new.get(id)) {
+        (Some(before), Some(after)) => (before, after),
+        (None, _) => return "added".to_owned(),
+        (_, None) => return "deleted".to_owned(),
+    };
+    match (after.enabled.filter(|_| after.enabled != before.enabled), after.of_type) {
+        (None, _) => "changed".to_owned(),
+        (Some(on), Type::Entry) => format!("applications read \"enabled\": {on}"),
+        (Some(true), _) => "its rules apply".to_owned(),
+        (Some(false), Type::Flag) => "each application gets its own default".to_owned(),
+        (Some(false), _) => {
+            // A disabled spec is served with its holdouts (ADR 0006).
+            let has_holdout = new.references_from(id).iter().any(|reference| {
+                reference.connection == Connection::Passes
+                    && new.get(&reference.to).is_some_and(|gate| &*gate.kind == "holdout")
+            });
+            let users = if has_holdout { "all users outside of its holdouts" } else { "all users" };
+            format!("{users} get {}", Shown(&Layout::default().write(default_value(new, after))))
+        }
+    }
+}
+
+fn default_value<'a>(index: &'a Index, object: &Object) -> &'a str {
+    Node::of(index.source(object)).member("defaultValue").map_or("null", Node::text)
+}
+
+fn refuse_dangling(dangling: &[&Reference]) -> Result<(), ObjectError> {
+    let Some(first) = dangling.first() else { return Ok(()) };
+    let (from, to): (BTreeSet<_>, BTreeSet<_>) =
+        dangling.iter().map(|found| (&found.from, &found.to)).unzip();
+    let message = format!(
+        "{} {} to {}{}, which would not exist{}",
+        from.len(),
+        if from.len() == 1 { "object refers" } else { "objects refer" },
+        Shown(&first.to),
+        if to.len() > 1 { format!(" and {} more", to.len() - 1) } else { String::new() },
+        if dangling.len() > from.len() { format!(", in {} places", dangling.len()) } else { String::new() },
+    );
+    let findings = dangling.iter().map(|Reference { from, connection, to, path }| Finding {
+        path: path.to_string(),
+        rule: rule::OBJECTS_DANGLING,
+        message: format!("{} {} {}", Shown(from), connection.as_str(), Shown(to)),
+        severity: Severity::Error,
+    });
+    Err(ObjectError::Referenced { message, findings: findings.collect() })
+}
+
+/// Warns of each object that has the condition "not in this gate" on a gate that now fails for all users.
+fn opens(old: &Index, new: &Index, changes: &[(Id, Change)]) -> Vec<Finding> {
+    let closed =
+        changes.iter().filter_map(|(id, _)| Some((old.get(id)?, new.get(id)?))).filter(|(before, after)| {
+            (before.enabled, after.enabled) == (Some(true), Some(false))
+                && default_value(new, after) == "false"
+        });
+    let mut opened: Vec<_> = closed.flat_map(|(_, gate)| new.references_to(&gate.id)).collect();
+    opened.retain(|reference| reference.connection == Connection::Fails);
+    opened.dedup_by(|a, b| (&a.from, &a.to) == (&b.from, &b.to));
+    let warning = |path: &str, rule, message| Finding {
+        path: path.to_owned(),
+        rule,
+        message,
+        severity: Severity::Warning,
+    };
+    let shown = opened.iter().take(MAX_OPENS).map(|Reference { from, to, path, .. }| {
+        let text =
+            format!("{} is off, so this condition of {} is true for all users", Shown(to), Shown(from));
+        warning(path, rule::OBJECTS_OPENS, text)
+    });
+    let more = opened.len().saturating_sub(MAX_OPENS);
+    shown
+        .chain((more > 0).then(|| warning("$", rule::DOCUMENT_MORE, format!("{more} more objects open"))))
+        .collect()
+}
+
+/// The places whose findings a change answers for.
+struct Scope<'a> {
+    old: &'a Index,
+    ids: HashSet<&'a str>,
+    /// The ids in a list of flags, whose paths have positions.
+    flags: Vec<Id>,
+}
+
+impl<'a> Scope<'a> {
+    fn new(old: &'a Index, new: &'a Index, written: &[&'a str]) -> Self {
+        // An evaluator's faults show in the flags that use it.
+        let users = new.indirectly_to(written, |reference| reference.connection == Connection::Uses);
+        let ids =
+            users.into_iter().map(|reference| &*reference.from).chain(written.iter().copied()).collect();
+        let flags = Type::Flag.map().and_then(|map| Node::checked(new.document()).member(map));
+        let flags = flags.into_iter().flat_map(entries).map(|(name, _)| Type::Flag.id(&name)).collect();
+        Self { old, ids, flags }
+    }
+
+    fn has(&self, path: &Path<'_>) -> bool {
+        let format = self.old.format();
+        match *path {
+            Path::Root => true,
+            Path::Key(Path::Root, key) => !is_rest(format, key) || self.ids.contains(REST),
+            Path::Key(Path::Key(Path::Root, CONDITIONS), key) => !self.old.conditions.contains_key(key),
+            Path::Key(Path::Key(Path::Root, map), name) if let Some(of_type) = Type::of_map(format, map) => {
+                self.ids.contains(&*of_type.id(name))
+            }
+            Path::Index(Path::Key(Path::Root, map), position) if Type::of_map(format, map).is_some() => {
+                self.flags.get(position).is_none_or(|id| self.ids.contains(&**id))
+            }
+            Path::Key(parent, _) | Path::Index(parent, _) => self.has(parent),
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! Makes the next document from changes of objects. Every byte stays, except in the changed objects and in the
+//! conditions that only they use. The same changes of the same document always give the same bytes.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::conditions::Conditions;
+use super::scan::{is_rest, switch};
+use super::text::{Layout, quoted, splice};
+use super::{Id, Index, ObjectError, REST, Shown, Type};
+use crate::document::Format;
+use crate::formats::json::{Kind, Node, find};
+use crate::formats::statsig::project::CONDITIONS;
+use crate::formats::{self, Finding};
+
+#[derive(Clone, Debug)]
+pub enum Change {
+    /// The whole object. `null` deletes it, unless that is its value.
+    Put(Bytes),
+    /// A JSON merge patch. `null` is as in `Put`.
+    Merge(Bytes),
+    Switch(bool),
+    Delete,
+    /// The object as another document has it. Deletes an object that the other document lacks.
+    AsIn(Arc<Index>),
+}
+
+/// The id that a name stands for: itself if it `exists`, or else the only `TYPE/NAME` that does.
+pub fn resolve(name: &str, exists: impl Fn(&str) -> bool) -> Result<Id, ObjectError> {
+    if exists(name) {
+        return Ok(name.into());
+    }
+    let mut ids = Vec::from(Type::NAMED.map(|of_type| of_type.id(name)));
+    ids.retain(|id| &**id != REST && exists(id));
+    match &ids[..] {
+        [] => Err(ObjectError::Unknown(name.to_owned())),
+        [id] => Ok(id.clone()),
+        _ => Err(ObjectError::Ambiguous(ids)),
+    }
+}
+
+impl Change {
+    /// The id that this change of `name` is about. One of the documents has it, or the change adds it.
+    pub fn resolve(&self, name: &str, documents: &[&Index]) -> Result<Id, ObjectError> {
+        resolve(name, |id| {
+            let adds = match self {
+                Self::Put(json) => id == name && json.trim_ascii() != b"null" && Type::split(id).is_some(),
+                Self::AsIn(then) => then.get(id).is_some(),
+                Self::Merge(_) | Self::Switch(_) | Self::Delete => false,
+            };
+            adds || documents.iter().any(|index| index.get(id).is_some())
+        })
+    }
+}
+
+/// Returns the changed document, which is JSON and still needs [`check`](super::check). A switch, merge or
+/// deletion of an object that the document lacks has no effect.
+pub fn edit(index: &Index, changes: &[(Id, Change)]) -> Result<Bytes, ObjectError> {
+    let document = std::str::from_utf8(index.document()).unwrap_or_default();
+    let root = Node::of(document);
+    let (parts, layout, format) = (root.members(), Layout::of(root), index.format());
+    let mut conditions = Conditions::new(index, layout.inner().inner());
+    let (mut top_level, mut maps, mut seen) = (Vec::new(), BTreeMap::<_, Vec<_>>::new(), HashSet::new());
+    for (id, change) in changes {
+        let impossible = |problem| Err(ObjectError::Impossible { id: id.clone(), problem });
+        if !seen.insert(id) {
+            return impossible("the request names it twice: put its changes into one");
+        }
+        let (of_type, name) = Type::split(id).unwrap_or((Type::Rest, ""));
+        let inner = match of_type {
+            Type::Rest => layout,
+            Type::Entry => layout.inner(),
+            _ => layout.inner().inner(),
+        };
+        let old = index.get(id).map(|old| index.source(old));
+        let mut new = changed_text(index, (id, of_type), change, inner, &mut conditions)?;
+        if new.as_deref() == old {
+            continue;
+        } else if root.kind() != Kind::Object {
+            return impossible("the document is not a JSON object: publish it as a whole");
+        } else if of_type != Type::Rest && !Type::of_format(format).contains(&of_type) {
+            return impossible("a document of this format has no objects of this type");
+        } else if of_type.id(name) != *id {
+            return impossible("the id is longer than 1,024 bytes");
+        }
+        conditions.count(of_type, old, -1);
+        conditions.count(of_type, new.as_deref(), 1);
+        if let Some(map) = of_type.map() {
+            if of_type == Type::Flag && find(&parts, map).is_some_and(|flags| flags.kind() == Kind::Array) {
+                let key = format!(r#"{{"key":{}}}"#, quoted(name));
+                new = new.map(|flag| inner.merge(Some(Node::of(&flag)), Node::of(&key)));
+            }
+            maps.entry(map).or_default().push((Cow::from(name), new));
+        } else if of_type == Type::Entry {
+            top_level.push((Cow::from(name), new));
+        } else {
+            let rest = Node::of(new.as_deref().unwrap_or_default());
+            let members = rest.members();
+            if rest.kind() != Kind::Object || members.iter().any(|(key, _)| !is_rest(format, key)) {
+                return impossible("it is a JSON object with the top-level members that hold no objects");
+            }
+            // Of two entries with one key, the later one counts.
+            top_level.extend(
+                parts.iter().filter(|(key, _)| is_rest(format, key)).map(|(key, _)| (key.clone(), None)),
+            );
+            top_level.extend(
+                members.iter().map(|(key, value)| (key.to_string().into(), Some(value.text().to_owned()))),
+            );
+        }
+    }
+    maps.insert(CONDITIONS, conditions.changes());
+    for (key, values) in maps.into_iter().filter(|(_, values)| !values.is_empty()) {
+        let map = find(&parts, key).filter(|map| map.kind() != Kind::Null).unwrap_or(Node::of("{}"));
+        top_level.push((key.into(), Some(layout.inner().set(map, &values))));
+    }
+    if top_level.is_empty() {
+        return Ok(index.document().clone());
+    }
+    Ok(splice(document, [(root, layout.set(root, &top_level))]).into())
+}
+
+/// The text of an object after a change. `None` if it does not exist then.
+fn changed_text(
+    index: &Index,
+    (id, of_type): (&Id, Type),
+    change: &Change,
+    layout: Layout<'_>,
+    conditions: &mut Conditions<'_>,
+) -> Result<Option<String>, ObjectError> {
+    let object = index.get(id);
+    let old = object.map(|object| Node::of(index.source(object)));
+    Ok(match change {
+        Change::Put(json) | Change::Merge(json) if json.trim_ascii() == b"null" => {
+            old.filter(|old| old.kind() == Kind::Null).map(|old| old.text().to_owned())
+        }
+        Change::Put(json) => {
+            Some(layout.overwrite(old, Node::of(&conditions.name(of_type, parse(id, json)?, object))))
+        }
+        Change::AsIn(then) => then.get(id).map(|object| conditions.restore(then, object)),
+        Change::Delete => None,
+        Change::Merge(_) | Change::Switch(_) if old.is_none() => None,
+        Change::Merge(json) => {
+            Some(layout.merge(old, Node::of(&conditions.name(of_type, parse(id, json)?, object))))
+        }
+        Change::Switch(on) => {
+            let switch = object.and_then(|object| object.enabled).and(switch(of_type));
+            let (key, states) = switch.ok_or_else(|| ObjectError::NoSwitch(id.clone()))?;
+            Some(layout.merge(old, Node::of(&format!(r#"{{"{key}":{}}}"#, states[usize::from(*on)]))))
+        }
+    })
+}
+
+fn parse<'a>(id: &str, json: &'a [u8]) -> Result<&'a str, ObjectError> {
+    let report = formats::check(Format::Json, json);
+    let named =
+        |found: &Finding| Finding { path: format!("{}{}", Shown(id), &found.path[1..]), ..found.clone() };
+    if report.is_accepted() {
+        Ok(Node::checked(json).text())
+    } else {
+        Err(ObjectError::Invalid(report.errors().map(named).collect()))
+    }
+}

@@ -1,0 +1,37 @@
+//! Why a question about objects, or a change of them, is refused.
+
+use super::{Id, Shown};
+use crate::bounds::{MAX_OBJECTS, MAX_REFERENCES};
+use crate::formats::Finding;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the document has more than {MAX_OBJECTS} objects or {MAX_REFERENCES} references: publish it as a whole, or split it"
+)]
+pub struct TooManyObjects;
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ObjectError {
+    #[error("there is no object {}", Shown(.0))]
+    Unknown(String),
+    #[error("several objects have this name: use one of {}", list(.0))]
+    Ambiguous(Vec<Id>),
+    #[error("{} has no switch: change it with `meridian object set`", Shown(.0))]
+    NoSwitch(Id),
+    /// The request contradicts itself or the form of the document.
+    #[error("{}: {problem}", Shown(.id))]
+    Impossible { id: Id, problem: &'static str },
+    /// Has a finding for each reference that would lead to nothing.
+    #[error("{message}")]
+    Referenced { message: String, findings: Vec<Finding> },
+    #[error("the document is refused")]
+    Invalid(Vec<Finding>),
+    #[error(transparent)]
+    TooMany(#[from] TooManyObjects),
+    #[error("checking the document was interrupted")]
+    Cancelled,
+}
+
+fn list(ids: &[Id]) -> String {
+    ids.iter().map(|id| Shown(id).to_string()).collect::<Vec<_>>().join(", ")
+}

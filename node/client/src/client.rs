@@ -72,6 +72,28 @@ impl Client {
         self.fetch(message, None).await?.try_into()
     }
 
+    /// Like [`Client::get_config`]. Also returns the newer version that a rollout has yet to bring to the
+    /// responding node's region.
+    pub async fn get_config_and_coming(
+        &self,
+        message: GetConfigRequest,
+    ) -> Result<(Fetched, Option<u64>), Error> {
+        const COMING: &str = "meridian-coming-version";
+        let send = |stubs: Stubs, mut request: tonic::Request<GetConfigRequest>| async move {
+            request.get_mut().takes_patch = false;
+            request.metadata_mut().insert(COMING, MetadataValue::from_static("true"));
+            let response = stubs.config().get_config(request).await?;
+            let coming = response
+                .metadata()
+                .get(COMING)
+                .and_then(|version| version.to_str().ok()?.parse::<u64>().ok());
+            Ok::<_, tonic::Status>(response.map(|response| (response, coming)))
+        };
+        let mode = ReadMode::Hedged { is_consistent: message.demand.is_some() };
+        let (response, coming) = self.caller.read(mode, message, send).await?;
+        Ok((response.try_into()?, coming))
+    }
+
     /// Fetches a config, as a patch if the caller holds the document of `since_version`.
     pub(crate) async fn fetch(
         &self,

@@ -8,11 +8,12 @@ use meridian_proto::config::Freshness;
 use crate::tls;
 
 /// Refusal reasons that a node gives before the change reaches the log.
-const REFUSED_BEFORE_LOG: [&str; 8] = [
+const REFUSED_BEFORE_LOG: &[&str] = &[
     "configured-operator",
     "edge",
     "format-change",
     "invalid-document",
+    "no-rollout",
     "none-would-serve",
     "unaccepted-change",
     "unknown-node",

@@ -8,7 +8,7 @@ use clap::Subcommand;
 use crate::commands::drain::Goal;
 use crate::commands::{
     drain, drill, events, expired, get, gitops, history, id_lists, journal, keys, members, operators,
-    outcome, placement, projects, publish, quota, slo, status,
+    outcome, placement, projects, publish, quota, rollout, slo, status,
 };
 use crate::exit::examples;
 use crate::global::Global;
@@ -48,6 +48,7 @@ pub enum Command {
     /// Publish a document as the next version of an environment
     #[command(after_help = examples!(
         "meridian publish shop/production specs.json --format statsig --expect-version 41",
+        "meridian publish shop/production specs.json --format statsig --wait clients:99%",
         "jq '.limit = 5' limits.json | meridian publish shop/staging - --format json --validate-only"
     ))]
     Publish(publish::Publish),
@@ -97,11 +98,19 @@ pub enum Command {
     },
 
     /// Publish the document of an old version again, as a new version
+    ///
+    /// All regions get it at once. Without --to it aborts a running rollout.
     #[command(after_help = examples!(
         "meridian rollback shop/production",
         "meridian rollback shop/production --to 41 --message 'checkout broke'"
     ))]
     Rollback(publish::Rollback),
+
+    /// Take versions to the regions stage by stage: policies, status, pause, abort
+    ///
+    /// `meridian help rollouts` shows how to set up a first policy.
+    #[command(subcommand)]
+    Rollout(rollout::RolloutCommand),
 
     /// Change and show the ID lists that Statsig's rules refer to
     #[command(subcommand)]
@@ -238,6 +247,7 @@ async fn dispatch(global: Global, command: Command, output: Output) -> Result<()
             history::diff(client, &environment, from, to, output).await
         }
         Command::Rollback(args) => publish::rollback(client, args, output).await,
+        Command::Rollout(command) => rollout::run(client, command, output).await,
         Command::List(command) => id_lists::run(client, command, output).await,
         Command::Plan(args) => gitops::plan(client, args, output).await,
         Command::Apply(args) => gitops::apply(client, args, output).await,
@@ -311,7 +321,7 @@ mod tests {
         }
         let mut taught = 0;
         visit(&Cli::command(), &mut taught);
-        assert_eq!(taught, 53);
+        assert_eq!(taught, 63);
     }
 
     #[test]

@@ -19,5 +19,6 @@ pub(crate) mod placement;
 pub(crate) mod projects;
 pub(crate) mod publish;
 pub(crate) mod quota;
+pub(crate) mod rollout;
 pub(crate) mod slo;
 pub(crate) mod status;

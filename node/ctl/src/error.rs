@@ -43,10 +43,11 @@ pub(crate) enum Kind {
     Unhealthy,
     NotInTime,
     Busy,
+    RolloutEnded,
 }
 
 impl Kind {
-    pub(crate) const ALL: [Self; 12] = [
+    pub(crate) const ALL: [Self; 13] = [
         Self::Failed,
         Self::Usage,
         Self::NotFound,
@@ -59,6 +60,7 @@ impl Kind {
         Self::Unhealthy,
         Self::NotInTime,
         Self::Busy,
+        Self::RolloutEnded,
     ];
 
     pub(crate) fn exit_code(self) -> u8 {
@@ -75,6 +77,7 @@ impl Kind {
             Self::Unhealthy => exit::UNHEALTHY,
             Self::NotInTime => exit::NOT_IN_TIME,
             Self::Busy => exit::BUSY,
+            Self::RolloutEnded => exit::ROLLOUT_ENDED,
         }
     }
 }
@@ -203,6 +206,18 @@ impl From<Error> for CommandError {
                         let kind = if reason == "format-change" { Kind::Failed } else { Kind::DocumentRefused };
 (kind, format!("if that is intended, add `--accept {names}`"))
                     }
+                    "rollout-running" => {
+                        let hint = "`meridian rollout wait PROJECT/ENV` waits for its end, and `publish --replace` \
+                                    aborts it. In an emergency: --now --reason TEXT";
+                        (Kind::VersionConflict, hint.to_owned())
+                    }
+                    "rollout-moved" => {
+                        (Kind::VersionConflict, "look with `meridian rollout status PROJECT/ENV`".to_owned())
+                    }
+                    "reverted-before" => (Kind::DocumentRefused, "if that is intended, add `--again`".to_owned()),
+                    "policy-in-use" => {
+                        (Kind::Failed, "`meridian rollout use PROJECT/ENV NAME` chooses another policy".to_owned())
+                    }
                     "lifetime-over" => (Kind::Failed, "pass a lifetime, such as `--expires 7d`".to_owned()),
                     "no-earlier-version" => {
                         let hint = "`meridian history PROJECT/ENV` shows what there is; name a version with `--to`";
@@ -225,6 +240,7 @@ impl From<Error> for CommandError {
                     "not-expired" => "`meridian expired list` shows what there is",
                     "unknown-key" => "`meridian key list` shows what there is",
                     "unknown-operator" => "`meridian operator list` shows what there is",
+                    "unknown-policy" => "`meridian rollout policy show` shows what there is",
                     "unknown-version" => "`meridian history PROJECT/ENV` shows what there is",
                     _ => "`meridian project list` shows the projects, their environments and newest versions",
                 };

@@ -9,7 +9,7 @@ pub const USAGE: u8 = 2;
 pub const DIFFERENT: u8 = 2;
 /// The project, environment, key or version is not there.
 pub const NOT_FOUND: u8 = 3;
-/// `--expect-version` is not the newest version.
+/// `--expect-version` is not the newest version, or a rollout is in the way.
 pub const VERSION_CONFLICT: u8 = 4;
 /// The document has errors; they are listed.
 pub const DOCUMENT_REFUSED: u8 = 5;
@@ -27,6 +27,8 @@ pub const UNHEALTHY: u8 = 10;
 pub const NOT_IN_TIME: u8 = 11;
 /// A rate limit refused the call, which had no effect. Stderr has the retry-after.
 pub const BUSY: u8 = 12;
+/// The awaited rollout was reverted, aborted or superseded.
+pub const ROLLOUT_ENDED: u8 = 13;
 
 /// Builds the end of a command's help: its examples and the exit codes.
 macro_rules! examples {
@@ -36,7 +38,7 @@ macro_rules! examples {
             $("  ", $line, "\n",)+
             "\nExit codes: 0 done, 1 refused or failed, 2 usage, 3 not found, 4 version conflict, \
              5 document refused, 6 not allowed, 7 no node answered, 8 outcome unknown, 9 not fresh enough, \
-             10 not healthy, 11 not in time, 12 busy"
+             10 not healthy, 11 not in time, 12 busy, 13 rollout ended early"
         )
     };
 }

@@ -87,6 +87,31 @@ pub(crate) fn overlap(text: &str) -> Result<Duration, String> {
         .ok_or_else(|| "write a number and s, m, h, d or w, at most 90 days: 24h, 7d, 2w, 30m".to_owned())
 }
 
+/// Whole seconds, because ticks measure it. The bound matches the cluster's.
+pub(crate) fn bake_time(text: &str) -> Result<Duration, String> {
+    lifetime(text, 7)
+        .filter(|time| time.subsec_millis() == 0)
+        .ok_or_else(|| "write a number and s, m, h or d, from 1s to 7d: 10m".to_owned())
+}
+
+/// The bound exceeds the longest rollout.
+pub(crate) fn wait_time(text: &str) -> Result<Duration, String> {
+    time(text, 365 * DAY_MS)
+        .ok_or_else(|| "write a number and s, m, h or d, at most a year: 40s, 2h".to_owned())
+}
+
+pub(crate) fn reason(text: &str) -> Result<String, String> {
+    /// Matches the cluster's bound. A much longer reason would not fit into a header.
+    const MAX_BYTES: usize = 1_024;
+    match text.trim() {
+        "" => Err("the reason is empty: say why, for the audit log".to_owned()),
+        text if text.len() > MAX_BYTES => {
+            Err(format!("the reason is too long: write at most {MAX_BYTES} bytes"))
+        }
+        text => Ok(text.to_owned()),
+    }
+}
+
 /// A rate cannot be zero: revoke a key to stop it.
 pub(crate) fn rate(text: &str) -> Result<f64, String> {
     text.parse()

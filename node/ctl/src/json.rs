@@ -1,10 +1,12 @@
 //! The JSON output of commands, for the console and the node's HTTP routes.
 
-use meridian_client::proto::admin::{ClusterStatusResponse, Diagnosis, GetServiceLevelsResponse, LiveEvent};
+use meridian_client::proto::admin::{
+    ClusterStatusResponse, Diagnosis, GetServiceLevelsResponse, LiveEvent, Rollout,
+};
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::commands::{doctor, events, slo, status};
+use crate::commands::{doctor, events, rollout, slo, status};
 use crate::error::Kind;
 
 /// As `meridian status`.
@@ -20,6 +22,11 @@ pub fn diagnoses(diagnoses: Vec<Diagnosis>) -> Value {
 /// As a line of `meridian events tail`.
 pub fn event(event: LiveEvent) -> Value {
     value(&events::LiveEvent::from(event))
+}
+
+/// As an item of `meridian rollout status`.
+pub fn rollout(rollout: Rollout) -> Value {
+    value(&rollout::status::Rollout::from(rollout))
 }
 
 /// The body of `GET /slo`, as `meridian slo` prints it.

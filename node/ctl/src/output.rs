@@ -43,6 +43,10 @@ impl Output {
         Self { format }
     }
 
+    pub(crate) fn is_text(self) -> bool {
+        self.format == OutputFormat::Text
+    }
+
     /// Prints one result. A closed pipe ends the command with success, as in `meridian get … | head`.
     pub(crate) fn show(self, view: &impl View) -> Result<(), Exit> {
         let mut stdout = io::stdout().lock();
@@ -65,7 +69,7 @@ impl Output {
 
     /// Prints a remark on stderr, in text mode only.
     pub(crate) fn note(self, text: &str) {
-        if self.format == OutputFormat::Text {
+        if self.is_text() {
             // A closed stderr cannot be reported anywhere.
             let _ = writeln!(io::stderr().lock(), "{text}");
         }

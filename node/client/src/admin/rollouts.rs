@@ -4,6 +4,7 @@ use meridian_proto::admin::{
     ChangeRolloutRequest, ListRolloutsRequest, ListRolloutsResponse, Rollout, SetRolloutPolicyRequest,
     SetRolloutPolicyResponse, UseRolloutPolicyRequest, UseRolloutPolicyResponse,
 };
+use tonic::{Code, Request, Response};
 
 use crate::Client;
 use crate::admin::catalog::request_id;
@@ -16,7 +17,16 @@ impl Client {
     /// Lists the policies, and the last rollout of the selected environments.
     pub fn rollouts(&self, message: ListRolloutsRequest) -> Answer<'_, ListRolloutsResponse> {
         Box::pin(async move {
-            let send = |stubs: Stubs, request| async move { stubs.admin().list_rollouts(request).await };
+            let send = |stubs: Stubs, request: Request<ListRolloutsRequest>| async move {
+                let asks_for_progress = request.get_ref().version > 0;
+                match stubs.admin().list_rollouts(request).await {
+                    // A cluster has no policy as long as one of its members lacks this call.
+                    Err(status) if status.code() == Code::Unimplemented && !asks_for_progress => {
+                        Ok(Response::new(ListRolloutsResponse::default()))
+                    }
+                    answer => answer,
+                }
+            };
             self.caller.read(ReadMode::Plain, message, send).await
         })
     }

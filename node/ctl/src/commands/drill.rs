@@ -16,13 +16,14 @@ mod report;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
 
-use meridian_client::proto::admin::{ClusterStatusResponse, DrainRequest, Node};
+use meridian_client::proto::admin::{ClusterStatusResponse, DrainRequest, ListRolloutsRequest, Node};
 use meridian_client::{Client, Error};
 use tokio::time::{Instant, sleep, sleep_until};
 use uuid::Uuid;
 
 use super::drain::Goal;
 use super::history;
+use super::rollout::status::{is_running, next_policy};
 use super::status::POLL_INTERVAL;
 use crate::error::CommandError;
 use crate::exit;
@@ -169,6 +170,7 @@ async fn environments(client: &Client, args: &DrillOptions) -> Result<Environmen
                 "a drill publishes to an environment of its own: make one with `meridian env create`, and name it",
             ));
         }
+        check_unstaged(client, canary).await?;
     }
     if let Some(read) = args.read.as_ref().or(args.publish.as_ref()) {
         return Ok(read.clone());
@@ -182,6 +184,22 @@ async fn environments(client: &Client, args: &DrillOptions) -> Result<Environmen
     }
     Err(CommandError::local("nothing is published, so there is nothing to read while it is drilled")
         .hint("make an environment for drills, and name it with --publish"))
+}
+
+/// A rollout would refuse the drill's publishes.
+async fn check_unstaged(client: &Client, canary: &EnvironmentName) -> Result<(), CommandError> {
+    let (project, environment) = canary.parts();
+    let listed = client.rollouts(ListRolloutsRequest { project, environment, ..Default::default() }).await?;
+    let mut rollouts = listed.environments.iter().filter_map(|it| it.rollout.as_ref());
+    match next_policy(&listed) {
+        "now" if rollouts.any(|rollout| is_running(rollout.state())) => {
+            Err(refused(&format!("{canary} has a running rollout"))
+                .hint(format!("nothing was done; `meridian rollout wait {canary}` waits for its end")))
+        }
+        "now" => Ok(()),
+        policy => Err(refused(&format!("{canary} uses the rollout policy {policy}"))
+            .hint(format!("nothing was done; run `meridian rollout use {canary} now` first"))),
+    }
 }
 
 /// Publishes a first release and waits for all nodes, so that every probe has a config to read.

@@ -88,7 +88,13 @@ pub(crate) async fn get(client: &Client, get: Get, output: Output) -> Result<(),
             let (project, environment) = environment.parts();
             let request =
                 GetConfigRequest { project, environment, demand: consistency.demand(), ..Default::default() };
-            match client.get_config(request).await? {
+            let (fetched, coming) = client.get_config_and_coming(request).await?;
+            if let Some(version) = coming {
+                output.note(&format!(
+                    "note: version {version} is on its way, and has not reached this region yet"
+                ));
+            }
+            match fetched {
                 Fetched::Config(config) => config.into(),
                 // Every version is newer than none.
                 Fetched::NotModified(_) => return Err(Error::Malformed { missing: "document" }.into()),

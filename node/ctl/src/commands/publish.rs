@@ -4,19 +4,21 @@ use std::io::{self, Write};
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use meridian_client::proto::admin::{PublishRequest, RollbackRequest};
+use meridian_client::proto::admin::{ListRolloutsRequest, PublishRequest, RollbackRequest};
 use meridian_client::proto::config::Format;
-use meridian_client::{Accept, Client, Options, PublishOptions, Published};
+use meridian_client::{Accept, Client, Error, Options, PublishOptions, Published};
 use serde::Serialize;
 
 use super::history::Release;
+use super::rollout::wait::{WaitArgs, Waited};
 use crate::error::FindingView;
-use crate::flags::Retry;
+use crate::flags::{self, Retry, or_empty};
 use crate::format::DocumentFormat;
 use crate::global::Global;
 use crate::input;
-use crate::names::EnvironmentName;
+use crate::names::{EnvironmentName, Name};
 use crate::output::{Exit, Output};
+use crate::text::clean;
 use crate::trace::Trace;
 use crate::view::View;
 
@@ -38,9 +40,20 @@ pub struct Publish {
     #[arg(long, default_value = "", hide_default_value = true)]
     pub message: String,
     #[command(flatten)]
-    pub accepted: Accepted,
+    pub overrides: Overrides,
+    /// Follow this rollout policy instead of the environment's
+    #[arg(long, value_name = "POLICY", value_parser = staged_policy)]
+    pub rollout: Option<Name>,
+    /// Emergency: publish to all regions at once, and end a running rollout. Needs --reason
+    #[arg(long, requires = "reason", conflicts_with = "rollout")]
+    pub now: bool,
+    /// Abort a running rollout first
+    #[arg(long)]
+    pub replace: bool,
+    #[command(flatten)]
+    pub wait: WaitArgs,
     /// Check only, and change nothing
-    #[arg(long, alias = "dry-run")]
+    #[arg(long, alias = "dry-run", conflicts_with_all = ["wait", "wait_for"])]
     pub validate_only: bool,
     /// The W3C trace context to join [default: a new trace]
     #[arg(long, env = "TRACEPARENT", value_name = "CONTEXT")]
@@ -68,9 +81,31 @@ pub struct Rollback {
     #[arg(long, default_value = "", hide_default_value = true)]
     pub message: String,
     #[command(flatten)]
-    pub accepted: Accepted,
+    pub overrides: Overrides,
+    #[command(flatten)]
+    pub wait: WaitArgs,
     #[command(flatten)]
     pub retry: Retry,
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct Overrides {
+    #[command(flatten)]
+    pub accepted: Accepted,
+    /// Allow a document that the last revert or abort took away
+    #[arg(long)]
+    pub again: bool,
+    /// Why a check or the rollout policy is overridden, for the audit log
+    #[arg(long, value_name = "TEXT", value_parser = flags::reason)]
+    pub reason: Option<String>,
+}
+
+impl Overrides {
+    pub(crate) fn options(&self) -> PublishOptions {
+        let mut options = PublishOptions::accepting(&self.accepted.accept);
+        (options.again, options.reason) = (self.again, or_empty(self.reason.as_ref()));
+        options
+    }
 }
 
 #[derive(Clone, Debug, Args)]
@@ -87,9 +122,16 @@ fn accept_parser() -> impl TypedValueParser<Value = Accept> {
     names.try_map(|name| Accept::of_rule(&name).ok_or("unknown rule"))
 }
 
+fn staged_policy(text: &str) -> Result<Name, String> {
+    match text {
+        "now" => Err("all regions at once needs a reason: use --now --reason TEXT".to_owned()),
+        name => name.parse::<Name>().map_err(|error| error.to_string()),
+    }
+}
+
 pub(crate) async fn publish(global: &Global, publish: Publish, output: Output) -> Result<(), Exit> {
     let Publish {
-        environment, file, format, expect_version, message, accepted, validate_only, retry, ..
+        environment, file, format, expect_version, message, overrides, validate_only, retry, ..
     } = publish;
     let trace = Trace::given_or_new(publish.traceparent);
     let client = Client::new(Options { traceparent: Some(trace.traceparent()), ..global.options()? })?;
@@ -108,13 +150,27 @@ pub(crate) async fn publish(global: &Global, publish: Publish, output: Output) -
     if publish.show_trace {
         output.note(&format!("trace {}", trace.id()));
     }
-    let published = client.publish_with(message, PublishOptions::accepting(&accepted.accept)).await?;
-    let change = Change::new(kind, &environment, published);
-    output.show(&Change { trace_id: Some(trace.id().to_owned()), ..change })
+    // A leader without rollouts would ignore the policy, and publish to all regions.
+    if let Some(name) = &publish.rollout
+        && client
+            .rollouts(ListRolloutsRequest { running: true, ..Default::default() })
+            .await?
+            .policies
+            .is_empty()
+    {
+        let message = format!("there is no policy {name}");
+        return Err(Error::NotFound { reason: "unknown-policy".to_owned(), message }.into());
+    }
+    let mut options = overrides.options();
+    options.policy = or_empty(publish.rollout);
+    (options.now, options.replace, options.hint) = (publish.now, publish.replace, !validate_only);
+    let change = Change::new(kind, &environment, client.publish_with(message, options).await?);
+    let change = Change { trace_id: Some(trace.id().to_owned()), ..change };
+    change.show_and_wait(&client, &environment, publish.wait, output).await
 }
 
 pub(crate) async fn rollback(client: &Client, rollback: Rollback, output: Output) -> Result<(), Exit> {
-    let Rollback { environment, to, expect_version, message, accepted, retry } = rollback;
+    let Rollback { environment, to, expect_version, message, overrides, wait, retry } = rollback;
     let message = RollbackRequest {
         project: environment.project.to_string(),
         environment: environment.environment.to_string(),
@@ -123,14 +179,20 @@ pub(crate) async fn rollback(client: &Client, rollback: Rollback, output: Output
         message,
         request_id: retry.id(),
     };
-    let published = client.rollback_with(message, PublishOptions::accepting(&accepted.accept)).await?;
-    output.show(&Change::new(ChangeKind::Rollback, &environment, published))
+    let published = client.rollback_with(message, overrides.options()).await?;
+    Change::new(ChangeKind::Rollback, &environment, published)
+        .show_and_wait(client, &environment, wait, output)
+        .await
 }
 
 #[derive(Serialize)]
 pub(crate) struct Change {
     #[serde(skip)]
     headline: String,
+    #[serde(skip)]
+    version: u64,
+    #[serde(skip)]
+    hint: Option<String>,
     project: String,
     environment: String,
     #[serde(flatten)]
@@ -141,6 +203,9 @@ pub(crate) struct Change {
     /// The document was served already, so the release is the existing one.
     unchanged: bool,
     warnings: Vec<FindingView>,
+    /// When each stage gets the version. Absent if all regions get it at once.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schedule: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     trace_id: Option<String>,
 }
@@ -155,9 +220,15 @@ pub(crate) enum ChangeKind {
 impl Change {
     pub(crate) fn new(kind: ChangeKind, named: &EnvironmentName, published: Published) -> Self {
         let Published { release, mut warnings, revision } = published;
-        let unchanged = warnings.extract_if(.., |warning| warning.rule == Published::UNCHANGED).count() > 0;
+        let mut take =
+            |rule: &str| Some(warnings.extract_if(.., |warning| warning.rule == rule).last()?.message);
+        let unchanged = take(Published::UNCHANGED).is_some();
+        let (schedule, hint) = (take(Published::SCHEDULE), take(Published::NO_POLICY));
         let (version, rollback_of) = (release.version, release.rollback_of);
         let headline = match kind {
+            _ if unchanged && schedule.is_some() => {
+                format!("unchanged: this document is on its way as {named} version {version}")
+            }
             _ if unchanged => format!("unchanged: {named} serves this document as version {version}"),
             ChangeKind::Publish => format!("published {named} version {version}"),
             ChangeKind::DryRun => format!("valid: {named} would be at version {version}"),
@@ -165,6 +236,8 @@ impl Change {
         };
         Self {
             headline,
+            version,
+            hint,
             project: named.project.to_string(),
             environment: named.environment.to_string(),
             release: release.into(),
@@ -172,14 +245,51 @@ impl Change {
             validate_only: kind == ChangeKind::DryRun,
             unchanged,
             warnings: warnings.into_iter().map(FindingView::from).collect(),
+            schedule,
             trace_id: None,
         }
+    }
+
+    async fn show_and_wait(
+        self,
+        client: &Client,
+        at: &EnvironmentName,
+        wait: WaitArgs,
+        output: Output,
+    ) -> Result<(), Exit> {
+        if let Some(hint) = &self.hint {
+            output.note(&format!("hint: {}", clean(hint)));
+        }
+        let Some(wait) = wait.requested() else { return output.show(&self) };
+        if output.is_text() {
+            // The wait decides the exit code, even if stdout is closed.
+            let _ = output.show(&self);
+        }
+        let published = format!("{at} version {} is published, but the wait failed", self.version);
+        let waited =
+            wait.follow(client, at, self.version, output).await.map_err(|error| error.about(&published))?;
+        waited.show_as(&AwaitedChange { change: self, wait: &waited }, output)
+    }
+}
+
+/// One line of JSON for both results. The text of the change comes before the wait.
+#[derive(Serialize)]
+struct AwaitedChange<'a> {
+    #[serde(flatten)]
+    change: Change,
+    wait: &'a Waited,
+}
+
+impl View for AwaitedChange<'_> {
+    fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+        self.wait.text(now_ms, to)
     }
 }
 
 impl View for Change {
     fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         writeln!(to, "{} ({})", self.headline, self.release.summary())?;
+        self.schedule.iter().try_for_each(|schedule| writeln!(to, "{}", clean(schedule)))?;
         self.warnings.iter().try_for_each(|warning| writeln!(to, "{}", warning.text()))
     }
 }

@@ -5,7 +5,8 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
 use meridian_client::proto::admin::{
-    CreateEnvironmentRequest, CreateKeyRequest, CreateProjectRequest, PublishRequest,
+    CreateEnvironmentRequest, CreateKeyRequest, CreateProjectRequest, ListRolloutsRequest, PublishRequest,
+    UseRolloutPolicyRequest,
 };
 use meridian_client::proto::config::{Format, GetConfigRequest};
 use meridian_client::{Client, Error, Fetched, Options, Secret};
@@ -21,6 +22,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub(super) struct Project {
     pub(super) client: Client,
     pub(super) name: String,
+    /// Without a policy, choosing `now` would raise the state version for no reason.
+    has_policies: bool,
 }
 
 #[derive(Clone)]
@@ -36,7 +39,10 @@ impl Project {
         let name = format!("bench-{:08x}", uuid::Uuid::new_v4().as_fields().0);
         let request = CreateProjectRequest { project: name.clone(), ..Default::default() };
         client.create_project(request).await.with_context(|| format!("cannot create project {name}"))?;
-        Ok(Self { client, name })
+        let listed =
+            client.rollouts(ListRolloutsRequest { project: name.clone(), ..Default::default() }).await;
+        let has_policies = !listed.context("cannot list the rollout policies")?.policies.is_empty();
+        Ok(Self { client, name, has_policies })
     }
 
     pub(super) async fn environment(&self, name: &str) -> anyhow::Result<Environment> {
@@ -44,6 +50,14 @@ impl Project {
         let request = CreateEnvironmentRequest { project, environment, ..Default::default() };
         let created = self.client.create_environment(request).await;
         created.with_context(|| format!("cannot create environment {name}"))?;
+        if self.has_policies {
+            let (project, environment, policy) = (self.name.clone(), name.to_owned(), "now".to_owned());
+            let request = UseRolloutPolicyRequest { project, environment, policy, ..Default::default() };
+            self.client
+                .use_rollout_policy(request)
+                .await
+                .context("cannot choose the rollout policy `now`")?;
+        }
         Ok(Environment { client: self.client.clone(), project: self.name.clone(), name: name.to_owned() })
     }
 

@@ -1,0 +1,251 @@
+//! `meridian rollout status`.
+
+use std::io::{self, Write};
+
+use meridian_client::Client;
+use meridian_client::proto::admin::rollout::State;
+use meridian_client::proto::admin::{self, ListRolloutsRequest};
+use serde::{Serialize, Serializer};
+
+use super::time_unit::time_unit;
+use crate::names::EnvironmentName;
+use crate::output::{Exit, Output};
+use crate::table::Table;
+use crate::text::clean;
+use crate::view::View;
+
+pub(super) async fn run(client: &Client, at: Option<EnvironmentName>, output: Output) -> Result<(), Exit> {
+    let (project, environment) = at.as_ref().map(EnvironmentName::parts).unwrap_or_default();
+    let listed = client
+        .rollouts(ListRolloutsRequest { project, environment, running: at.is_none(), version: 0 })
+        .await?;
+    if listed.may_be_stale {
+        output.note("note: the node cannot reach a leader, so this may be out of date");
+    }
+    let policy = at.as_ref().map(|_| next_policy(&listed).to_owned());
+    let rollouts = listed.environments.into_iter().filter_map(|it| it.rollout).map(Rollout::from).collect();
+    output.show(&Status { at, rollouts, policy, may_be_stale: listed.may_be_stale })
+}
+
+/// The policy that the next publish to the one listed environment follows.
+pub(crate) fn next_policy(listed: &admin::ListRolloutsResponse) -> &str {
+    let mut policies = listed.policies.iter().filter_map(|status| status.policy.as_ref());
+    match listed.environments.first() {
+        Some(environment) if !environment.policy.is_empty() => &environment.policy,
+        _ if policies.any(|policy| policy.name == "default") => "default",
+        _ => "now",
+    }
+}
+
+#[derive(Serialize)]
+struct Status {
+    #[serde(skip)]
+    at: Option<EnvironmentName>,
+    rollouts: Vec<Rollout>,
+    /// The policy of the named environment.
+    policy: Option<String>,
+    may_be_stale: bool,
+}
+
+impl View for Status {
+    fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+        let Some((first, others)) = self.rollouts.split_first() else {
+            return match self.at.as_ref().zip(self.policy.as_ref()) {
+                Some((at, policy)) => {
+                    writeln!(to, "{at} has had no rollout; its policy is {}", clean(policy))
+                }
+                None => writeln!(to, "no rollout is running"),
+            };
+        };
+        first.text(now_ms, to)?;
+        others.iter().try_for_each(|rollout| writeln!(to).and_then(|()| rollout.text(now_ms, to)))
+    }
+}
+
+#[derive(Serialize)]
+pub(crate) struct Rollout {
+    project: String,
+    environment: String,
+    version: u64,
+    newest_version: u64,
+    from_version: u64,
+    author: String,
+    message: String,
+    policy: String,
+    #[serde(serialize_with = "serialize_state")]
+    state: State,
+    stage: u32,
+    stages: Vec<Stage>,
+    bake_ms: u64,
+    baked_ms: u64,
+    /// The bake time that is left in all stages.
+    left_ms: u64,
+    confirm: bool,
+    reason: String,
+    operator: String,
+    hold: String,
+    dry_run: String,
+}
+
+#[derive(Serialize)]
+struct Stage {
+    regions: Vec<String>,
+    serves: u64,
+    clients: u64,
+    updated_clients: u64,
+    result: String,
+}
+
+impl From<admin::Rollout> for Rollout {
+    fn from(rollout: admin::Rollout) -> Self {
+        let state = rollout.state();
+        let stages_left = (rollout.stages.len() as u64 + 1).saturating_sub(rollout.stage.into());
+        let left_ms = stages_left.saturating_mul(rollout.bake_ms).saturating_sub(rollout.baked_ms);
+        let stage = |admin::rollout::Stage { regions, serves, clients, updated_clients, result }| Stage {
+            regions,
+            serves,
+            clients,
+            updated_clients,
+            result,
+        };
+        Self {
+            project: rollout.project,
+            environment: rollout.environment,
+            version: rollout.version,
+            newest_version: rollout.newest_version,
+            from_version: rollout.from_version,
+            author: rollout.author,
+            message: rollout.message,
+            policy: rollout.policy,
+            state,
+            stage: rollout.stage,
+            stages: rollout.stages.into_iter().map(stage).collect(),
+            bake_ms: rollout.bake_ms,
+            baked_ms: rollout.baked_ms,
+            left_ms: if is_running(state) { left_ms } else { 0 },
+            confirm: rollout.confirm,
+            reason: rollout.reason,
+            operator: rollout.operator,
+            hold: rollout.hold,
+            dry_run: rollout.dry_run,
+        }
+    }
+}
+
+impl Rollout {
+    pub(super) fn headline(&self) -> String {
+        let Self { project, environment, version, newest_version, author, message, .. } = self;
+        let switched =
+            if newest_version == version { String::new() } else { format!(" (now {newest_version})") };
+        let message = if message.is_empty() { String::new() } else { format!(", \"{message}\"") };
+        format!(
+            "{project}/{environment} version {version}{switched}{message} by {author}: {}",
+            self.position()
+        )
+    }
+
+    /// Where the rollout is, or how it ended.
+    pub(super) fn position(&self) -> String {
+        let Self { operator, reason, from_version, .. } = self;
+        let stage = format!("stage {} of {}", self.stage, self.stages.len());
+        let (unit_ms, unit) = time_unit(self.bake_ms);
+        let baked =
+            format!("{stage}, {} of {} {unit} baked", self.baked_ms / unit_ms, self.bake_ms / unit_ms);
+        let reason = if reason.is_empty() { String::new() } else { format!(": {reason}") };
+        let restored = format!("the document of version {from_version} was restored");
+        match self.state {
+            State::Baking if self.confirm => format!("{baked}; waits for `meridian rollout advance`"),
+            State::Baking | State::Unspecified => baked,
+            State::Paused => format!("{baked}; paused by {operator}{reason}"),
+            State::Done => "done".to_owned(),
+            State::Reverted => format!("reverted in {stage}{reason}; {restored}"),
+            State::Aborted => format!("aborted in {stage} by {operator}{reason}; {restored}"),
+            State::Superseded => format!("superseded in {stage} by {operator}{reason}"),
+        }
+    }
+}
+
+impl View for Rollout {
+    fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+        writeln!(to, "{}", clean(&self.headline()))?;
+        let mut table = Table::new(["STAGE", "REGIONS", "SERVES", "CLIENTS", "RESULT"]);
+        for (Stage { regions, serves, clients, updated_clients, result }, number) in
+            self.stages.iter().zip(1u32..)
+        {
+            let is_held = number == self.stage && !self.hold.is_empty();
+            table.row([
+                number.to_string(),
+                if regions.is_empty() { "all others".to_owned() } else { regions.join("+") },
+                serves.to_string(),
+                if is_running(self.state) {
+                    format!("{updated_clients} of {clients}")
+                } else {
+                    "-".to_owned()
+                },
+                if is_held { format!("held: {}", self.hold) } else { result.clone() },
+            ]);
+        }
+        table.write(to)?;
+        if self.dry_run.is_empty() { Ok(()) } else { writeln!(to, "{}", clean(&self.dry_run)) }
+    }
+}
+
+pub(crate) fn is_running(state: State) -> bool {
+    matches!(state, State::Baking | State::Paused)
+}
+
+pub(super) fn state_name(state: State) -> String {
+    state.as_str_name().trim_start_matches("STATE_").to_lowercase()
+}
+
+fn serialize_state<S: Serializer>(state: &State, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&state_name(*state))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::view::golden::check;
+
+    #[test]
+    fn held_rollout_matches_golden() {
+        let stage =
+            |region: Option<&str>, serves, updated_clients, clients, result: &str| admin::rollout::Stage {
+                regions: Vec::from_iter(region.map(str::to_owned)),
+                serves,
+                clients,
+                updated_clients,
+                result: result.to_owned(),
+            };
+        let rollout = admin::Rollout {
+            project: "shop".into(),
+            environment: "live".into(),
+            version: 42,
+            newest_version: 42,
+            from_version: 41,
+            author: "ann".into(),
+            message: "new\nprices".into(),
+            policy: "default".into(),
+            state: State::Baking.into(),
+            stage: 2,
+            stages: vec![
+                stage(Some("canary"), 42, 14, 14, "good"),
+                stage(Some("eu-west"), 42, 209, 212, ""),
+                stage(None, 41, 0, 640, ""),
+            ],
+            bake_ms: 600_000,
+            baked_ms: 250_000,
+            hold: "node 5 is silent".into(),
+            ..Default::default()
+        };
+        check(
+            &Rollout::from(rollout),
+            "shop/live version 42, \"new\\nprices\" by ann: stage 2 of 3, 4 of 10 min baked\n\
+             STAGE  REGIONS     SERVES  CLIENTS     RESULT\n\
+             1      canary      42      14 of 14    good\n\
+             2      eu-west     42      209 of 212  held: node 5 is silent\n\
+             3      all others  41      0 of 640\n",
+            r#"{"project":"shop","environment":"live","version":42,"newest_version":42,"from_version":41,"author":"ann","message":"new\nprices","policy":"default","state":"baking","stage":2,"stages":[{"regions":["canary"],"serves":42,"clients":14,"updated_clients":14,"result":"good"},{"regions":["eu-west"],"serves":42,"clients":212,"updated_clients":209,"result":""},{"regions":[],"serves":41,"clients":640,"updated_clients":0,"result":""}],"bake_ms":600000,"baked_ms":250000,"left_ms":950000,"confirm":false,"reason":"","operator":"","hold":"node 5 is silent","dry_run":""}"#,
+        );
+    }
+}

@@ -1,0 +1,388 @@
+//! `--wait` and `meridian rollout wait`.
+//!
+//! The command polls any member for the progress of one version. It therefore outlasts leader changes, and
+//! never takes a later rollout for its own.
+
+use std::io::{self, Write};
+use std::str::FromStr;
+use std::time::Duration;
+
+use clap::Args;
+use meridian_client::proto::admin::rollout::State;
+use meridian_client::proto::admin::{self, ListRolloutsRequest, RolloutProgress, rollout_progress};
+use meridian_client::{Client, Error};
+use serde::Serialize;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::status::{Rollout, is_running, state_name};
+use crate::error::{CommandError, Kind};
+use crate::flags;
+use crate::names::EnvironmentName;
+use crate::output::{Exit, Output};
+use crate::table::{Column, write_table};
+use crate::text::clean;
+use crate::view::{View, line};
+
+/// The default wait beyond the bake times, for elections and short holds.
+const GRACE: Duration = Duration::from_secs(600);
+
+/// Stages move on ticks, which come once a second.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+const MILLION: u64 = 1_000_000;
+
+#[derive(Clone, Copy, Debug, Args)]
+pub struct WaitArgs {
+    /// Wait until the first stage serves the version (stage), all regions do (regions), that share of the
+    /// streaming clients has it too (clients:99%), or the last stage has baked (done, the default). Exits with 13
+    /// if the rollout is reverted, aborted or superseded
+    #[arg(long, value_name = "WHAT", num_args = 0..=1, default_missing_value = "done")]
+    wait: Option<Goal>,
+    /// Wait at most this long, then list the laggards and exit with 11 [default: the sum of the bake times and 10
+    /// minutes]
+    #[arg(long, value_name = "TIME", value_parser = flags::wait_time)]
+    wait_for: Option<Duration>,
+}
+
+impl WaitArgs {
+    pub(crate) fn requested(self) -> Option<Wait> {
+        let goal = self.wait.or(self.wait_for.map(|_| Goal::Done))?;
+        Some(Wait { goal, limit: self.wait_for })
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Goal {
+    Stage,
+    Regions,
+    Clients { per_million: u64 },
+    Done,
+}
+
+impl FromStr for Goal {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let percent =
+            text.strip_prefix("clients:").and_then(|share| share.strip_suffix('%')?.parse::<f64>().ok());
+        match (text, percent) {
+            ("stage", _) => Ok(Self::Stage),
+            ("regions", _) => Ok(Self::Regions),
+            ("done", _) => Ok(Self::Done),
+            (_, Some(percent @ 0.0..=100.0)) => {
+                Ok(Self::Clients { per_million: (percent * 1e4).round() as u64 })
+            }
+            _ => Err("write stage, regions, done, or a share of the clients up to 100%: clients:99%"),
+        }
+    }
+}
+
+impl Goal {
+    fn is_reached(self, progress: &RolloutProgress) -> bool {
+        let RolloutProgress { in_first_stage, in_all_regions, clients, updated_clients, .. } = *progress;
+        match self {
+            _ if is_lost(progress.state()) => false,
+            Self::Stage => in_first_stage,
+            Self::Regions => in_all_regions,
+            Self::Clients { per_million } => {
+                in_all_regions
+                    && updated_clients.saturating_mul(MILLION) >= clients.saturating_mul(per_million)
+            }
+            Self::Done => in_all_regions && progress.state() == State::Done,
+        }
+    }
+}
+
+/// Whether no goal can be reached any more.
+fn is_lost(state: State) -> bool {
+    !is_running(state) && state != State::Done
+}
+
+pub(super) async fn run(
+    client: &Client,
+    at: &EnvironmentName,
+    mut version: Option<u64>,
+    wait: Wait,
+    output: Output,
+) -> Result<(), Exit> {
+    if version.is_none() {
+        let (project, environment) = at.parts();
+        let mut listed =
+            client.rollouts(ListRolloutsRequest { project, environment, ..Default::default() }).await?;
+        if listed.may_be_stale {
+            let message = "the node cannot reach a leader, so it may not know the last rollout".to_owned();
+            return Err(Error::Unavailable { message }.into());
+        }
+        version = listed.environments.pop().and_then(|it| Some(it.rollout?.version));
+    }
+    let Some(version) = version else {
+        let none = json!({ "reached": true, "rollout": null });
+        return output.show(&line(none, |_, _| format!("{at} has had no rollout")));
+    };
+    let waited = wait.follow(client, at, version, output).await?;
+    waited.show_as(&waited, output)
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Wait {
+    pub(super) goal: Goal,
+    pub(super) limit: Option<Duration>,
+}
+
+impl Wait {
+    /// Polls until the goal is reached or lost, or the time is over. Notes each step of the rollout.
+    pub(crate) async fn follow(
+        self,
+        client: &Client,
+        at: &EnvironmentName,
+        version: u64,
+        output: Output,
+    ) -> Result<Waited, CommandError> {
+        let began = Instant::now();
+        let mut limit = self.limit.unwrap_or(GRACE);
+        let mut noted = None;
+        loop {
+            match poll(client, at, version).await {
+                Ok((progress, rollout)) => {
+                    if let (None, Some(rollout)) = (self.limit, &rollout) {
+                        limit = GRACE
+                            + Duration::from_millis(
+                                rollout.bake_ms.saturating_mul(rollout.stages.len() as u64),
+                            );
+                    }
+                    if self.goal.is_reached(&progress)
+                        || is_lost(progress.state())
+                        || began.elapsed() >= limit
+                    {
+                        return Ok(Waited::new(self.goal, at, version, progress, rollout));
+                    }
+                    let step = rollout.as_ref().map(|it| (it.state, it.stage, it.hold.is_empty()));
+                    if let Some(rollout) = rollout.filter(|it| step != noted && is_running(it.state())) {
+                        output.note(&clean(&position(rollout)));
+                    }
+                    noted = step;
+                }
+                Err(error) if !error.is_retryable() => return Err(error.into()),
+                // Exit code 7 would say that the version was not published.
+                Err(error) if began.elapsed() >= limit => {
+                    let message =
+                        format!("not in time: the progress of version {version} is unknown: {error}");
+                    return Err(CommandError::new(Kind::NotInTime, message).hint(wait_again(at, version)));
+                }
+                Err(_) => {}
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+/// Also returns the rollout of the version, unless a later one has begun.
+async fn poll(
+    client: &Client,
+    at: &EnvironmentName,
+    version: u64,
+) -> Result<(RolloutProgress, Option<admin::Rollout>), Error> {
+    let (project, environment) = at.parts();
+    let mut listed =
+        client.rollouts(ListRolloutsRequest { project, environment, running: false, version }).await?;
+    let rollout = listed.environments.pop().and_then(|it| it.rollout);
+    let progress = listed.progress.ok_or(Error::Malformed { missing: "progress" })?;
+    Ok((progress, rollout.filter(|it| (it.version..=it.newest_version).contains(&version))))
+}
+
+fn position(rollout: admin::Rollout) -> String {
+    let hold = if rollout.hold.is_empty() { String::new() } else { format!("; held: {}", rollout.hold) };
+    Rollout::from(rollout).position() + &hold
+}
+
+fn wait_again(at: &EnvironmentName, version: u64) -> String {
+    format!("the version stays published; `meridian rollout wait {at} --version {version}` waits again")
+}
+
+/// The end of a wait.
+#[derive(Serialize)]
+pub(crate) struct Waited {
+    #[serde(skip)]
+    result: Result<String, CommandError>,
+    reached: bool,
+    state: String,
+    reason: String,
+    clients: u64,
+    updated_clients: u64,
+    laggards: Vec<Laggard>,
+    rollout: Option<Rollout>,
+}
+
+#[derive(Serialize)]
+struct Laggard {
+    name: String,
+    region: String,
+    key: String,
+    version: u64,
+    why: String,
+}
+
+const LAGGARD_COLUMNS: &[Column<Laggard>] = &[
+    ("LAGGARD", |it, _| it.name.clone()),
+    ("REGION", |it, _| it.region.clone()),
+    ("KEY", |it, _| it.key.clone()),
+    ("HAS", |it, _| if it.version == 0 { "-".to_owned() } else { it.version.to_string() }),
+    ("WHY", |it, _| it.why.clone()),
+];
+
+impl Waited {
+    fn new(
+        goal: Goal,
+        at: &EnvironmentName,
+        version: u64,
+        progress: RolloutProgress,
+        rollout: Option<admin::Rollout>,
+    ) -> Self {
+        let (reached, state) = (goal.is_reached(&progress), progress.state());
+        let RolloutProgress { reason, clients, updated_clients, laggards, in_all_regions, .. } = progress;
+        // Rounded down, so that 100.0 % means all.
+        let share = match updated_clients.saturating_mul(1_000).checked_div(clients) {
+            Some(share) => {
+                format!(
+                    "{updated_clients} of {clients} clients ({}.{} %) have version {version}",
+                    share / 10,
+                    share % 10
+                )
+            }
+            None => "no client has a config stream".to_owned(),
+        };
+        let ended = rollout.clone().map_or_else(|| format!("{}: {reason}", state_name(state)), position);
+        let late = |why: String| {
+            Err(CommandError::new(Kind::NotInTime, format!("not in time: {share}{why}"))
+                .hint(wait_again(at, version)))
+        };
+        let result = match state {
+            State::Unspecified => Err(CommandError::local(format!(
+                "{at} has had two rollouts since version {version}, so its end is no longer kept"
+            ))
+            .hint("`meridian audit tail` shows it")),
+            State::Reverted | State::Aborted | State::Superseded => {
+                Err(CommandError::new(Kind::RolloutEnded, format!("{at} version {version} was {ended}"))
+                    .reason(&state_name(state))
+                    .hint(format!("`meridian history {at}` shows what is served now")))
+            }
+            State::Baking | State::Paused if !reached => late(format!("; the rollout goes on: {ended}")),
+            State::Done if !reached && in_all_regions => late(String::new()),
+            State::Done if !reached => {
+                late(format!("; not all regions are known to serve version {version}"))
+            }
+            State::Done if in_all_regions => {
+                Ok(format!("done: all regions serve {at} version {version}; {share}"))
+            }
+            State::Baking | State::Paused | State::Done => {
+                let regions = if in_all_regions { "all regions serve" } else { "the first stage serves" };
+                Ok(format!("{regions} {at} version {version}; {share}"))
+            }
+        };
+        let laggard = |rollout_progress::Laggard { name, region, key, version, why }| Laggard {
+            name,
+            region,
+            key,
+            version,
+            why,
+        };
+        Self {
+            result,
+            reached,
+            state: state_name(state),
+            reason,
+            clients,
+            updated_clients,
+            laggards: laggards.into_iter().map(laggard).collect(),
+            rollout: rollout.map(Rollout::from),
+        }
+    }
+
+    /// Prints the error, if there is one, and then the view. A closed pipe does not hide the exit code.
+    pub(crate) fn show_as(&self, view: &impl View, output: Output) -> Result<(), Exit> {
+        let failure = self.result.as_ref().err().map(|error| output.error(error));
+        let shown = output.show(view);
+        failure.map_or(shown, |code| Err(Exit::Code(code)))
+    }
+}
+
+impl View for Waited {
+    fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+        match &self.result {
+            Ok(line) => writeln!(to, "{line}"),
+            Err(_) if self.laggards.is_empty() => Ok(()),
+            Err(_) => write_table(LAGGARD_COLUMNS, &self.laggards, now_ms, to),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use crate::view::golden::check;
+
+    fn waited(goal: &str, state: State, in_all_regions: bool, updated_clients: u64) -> Waited {
+        let progress = RolloutProgress {
+            state: state.into(),
+            reason: String::new(),
+            in_first_stage: true,
+            in_all_regions,
+            clients: 1_000,
+            updated_clients,
+            laggards: vec![rollout_progress::Laggard {
+                name: "node 5".into(),
+                region: "eu-west".into(),
+                why: "does not answer".into(),
+                ..Default::default()
+            }],
+        };
+        Waited::new(goal.parse().unwrap(), &"shop/live".parse().unwrap(), 42, progress, None)
+    }
+
+    #[test]
+    fn exit_code_follows_goal_and_progress() {
+        for (goal, state, in_all_regions, updated_clients, expected) in [
+            ("stage", State::Paused, false, 0, 0),
+            ("regions", State::Baking, false, 0, 11),
+            ("regions", State::Baking, true, 0, 0),
+            ("clients:99.9%", State::Baking, true, 999, 0),
+            ("clients:99.9%", State::Done, true, 998, 11),
+            ("clients:50%", State::Baking, false, 999, 11),
+            ("done", State::Baking, true, 1_000, 11),
+            ("done", State::Done, false, 1_000, 11),
+            ("done", State::Done, true, 0, 0),
+            ("stage", State::Reverted, true, 1_000, 13),
+            ("regions", State::Aborted, true, 1_000, 13),
+            ("done", State::Superseded, true, 1_000, 13),
+            ("stage", State::Unspecified, true, 1_000, 1),
+        ] {
+            let result = waited(goal, state, in_all_regions, updated_clients).result;
+            assert_eq!(result.err().map_or(0, |error| error.exit_code()), expected, "{goal}, {state:?}");
+        }
+    }
+
+    #[test]
+    fn malformed_goal_is_refused() {
+        for goal in ["", "all", "clients", "clients:99", "clients:101%", "clients:-1%", "clients:NaN%"] {
+            assert!(goal.parse::<Goal>().is_err(), "{goal}");
+        }
+    }
+
+    #[test]
+    fn late_wait_matches_golden() {
+        let late = waited("clients:99%", State::Done, true, 970);
+        check(
+            &late,
+            "LAGGARD  REGION   KEY  HAS  WHY\nnode 5   eu-west       -    does not answer\n",
+            r#"{"reached":false,"state":"done","reason":"","clients":1000,"updated_clients":970,"laggards":[{"name":"node 5","region":"eu-west","key":"","version":0,"why":"does not answer"}],"rollout":null}"#,
+        );
+        assert!(
+            late.result
+                .unwrap_err()
+                .text()
+                .contains("not in time: 970 of 1000 clients (97.0 %) have version 42")
+        );
+    }
+}

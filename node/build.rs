@@ -18,7 +18,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 
 fn embed_pages() -> Result<(), Box<dyn Error>> {
     let mut pages = Vec::new();
-    for directory in ["../docs/operations", "../docs/operations/alerts"] {
+    for directory in ["../docs/guide", "../docs/operations", "../docs/operations/alerts"] {
         println!("cargo::rerun-if-changed={directory}");
         for entry in fs::read_dir(directory).map_err(|error| format!("{directory}: {error}"))? {
             let name = entry?.file_name().to_string_lossy().into_owned();

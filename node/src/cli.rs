@@ -27,7 +27,7 @@ use meridian_proto::formats;
     version,
     long_version = version(),
     verbatim_doc_comment,
-    after_help = "`meridian help TOPIC` prints an operations page or an alert's runbook; `meridian help topics` lists them.\n\n\
+    after_help = "`meridian help TOPIC` prints a guide, an operations page or an alert's runbook; `meridian help topics` lists them.\n\n\
                   Exit codes of init, serve, edge, check-config, token, cert, bundle and dev: 0 done, 1 failed, 2 wrong usage or configuration. \
                   The operator commands list theirs in their own help."
 )]

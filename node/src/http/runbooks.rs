@@ -3,7 +3,7 @@
 use axum::extract::Path;
 use axum::http::StatusCode;
 
-/// The file name and text of each operations page and runbook, embedded by `build.rs`.
+/// The file name and text of each guide, operations page and runbook, embedded by `build.rs`.
 pub static PAGES: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/pages.rs"));
 
 pub(super) async fn page(Path(page): Path<String>) -> (StatusCode, &'static str) {

@@ -55,21 +55,39 @@ proptest! {
     #[test]
     fn versions_are_dense_and_times_rise(commands in commands()) {
         let mut newest: HashMap<EnvironmentRef, (Version, u64)> = HashMap::new();
-        let mut answered = BTreeSet::new();
         let mut state = State::default();
         for command in commands {
-            let first = command.request_id.is_none_or(|id| answered.insert(id));
-            let (Mutation::Publish { environment, .. } | Mutation::Rollback { environment, .. }) = &command.mutation
-            else {
-                state.apply(command);
-                continue;
-            };
-            let environment = environment.clone();
-            if let Outcome::Published { version, time_ms } = state.apply(command).outcome && first {
-                let (last_version, last_time_ms) = newest.entry(environment).or_default();
-                prop_assert_eq!(version, (*last_version + 1).max(state.directory().version_floor()));
-                prop_assert!(time_ms > *last_time_ms);
-                (*last_version, *last_time_ms) = (version, time_ms);
+            let Applied { outcome, changes } = state.apply(command);
+            let mut made = None;
+            for (key, _) in changes.rows {
+                let Ok(RowKey::Release(at, version)) = RowKey::decode(&key) else { continue };
+                let time_ms = state.directory().release(&at, version).unwrap().time_ms;
+                let (last_version, last_time_ms) = newest.insert(at, (version, time_ms)).unwrap_or_default();
+                prop_assert_eq!(version, (last_version + 1).max(state.directory().version_floor()));
+                prop_assert!(time_ms > last_time_ms);
+                made = Some(Outcome::Published { version, time_ms });
+            }
+            prop_assert!(made.is_none_or(|made| made == outcome));
+        }
+    }
+
+    /// Invariants I4 and I11.
+    #[test]
+    fn rollout_reaches_only_begun_stages_and_no_region_goes_back(commands in commands::rollouts::commands()) {
+        let (mut state, mut highest) = (State::default(), HashMap::new());
+        for command in commands.into_iter().filter(|c| !matches!(c.mutation, Mutation::MovePointer { .. })) {
+            state.apply(command);
+            let directory = state.directory();
+            for (at, environment) in directory.environments() {
+                let running = directory.running_rollout(at);
+                let newest = directory.release(at, environment.head).map(|release| release.digest);
+                prop_assert_eq!(environment.staged.map(|staged| staged.digest), running.and(newest));
+                for region in names(&REGIONS) {
+                    let waiting = running.filter(|running| !running.has_reached(&region));
+                    let served = directory.served(at, &region).map_or(0, |release| release.version);
+                    prop_assert_eq!(served, waiting.map_or(environment.head, |running| running.from));
+                    prop_assert!(highest.insert((at.clone(), region), served) <= Some(served));
+                }
             }
         }
     }
@@ -129,6 +147,9 @@ proptest! {
             let before = state.directory().audit_head().sequence;
             let (tick, changes) = (matches!(command.mutation, Mutation::Tick), state.apply(command).changes);
             let grown = state.directory().audit_head().sequence - before;
+            // The consequences for a rollout have further records.
+            let rolls = changes.rows.iter().any(|(key, _)| matches!(RowKey::decode(key), Ok(RowKey::Rollout(_))));
+            let grown = if rolls { grown.min(1) } else { grown };
             prop_assert!(tick || grown == u64::from(!changes.rows.is_empty()), "one record for each decision");
         }
         let head = state.directory().audit_head();

@@ -14,7 +14,7 @@ use proptest::test_runner::TestRunner;
 
 /// Commands per file. A file has the state's digest (16 bytes), its row count, and then the length-prefixed
 /// commands. Numbers are big-endian `u64`.
-const COMMANDS: usize = 1_000;
+const COMMANDS: usize = 2_000;
 
 fn file(version: u32) -> String {
     format!("{}/tests/released/state-{version}.zst", env!("CARGO_MANIFEST_DIR"))
@@ -53,13 +53,17 @@ fn released_logs_replay_to_same_state() {
 #[ignore = "writes the log of this version, for `just release-formats`"]
 fn write_the_log_of_this_version() {
     let mut runner = TestRunner::deterministic();
-    let mut log = Vec::new();
+    let (mut log, mut state) = (Vec::new(), State::default());
+    let strategy =
+        proptest::prop_oneof![commands::command(), commands::command_of(commands::rollouts::mutation())];
     for nth in 0..COMMANDS {
-        let mut command = commands::command().new_tree(&mut runner).unwrap().current();
+        let mut command = strategy.new_tree(&mut runner).unwrap().current();
         // Every tenth command reuses the previous request id.
         let id = (nth - usize::from(nth % 10 == 9)) as u128;
         command.request_id = command.request_id.map(|_| RequestId(id.to_be_bytes()));
+        commands::rollouts::aim(&mut command, &state);
         let body = wire::encode_command(&command);
+        state.apply(command);
         log.extend((body.len() as u64).to_be_bytes());
         log.extend(body);
     }

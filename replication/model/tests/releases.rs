@@ -1,7 +1,8 @@
-//! The default target of a rollback, changes of format, and gaps in the history.
+//! The default target of a rollback, changes of format, gaps in the history, and rollouts.
 #![allow(clippy::unwrap_used)]
 
 mod fixture;
+mod rollouts;
 
 use fixture::{Cluster, rollback, shop};
 use meridian_model::bounds::MAX_RELEASES;

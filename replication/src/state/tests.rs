@@ -6,6 +6,7 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::time::Duration;
 
+use meridian_model::rollout::{Overrides, Pace, Policy, Step};
 use meridian_model::{Document, EnvironmentRef, Format, Mutation, RequestId};
 use openraft::storage::RaftLogStorage as _;
 
@@ -92,6 +93,51 @@ async fn replay_restores_the_state_and_counts_no_arrivals() {
     assert_eq!(handle.catalog().take_arrivals().last.len(), 0);
     assert!(before.directory.audit(0).eq(handle.catalog().view().directory.audit(0).take(5)));
     assert_eq!((handle.storage().documents, handle.storage().document_bytes), (2, stored.document_bytes));
+    handle.stop().await;
+}
+
+#[tokio::test]
+async fn rollout_documents_stay_in_memory_and_survive_restart() {
+    let seal = |text: &'static str| Document::seal(Format::Json, text.into());
+    let paced = |text, pace| Mutation::Publish {
+        environment: shop(),
+        document: seal(text),
+        expect_version: None,
+        message: String::new(),
+        keep_format: false,
+        pace,
+        overrides: Overrides { reason: "why".into(), ..Overrides::default() },
+    };
+    let step = |step| Mutation::StepRollout { environment: shop(), version: 2, step, reason: String::new() };
+    let in_memory = |handle: &Handle| {
+        let (view, at) = (handle.catalog().view(), shop());
+        let kept = view.directory.releases(&at, 0..9).filter(|release| view.standby.find(release).is_some());
+        Vec::from_iter(kept.map(|release| release.version))
+    };
+    let temp = tempfile::tempdir().unwrap();
+    let handle = with_environment(temp.path()).await;
+    propose(&handle, paced("1", Pace::Now)).await;
+    propose(&handle, step(Step::Abort)).await;
+    assert_eq!(handle.catalog().view().directory.state_version(), 1, "only a policy raises the version");
+
+    let policy =
+        Some(Policy { stages: vec![vec!["canary".parse().unwrap()]], bake_s: 60, ..Policy::default() });
+    propose(&handle, Mutation::SetRolloutPolicy { name: "default".parse().unwrap(), policy }).await;
+    propose(&handle, paced("2", Pace::Policy)).await;
+    assert_eq!(in_memory(&handle), [1, 2]);
+    propose(&handle, paced("4", Pace::Switch(seal("3").into()))).await;
+    assert_eq!(in_memory(&handle), [3, 4]);
+    handle.stop().await;
+
+    let handle = start(temp.path()).unwrap();
+    propose(&handle, step(Step::Advance { stage: 1 })).await;
+    assert_eq!(in_memory(&handle), [3, 4]);
+    let staged = handle.catalog().view().directory.environment(&shop()).unwrap().staged.unwrap();
+    assert_eq!(handle.catalog().take_arrivals().last[0].published_ms, staged.stage_began_at_ms);
+    propose(&handle, step(Step::Abort)).await;
+    assert!(in_memory(&handle).is_empty());
+    assert_releases(&handle, 5).await;
+    handle.export().await.unwrap();
     handle.stop().await;
 }
 

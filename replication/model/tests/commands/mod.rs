@@ -8,6 +8,8 @@ use meridian_model::{
 };
 use proptest::prelude::*;
 
+pub mod rollouts;
+
 pub const REGIONS: [&str; 3] = ["us-east", "eu-west", "ap-south"];
 
 fn environment() -> impl Strategy<Value = EnvironmentRef> {
@@ -68,6 +70,7 @@ fn mutation() -> impl Strategy<Value = Mutation> {
     let regions = prop::sample::subsequence(&REGIONS[..], 0..=2)
         .prop_map(|names| names.iter().map(|name| name.parse().unwrap()).collect::<Vec<Name>>());
     prop_oneof![
+        4 => rollouts::mutation(),
         4 => id_list_mutation(),
         3 => Just(Mutation::Tick),
         2 => (0..2u8).prop_map(|n| Mutation::CreateProject { project: format!("p{n}").parse().unwrap() }),
@@ -109,14 +112,18 @@ fn mutation() -> impl Strategy<Value = Mutation> {
         1 => (nodes(), any::<bool>()).prop_map(|(nodes, undrain)| Mutation::Drain { nodes, undrain }),
         1 => nodes().prop_map(|nodes| Mutation::Retire { nodes }),
         1 => Just(Mutation::Settle),
-        1 => (1..=2u32).prop_map(|version| Mutation::RaiseStateVersion { version }),
+        1 => (1..=3u32).prop_map(|version| Mutation::RaiseStateVersion { version }),
         1 => Just(Mutation::Note { text: "a".repeat(1_023) + "ä" }),
     ]
 }
 
-/// Request ids repeat, and the clock jumps both ways.
 pub fn command() -> impl Strategy<Value = Command> {
-    (0..200u8, 0..5_000u64, mutation()).prop_map(|(id, time_ms, mutation)| Command {
+    command_of(mutation())
+}
+
+/// Request ids repeat, and the clock jumps both ways.
+pub fn command_of(mutation: impl Strategy<Value = Mutation>) -> impl Strategy<Value = Command> {
+    (0..200u8, 0..5_000u64, mutation).prop_map(|(id, time_ms, mutation)| Command {
         request_id: (!matches!(mutation, Mutation::Tick)).then_some(RequestId([id; 16])),
         actor: "ada".into(),
         origin: "192.0.2.1".into(),
@@ -126,5 +133,5 @@ pub fn command() -> impl Strategy<Value = Command> {
 }
 
 pub fn commands() -> impl Strategy<Value = Vec<Command>> {
-    prop::collection::vec(command(), 0..120)
+    prop_oneof![2 => prop::collection::vec(command(), 0..120), 1 => rollouts::commands()]
 }

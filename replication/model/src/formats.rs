@@ -144,6 +144,8 @@ pub mod rule {
         STATSIG_UNKNOWN_ID_LIST = "statsig/unknown-id-list";
         STATSIG_UNKNOWN_VALUE = "statsig/unknown-value";
         STATSIG_WRONG_TYPE = "statsig/wrong-type";
+        TARGET_EMPTY = "target/empty";
+        TARGET_PULLED_IN = "target/pulled-in";
     }
 }
 

@@ -9,6 +9,7 @@ mod conditions;
 mod edit;
 mod error;
 mod index;
+pub mod payload;
 mod scan;
 pub(crate) mod text;
 

@@ -189,7 +189,7 @@ impl From<Error> for CommandError {
                         (Kind::VersionConflict, hint)
                     }
                     "id-list-conflict" => (Kind::VersionConflict, "repeat the command, or plan again".to_owned()),
-                    "mass-removal" => (Kind::DocumentRefused, "`--accept removal` accepts it".to_owned()),
+                    "mass-removal" => (Kind::DocumentRefused, "`--accept removed` accepts it".to_owned()),
                     "placement-conflict" => {
                         (Kind::VersionConflict, "look with `meridian placement show`, then repeat".to_owned())
                     }
@@ -199,12 +199,14 @@ impl From<Error> for CommandError {
                         (Kind::DocumentRefused, hint.to_owned())
                     }
                     "abandoned" => (Kind::Failed, SETTLED_HINT.to_owned()),
-"format-change" | "unaccepted-change" => {
+                    "format-change" | "unaccepted-change" => {
                         let names: Vec<_> = findings.iter().filter_map(|it| it.rule.rsplit('/').next()).collect();
                         // The log refuses a concurrent change of the format without findings.
                         let names = if names.is_empty() { "format".to_owned() } else { names.join(",") };
                         let kind = if reason == "format-change" { Kind::Failed } else { Kind::DocumentRefused };
-(kind, format!("if that is intended, add `--accept {names}`"))
+                        let mut accepts = names.split(',').filter_map(meridian_client::Accept::of_rule);
+                        let why = if accepts.any(|it| it.is_policy_check()) { " --reason TEXT" } else { "" };
+                        (kind, format!("if that is intended, add `--accept {names}{why}`"))
                     }
                     "rollout-running" => {
                         let hint = "`meridian rollout wait PROJECT/ENV` waits for its end, and `publish --replace` \

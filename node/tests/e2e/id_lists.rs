@@ -154,9 +154,9 @@ fn id_list_commands_apply_all_or_nothing() {
         assert_eq!(said, format!("created list Beta of {at}: 3 added, 0 removed, 3 in the list\n"));
     }
     with("add", "d\ne,f\n", &[]).fails(5, &["line 2 is not an id", "nothing was changed"]);
-    with("remove", "a\nb", &[]).fails(5, &["removes 2 of the 3 ids", "--accept removal"]);
+    with("remove", "a\nb", &[]).fails(5, &["removes 2 of the 3 ids", "--accept removed"]);
     with("set", "", &[]).fails(5, &["removes 3 of the 3 ids"]);
-    run("delete", &[]).fails(5, &["--accept removal"]);
+    run("delete", &[]).fails(5, &["--accept removed"]);
     assert_eq!(run("check", &["a", "d"]).ok(), "ID  LISTED\na   yes\nd   no\n");
 
     assert!(with("set", "b\nc\nd", &[]).ok().contains("1 added, 1 removed, 3 in"));
@@ -202,7 +202,7 @@ fn id_list_in_directory_is_planned_applied_and_watched() {
     assert!(differs(&["drift", directory]).contains("list beta of shop/live: 1 to add, 1 of 4 to remove"));
 
     write("alpha.txt", "a");
-    for (ids, cause) in [("a\n=======", "beta.txt: line 2"), ("a", "--accept removal")] {
+    for (ids, cause) in [("a\n=======", "beta.txt: line 2"), ("a", "--accept removed")] {
         write("beta.txt", ids);
         cluster.meridian(&["apply", directory]).fails(5, &[cause]);
     }

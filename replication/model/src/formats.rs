@@ -107,9 +107,16 @@ fn other_format(format: Format, root: Node<'_>) -> Option<&'static str> {
 /// The values of [`Finding::rule`].
 pub mod rule {
     crate::names! {
+        CHANGE_BLANK = "change/blank";
+        CHANGE_CHANGED = "change/changed";
         CHANGE_EMPTIED = "change/emptied";
         CHANGE_FORMAT = "change/format";
+        CHANGE_IN_USE = "change/in-use";
         CHANGE_NONE = "change/none";
+        CHANGE_REFERENCE = "change/reference";
+        CHANGE_REMOVED = "change/removed";
+        CHANGE_SIZE = "change/size";
+        CHANGE_UNCHECKED = "change/unchecked";
         DOCUMENT_MORE = "document/more";
         DOCUMENT_OTHER_FORMAT = "document/other-format";
         DOCUMENT_TOO_LARGE = "document/too-large";
@@ -176,7 +183,7 @@ pub struct Finding {
 }
 
 impl Finding {
-    fn at_root(severity: Severity, rule: &'static str, message: String) -> Self {
+    pub(crate) fn at_root(severity: Severity, rule: &'static str, message: String) -> Self {
         Self { path: Path::Root.to_string(), rule, message, severity }
     }
 }

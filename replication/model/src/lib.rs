@@ -9,6 +9,7 @@
 //! | [`formats`] | validation rules, one file per document format |
 //! | [`project`], [`rollout`], [`credential`], [`quota`], [`id_list`], [`fleet`] | the parts of the state |
 //! | [`objects`] | the gates, flags and other objects in a document: their index, and changes of them |
+//! | [`checks`] | the limits on what one publish changes |
 //! | [`bounds`] | fixed sizes |
 //! | [`audit`] | the hash-chained audit log |
 //! | [`command`], [`outcome`] | log commands and their results |
@@ -20,6 +21,7 @@
 
 pub mod audit;
 pub mod bounds;
+pub mod checks;
 pub mod checksum;
 pub mod command;
 pub mod credential;

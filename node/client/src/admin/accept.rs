@@ -14,13 +14,36 @@ pub enum Accept {
     Emptied,
     /// A flagd rule refers to an evaluator that does not exist.
     UnknownEvaluator,
-    /// It removes more than half of an ID list.
+    /// The document grows by more than its policy allows.
+    Size,
+    /// It removes many objects, or more than half of an ID list.
+    Removed,
+    /// It changes most objects.
+    Changed,
+    /// It makes a field empty or `null` in several objects.
+    Blank,
+    /// It leaves a reference to an object that does not exist.
+    Reference,
+    /// It removes an object that SDKs asked for in the last day.
+    InUse,
+    /// It removes more than half of an ID list. [`Accept::Removed`] includes this.
     Removal,
 }
 
 impl Accept {
     /// All of them.
-    pub const ALL: &[Self] = &[Self::Format, Self::Emptied, Self::UnknownEvaluator, Self::Removal];
+    pub const ALL: &[Self] = &[
+        Self::Format,
+        Self::Emptied,
+        Self::UnknownEvaluator,
+        Self::Size,
+        Self::Removed,
+        Self::Changed,
+        Self::Blank,
+        Self::Reference,
+        Self::InUse,
+        Self::Removal,
+    ];
 
     /// The last part of the rule that it overrides, such as `format` for `change/format`.
     pub fn as_str(self) -> &'static str {
@@ -28,8 +51,19 @@ impl Accept {
             Self::Format => "format",
             Self::Emptied => "emptied",
             Self::UnknownEvaluator => "unknown-evaluator",
+            Self::Size => "size",
+            Self::Removed => "removed",
+            Self::Changed => "changed",
+            Self::Blank => "blank",
+            Self::Reference => "reference",
+            Self::InUse => "in-use",
             Self::Removal => "removal",
         }
+    }
+
+    /// Whether a document needs this only under a rollout policy. It then needs a reason too.
+    pub fn is_policy_check(self) -> bool {
+        !matches!(self, Self::Format | Self::Emptied | Self::UnknownEvaluator | Self::Removal)
     }
 
     /// The value that overrides a rule, given by its name or by the last part of that.

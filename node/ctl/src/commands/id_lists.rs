@@ -70,7 +70,7 @@ pub enum ListCommand {
     /// Delete a list
     ///
     /// A running `statsig-node` keeps the ids of a deleted list, so remove the rules that name the list first.
-    #[command(after_help = examples!("meridian list delete shop/production beta_users --accept removal"))]
+    #[command(after_help = examples!("meridian list delete shop/production beta_users --accept removed"))]
     Delete {
         #[command(flatten)]
         list: List,
@@ -104,8 +104,8 @@ pub struct Ids {
 
 #[derive(Clone, Debug, Args)]
 pub struct Removal {
-    /// Allow a change that is refused by default. `removal` removes more than half of a list
-    #[arg(long, value_name = "WHAT", value_parser = ["removal"])]
+    /// Allow a change that is refused by default. `removed` allows the removal of more than half of a list
+    #[arg(long, value_name = "WHAT", value_parser = [clap::builder::PossibleValue::new("removed").alias("removal")])]
     pub accept: Option<String>,
 }
 

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use clap::Args;
-use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use meridian_client::proto::admin::{ListRolloutsRequest, PublishRequest, RollbackRequest};
 use meridian_client::proto::config::Format;
 use meridian_client::{Accept, Client, Error, Options, PublishOptions, Published};
@@ -110,15 +110,16 @@ impl Overrides {
 
 #[derive(Clone, Debug, Args)]
 pub struct Accepted {
-    /// Allow changes that are refused by default, each named by the last part of its rule. `format` stops
-    /// updates for clients that expect the old format, `emptied` takes all values from clients, and `removal`
-    /// removes more than half of an ID list
+    /// Allow changes that are refused by default, each named by the last part of its rule. A refusal names what is
+    /// needed. The checks of a rollout policy also need --reason
     #[arg(long, value_name = "WHAT", value_delimiter = ',', value_parser = accept_parser())]
     pub accept: Vec<Accept>,
 }
 
 fn accept_parser() -> impl TypedValueParser<Value = Accept> {
-    let names = PossibleValuesParser::new(Accept::ALL.iter().map(|accept| accept.as_str()));
+    let names = PossibleValuesParser::new(
+        Accept::ALL.iter().map(|accept| PossibleValue::new(accept.as_str()).hide(*accept == Accept::Removal)),
+    );
     names.try_map(|name| Accept::of_rule(&name).ok_or("unknown rule"))
 }
 

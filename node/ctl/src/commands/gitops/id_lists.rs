@@ -64,7 +64,7 @@ pub(super) async fn pending(
             let message = format!("nothing was changed, because most of a list would be removed: {summary}");
             return Err(CommandError::new(Kind::DocumentRefused, message)
                 .reason("mass-removal")
-                .hint("`--accept removal` accepts it"));
+                .hint("`--accept removed` accepts it"));
         }
         pending.push(difference);
     }

@@ -120,7 +120,7 @@ impl View for Plan {
             writeln!(to, "{}", limit.text())?;
         }
         for Difference { summary, .. } in &self.lists {
-            let advice = if summary.removes_most() { " (apply it with --accept removal)" } else { "" };
+            let advice = if summary.removes_most() { " (apply it with --accept removed)" } else { "" };
             writeln!(to, "{summary}{advice}")?;
         }
         let count = self.changes.len() + self.lists.len() + self.limits.len();

@@ -1,15 +1,20 @@
-//! The environments and quotas of the cluster that a directory or a plan is compared with.
+//! The environments, quotas and rollouts of the cluster that a directory or a plan is compared with.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_client::proto::admin::limit::Target;
-use meridian_client::proto::admin::{CreateEnvironmentRequest, CreateProjectRequest, Environment, Quota};
+use meridian_client::proto::admin::rollout::State;
+use meridian_client::proto::admin::{
+    CreateEnvironmentRequest, CreateProjectRequest, Environment, EnvironmentRollout, ListRolloutsRequest,
+    Quota, Rollout, RolloutPolicy,
+};
 use meridian_client::{Client, Error};
 
-use super::report::{ChangedQuota, Plan, PlannedRelease};
-use crate::error::{CommandError, Kind};
+use crate::commands::rollout::status::is_running;
+use crate::error::CommandError;
 use crate::names::EnvironmentName;
+use crate::text::span;
 
 /// Only a restore or a recovery leads to such a revision (ADR 0025).
 const MIN_RESTORED_REVISION: u64 = 100_000_000_000_000;
@@ -23,6 +28,9 @@ pub(super) struct ClusterState {
     pub(super) environments: BTreeMap<String, Environment>,
     /// The quotas of the projects that have one.
     pub(super) limits: BTreeMap<String, Quota>,
+    pub(super) policies: BTreeMap<String, RolloutPolicy>,
+    /// By `project/environment`.
+    rollouts: BTreeMap<String, EnvironmentRollout>,
 }
 
 impl ClusterState {
@@ -30,6 +38,10 @@ impl ClusterState {
         let status = client.cluster_status().await?;
         let was_restored = status.nodes.iter().any(|node| node.applied_index >= MIN_RESTORED_REVISION);
         let regions: BTreeSet<String> = status.nodes.into_iter().map(|node| node.region).collect();
+        // Comes before the versions, because the node catches up with the leader for it.
+        let listed = client.rollouts(ListRolloutsRequest::default()).await?;
+        let policies = listed.policies.into_iter().filter_map(|status| status.policy);
+        let rollouts = listed.environments.into_iter();
         let (mut projects, mut environments) = (BTreeSet::new(), BTreeMap::new());
         for project in client.projects().await? {
             let named = project.environments.into_iter();
@@ -56,6 +68,10 @@ impl ClusterState {
             projects,
             environments,
             limits: of_project.collect(),
+            policies: policies.map(|policy| (policy.name.clone(), policy)).collect(),
+            rollouts: rollouts
+                .map(|found| (format!("{}/{}", found.project, found.environment), found))
+                .collect(),
         })
     }
 
@@ -84,49 +100,56 @@ impl ClusterState {
         self.environments.get(&name.to_string()).cloned().unwrap_or_default()
     }
 
-    /// Returns the quotas that differ from the directory, and the number that match.
-    pub(super) fn changed_quotas(&self, limits: Vec<(String, Quota)>) -> (Vec<ChangedQuota>, usize) {
-        let count = limits.len();
-        let changed = limits.into_iter().filter_map(|(project, directory)| {
-            let now = self.limits.get(&project).copied();
-            (now != Some(directory)).then_some(ChangedQuota { project, now, directory })
-        });
-        let changed: Vec<_> = changed.collect();
-        let kept = count - changed.len();
-        (changed, kept)
+    /// The name of an environment's policy. `default` need not exist.
+    pub(super) fn choice(&self, name: &str) -> &str {
+        self.rollouts
+            .get(name)
+            .map(|found| &*found.policy)
+            .filter(|name| !name.is_empty())
+            .unwrap_or("default")
     }
 
-    /// Whether this change is already applied.
-    pub(super) fn has(&self, change: &PlannedRelease) -> bool {
-        let head = self.environments.get(&change.name()).filter(|head| head.version != change.expect_version);
-        head.is_some_and(|head| head.digest == change.digest && head.format() == change.format.into())
+    /// Describes the running rollout of an environment.
+    pub(super) fn running(&self, name: &str) -> Option<String> {
+        let rollout = self.last_rollout(name).filter(|rollout| is_running(rollout.state()))?;
+        let Rollout { version, stage, stages, bake_ms, baked_ms, hold, .. } = rollout;
+        let left_ms =
+            (bake_ms * (stages.len() as u64 + 1).saturating_sub((*stage).into())).saturating_sub(*baked_ms);
+        let progress = match rollout.state() {
+            State::Paused => "paused".to_owned(),
+            _ if !hold.is_empty() => format!("held: {hold}"),
+            _ => format!("at least {} left", span(left_ms)),
+        };
+        Some(format!("version {version}, stage {stage} of {}, {progress}", stages.len()))
     }
 
-    /// Checks that each item is unchanged since the plan or already applied, which makes a second run safe.
-    pub(super) fn must_be_as_planned(&self, plan: &Plan) -> Result<(), CommandError> {
-        if self.cluster_id != plan.cluster_id {
-            let message =
-                format!("the plan is for cluster {}, and this is {}", plan.cluster_id, self.cluster_id);
-            return Err(CommandError::local(message).hint("name nodes of the other cluster with --endpoints"));
+    /// Like [`Self::running`], if the rollout has this document, or had it before a switch.
+    pub(super) fn rolling_out(&self, name: &str, digest: &String) -> Option<String> {
+        self.running(name)
+            .filter(|_| self.last_rollout(name).is_some_and(|last| last.digests.contains(digest)))
+    }
+
+    /// Says how and why a document was taken away. The cluster allows a superseded one, but a pipeline would
+    /// undo an emergency publish with it.
+    pub(super) fn reverted(&self, name: &str, digest: &String) -> Option<String> {
+        let found = self.rollouts.get(name)?;
+        if found.reverted_digests.contains(digest) {
+            return Some(format!("reverted: {}", found.reverted_reason));
         }
-        let releases = plan.changes.iter().filter_map(|change| {
-            let (name, expected) = (change.name(), change.expect_version);
-            let version = self.environments.get(&name).map_or(0, |head| head.version);
-            let moved = version != expected && !self.has(change);
-            moved.then(|| format!("{name} is at version {version}, no longer at {expected}"))
-        });
-        let limits = plan.limits.iter().filter_map(|ChangedQuota { project, now: before, directory }| {
-            let now = self.limits.get(project);
-            let moved = now != before.as_ref() && now != Some(directory);
-            moved.then(|| format!("the limit of {project} was changed"))
-        });
-        let moved: Vec<String> = releases.chain(limits).collect();
-        if moved.is_empty() {
+        let last = self.last_rollout(name).filter(|last| last.state() == State::Superseded)?;
+        last.digests.contains(digest).then(|| format!("superseded by {}: {}", last.operator, last.reason))
+    }
+
+    pub(super) fn must_be_cluster(&self, planned: &str) -> Result<(), CommandError> {
+        if self.cluster_id == planned {
             return Ok(());
         }
-        let message = format!("nothing was changed, for the plan is out of date: {}", moved.join("; "));
-        Err(CommandError::new(Kind::VersionConflict, message)
-            .hint("look at it with `meridian drift`, then plan again"))
+        let message = format!("the plan is for cluster {planned}, and this is {}", self.cluster_id);
+        Err(CommandError::local(message).hint("name nodes of the other cluster with --endpoints"))
+    }
+
+    fn last_rollout(&self, name: &str) -> Option<&Rollout> {
+        self.rollouts.get(name)?.rollout.as_ref()
     }
 }
 

@@ -5,20 +5,24 @@
 //! configs/shop/staging.statsig.json       a Statsig project
 //! configs/shop/staging.lists/beta.txt     the ID list beta of shop/staging
 //! configs/blog/production.flagd.json      a flagd flag set
-//! configs/shop/project.toml               the project's quota
+//! configs/shop/project.toml               the project's quota, and the policies of its environments
+//! configs/rollouts.toml                   the rollout policies
 //! ```
 //!
-//! Top-level files, dotfiles and Markdown are ignored. Any other file is an error, because a config with a
+//! Other top-level files, dotfiles and Markdown are ignored. Any other file is an error, because a config with a
 //! misspelt name would silently never be published.
 
+use std::collections::BTreeMap;
 use std::fs::{self, DirEntry};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use meridian_client::proto::admin::Quota;
+use meridian_client::proto::admin::{Quota, RolloutPolicy};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
 use crate::commands::id_lists::difference::ListName;
+use crate::commands::rollout::policy::Settings;
 use crate::error::CommandError;
 use crate::format::{DocumentFormat, file_endings, split_file_name};
 use crate::names::{EnvironmentName, NameError};
@@ -30,6 +34,9 @@ pub(crate) struct Directory {
     pub(crate) lists: Vec<ListFile>,
     /// By project.
     pub(crate) limits: Vec<(String, Quota)>,
+    pub(crate) policies: Vec<RolloutPolicy>,
+    /// The name of the policy that each environment chooses.
+    pub(crate) choices: Vec<(EnvironmentName, String)>,
 }
 
 #[derive(Debug)]
@@ -48,18 +55,31 @@ pub(crate) struct ListFile {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Project {
-    limit: Quota,
+    limit: Option<Quota>,
+    #[serde(default)]
+    rollout: BTreeMap<String, String>,
 }
 
+pub(super) const POLICY_FILE: &str = "rollouts.toml";
 const PROJECT_FILE: &str = "project.toml";
 
-/// Reads file names and quotas, but not the documents.
+const POLICY_HINT: &str = r#"write [default], and below it stages = ["canary", "eu-west"] and bake = "10m""#;
+const PROJECT_HINT: &str =
+    r#"write limit = { requests_per_second = 500, burst = 1000 }, or rollout = { staging = "quick" }"#;
+
+/// Reads file names and settings, but not the documents.
 pub(crate) fn read(directory: &Path) -> Result<Directory, CommandError> {
     let (mut configs, mut lists, mut limits) = (Vec::new(), Vec::new(), Vec::new());
+    let (policies, mut choices) = (policies(&directory.join(POLICY_FILE))?, Vec::new());
     for project in entries(directory)?.into_iter().filter(|entry| entry.path().is_dir()) {
         for file in entries(&project.path())? {
             if file.file_name() == PROJECT_FILE {
-                limits.push((name(&project), limit(&file.path())?));
+                let Project { limit, rollout } = settings(&file.path(), PROJECT_HINT)?;
+                limits.extend(limit.map(|limit| (name(&project), limit)));
+                for (environment, policy) in rollout {
+                    let named = format!("{}/{environment}", name(&project)).parse::<EnvironmentName>();
+                    choices.push((named.map_err(|error| invalid(&file.path(), &error.to_string()))?, policy));
+                }
             } else if let Some(environment) = name(&file).strip_suffix(".lists") {
                 for list in entries(&file.path())? {
                     lists.push(list_file(&project, environment, &list)?);
@@ -69,29 +89,53 @@ pub(crate) fn read(directory: &Path) -> Result<Directory, CommandError> {
             }
         }
     }
-    if configs.is_empty() && lists.is_empty() && limits.is_empty() {
+    if configs.is_empty()
+        && lists.is_empty()
+        && limits.is_empty()
+        && policies.is_empty()
+        && choices.is_empty()
+    {
         return Err(CommandError::local(format!("{} holds no configs", directory.display()))
             .hint("write PROJECT/ENVIRONMENT.json in it, for example shop/production.json"));
     }
     configs.sort_by_cached_key(|file: &ConfigFile| file.environment.to_string());
     lists.sort_by(|one, other| one.list.cmp(&other.list));
     limits.sort_by(|(one, _), (other, _)| one.cmp(other));
+    choices.sort_by_cached_key(|(environment, _)| environment.to_string());
     if let Some(twice) = configs.windows(2).find(|pair| pair[0].environment == pair[1].environment) {
         let [first, second] = [&twice[0], &twice[1]].map(|file| file.path.display());
         return Err(CommandError::local(format!("{first} and {second} are for the same environment"))
             .hint("remove one of them"));
     }
-    Ok(Directory { configs, lists, limits })
+    Ok(Directory { configs, lists, limits, policies, choices })
 }
 
-fn limit(path: &Path) -> Result<Quota, CommandError> {
-    let wrong = |why: String| {
-        CommandError::local(format!("{}: {}", path.display(), why.trim_end()))
-            .hint("write limit = { requests_per_second = 500, burst = 1000 }")
+fn policies(path: &Path) -> Result<Vec<RolloutPolicy>, CommandError> {
+    if !path.exists() {
+        return Ok(Vec::new());
+    }
+    let policy = |(name, table): (String, Settings)| {
+        // The cluster would choose the stages anew at each run.
+        let policy =
+            if table.stages.is_empty() { Err("it has no stages".to_owned()) } else { table.policy(&name) };
+        policy.map_err(|why| invalid(path, &format!("[{name}]: {why}")).hint(POLICY_HINT))
     };
-    let text = fs::read_to_string(path).map_err(|error| wrong(error.to_string()))?;
-    let Project { limit } = toml::from_str(&text).map_err(|error| wrong(error.to_string()))?;
-    Ok(limit)
+    settings::<BTreeMap<_, _>>(path, POLICY_HINT)?.into_iter().map(policy).collect()
+}
+
+fn settings<T: DeserializeOwned>(path: &Path, hint: &str) -> Result<T, CommandError> {
+    let bytes = fs::read(path).map_err(|error| invalid(path, &error.to_string()))?;
+    let cause = if bytes.starts_with(b"\xff\xfe") { "is UTF-16" } else { "is not UTF-8" };
+    let text = String::from_utf8(bytes).map_err(|_| invalid(path, cause).hint("save it as UTF-8"))?;
+    toml::from_str(&text).map_err(|error| {
+        let start = error.span().map_or(0, |span| span.start);
+        let line = 1 + text.bytes().take(start).filter(|byte| *byte == b'\n').count();
+        invalid(path, &format!("line {line}: {}", error.message().replace('\n', "; "))).hint(hint)
+    })
+}
+
+fn invalid(path: &Path, why: &str) -> CommandError {
+    CommandError::local(format!("{}: {why}", path.display()))
 }
 
 fn name(entry: &DirEntry) -> String {
@@ -185,6 +229,21 @@ mod tests {
         }
         let absent = read(Path::new("/no/such/directory")).unwrap_err().text();
         assert!(absent.contains("cannot read /no/such/directory"), "{absent}");
+    }
+
+    #[test]
+    fn directory_bad_policy_file_names_cause() {
+        let directory = tempfile::tempdir().unwrap();
+        for (text, expected) in [
+            (&b"[a]\r\nstage = ['x']"[..], "line 2: unknown field `stage`"),
+            (b"[a]\nbake = '1m'", "[a]: it has no stages"),
+            (b"[a]\nstages = ['x']\nbake = '0s'", "[a]: "),
+            (b"\xff\xfe[\0", "is UTF-16"),
+        ] {
+            fs::write(directory.path().join(POLICY_FILE), text).unwrap();
+            let problem = read(directory.path()).unwrap_err().text();
+            assert!(problem.contains(&format!("rollouts.toml: {expected}")), "{problem}");
+        }
     }
 
     #[test]

@@ -1,11 +1,15 @@
 //! The output of `plan` and `drift`.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use meridian_client::proto::admin::Quota;
 use meridian_client::proto::config::{self, Format};
 use serde::{Deserialize, Serialize};
 
+use super::by_hand::ChangedByHand;
+use super::overrides::Overrides;
+use super::policies::PolicyChanges;
 use crate::commands::history::Release;
 use crate::commands::id_lists::difference::{Difference, Summary};
 use crate::commands::quota::describe;
@@ -20,14 +24,17 @@ pub(crate) struct Plan {
     pub(crate) cluster_id: String,
     /// The message for each new release.
     pub(crate) message: String,
-    /// The values of `--accept`, so that approving a plan approves them too.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) accepted: Vec<String>,
+    #[serde(flatten)]
+    pub(crate) overrides: Overrides,
     pub(crate) changes: Vec<PlannedRelease>,
     #[serde(default)]
     pub(crate) lists: Vec<Difference>,
     pub(crate) limits: Vec<ChangedQuota>,
-    /// The number of environments, lists and quotas that match the directory.
+    #[serde(flatten)]
+    pub(crate) rollouts: PolicyChanges,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) on_its_way: Vec<OnItsWay>,
+    /// The number of environments, lists, quotas and policies that match the directory.
     pub(crate) unchanged: usize,
 }
 
@@ -45,6 +52,18 @@ pub(crate) struct PlannedRelease {
     /// The values of `--accept` that this change needs. Plans from older versions lack this field.
     #[serde(default)]
     pub(crate) needs: Vec<String>,
+    /// The policy that the release follows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) stages: Option<String>,
+    /// The rollout that has to end first.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) waits_for: Option<String>,
+    /// Why this document was taken away before.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) reverted: Option<String>,
+    /// The changes of objects that the document undoes. Absent if there was none since the last `apply`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) changed_by_hand: Option<Vec<ChangedByHand>>,
     /// SHA-256 of the document.
     pub(crate) digest: String,
     pub(crate) document: String,
@@ -54,6 +73,20 @@ pub(crate) struct PlannedRelease {
     /// Unified; empty where only the layout or the order of keys differ, or nothing but the format.
     pub(crate) diff: String,
     pub(crate) warnings: Vec<String>,
+}
+
+/// An environment whose running rollout has the directory's document.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct OnItsWay {
+    pub(crate) project: String,
+    pub(crate) environment: String,
+    pub(crate) rollout: String,
+}
+
+impl OnItsWay {
+    pub(super) fn text(&self) -> String {
+        format!("{}/{}: on its way as {}", self.project, self.environment, clean(&self.rollout))
+    }
 }
 
 /// A project whose quota differs from the directory.
@@ -66,6 +99,21 @@ pub(crate) struct ChangedQuota {
 }
 
 impl ChangedQuota {
+    /// Returns the quotas that differ from the directory, and the number that match.
+    pub(super) fn between(
+        cluster: &BTreeMap<String, Quota>,
+        limits: Vec<(String, Quota)>,
+    ) -> (Vec<Self>, usize) {
+        let count = limits.len();
+        let changed = limits.into_iter().filter_map(|(project, directory)| {
+            let now = cluster.get(&project).copied();
+            (now != Some(directory)).then_some(Self { project, now, directory })
+        });
+        let changed: Vec<_> = changed.collect();
+        let kept = count - changed.len();
+        (changed, kept)
+    }
+
     fn text(&self) -> String {
         let now = self.now.map_or_else(|| "the common one".to_owned(), describe);
         format!("limit of {}: {}; now {now}", self.project, describe(self.directory))
@@ -86,13 +134,15 @@ impl PlannedRelease {
 }
 
 impl Plan {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.changes.is_empty() && self.lists.is_empty() && self.limits.is_empty()
+    pub(crate) fn count(&self) -> usize {
+        self.changes.len() + self.lists.len() + self.limits.len() + self.rollouts.count()
     }
 }
 
 impl View for Plan {
     fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+        let verb = |is_given| if is_given { "has" } else { "needs" };
+        self.rollouts.text(to)?;
         for change in &self.changes {
             let PlannedRelease { expect_version, readers: Readers { regions, sdk_keys }, .. } = change;
             let name = change.name();
@@ -102,12 +152,26 @@ impl View for Plan {
             }
             let keys = if *sdk_keys == 1 { "key" } else { "keys" };
             writeln!(to, "read with {sdk_keys} SDK {keys} in {}", clean(&regions.join(", ")))?;
+            if let Some(stages) = &change.stages {
+                writeln!(to, "follows {}", clean(stages))?;
+            }
+            if let Some(rollout) = &change.waits_for {
+                writeln!(to, "waits for the rollout of {}", clean(rollout))?;
+            }
+            if let Some(why) = &change.reverted {
+                writeln!(to, "this document was {}\n{} --again", clean(why), verb(self.overrides.again))?;
+            }
+            for object in change.changed_by_hand.iter().flatten() {
+                let verb = verb(object.is_in(&self.overrides.over));
+                writeln!(to, "{object}, and the file undoes that\n{verb} --over {}", clean(&object.id))?;
+            }
             for warning in &change.warnings {
                 writeln!(to, "{warning}")?;
             }
-            for name in &change.needs {
-                let verb = if self.accepted.contains(name) { "has" } else { "needs" };
-                writeln!(to, "{verb} --accept {name}")?;
+            match self.overrides.missing(&change.needs) {
+                Some(flags) => writeln!(to, "needs {flags}")?,
+                None if change.needs.is_empty() => {}
+                None => writeln!(to, "has --accept {}", change.needs.join(","))?,
             }
             match change.diff.as_str() {
                 "" if !change.needs.is_empty() => {}
@@ -123,8 +187,10 @@ impl View for Plan {
             let advice = if summary.removes_most() { " (apply it with --accept removed)" } else { "" };
             writeln!(to, "{summary}{advice}")?;
         }
-        let count = self.changes.len() + self.lists.len() + self.limits.len();
-        writeln!(to, "{count} to change, {} as they should be", self.unchanged)
+        for release in &self.on_its_way {
+            writeln!(to, "{}", release.text())?;
+        }
+        writeln!(to, "{} to change, {} as they should be", self.count(), self.unchanged)
     }
 }
 
@@ -133,6 +199,8 @@ pub(crate) struct Drift {
     pub(crate) environments: Vec<Drifted>,
     pub(crate) lists: Vec<Summary>,
     pub(crate) limits: Vec<ChangedQuota>,
+    #[serde(flatten)]
+    pub(crate) rollouts: PolicyChanges,
     pub(crate) unchanged: usize,
 }
 
@@ -144,11 +212,15 @@ pub(crate) struct Drifted {
     directory_version: Option<u64>,
     /// The later releases, newest first.
     since: Vec<Release>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) reverted: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) changed_by_hand: Vec<ChangedByHand>,
 }
 
 impl Drift {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.environments.is_empty() && self.lists.is_empty() && self.limits.is_empty()
+    pub(crate) fn count(&self) -> usize {
+        self.environments.len() + self.lists.len() + self.limits.len() + self.rollouts.count()
     }
 }
 
@@ -166,13 +238,22 @@ impl Drifted {
         let directory_version = place.map(|place| history[place].version);
         let since = history.into_iter().take(place.unwrap_or(0)).map(Release::from).collect();
         let EnvironmentName { project, environment } = named;
-        Self { project: project.to_string(), environment: environment.to_string(), directory_version, since }
+        Self {
+            project: project.to_string(),
+            environment: environment.to_string(),
+            directory_version,
+            since,
+            reverted: None,
+            changed_by_hand: Vec::new(),
+        }
     }
 }
 
 impl View for Drift {
     fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        for Drifted { project, environment, directory_version, since } in &self.environments {
+        for Drifted { project, environment, directory_version, since, reverted, changed_by_hand } in
+            &self.environments
+        {
             match directory_version {
                 None => writeln!(to, "{project}/{environment}: what the directory has was never published")?,
                 Some(version) => {
@@ -182,6 +263,12 @@ impl View for Drift {
             for release in since {
                 writeln!(to, "  {}", release.line(now_ms))?;
             }
+            if let Some(why) = reverted {
+                writeln!(to, "  the directory's document was {}", clean(why))?;
+            }
+            for object in changed_by_hand {
+                writeln!(to, "  {object}")?;
+            }
         }
         for limit in &self.limits {
             writeln!(to, "{}", limit.text())?;
@@ -189,8 +276,8 @@ impl View for Drift {
         for list in &self.lists {
             writeln!(to, "{list}")?;
         }
-        let count = self.environments.len() + self.lists.len() + self.limits.len();
-        writeln!(to, "{count} changed, {} as they should be", self.unchanged)
+        self.rollouts.text(to)?;
+        writeln!(to, "{} changed, {} as they should be", self.count(), self.unchanged)
     }
 }
 
@@ -217,6 +304,10 @@ mod tests {
             format: DocumentFormat::Json,
             format_now: needs.map(|_| "statsig".into()),
             needs: Vec::from_iter(needs.map(str::to_owned)),
+            stages: None,
+            waits_for: None,
+            reverted: None,
+            changed_by_hand: None,
             digest: "9f86".into(),
             document: "[ ]".into(),
             request_id: "r".into(),
@@ -227,7 +318,9 @@ mod tests {
         let plan = Plan {
             cluster_id: "acme".into(),
             message: "why".into(),
-            accepted: Vec::new(),
+            overrides: Overrides::default(),
+            rollouts: PolicyChanges::default(),
+            on_its_way: Vec::new(),
             changes: vec![
                 change("live", 41, None, ""),
                 change("next", 7, Some("format"), ""),
@@ -294,6 +387,7 @@ mod tests {
             ],
             lists: Vec::new(),
             limits: vec![limit(Some(quota(6)))],
+            rollouts: PolicyChanges::default(),
             unchanged: 1,
         };
         check(

@@ -1,0 +1,250 @@
+//! Finds the objects that operators changed since the last `apply`, and that a file would change back.
+//!
+//! The history is the only record, so a pipeline keeps no state. The message of a change of objects begins with
+//! what it did, and that of the first `apply` after it begins with [`RECONCILED`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use meridian_client::Client;
+use meridian_client::proto::config::{Format, Release};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::commands::history;
+use crate::error::CommandError;
+use crate::names::EnvironmentName;
+use crate::text::clean;
+
+pub(super) const RECONCILED: &str = "[reconciled]";
+
+/// All that an environment retains.
+pub(super) const MAX_HISTORY: u32 = 1_000;
+
+/// The members of a document that hold objects, and the type of those.
+const MAPS: [(Format, &str, &str); 7] = [
+    (Format::Statsig, "feature_gates", "gate"),
+    (Format::Statsig, "dynamic_configs", "config"),
+    (Format::Statsig, "layer_configs", "layer"),
+    (Format::Statsig, "cmab_configs", "bandit"),
+    (Format::Statsig, "param_stores", "store"),
+    (Format::Flagd, "flags", "flag"),
+    (Format::Flagd, "$evaluators", "evaluator"),
+];
+
+type Objects = BTreeMap<String, Value>;
+
+/// An object whose change a file would undo.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ChangedByHand {
+    pub(super) id: String,
+    /// Absent if no message names the object.
+    change: Option<Authorship>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Authorship {
+    version: u64,
+    author: String,
+    message: String,
+}
+
+impl ChangedByHand {
+    /// Whether `--over` has its id or name. A value is also tried whole, because a name may have a comma.
+    pub(super) fn is_in(&self, over: &[String]) -> bool {
+        let name = self.id.split_once('/').map(|(_, name)| name);
+        let mut given = over.iter().flat_map(|value| value.split(',').chain([value.as_str()]));
+        given.any(|given| given == self.id || Some(given) == name)
+    }
+}
+
+impl fmt::Display for ChangedByHand {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} was changed by hand", clean(&self.id))?;
+        let Some(Authorship { version, author, message }) = &self.change else { return Ok(()) };
+        write!(f, " (version {version} by {}: {})", clean(author), clean(message))
+    }
+}
+
+/// `None` if no object was changed since the last `apply`. `history` begins with the newest release.
+pub(super) async fn undone_by(
+    client: &Client,
+    environment: &EnvironmentName,
+    history: &[Release],
+    format: Format,
+    file: &[u8],
+) -> Result<Option<Vec<ChangedByHand>>, CommandError> {
+    let (changes, base) = since_last_apply(history);
+    if changes.is_empty() {
+        return Ok(None);
+    }
+    // Without a base, all objects count as made by hand.
+    let (mut before, mut now) = (Objects::new(), Objects::new());
+    for (found, release) in [(&mut before, base), (&mut now, history.first())] {
+        if let Some(release) = release {
+            let stored = history::release(client, environment, release.version).await?;
+            *found = objects(release.format(), &stored.document);
+        }
+    }
+    Ok(Some(undone(&changes, &before, &now, &objects(format, file))))
+}
+
+/// Whether the leader writes such a message for a change of objects, as in `gate/checkout off: cart is slow`.
+pub(super) fn is_change_of_objects(message: &str) -> bool {
+    // A long message leaves no room for ids.
+    if let Some((count, _)) = message.strip_prefix("and ").and_then(|rest| rest.split_once(" more")) {
+        return count.parse::<u32>().is_ok();
+    }
+    let first = message.trim_start_matches('"').split('/').next().unwrap_or_default();
+    let has_id = first == "entry" || first.starts_with("rest ") || MAPS.iter().any(|map| map.2 == first);
+    let mut words = message.split([' ', ',', ':', ';']);
+    has_id
+        && (message.contains(" as in ") || words.any(|word| ["off", "on", "set", "deleted"].contains(&word)))
+}
+
+/// The changes of objects that the newest release descends from, newest first, and the release before them.
+/// The walk skips what a revert took away, so a reverted `apply` does not count as the last one.
+fn since_last_apply(history: &[Release]) -> (Vec<&Release>, Option<&Release>) {
+    let (mut changes, mut base, mut place) = (Vec::new(), None, 0);
+    while let Some(release) = history.get(place) {
+        if release.rollback_of != 0 {
+            place += 1 + history[place + 1..].partition_point(|older| older.version > release.rollback_of);
+        } else if is_change_of_objects(&release.message) {
+            // A switch in the middle of a rollout makes two releases, each from the one two before it.
+            let is_twin = |other: &Release| {
+                other.time_ms.abs_diff(release.time_ms) <= 1 && other.message == release.message
+            };
+            let has_twin = history[..place].last().into_iter().chain(history.get(place + 1)).any(is_twin);
+            place += if has_twin { 2 } else { 1 };
+            changes.push(release);
+            base = history.get(place);
+        } else if release.message.starts_with(RECONCILED) {
+            break;
+        } else {
+            place += 1;
+        }
+    }
+    (changes, base)
+}
+
+fn undone(changes: &[&Release], before: &Objects, now: &Objects, file: &Objects) -> Vec<ChangedByHand> {
+    let ids: BTreeSet<_> =
+        before.keys().chain(now.keys()).filter(|id| now.get(*id) != file.get(*id)).collect();
+    let undone = ids.into_iter().filter_map(|id| {
+        // A message quotes an unusual id.
+        let naming = |verb: &str| {
+            let texts = [format!("{id} {verb}"), format!("{} {verb}", Value::from(id.as_str()))];
+            changes.iter().find(|change| texts.iter().any(|text| change.message.contains(text)))
+        };
+        let [before, now, file] = [before, now, file].map(|objects| objects.get(id));
+        // An object that was switched on and off again equals its base.
+        let undoes_switch = switch(now) != switch(file) && naming("off").is_some();
+        (undoes_switch || loses_change(before, now, file)).then(|| ChangedByHand {
+            id: id.clone(),
+            change: naming("").map(|release| Authorship {
+                version: release.version,
+                author: release.author.clone(),
+                message: release.message.clone(),
+            }),
+        })
+    });
+    undone.collect()
+}
+
+fn switch(object: Option<&Value>) -> Option<&Value> {
+    object?.get("enabled").or(object?.get("state"))
+}
+
+/// Compares field by field, so that a file which keeps a switch may change the rules beside it.
+fn loses_change(before: Option<&Value>, now: Option<&Value>, file: Option<&Value>) -> bool {
+    match (before, now, file) {
+        (Some(Value::Object(before)), Some(Value::Object(now)), Some(Value::Object(file))) => before
+            .keys()
+            .chain(now.keys())
+            .any(|key| loses_change(before.get(key), now.get(key), file.get(key))),
+        _ => before != now && now != file,
+    }
+}
+
+fn objects(format: Format, document: &[u8]) -> Objects {
+    let Ok(Value::Object(mut rest)) = serde_json::from_slice(document) else { return Objects::new() };
+    if format == Format::Json {
+        return rest.into_iter().map(|(name, value)| (format!("entry/{name}"), value)).collect();
+    }
+    let mut objects = Objects::new();
+    for (_, map, of_type) in MAPS.iter().filter(|map| map.0 == format) {
+        let id = |name: &str| format!("{of_type}/{name}");
+        match rest.remove(*map) {
+            Some(Value::Object(members)) => {
+                objects.extend(members.into_iter().map(|(name, it)| (id(&name), it)))
+            }
+            Some(Value::Array(flags)) => {
+                objects.extend(flags.into_iter().filter_map(|flag| Some((id(flag["key"].as_str()?), flag))));
+            }
+            _ => {}
+        }
+    }
+    // A changed condition gets another id, so it shows in the object that uses it.
+    rest.remove("condition_map");
+    objects.insert("rest".to_owned(), rest.into());
+    objects
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    const OFF: &str = "flag/a off: slow";
+
+    /// Messages from version 1 on. A number is a rollback to that version.
+    fn history(messages: &[&str]) -> Vec<Release> {
+        let release = |(place, message): (usize, &&str)| Release {
+            version: place as u64 + 1,
+            message: (*message).to_owned(),
+            rollback_of: message.parse().unwrap_or(0),
+            ..Release::default()
+        };
+        messages.iter().enumerate().map(release).rev().collect()
+    }
+
+    #[test]
+    fn by_hand_follows_lineage_to_last_apply() {
+        for (messages, expected, expected_base) in [
+            (&["", "turn it off", "config/shop: prices"][..], &[][..], None),
+            (&["", OFF, "a whole publish", "flag/b set"], &[4, 2], Some(1)),
+            (&["", OFF, RECONCILED, ""], &[], None),
+            (&["", OFF, RECONCILED, "2"], &[2], Some(1)),
+            (&["", OFF, "1"], &[], None),
+            (&["", "staged", OFF, OFF], &[4], Some(2)),
+            (&["", "staged", OFF, OFF, "3"], &[3], Some(1)),
+            (&["and 1 more: long"], &[1], None),
+        ] {
+            let history = history(messages);
+            let (changes, base) = since_last_apply(&history);
+            assert_eq!(Vec::from_iter(changes.iter().map(|change| change.version)), expected, "{messages:?}");
+            assert_eq!(base.map(|base| base.version), expected_base, "{messages:?}");
+        }
+    }
+
+    #[test]
+    fn by_hand_names_only_what_file_undoes() {
+        let on = r#"{"a": {"state": "ENABLED"}}"#;
+        let off = r#"{"a": {"state": "DISABLED"}}"#;
+        let edited = r#"{"a": {"defaultVariant": "x", "state": "DISABLED"}, "b": {}}"#;
+        let listed = r#"[{"key": "a", "state": "DISABLED"}]"#;
+        for (documents, expected) in [
+            ([on, off, on], &["flag/a"][..]),
+            ([on, off, edited], &[]),
+            ([on, off, listed], &[]),
+            ([off, off, on], &["flag/a"]),
+            ([on, "{}", on], &["flag/a"]),
+            ([off, edited, off], &["flag/a", "flag/b"]),
+        ] {
+            let [before, now, file] =
+                documents.map(|flags| objects(Format::Flagd, format!(r#"{{"flags": {flags}}}"#).as_bytes()));
+            let found = undone(&[&history(&[OFF])[0]], &before, &now, &file);
+            assert_eq!(Vec::from_iter(found.iter().map(|object| &*object.id)), expected, "{documents:?}");
+        }
+    }
+}

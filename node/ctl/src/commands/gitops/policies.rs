@@ -1,0 +1,225 @@
+//! Compares the rollout policies of a directory, and the choices of its environments, with the cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Write};
+
+use meridian_client::Client;
+use meridian_client::proto::admin::rollout_policy::Stage;
+use meridian_client::proto::admin::{RolloutPolicy, SetRolloutPolicyRequest, UseRolloutPolicyRequest};
+use serde::{Deserialize, Serialize};
+
+use super::cluster::{ClusterState, retry_hint};
+use super::directory::{Directory, POLICY_FILE};
+use crate::commands::history::unified;
+use crate::commands::rollout::policy::summary;
+use crate::error::{CommandError, Kind};
+use crate::output::{Exit, Output};
+use crate::view::line;
+
+/// The built-in policy without stages.
+const NOW: &str = "now";
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct PolicyChanges {
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) policies: Vec<ChangedPolicy>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    policy_choices: Vec<ChangedChoice>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct ChangedPolicy {
+    name: String,
+    now: Option<SavedPolicy>,
+    directory: SavedPolicy,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct ChangedChoice {
+    project: String,
+    environment: String,
+    now: String,
+    directory: String,
+}
+
+/// A policy with all defaults filled in.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct SavedPolicy {
+    stages: Vec<Vec<String>>,
+    bake_ms: u64,
+    confirm: bool,
+    guards: BTreeMap<String, String>,
+    switches_now: bool,
+    limits: BTreeMap<String, u32>,
+}
+
+impl PolicyChanges {
+    /// Also returns the number of policies and choices that match.
+    pub(super) async fn of(
+        client: &Client,
+        state: &ClusterState,
+        directory: &Directory,
+    ) -> Result<(Self, usize), CommandError> {
+        let mut changes = Self::default();
+        for policy in &directory.policies {
+            let name = policy.name.clone();
+            let about = |error| CommandError::from(error).about(&format!("{POLICY_FILE}: [{name}]"));
+            let now = state.policies.get(&name);
+            // An edge that is down must not fail a plan which leaves the stages alone.
+            let force = now.is_some_and(|now| regions(now) == regions(policy));
+            let request = SetRolloutPolicyRequest {
+                policy: Some(policy.clone()),
+                force,
+                validate_only: true,
+                ..Default::default()
+            };
+            let checked = client.set_rollout_policy(request).await.map_err(about)?;
+            let checked = checked.status.and_then(|status| status.policy).unwrap_or_default();
+            if now != Some(&checked) {
+                let (now, directory) = (now.map(SavedPolicy::of), SavedPolicy::of(&checked));
+                changes.policies.push(ChangedPolicy { name, now, directory });
+            }
+        }
+        for (named, chosen) in &directory.choices {
+            let (name, (project, environment)) = (named.to_string(), named.parts());
+            let has_file = directory.configs.iter().any(|file| file.environment == *named);
+            if !has_file && !state.environments.contains_key(&name) {
+                let message =
+                    format!("{project}/project.toml chooses a policy for {name}, which does not exist");
+                return Err(
+                    CommandError::new(Kind::NotFound, message).hint("correct the name, or add its file")
+                );
+            }
+            changes.must_know(state, &name, chosen)?;
+            let now = state.choice(&name).to_owned();
+            if now != *chosen {
+                changes.policy_choices.push(ChangedChoice {
+                    project,
+                    environment,
+                    now,
+                    directory: chosen.clone(),
+                });
+            }
+        }
+        let unchanged = directory.policies.len() + directory.choices.len() - changes.count();
+        Ok((changes, unchanged))
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.policies.len() + self.policy_choices.len()
+    }
+
+    /// The policy of an environment once these changes are made.
+    pub(super) fn policy_of(&self, state: &ClusterState, environment: &str) -> Option<RolloutPolicy> {
+        let choice = self.policy_choices.iter().find(|choice| choice.name() == environment);
+        self.policy(state, choice.map_or(state.choice(environment), |choice| &choice.directory))
+    }
+
+    /// Drops what an earlier run has applied, and returns what else has changed since the plan.
+    pub(super) fn retain_pending(&mut self, state: &ClusterState) -> Vec<String> {
+        let now = |policy: &ChangedPolicy| state.policies.get(&policy.name).map(SavedPolicy::of);
+        self.policies.retain(|policy| now(policy).as_ref() != Some(&policy.directory));
+        self.policy_choices.retain(|choice| state.choice(&choice.name()) != choice.directory);
+        let policies = self.policies.iter().filter(|policy| now(policy) != policy.now);
+        let choices = self.policy_choices.iter().filter(|choice| state.choice(&choice.name()) != choice.now);
+        let choices = choices.map(|choice| format!("{} has chosen another policy", choice.name()));
+        policies.map(|policy| format!("policy {} was changed", policy.name)).chain(choices).collect()
+    }
+
+    pub(super) async fn apply(
+        self,
+        client: &Client,
+        state: &mut ClusterState,
+        output: Output,
+    ) -> Result<(), Exit> {
+        for choice in &self.policy_choices {
+            self.must_know(state, &choice.name(), &choice.directory)?;
+        }
+        for policy in self.policies {
+            // The plan has checked the regions.
+            let request =
+                SetRolloutPolicyRequest { policy: Some(policy.wanted()), force: true, ..Default::default() };
+            for warning in client.set_rollout_policy(request).await.map_err(retry_hint)?.warnings {
+                output.note(&format!("warning: {warning}"));
+            }
+            output.show(&line(policy, |policy, _| describe(&policy.wanted())))?;
+        }
+        for choice in self.policy_choices {
+            state.create_environment(client, &choice.project, &choice.environment).await?;
+            let request = UseRolloutPolicyRequest {
+                project: choice.project.clone(),
+                environment: choice.environment.clone(),
+                policy: choice.directory.clone(),
+                request_id: String::new(),
+            };
+            client.use_rollout_policy(request).await.map_err(retry_hint)?;
+            output.show(&line(choice, |choice, _| {
+                format!("{} uses policy {}", choice.name(), choice.directory)
+            }))?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn text(&self, to: &mut dyn Write) -> io::Result<()> {
+        for policy in &self.policies {
+            writeln!(to, "{} (needs a cluster admin)", describe(&policy.wanted()))?;
+            if let Some(now) = &policy.now {
+                let (now, wanted) = (serde_json::to_vec(now)?, serde_json::to_vec(&policy.directory)?);
+                to.write_all(unified(("the cluster", &now), (POLICY_FILE, &wanted)).as_bytes())?;
+            }
+        }
+        self.policy_choices.iter().try_for_each(|choice| {
+            writeln!(to, "policy of {}: {}, instead of {}", choice.name(), choice.directory, choice.now)
+        })
+    }
+
+    fn policy(&self, state: &ClusterState, name: &str) -> Option<RolloutPolicy> {
+        let planned = self.policies.iter().find(|policy| policy.name == name);
+        planned.map(ChangedPolicy::wanted).or_else(|| state.policies.get(name).cloned())
+    }
+
+    fn must_know(&self, state: &ClusterState, environment: &str, policy: &str) -> Result<(), CommandError> {
+        if policy == NOW || self.policy(state, policy).is_some() {
+            return Ok(());
+        }
+        Err(CommandError::new(
+            Kind::NotFound,
+            format!("{environment} chooses the policy {policy:?}, which does not exist"),
+        )
+        .reason("unknown-policy")
+        .hint(format!("define it in {POLICY_FILE}, and apply that with the token of a cluster admin")))
+    }
+}
+
+pub(super) fn describe(policy: &RolloutPolicy) -> String {
+    format!("policy {}: {}", policy.name, summary(policy))
+}
+
+fn regions(policy: &RolloutPolicy) -> BTreeSet<&String> {
+    policy.stages.iter().flat_map(|stage| &stage.regions).collect()
+}
+
+impl ChangedChoice {
+    fn name(&self) -> String {
+        format!("{}/{}", self.project, self.environment)
+    }
+}
+
+impl SavedPolicy {
+    fn of(policy: &RolloutPolicy) -> Self {
+        let RolloutPolicy { name: _, stages, bake_ms, confirm, guards, switches_now, limits } =
+            policy.clone();
+        let stages = stages.into_iter().map(|stage| stage.regions).collect();
+        let (guards, limits) = (guards.into_iter().collect(), limits.into_iter().collect());
+        Self { stages, bake_ms, confirm, guards, switches_now, limits }
+    }
+}
+
+impl ChangedPolicy {
+    fn wanted(&self) -> RolloutPolicy {
+        let SavedPolicy { stages, bake_ms, confirm, guards, switches_now, limits } = self.directory.clone();
+        let stages = stages.into_iter().map(|regions| Stage { regions }).collect();
+        let (guards, limits) = (guards.into_iter().collect(), limits.into_iter().collect());
+        RolloutPolicy { name: self.name.clone(), stages, bake_ms, confirm, guards, switches_now, limits }
+    }
+}

@@ -208,18 +208,8 @@ impl From<Error> for CommandError {
                         let why = if accepts.any(|it| it.is_policy_check()) { " --reason TEXT" } else { "" };
                         (kind, format!("if that is intended, add `--accept {names}{why}`"))
                     }
-                    "rollout-running" => {
-                        let hint = "`meridian rollout wait PROJECT/ENV` waits for its end, and `publish --replace` \
-                                    aborts it. In an emergency: --now --reason TEXT";
-                        (Kind::VersionConflict, hint.to_owned())
-                    }
-                    "rollout-moved" => {
-                        (Kind::VersionConflict, "look with `meridian rollout status PROJECT/ENV`".to_owned())
-                    }
-                    "reverted-before" => (Kind::DocumentRefused, "if that is intended, add `--again`".to_owned()),
-                    "policy-in-use" => {
-                        (Kind::Failed, "`meridian rollout use PROJECT/ENV NAME` chooses another policy".to_owned())
-                    }
+                    "rollout-running" | "rollout-moved" => (Kind::VersionConflict, String::new()),
+                    "reverted-before" => (Kind::DocumentRefused, String::new()),
                     "lifetime-over" => (Kind::Failed, "pass a lifetime, such as `--expires 7d`".to_owned()),
                     "no-earlier-version" => {
                         let hint = "`meridian history PROJECT/ENV` shows what there is; name a version with `--to`";
@@ -242,7 +232,7 @@ impl From<Error> for CommandError {
                     "not-expired" => "`meridian expired list` shows what there is",
                     "unknown-key" => "`meridian key list` shows what there is",
                     "unknown-operator" => "`meridian operator list` shows what there is",
-                    "unknown-policy" => "`meridian rollout policy show` shows what there is",
+                    "unknown-policy" => "`meridian rollout policy set NAME --stages REGIONS` creates a policy",
                     "unknown-version" => "`meridian history PROJECT/ENV` shows what there is",
                     _ => "`meridian project list` shows the projects, their environments and newest versions",
                 };

@@ -40,9 +40,11 @@ mod outcome;
 mod permission;
 mod projects;
 mod publish;
+mod publish_options;
 mod quotas;
 mod releases;
 mod review;
+mod schedule;
 mod validation;
 
 pub(super) use bodies::Bodies;

@@ -35,6 +35,9 @@ pub(super) const SERVICE: SdkService = SdkService {
 
 const MIN_STAMP_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The version that a rollout has yet to bring to this region. It costs a lookup, so a client has to ask for it.
+const COMING_VERSION: HeaderName = HeaderName::from_static("meridian-coming-version");
+
 pub(super) async fn get_config(caller: &Caller<'_>, body: Bytes) -> Result<Response<GrpcFrame>, Status> {
     let (access, request) = (caller.access, decode::<GetConfigRequest>(body)?);
     if caller.reader.is_none()
@@ -69,6 +72,12 @@ pub(super) async fn get_config(caller: &Caller<'_>, body: Bytes) -> Result<Respo
     let mut response =
         Response::new(GrpcFrame::new(&message, tail.with_fields(encoded_release(&served)), permit));
     announce_encoding(encoder.takes_zstd, &mut response);
+    if caller.headers.contains_key(COMING_VERSION)
+        && let Some(environment) = access.stamper.look().0.directory.environment(&reader.environment)
+        && environment.staged.is_some_and(|staged| staged.from == served.release.version)
+    {
+        response.headers_mut().insert(COMING_VERSION, environment.head.into());
+    }
     Ok(response)
 }
 

@@ -70,7 +70,9 @@ async fn publish_sample(client: &Client, sdk_key: &str) -> Result<(), Error> {
 /// A resumed cluster already has the sample, and refuses each step.
 fn ignore_existing<T>(answer: Result<T, Error>) -> Result<(), Error> {
     match answer {
-        Err(Error::Refused { reason, .. }) if matches!(reason.as_str(), "exists" | "version-conflict") => {
+        Err(Error::Refused { reason, .. })
+            if matches!(reason.as_str(), "exists" | "version-conflict" | "rollout-running") =>
+        {
             Ok(())
         }
         answer => answer.map(drop),

@@ -18,6 +18,7 @@ use tonic::{Request, Status};
 
 use super::change;
 use super::permission::{AdminRequest, Permission};
+use super::publish_options::PublishOptions;
 use super::{Admin, Shared, review};
 use crate::auth::{self, Operator, PermissionError, Reason};
 use crate::grpc::{call, lookup, status};
@@ -36,6 +37,7 @@ pub(super) struct Caller {
     origin: Option<SocketAddr>,
     deadline: Instant,
     pub(super) accepted: Accepted,
+    pub(super) options: PublishOptions,
     pub(super) shared: Arc<Shared>,
 }
 
@@ -46,11 +48,13 @@ impl Admin {
         // The interceptor ran before the body arrived, so the token is checked again below.
         let shown = extensions.get::<Operator>();
         let shown = shown.ok_or_else(|| Status::unauthenticated("administration needs an operator token"))?;
+        let accepted = review::accepted(&metadata);
         let caller = Caller {
             operator: shown.clone(),
             origin: auth::origin(&extensions),
             deadline: Instant::now() + timeout(&metadata)?,
-            accepted: review::accepted(&metadata),
+            options: PublishOptions::parse(&metadata, &accepted)?,
+            accepted,
             shared: self.shared.clone(),
         };
         caller.check_token()?;

@@ -76,6 +76,14 @@ pub(super) fn text(what: &str, given: String) -> Result<String, Status> {
     Ok(given)
 }
 
+/// Validates the reason that an operator must give.
+pub(super) fn reason(given: String) -> Result<String, Status> {
+    if given.trim().is_empty() {
+        return Err(Status::invalid_argument("reason is empty: say why, for the audit log"));
+    }
+    text("reason", given)
+}
+
 /// Validates the lifetime of a key or token.
 pub(super) fn validity(requested_ms: Option<u64>) -> Result<Option<u64>, Status> {
     match requested_ms {

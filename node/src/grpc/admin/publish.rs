@@ -1,6 +1,9 @@
 //! Publishes and rollbacks.
 
+use meridian_client::Published;
 use meridian_model::formats::{Finding, change};
+use meridian_model::rollout::Pace;
+use meridian_model::state::PublishPlan;
 use meridian_model::{EnvironmentRef, Format, Mutation, Outcome, Refusal, Release, Version};
 use meridian_proto::admin::{self, PublishRequest, PublishResponse, RollbackRequest, RollbackResponse};
 use prost::Message as _;
@@ -9,7 +12,9 @@ use tonic::{Code, Response, Status};
 
 use super::caller::Caller;
 use super::change::text;
+use super::publish_options::PublishOptions;
 use super::review::{Candidate, Review};
+use super::schedule;
 use super::validation::{Queue, Valid};
 use crate::grpc::{lookup, status, wire};
 
@@ -42,19 +47,35 @@ impl Caller {
         let expect_version = request.expect_version;
         let candidate = Candidate { at: &at, release: &release, content, expect_version };
         let respond = |release: &Release, findings: &[Finding], revision| {
-            let warnings = self.warnings(&at, release, &[findings, &warnings].concat());
-            Ok(PublishResponse { release: Some(wire::release(release)), warnings, revision })
+            let mut warnings = self.warnings(&at, release, &[findings, &warnings].concat());
+            warnings.extend(self.schedule(&at, release.version));
+            PublishResponse { release: Some(wire::release(release)), warnings, revision }
         };
+        let plan = self.plan(&at, &release, expect_version);
         if request.validate_only {
-            let next_version = self.next_version(&at, expect_version)?;
-            let review = self.compare(queue, &candidate).await?;
+            self.shared.access.ready()?;
+            let plan = plan.map_err(|refusal| status::refusal(&refusal))?;
+            let review = if plan.is_repeat {
+                on_its_way(plan.version)
+            } else {
+                self.compare(queue, &candidate).await?
+            };
             review.check(&at)?;
-            release.version = review.served.map_or(next_version, |(served, _)| served.version);
-            return respond(&release, &review.findings, 0);
+            let begins = plan.policy.filter(|_| review.served.is_none());
+            release.version = review.served.map_or(plan.version, |(served, _)| served.version);
+            let mut response = respond(&release, &review.findings, 0);
+            response.warnings.extend(begins.map(|(_, policy)| schedule::planned(&policy)));
+            return Ok(response);
         }
-        let Review { findings, served } = self.review(change, &candidate).await?;
+        let Review { mut findings, served } = match plan {
+            // Only a leader that has caught up can tell a second run of a pipeline from a retry.
+            Ok(plan) if plan.is_repeat && self.outcome(change.id).await?.0.is_none() => {
+                on_its_way(plan.version)
+            }
+            _ => self.review(change, &candidate).await?,
+        };
         if let Some((served, revision)) = served {
-            return respond(&served, &findings, revision);
+            return Ok(respond(&served, &findings, revision));
         }
         // Lets the log refuse the second of two concurrent publishes. Nodes that know only state version 1
         // ignore the field, and would diverge.
@@ -66,12 +87,14 @@ impl Caller {
             expect_version,
             message,
             keep_format,
-            pace: Default::default(),
-            overrides: Default::default(),
+            pace: self.options.pace.clone(),
+            overrides: self.options.overrides.clone(),
         };
         let committed = change.commit(mutation).await?;
         (release.version, release.time_ms) = published(&committed.outcome)?;
-        respond(&self.as_kept(&at, release), &findings, committed.revision)
+        // The rollout that had this document may have ended before the commit.
+        findings.retain(|it| it.rule != Published::UNCHANGED || *it == change::none(release.version));
+        Ok(respond(&self.as_kept(&at, release), &findings, committed.revision))
     }
 
     pub(super) async fn rollback(
@@ -84,7 +107,7 @@ impl Caller {
         }
         let change = self.change(&request.request_id)?;
         let at = lookup::environment_name(&request.project, &request.environment)?;
-        let message = text("message", request.message)?;
+        let mut message = text("message", request.message)?;
         let expect_version = request.expect_version;
         let kept = |version| {
             lookup::release(&self.handle().catalog().view().directory, &at, version)
@@ -104,10 +127,17 @@ impl Caller {
             // A retry would resolve version 0 differently, so it gets the recorded outcome.
             (0, (Some(first), revision)) => {
                 let release = kept(published(&first)?.0)?;
-                if release.rollback_of.is_none() || release.message != message {
+                if release.rollback_of.is_none() || !release.message.starts_with(&message) {
                     return Err(status::refusal(&Refusal::RequestIdReused));
                 }
                 return respond(&release, &[], revision);
+            }
+            // The log takes version 0 as an abort, and the message as its reason.
+            (0, (None, _)) if self.handle().catalog().view().directory.running_rollout(&at).is_some() => {
+                if message.is_empty() {
+                    message.clone_from(&self.options.overrides.reason);
+                }
+                0
             }
             (0, (None, _)) => self.earlier_version(&at)?,
             (named, _) => named,
@@ -118,7 +148,7 @@ impl Caller {
                 self.review(change, &Candidate { at: &at, release: &release, content, expect_version })
                     .await?
             }
-            // The log refuses it, or knows it as a retry.
+            // The log aborts the rollout, refuses the version, or knows the request as a retry.
             Err(_) => Review::default(),
         };
         if let Some((served, revision)) = served {
@@ -129,7 +159,7 @@ impl Caller {
             to_version,
             expect_version,
             message,
-            overrides: Default::default(),
+            overrides: self.options.overrides.clone(),
         };
         let committed = change.commit(mutation).await?;
         // Only the release names the document. It is gone only after a thousand newer releases.
@@ -158,20 +188,24 @@ impl Caller {
         })
     }
 
-    /// The version that a publish would make, as far as this node knows.
-    fn next_version(&self, at: &EnvironmentRef, expect_version: Option<Version>) -> Result<Version, Status> {
-        let view = self.view()?;
-        let environment =
-            lookup::environment(&view.directory, at).map_err(|unknown| status::refusal(&unknown))?;
-        let head = environment.head;
-        match expect_version {
-            Some(expected) if expected != head => {
-                let conflict =
-                    Refusal::VersionConflict { environment: at.to_string(), current: head, expected };
-                Err(status::refusal(&conflict))
-            }
-            _ => Ok(environment.next_version()),
-        }
+    /// What the log would do with a publish, as far as this node knows.
+    fn plan(
+        &self,
+        at: &EnvironmentRef,
+        release: &Release,
+        expect_version: Option<Version>,
+    ) -> Result<PublishPlan, Refusal> {
+        let directory = &self.handle().catalog().view().directory;
+        lookup::environment(directory, at)?;
+        let PublishOptions { pace, overrides, .. } = &self.options;
+        directory.plan_publish(at, release.digest, release.format, expect_version, pace, overrides)
+    }
+
+    fn schedule(&self, at: &EnvironmentRef, version: Version) -> Option<admin::Finding> {
+        let directory = &self.handle().catalog().view().directory;
+        let wants_hint = self.options.hint && self.options.pace == Pace::Policy;
+        schedule::running(directory, at, version)
+            .or_else(|| wants_hint.then(|| schedule::missing(directory, at))?)
     }
 
     /// The stored release, which differs from the requested one when another operator sent the request first.
@@ -180,6 +214,11 @@ impl Caller {
         let kept = self.handle().catalog().view().directory.release(at, request.version).cloned();
         kept.map_or(request, |kept| Release::clone(&kept))
     }
+}
+
+/// The review of a document that the running rollout has. It passed the checks when that began.
+fn on_its_way(version: Version) -> Review {
+    Review { findings: vec![change::none(version)], ..Review::default() }
 }
 
 fn published(outcome: &Outcome) -> Result<(Version, u64), Status> {

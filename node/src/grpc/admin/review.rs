@@ -100,6 +100,7 @@ impl Caller {
         let (Some(environment), Some(newest)) = (environment, newest) else { return Ok(Review::default()) };
         if (newest.digest, newest.format) == (release.digest, release.format)
             && environment.served.is_everywhere(newest.version)
+            && environment.staged.is_none()
             && !environment.is_cut()
         {
             return Ok(Review {

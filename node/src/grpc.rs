@@ -99,6 +99,9 @@ const MAX_SDK_REQUEST_BYTES: usize = 16 << 10;
 /// The default limit of clients. Fits the largest document with its release.
 pub(crate) const MAX_RESPONSE_BYTES: usize = 4 << 20;
 
+/// What the client library takes. The references of one object can be longer than their document.
+const MAX_ADMIN_RESPONSE_BYTES: usize = 16 << 20;
+
 pub const PROTOCOL: Protocol = Protocol {
     // For browsers.
     http1: true,
@@ -158,7 +161,7 @@ pub fn service(services: Services) -> anyhow::Result<Calls> {
         Backend::Member(handle) => {
             let admin = AdminServiceServer::new(admin::Admin::new(handle, access.clone()))
                 .max_decoding_message_size(MAX_UPLOAD_BYTES)
-                .max_encoding_message_size(MAX_RESPONSE_BYTES);
+                .max_encoding_message_size(MAX_ADMIN_RESPONSE_BYTES);
             routes.add_service(InterceptedService::new(bodies.guard(admin), interceptor))
         }
         Backend::Edge(_, followed) => routes.add_service(edge_admin_stub::EdgeAdminStub(followed)),

@@ -15,6 +15,7 @@
 //! | [`observability`] | metrics, traces, service levels and host status |
 //! | [`listener`] | connections and their limits |
 //! | [`lifecycle`] | serving state and health |
+//! | [`objects`] | indexes of documents, and kept answers about their objects |
 //! | [`render`] | content codings, patches and their cache |
 //! | `counters` | keeps events, service levels and last uses across restarts |
 //! | [`config`] | settings |
@@ -33,6 +34,7 @@ pub mod grpc;
 pub mod http;
 pub mod lifecycle;
 pub mod listener;
+pub mod objects;
 pub mod observability;
 pub mod protocols;
 pub mod reads;

@@ -7,6 +7,7 @@ pub(crate) mod cluster;
 pub(crate) mod events;
 mod expired;
 pub(crate) mod id_lists;
+mod objects;
 pub(crate) mod operators;
 pub(crate) mod publish_options;
 pub(crate) mod quota;

@@ -50,21 +50,24 @@ impl Caller {
         M: Clone + Send + Sync + 'static,
         T: Send + 'static,
     {
-        self.follow_leader(effect, Duration::ZERO, any_request(message, send)).await.map(downcast)
+        self.follow_leader(effect, self.deadline, Duration::ZERO, any_request(message, send))
+            .await
+            .map(downcast)
     }
 
     /// Each attempt gets `extra` time, for a large request.
     pub(crate) async fn follow_leader(
         &self,
         effect: Effect<'_>,
+        deadline: Duration,
         extra: Duration,
         request: AnyRequest,
     ) -> Result<AnyResponse, Error> {
         let mut call = match effect {
             Effect::None | Effect::Change(_) => {
-                Call::new(self.deadline, self.attempt_timeout.saturating_add(extra))
+                Call::new(deadline, self.attempt_timeout.saturating_add(extra))
             }
-            Effect::State | Effect::Step => Call::new(self.deadline, self.deadline),
+            Effect::State | Effect::Step => Call::new(deadline, deadline),
         };
         let mut rotation = Rotation::default();
         let mut hints_in_a_row = 0;

@@ -9,16 +9,23 @@ use crate::tls;
 
 /// Refusal reasons that a node gives before the change reaches the log.
 const REFUSED_BEFORE_LOG: &[&str] = &[
+    "ambiguous-object",
     "configured-operator",
     "edge",
     "format-change",
     "invalid-document",
     "invalid-policy",
     "no-rollout",
+    "no-switch",
     "none-would-serve",
+    "nothing-published",
+    "object-conflict",
+    "object-referenced",
     "policy-in-use",
+    "too-many-objects",
     "unaccepted-change",
     "unknown-node",
+    "unknown-object",
     "unknown-region",
 ];
 

@@ -7,8 +7,8 @@ use clap::Subcommand;
 
 use crate::commands::drain::Goal;
 use crate::commands::{
-    drain, drill, events, expired, get, gitops, history, id_lists, journal, keys, members, operators,
-    outcome, placement, projects, publish, quota, rollout, slo, status,
+    drain, drill, events, expired, get, gitops, history, id_lists, journal, keys, members, objects,
+    operators, outcome, placement, projects, publish, quota, rollout, slo, status,
 };
 use crate::exit::examples;
 use crate::global::Global;
@@ -111,6 +111,10 @@ pub enum Command {
     /// `meridian help rollouts` shows how to set up a first policy.
     #[command(subcommand)]
     Rollout(rollout::RolloutCommand),
+
+    /// Find, switch and edit single flags, gates and other objects, and show what refers to them
+    #[command(subcommand, visible_alias = "flag")]
+    Object(objects::ObjectCommand),
 
     /// Change and show the ID lists that Statsig's rules refer to
     #[command(subcommand)]
@@ -248,6 +252,7 @@ async fn dispatch(global: Global, command: Command, output: Output) -> Result<()
         }
         Command::Rollback(args) => publish::rollback(client, args, output).await,
         Command::Rollout(command) => rollout::run(client, command, output).await,
+        Command::Object(command) => objects::run(client, command, output).await,
         Command::List(command) => id_lists::run(client, command, output).await,
         Command::Plan(args) => gitops::plan(client, args, output).await,
         Command::Apply(args) => gitops::apply(client, args, output).await,

@@ -13,6 +13,7 @@ pub(crate) mod journal;
 pub(crate) mod keys;
 mod last_use;
 pub(crate) mod members;
+pub(crate) mod objects;
 pub(crate) mod operators;
 pub(crate) mod outcome;
 pub(crate) mod placement;

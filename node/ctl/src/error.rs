@@ -189,6 +189,13 @@ impl From<Error> for CommandError {
                         (Kind::VersionConflict, hint)
                     }
                     "id-list-conflict" => (Kind::VersionConflict, "repeat the command, or plan again".to_owned()),
+                    "object-conflict" => {
+                        (Kind::VersionConflict, "get the objects again with `meridian object get`, and redo the edit".to_owned())
+                    }
+                    "object-referenced" => {
+                        let hint = "delete them together, or change the others first; `meridian object refs` lists all";
+                        (Kind::Failed, hint.to_owned())
+                    }
                     "mass-removal" => (Kind::DocumentRefused, "`--accept removed` accepts it".to_owned()),
                     "placement-conflict" => {
                         (Kind::VersionConflict, "look with `meridian placement show`, then repeat".to_owned())
@@ -231,6 +238,7 @@ impl From<Error> for CommandError {
                     "unknown-id-list" => "`meridian list show PROJECT/ENV` shows what there is",
                     "not-expired" => "`meridian expired list` shows what there is",
                     "unknown-key" => "`meridian key list` shows what there is",
+                    "unknown-object" => "`meridian object list PROJECT/ENV` shows what there is; a new id is TYPE/NAME",
                     "unknown-operator" => "`meridian operator list` shows what there is",
                     "unknown-policy" => "`meridian rollout policy set NAME --stages REGIONS` creates a policy",
                     "unknown-version" => "`meridian history PROJECT/ENV` shows what there is",

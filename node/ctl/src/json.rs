@@ -1,11 +1,13 @@
 //! The JSON output of commands, for the console and the node's HTTP routes.
 
 use meridian_client::proto::admin::{
-    ClusterStatusResponse, Diagnosis, GetServiceLevelsResponse, LiveEvent, Rollout,
+    ChangeObjectsRequest, ChangeObjectsResponse, ClusterStatusResponse, Diagnosis, GetServiceLevelsResponse,
+    ListObjectsResponse, ListReferencesResponse, LiveEvent, Object, Rollout,
 };
 use serde::Serialize;
 use serde_json::Value;
 
+use crate::commands::objects::{change, questions};
 use crate::commands::{doctor, events, rollout, slo, status};
 use crate::error::Kind;
 
@@ -27,6 +29,21 @@ pub fn event(event: LiveEvent) -> Value {
 /// As an item of `meridian rollout status`.
 pub fn rollout(rollout: Rollout) -> Value {
     value(&rollout::status::Rollout::from(rollout))
+}
+
+/// As `meridian object list`.
+pub fn objects(answer: ListObjectsResponse) -> Value {
+    value(&questions::Objects::from(answer))
+}
+
+/// As `meridian object refs`, with the object.
+pub fn object(object: Object, references: ListReferencesResponse) -> Value {
+    value(&questions::References::new(Some(object), references))
+}
+
+/// As `meridian object set`.
+pub fn object_change(request: &ChangeObjectsRequest, answer: ChangeObjectsResponse) -> Value {
+    value(&change::Answer::new(request, answer))
 }
 
 /// The body of `GET /slo`, as `meridian slo` prints it.

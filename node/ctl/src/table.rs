@@ -20,7 +20,8 @@ pub(crate) fn write_table<T>(
     table.write(to)
 }
 
-/// Rows under a heading. Control characters in cells are escaped.
+/// Rows under a heading, which the default lacks. Control characters in cells are escaped.
+#[derive(Default)]
 pub struct Table {
     rows: Vec<Vec<String>>,
 }
@@ -37,7 +38,7 @@ impl Table {
     pub fn write(&self, to: &mut dyn Write) -> io::Result<()> {
         let cells = |column: usize| self.rows.iter().filter_map(move |row| row.get(column));
         let width = |column| cells(column).map(|cell| cell.chars().count()).max().unwrap_or(0);
-        let widths: Vec<usize> = (0..self.rows[0].len()).map(width).collect();
+        let widths: Vec<usize> = (0..self.rows.first().map_or(0, Vec::len)).map(width).collect();
         for row in &self.rows {
             let cells = row.iter().zip(&widths).map(|(cell, &width)| format!("{cell:width$}"));
             writeln!(to, "{}", cells.collect::<Vec<_>>().join("  ").trim_end())?;

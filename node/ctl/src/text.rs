@@ -3,13 +3,32 @@
 use std::borrow::Cow;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Escapes control characters, so that untrusted text cannot control the terminal.
+/// Escapes control characters and direction marks, so that untrusted text cannot control the terminal.
 pub(crate) fn clean(text: &str) -> Cow<'_, str> {
-    if !text.contains(char::is_control) {
+    if !text.contains(is_unsafe) {
         return Cow::Borrowed(text);
     }
-    let escaped = |c: char| if c.is_control() { c.escape_default().to_string() } else { c.to_string() };
+    let escaped = |c: char| if is_unsafe(c) { c.escape_default().to_string() } else { c.to_string() };
     Cow::Owned(text.chars().map(escaped).collect())
+}
+
+/// Like [`clean`] for JSON that is indented with spaces. It keeps its value.
+pub(crate) fn clean_json(json: &str) -> String {
+    let mut cleaned = String::with_capacity(json.len());
+    for c in json.chars() {
+        if is_unsafe(c) && c != '\n' {
+            cleaned += &format!("\\u{:04x}", u32::from(c))
+        } else {
+            cleaned.push(c)
+        }
+    }
+    cleaned
+}
+
+/// Control characters, Unicode's `Bidi_Control`, and the separators of lines and paragraphs.
+fn is_unsafe(c: char) -> bool {
+    c.is_control()
+        || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// Formats an age in one unit; `-` for never. A future time is `now`, because clocks differ slightly.

@@ -35,6 +35,7 @@ mod id_lists;
 mod keys;
 mod last_use;
 mod members;
+mod objects;
 mod operators;
 mod outcome;
 mod permission;
@@ -61,6 +62,7 @@ struct Shared {
     /// Bounds the validation of dry runs, apart from that of publishes.
     dry_runs: Arc<Semaphore>,
     waiting_dry_runs: Shares<meridian_model::KeyId>,
+    turns: objects::Turns,
     /// Bounds concurrent backups, which load the disk and the network.
     backups: Arc<Semaphore>,
     /// Bounds event streams, each of which queries every node once a second.
@@ -99,6 +101,7 @@ impl Admin {
                 checks,
                 dry_runs,
                 waiting_dry_runs: Shares::new(),
+                turns: Default::default(),
                 backups,
                 tails,
             }),
@@ -212,6 +215,14 @@ calls! {
         |_caller, _| Err(Status::unimplemented("list_rollouts"));
     change_rollout(ChangeRolloutRequest) -> ChangeRolloutResponse:
         |_caller, _| Err(Status::unimplemented("change_rollout"));
+    list_objects(ListObjectsRequest) -> ListObjectsResponse:
+        |caller, asked| caller.list_objects(asked).await;
+    get_objects(GetObjectsRequest) -> GetObjectsResponse:
+        |caller, asked| caller.get_objects(asked).await;
+    list_references(ListReferencesRequest) -> ListReferencesResponse:
+        |caller, asked| caller.list_references(asked).await;
+    change_objects(ChangeObjectsRequest) -> ChangeObjectsResponse:
+        |caller, asked| caller.change_objects(asked).await;
     change_id_list(ChangeIdListRequest) -> IdListChanged: |caller, asked| caller.change_id_list(asked).await;
     delete_id_list(DeleteIdListRequest) -> IdListChanged: |caller, asked| caller.delete_id_list(asked).await;
     list_id_lists(ListIdListsRequest) -> ListIdListsResponse:

@@ -5,6 +5,7 @@ pub(crate) const STREAM_AGE: &str = "STREAM_AGE";
 
 meridian_model::names! {
     ABANDONED = "abandoned";
+    AMBIGUOUS_OBJECT = "ambiguous-object";
     BACKUP_UNDER_WAY = "backup-under-way";
     CANNOT_LEAD = "cannot-lead";
     CHANGE_UNDER_WAY = "change-under-way";
@@ -24,9 +25,12 @@ meridian_model::names! {
     MEMBER_RULES = "member-rules";
     NO_EARLIER_VERSION = "no-earlier-version";
     NO_MAJORITY = "no-majority";
+    NO_SWITCH = "no-switch";
     NONE_WOULD_SERVE = "none-would-serve";
     NOT_EXPIRED = "not-expired";
     NOTHING_PUBLISHED = "nothing-published";
+    OBJECT_CONFLICT = "object-conflict";
+    OBJECT_REFERENCED = "object-referenced";
     OTHER_DRILL = "other-drill";
     PLACEMENT_CONFLICT = "placement-conflict";
     POLICY_IN_USE = "policy-in-use";
@@ -34,11 +38,13 @@ meridian_model::names! {
     REVERTED_BEFORE = "reverted-before";
     ROLLOUT_MOVED = "rollout-moved";
     ROLLOUT_RUNNING = "rollout-running";
+    TOO_MANY_OBJECTS = "too-many-objects";
     UNACCEPTED_CHANGE = "unaccepted-change";
     UNKNOWN_ENVIRONMENT = "unknown-environment";
     UNKNOWN_ID_LIST = "unknown-id-list";
     UNKNOWN_KEY = "unknown-key";
     UNKNOWN_NODE = "unknown-node";
+    UNKNOWN_OBJECT = "unknown-object";
     UNKNOWN_OPERATOR = "unknown-operator";
     UNKNOWN_POLICY = "unknown-policy";
     UNKNOWN_PROJECT = "unknown-project";

@@ -265,7 +265,7 @@ pub(super) fn unaccepted(at: &meridian_model::EnvironmentRef, errors: &[Finding]
     with_findings(Code::FailedPrecondition, reason, text, errors)
 }
 
-fn with_findings(code: Code, reason: &str, text: String, findings: &[Finding]) -> Status {
+pub(super) fn with_findings(code: Code, reason: &str, text: String, findings: &[Finding]) -> Status {
     let (reason, findings) = (reason.to_owned(), fitting(findings));
     refused(code, text, admin::Refusal { reason, findings, current_version: 0 })
 }

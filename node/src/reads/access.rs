@@ -13,6 +13,7 @@ use crate::admission::Admission;
 use crate::auth::{Auth, Holder, Reason};
 use crate::events::Events;
 use crate::lifecycle::{Health, NotServingError};
+use crate::objects::Objects;
 use crate::observability::telemetry::Requests;
 use crate::reads::consistency::{Consistency, ConsistencyChecker, ConsistencyError, Stamp, Stamper};
 use crate::reads::streams::{StreamPermit, Streams};
@@ -27,6 +28,7 @@ pub struct Access {
     pub checker: ConsistencyChecker,
     pub admission: Admission,
     pub events: Events,
+    pub objects: Objects,
     pub renderings: Renderings,
     pub streams: Arc<Streams>,
     pub requests: Requests,

@@ -15,6 +15,7 @@ use crate::events::{self, Events};
 use crate::grpc::{self, Backend};
 use crate::lifecycle::{Health, ServingState};
 use crate::listener::{self, ConnectionLimits, Protocol};
+use crate::objects::Objects;
 use crate::observability::metrics::{Metrics, Pusher, Pushes};
 use crate::observability::telemetry::{self, Export, Requests};
 use crate::reads::access::Access;
@@ -43,6 +44,7 @@ pub struct Frontend {
     consistency_metrics: consistency::Metrics,
     listener_metrics: listener::Metrics,
     denials: Denials,
+    objects: Objects,
     renderings: Renderings,
 }
 
@@ -74,6 +76,7 @@ impl Frontend {
             pushes: Pushes::register(registry),
             consistency_metrics: consistency::Metrics::register(registry),
             listener_metrics: listener::Metrics::register(registry),
+            objects: Objects::register(registry),
             denials: Denials::register(registry),
             renderings,
             export: collector
@@ -137,6 +140,7 @@ impl Frontend {
             stamper,
             admission: self.admission.clone(),
             events: Events::new(replica.node_id(), self.event_metrics.clone()),
+            objects: self.objects.clone(),
             renderings: self.renderings.clone(),
             streams: self.streams.clone(),
             requests: self.requests.clone(),

@@ -121,6 +121,13 @@ fn table(key_id: &str, operator_id: &str) -> Vec<Row> {
         row!("ListRollouts" list_rollouts Reader Any ListRolloutsRequest::default()),
         row!("ListRollouts" list_rollouts Reader Shop ListRolloutsRequest { project: shop(), ..Default::default() }),
         row!("ChangeRollout" change_rollout Publisher Shop ChangeRolloutRequest { project: shop(), ..Default::default() }),
+        row!("ListObjects" list_objects Reader Shop ListObjectsRequest { project: shop(), ..Default::default() }),
+        row!("GetObjects" get_objects Reader Shop GetObjectsRequest { project: shop(), ..Default::default() }),
+        row!("ListReferences" list_references Reader Shop ListReferencesRequest { project: shop(), ..Default::default() }),
+        row!("ChangeObjects" change_objects Publisher Shop ChangeObjectsRequest { project: shop(), ..Default::default() }),
+        row!("ChangeObjects" change_objects Reader Shop ChangeObjectsRequest {
+            project: shop(), validate_only: true, ..Default::default()
+        }),
         row!("ChangeIdList" change_id_list Publisher Shop ChangeIdListRequest { project: shop(), ..Default::default() }),
         row!("DeleteIdList" delete_id_list Publisher Shop DeleteIdListRequest { project: shop(), ..Default::default() }),
         row!("ListIdLists" list_id_lists Reader Shop ListIdListsRequest { project: shop(), environment: live() }),

@@ -503,6 +503,246 @@ pub struct PublishResponse {
     pub revision: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Object {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// Statsig's `entity`, or else the type.
+    #[prost(string, tag = "2")]
+    pub kind: ::prost::alloc::string::String,
+    /// Hex SHA-256 of its text and its conditions.
+    #[prost(string, tag = "3")]
+    pub digest: ::prost::alloc::string::String,
+    /// Absent: it has no switch.
+    #[prost(bool, optional, tag = "4")]
+    pub enabled: ::core::option::Option<bool>,
+    #[prost(string, repeated, tag = "5")]
+    pub targets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The number of objects that refer to it.
+    #[prost(uint32, tag = "6")]
+    pub referrers: u32,
+    /// Indented JSON, with each condition in its place.
+    #[prost(bytes = "bytes", tag = "7")]
+    pub text: ::prost::bytes::Bytes,
+    /// Its switch where a rollout has not arrived, if that differs.
+    #[prost(bool, optional, tag = "8")]
+    pub elsewhere: ::core::option::Option<bool>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Reference {
+    #[prost(string, tag = "1")]
+    pub from: ::prost::alloc::string::String,
+    /// Such as `passes`, `fails` or `uses`.
+    #[prost(string, tag = "2")]
+    pub connection: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub to: ::prost::alloc::string::String,
+    /// The JSON path of the field that makes it.
+    #[prost(string, tag = "4")]
+    pub path: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListObjectsRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub environment: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub version: u64,
+    #[prost(string, tag = "4")]
+    pub r#type: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub kind: ::prost::alloc::string::String,
+    /// A part of the id, in any letter case.
+    #[prost(string, tag = "6")]
+    pub contains: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub target: ::prost::alloc::string::String,
+    #[prost(bool, optional, tag = "8")]
+    pub enabled: ::core::option::Option<bool>,
+    /// At most this many; 0 means 200. At most 1000.
+    #[prost(uint32, tag = "9")]
+    pub limit: u32,
+    /// The last id of the page before.
+    #[prost(string, tag = "10")]
+    pub after: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListObjectsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub release: ::core::option::Option<super::super::config::v1::Release>,
+    /// By id, without texts.
+    #[prost(message, repeated, tag = "2")]
+    pub objects: ::prost::alloc::vec::Vec<Object>,
+    #[prost(bool, tag = "3")]
+    pub more: bool,
+    /// The matches on all pages.
+    #[prost(uint32, tag = "4")]
+    pub total: u32,
+    /// The regions that the release has reached. Empty unless its rollout is before the last stage.
+    #[prost(string, repeated, tag = "5")]
+    pub regions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The first 1000 kinds and targets of the whole document.
+    #[prost(string, repeated, tag = "6")]
+    pub kinds: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "7")]
+    pub targets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetObjectsRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub environment: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub version: u64,
+    /// At most 1000.
+    #[prost(string, repeated, tag = "4")]
+    pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetObjectsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub release: ::core::option::Option<super::super::config::v1::Release>,
+    #[prost(message, repeated, tag = "2")]
+    pub objects: ::prost::alloc::vec::Vec<Object>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListReferencesRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub environment: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub version: u64,
+    /// Also `target/NAME` or `list/NAME`.
+    #[prost(string, tag = "4")]
+    pub id: ::prost::alloc::string::String,
+    /// Empty: all.
+    #[prost(string, tag = "5")]
+    pub connection: ::prost::alloc::string::String,
+    /// Also the references of the objects that were found, and so on.
+    #[prost(bool, tag = "6")]
+    pub indirect: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListReferencesResponse {
+    #[prost(message, optional, tag = "1")]
+    pub release: ::core::option::Option<super::super::config::v1::Release>,
+    #[prost(message, repeated, tag = "2")]
+    pub to_it: ::prost::alloc::vec::Vec<Reference>,
+    #[prost(message, repeated, tag = "3")]
+    pub from_it: ::prost::alloc::vec::Vec<Reference>,
+    /// The id that was asked for, with its type.
+    #[prost(string, tag = "4")]
+    pub id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ChangeObjectsRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub environment: ::prost::alloc::string::String,
+    /// 1 to 10,000.
+    #[prost(message, repeated, tag = "3")]
+    pub changes: ::prost::alloc::vec::Vec<ObjectChange>,
+    /// Compare-and-set: each named object must be as in this version. 0 compares nothing.
+    #[prost(uint64, tag = "4")]
+    pub based_on_version: u64,
+    #[prost(string, tag = "5")]
+    pub message: ::prost::alloc::string::String,
+    /// Dry run. Any member answers it, also to a reader.
+    #[prost(bool, tag = "6")]
+    pub validate_only: bool,
+    #[prost(string, tag = "7")]
+    pub request_id: ::prost::alloc::string::String,
+    /// The format of an environment's first release.
+    #[prost(enumeration = "super::super::config::v1::Format", tag = "8")]
+    pub format: i32,
+    /// Changes all regions at once, for this reason. A running rollout goes on with the change.
+    #[prost(string, tag = "9")]
+    pub now_reason: ::prost::alloc::string::String,
+    /// The checks to override, each by the last part of its rule.
+    #[prost(string, repeated, tag = "11")]
+    pub accept: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Allows the document that the last revert took away. Switches never need it.
+    #[prost(bool, tag = "12")]
+    pub again: bool,
+    /// The reason for `accept` and `again`.
+    #[prost(string, tag = "13")]
+    pub reason: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ObjectChange {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(oneof = "object_change::Change", tags = "2, 3, 4, 5, 6")]
+    pub change: ::core::option::Option<object_change::Change>,
+}
+/// Nested message and enum types in `ObjectChange`.
+pub mod object_change {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Change {
+        /// JSON. `null` deletes the object.
+        #[prost(bytes, tag = "2")]
+        Put(::prost::bytes::Bytes),
+        /// A JSON merge patch (RFC 7396).
+        #[prost(bytes, tag = "3")]
+        Merge(::prost::bytes::Bytes),
+        #[prost(bool, tag = "4")]
+        Enabled(bool),
+        #[prost(bool, tag = "5")]
+        Delete(bool),
+        /// Deletes an object that this version lacks. A request names at most four versions.
+        #[prost(uint64, tag = "6")]
+        AsInVersion(u64),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ChangeObjectsResponse {
+    /// Absent: all of it was so already. During a rollout, the lowest version that a region serves with the change.
+    #[prost(message, optional, tag = "1")]
+    pub release: ::core::option::Option<super::super::config::v1::Release>,
+    #[prost(message, repeated, tag = "2")]
+    pub changed: ::prost::alloc::vec::Vec<Changed>,
+    #[prost(message, repeated, tag = "3")]
+    pub warnings: ::prost::alloc::vec::Vec<Finding>,
+    /// A unified diff for each object, up to 256 KiB.
+    #[prost(string, tag = "4")]
+    pub diff: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "5")]
+    pub revision: u64,
+    #[prost(message, repeated, tag = "6")]
+    pub targets: ::prost::alloc::vec::Vec<Reached>,
+    /// The version for `expect_version` and `based_on_version`.
+    #[prost(uint64, tag = "7")]
+    pub newest_version: u64,
+    /// If the change begins a rollout: the bake time until all regions have it, and until the rollout ends.
+    #[prost(uint64, tag = "8")]
+    pub everywhere_in_ms: u64,
+    #[prost(uint64, tag = "9")]
+    pub blocks_for_ms: u64,
+    /// For people: the rollout that begins, or the one that goes on.
+    #[prost(string, tag = "10")]
+    pub rollout: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Changed {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// For people, such as `all users get false`.
+    #[prost(string, tag = "2")]
+    pub effect: ::prost::alloc::string::String,
+}
+/// A target application that a change reaches.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Reached {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The number of SDK keys that get another payload.
+    #[prost(uint32, tag = "2")]
+    pub keys: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListReleasesRequest {
     #[prost(string, tag = "1")]
     pub project: ::prost::alloc::string::String,
@@ -2736,6 +2976,113 @@ pub mod admin_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Questions about the objects in a document, such as gates and flags. Any member answers. An id is `TYPE/NAME`,
+        /// or `NAME` if only one object has it. `version` 0 means the newest that the node has.
+        pub async fn list_objects(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListObjectsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListObjectsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v1.AdminService/ListObjects",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("meridian.admin.v1.AdminService", "ListObjects"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn get_objects(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetObjectsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetObjectsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v1.AdminService/GetObjects",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("meridian.admin.v1.AdminService", "GetObjects"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The answer is complete, or the call fails.
+        pub async fn list_references(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListReferencesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListReferencesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v1.AdminService/ListReferences",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("meridian.admin.v1.AdminService", "ListReferences"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Changes objects in one release, or not at all. After `version-conflict` and `rollout-moved`, ask again with a new
+        /// request id.
+        pub async fn change_objects(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ChangeObjectsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ChangeObjectsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v1.AdminService/ChangeObjects",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("meridian.admin.v1.AdminService", "ChangeObjects"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Changes an ID list as a whole or not at all. Creates a missing list, unless `removed` has ids.
         pub async fn change_id_list(
             &mut self,
@@ -3419,6 +3766,39 @@ pub mod admin_service_server {
             request: tonic::Request<super::ChangeRolloutRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ChangeRolloutResponse>,
+            tonic::Status,
+        >;
+        /// Questions about the objects in a document, such as gates and flags. Any member answers. An id is `TYPE/NAME`,
+        /// or `NAME` if only one object has it. `version` 0 means the newest that the node has.
+        async fn list_objects(
+            &self,
+            request: tonic::Request<super::ListObjectsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListObjectsResponse>,
+            tonic::Status,
+        >;
+        async fn get_objects(
+            &self,
+            request: tonic::Request<super::GetObjectsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetObjectsResponse>,
+            tonic::Status,
+        >;
+        /// The answer is complete, or the call fails.
+        async fn list_references(
+            &self,
+            request: tonic::Request<super::ListReferencesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListReferencesResponse>,
+            tonic::Status,
+        >;
+        /// Changes objects in one release, or not at all. After `version-conflict` and `rollout-moved`, ask again with a new
+        /// request id.
+        async fn change_objects(
+            &self,
+            request: tonic::Request<super::ChangeObjectsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ChangeObjectsResponse>,
             tonic::Status,
         >;
         /// Changes an ID list as a whole or not at all. Creates a missing list, unless `removed` has ids.
@@ -4845,6 +5225,186 @@ pub mod admin_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ChangeRolloutSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v1.AdminService/ListObjects" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListObjectsSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::ListObjectsRequest>
+                    for ListObjectsSvc<T> {
+                        type Response = super::ListObjectsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListObjectsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::list_objects(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListObjectsSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v1.AdminService/GetObjects" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetObjectsSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::GetObjectsRequest>
+                    for GetObjectsSvc<T> {
+                        type Response = super::GetObjectsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetObjectsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::get_objects(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetObjectsSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v1.AdminService/ListReferences" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListReferencesSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::ListReferencesRequest>
+                    for ListReferencesSvc<T> {
+                        type Response = super::ListReferencesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListReferencesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::list_references(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListReferencesSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v1.AdminService/ChangeObjects" => {
+                    #[allow(non_camel_case_types)]
+                    struct ChangeObjectsSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::ChangeObjectsRequest>
+                    for ChangeObjectsSvc<T> {
+                        type Response = super::ChangeObjectsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ChangeObjectsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::change_objects(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ChangeObjectsSvc(inner);
                         let codec = crate::codec::Prost::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

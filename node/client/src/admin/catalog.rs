@@ -17,7 +17,7 @@ use crate::stubs::Stubs;
 use crate::{Client, Published, StoredRelease};
 
 /// Metadata that keeps a dry run out of the node's byte budget for publishes.
-const DRY_RUN: &str = "meridian-dry-run";
+pub(super) const DRY_RUN: &str = "meridian-dry-run";
 
 /// Metadata with a warning of a rollback.
 const WARNING: &str = "meridian-warning-bin";

@@ -115,7 +115,7 @@ impl Client {
             let extra = Duration::from_micros((message.added.len() + message.removed.len()) as u64);
             let send = |stubs: Stubs, request| async move { stubs.admin().change_id_list(request).await };
             self.caller
-                .follow_leader(Effect::Change(&id), extra, any_request(message, send))
+                .follow_leader(Effect::Change(&id), self.caller.deadline, extra, any_request(message, send))
                 .await
                 .map(downcast)
         })

@@ -401,6 +401,10 @@ admin_service! {
     use_rollout_policy(UseRolloutPolicyRequest, id request_id) -> UseRolloutPolicyResponse = Default::default();
     list_rollouts(ListRolloutsRequest) -> ListRolloutsResponse = Default::default();
     change_rollout(ChangeRolloutRequest, id request_id) -> ChangeRolloutResponse = Default::default();
+    list_objects(ListObjectsRequest) -> ListObjectsResponse = Default::default();
+    get_objects(GetObjectsRequest) -> GetObjectsResponse = Default::default();
+    list_references(ListReferencesRequest) -> ListReferencesResponse = Default::default();
+    change_objects(ChangeObjectsRequest, id request_id) -> ChangeObjectsResponse = Default::default();
     change_id_list(ChangeIdListRequest, id request_id) -> IdListChanged = Default::default();
     delete_id_list(DeleteIdListRequest, id request_id) -> IdListChanged = Default::default();
     list_id_lists(ListIdListsRequest) -> ListIdListsResponse = Default::default();

@@ -12,7 +12,7 @@ use crate::format::format_name;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::table::Column;
-use crate::text::{age, clean, short, size};
+use crate::text::{age, clean, clean_json, short, size};
 use crate::view::{View, list};
 
 const MAX_PAGE_RELEASES: u32 = 1_000;
@@ -189,7 +189,7 @@ pub(crate) fn unified(from: (&str, &[u8]), to: (&str, &[u8])) -> String {
 fn formatted(document: &[u8]) -> String {
     let formatted = serde_json::from_slice::<serde_json::Value>(document)
         .and_then(|value| serde_json::to_string_pretty(&value))
-        .map(|text| text + "\n");
+        .map(|text| clean_json(&text) + "\n");
     formatted.unwrap_or_else(|_| String::from_utf8_lossy(document).into_owned())
 }
 

@@ -10,7 +10,7 @@ use meridian_client::{Accept, Client, Error, Options, PublishOptions, Published}
 use serde::Serialize;
 
 use super::history::Release;
-use super::rollout::wait::{WaitArgs, Waited};
+use super::rollout::wait::WaitArgs;
 use crate::error::FindingView;
 use crate::flags::{self, Retry, or_empty};
 use crate::format::DocumentFormat;
@@ -261,29 +261,7 @@ impl Change {
         if let Some(hint) = &self.hint {
             output.note(&format!("hint: {}", clean(hint)));
         }
-        let Some(wait) = wait.requested() else { return output.show(&self) };
-        if output.is_text() {
-            // The wait decides the exit code, even if stdout is closed.
-            let _ = output.show(&self);
-        }
-        let published = format!("{at} version {} is published, but the wait failed", self.version);
-        let waited =
-            wait.follow(client, at, self.version, output).await.map_err(|error| error.about(&published))?;
-        waited.show_as(&AwaitedChange { change: self, wait: &waited }, output)
-    }
-}
-
-/// One line of JSON for both results. The text of the change comes before the wait.
-#[derive(Serialize)]
-struct AwaitedChange<'a> {
-    #[serde(flatten)]
-    change: Change,
-    wait: &'a Waited,
-}
-
-impl View for AwaitedChange<'_> {
-    fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        self.wait.text(now_ms, to)
+        wait.show_and_wait(client, at, self.version, &self, output).await
     }
 }
 

@@ -10,7 +10,7 @@ use meridian_proto::admin::*;
 use crate::auth::{self, PermissionError};
 
 /// The calls that carry megabytes.
-pub(super) const UPLOADS: &[&str] = &["Publish", "ChangeIdList"];
+pub(super) const UPLOADS: &[&str] = &["Publish", "ChangeIdList", "ChangeObjects"];
 
 /// A role and its scope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +65,7 @@ macro_rules! table {
         /// Refuses a token whose role suffices for no request of this method. An empty request needs the
         /// least role, except for a dry run.
         pub(super) fn check_role(operator: &auth::Operator, method: &str) -> Result<(), PermissionError> {
-            if matches!(method, "Publish" | "SetRolloutPolicy") {
+            if matches!(method, "Publish" | "ChangeObjects" | "SetRolloutPolicy") {
                 return operator.must_somewhere(Reader);
             }
             $(if stringify!($request).strip_suffix("Request") == Some(method) {
@@ -115,6 +115,11 @@ table! {
     UseRolloutPolicyRequest => |request| Project(Admin, &request.project);
     ListRolloutsRequest => |request| in_project_or_somewhere(Reader, &request.project, &request.environment);
     ChangeRolloutRequest => |request| Project(Publisher, &request.project);
+
+    ListObjectsRequest => |request| Project(Reader, &request.project);
+    GetObjectsRequest => |request| Project(Reader, &request.project);
+    ListReferencesRequest => |request| Project(Reader, &request.project);
+    ChangeObjectsRequest => |request| Project(if request.validate_only { Reader } else { Publisher }, &request.project);
 
     ChangeIdListRequest => |request| Project(Publisher, &request.project);
     DeleteIdListRequest => |request| Project(Publisher, &request.project);

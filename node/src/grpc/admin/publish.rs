@@ -210,7 +210,7 @@ impl Caller {
 
     /// The stored release, which differs from the requested one when another operator sent the request first.
     /// It is gone after a thousand newer releases.
-    fn as_kept(&self, at: &EnvironmentRef, request: Release) -> Release {
+    pub(super) fn as_kept(&self, at: &EnvironmentRef, request: Release) -> Release {
         let kept = self.handle().catalog().view().directory.release(at, request.version).cloned();
         kept.map_or(request, |kept| Release::clone(&kept))
     }

@@ -55,7 +55,7 @@ impl Caller {
         })
     }
 
-    fn find_release(&self, at: &EnvironmentRef, version: Version) -> Result<Arc<Release>, Status> {
+    pub(super) fn find_release(&self, at: &EnvironmentRef, version: Version) -> Result<Arc<Release>, Status> {
         let view = self.view()?;
         let environment =
             lookup::environment(&view.directory, at).map_err(|unknown| status::refusal(&unknown))?;

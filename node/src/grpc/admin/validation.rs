@@ -87,7 +87,7 @@ impl Caller {
         run(turn, move || Ok(Content::of(format, &plain))).await
     }
 
-    async fn turn(&self, queue: Queue) -> Result<OwnedSemaphorePermit, Status> {
+    pub(super) async fn turn(&self, queue: Queue) -> Result<OwnedSemaphorePermit, Status> {
         let (turns, _place) = match queue {
             Queue::Publishes => (&self.shared.checks, None),
             Queue::DryRuns => {
@@ -105,7 +105,7 @@ impl Caller {
 }
 
 /// The work holds the turn, because it outlasts a cancelled request by a moment.
-async fn run<T: Send + 'static>(
+pub(super) async fn run<T: Send + 'static>(
     turn: OwnedSemaphorePermit,
     work: impl FnOnce() -> Result<T, Status> + Send + 'static,
 ) -> Result<T, Status> {

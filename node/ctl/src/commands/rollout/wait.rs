@@ -50,6 +50,40 @@ impl WaitArgs {
         let goal = self.wait.or(self.wait_for.map(|_| Goal::Done))?;
         Some(Wait { goal, limit: self.wait_for })
     }
+
+    /// Prints the change that made a version, and then waits for that version if that was requested.
+    pub(crate) async fn show_and_wait(
+        self,
+        client: &Client,
+        at: &EnvironmentName,
+        version: u64,
+        change: &impl View,
+        output: Output,
+    ) -> Result<(), Exit> {
+        let Some(wait) = self.requested() else { return output.show(change) };
+        if output.is_text() {
+            // The wait decides the exit code, even if stdout is closed.
+            let _ = output.show(change);
+        }
+        let published = format!("{at} version {version} is published, but the wait failed");
+        let waited =
+            wait.follow(client, at, version, output).await.map_err(|error| error.about(&published))?;
+        waited.show_as(&AwaitedChange { change, wait: &waited }, output)
+    }
+}
+
+/// One line of JSON for both results. The text of the change comes before the wait.
+#[derive(Serialize)]
+struct AwaitedChange<'a, C> {
+    #[serde(flatten)]
+    change: &'a C,
+    wait: &'a Waited,
+}
+
+impl<C: Serialize> View for AwaitedChange<'_, C> {
+    fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+        self.wait.text(now_ms, to)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,0 +1,89 @@
+//! Admin calls for the objects in documents, such as gates and flags.
+
+use std::time::Duration;
+
+use meridian_proto::admin::{
+    ChangeObjectsRequest, ChangeObjectsResponse, GetObjectsRequest, GetObjectsResponse, ListObjectsRequest,
+    ListObjectsResponse, ListReferencesRequest, ListReferencesResponse,
+};
+use sha2::{Digest as _, Sha256};
+use tokio::time::Instant;
+use tonic::Request;
+use tonic::metadata::MetadataValue;
+
+use super::catalog::{DRY_RUN, request_id};
+use crate::call::{any_request, downcast};
+use crate::change::Effect;
+use crate::read::ReadMode;
+use crate::response::Answer;
+use crate::stubs::Stubs;
+use crate::{Client, Error};
+
+/// Only a steady stream of whole publishes overtakes a change more often.
+const MAX_REPEATS: usize = 5;
+
+/// Added to each attempt, because the change waits for those before it. A new attempt would lose its place.
+const TURN_TIME: Duration = Duration::from_secs(3);
+
+impl Client {
+    /// One page of the objects of an environment, by id and without their texts.
+    pub fn objects(&self, message: ListObjectsRequest) -> Answer<'_, ListObjectsResponse> {
+        let send = |stubs: Stubs, request| async move { stubs.admin().list_objects(request).await };
+        Box::pin(self.caller.read(ReadMode::Plain, message, send))
+    }
+
+    /// Objects with their texts.
+    pub fn get_objects(&self, message: GetObjectsRequest) -> Answer<'_, GetObjectsResponse> {
+        let send = |stubs: Stubs, request| async move { stubs.admin().get_objects(request).await };
+        Box::pin(self.caller.read(ReadMode::Plain, message, send))
+    }
+
+    /// The references to an object, and those from it.
+    pub fn references(&self, message: ListReferencesRequest) -> Answer<'_, ListReferencesResponse> {
+        let send = |stubs: Stubs, request| async move { stubs.admin().list_references(request).await };
+        Box::pin(self.caller.read(ReadMode::Plain, message, send))
+    }
+
+    /// Changes objects in one release, or only checks the change if `validate_only` is set.
+    ///
+    /// If a whole publish or the end of a rollout overtakes the change, the client asks again with a new request
+    /// id. That id follows from the one before, so a repeated call with the first id is still done at most once.
+    pub fn change_objects(&self, mut message: ChangeObjectsRequest) -> Answer<'_, ChangeObjectsResponse> {
+        let send = |stubs: Stubs, mut request: Request<ChangeObjectsRequest>| async move {
+            if request.get_ref().validate_only {
+                request.metadata_mut().insert(DRY_RUN, MetadataValue::from_static("true"));
+            }
+            stubs.admin().change_objects(request).await
+        };
+        Box::pin(async move {
+            let (started, mut repeats) = (Instant::now(), 0..MAX_REPEATS);
+            let time_left = || self.caller.deadline.saturating_sub(started.elapsed());
+            loop {
+                let id = request_id(&mut message.request_id);
+                let effect = if message.validate_only { Effect::None } else { Effect::Change(&id) };
+                match self
+                    .caller
+                    .follow_leader(effect, time_left(), TURN_TIME, any_request(message.clone(), send))
+                    .await
+                {
+                    Err(Error::Refused { reason, .. })
+                        if matches!(&*reason, "version-conflict" | "rollout-moved")
+                            && repeats.next().is_some()
+                            && !time_left().is_zero() =>
+                    {
+                        message.request_id = next_request_id(&id);
+                    }
+                    answer => return answer.map(downcast),
+                }
+            }
+        })
+    }
+}
+
+fn next_request_id(id: &str) -> String {
+    // The node has parsed the id, or it would not have reached the log.
+    let digest = Sha256::digest(uuid::Uuid::try_parse(id).unwrap_or_default());
+    uuid::Builder::from_random_bytes(*digest.first_chunk().expect("SHA-256 has 32 bytes"))
+        .into_uuid()
+        .to_string()
+}

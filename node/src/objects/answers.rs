@@ -1,0 +1,83 @@
+//! Keeps each answer for as long as no release affects an id that it mentions.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use meridian_model::objects::{Id, Index};
+use meridian_model::{Digest, Format};
+use prost::Message;
+use quick_cache::Weighter;
+
+use super::{ByBytes, ENTRY_BYTES, Objects, Query, QuestionError, Source};
+
+/// A request whose answer follows from an index alone.
+pub trait Question: Message + Send + 'static {
+    const QUERY: Query;
+    type Answer: Message + Default + Send + 'static;
+
+    /// The answer without its release. Adds each id to `mentions` whose change could change the answer.
+    fn answer(&self, index: &Index, mentions: &mut Vec<Id>) -> Result<Self::Answer, QuestionError>;
+}
+
+/// The encoded request, which names its environment.
+pub(super) type Key = (Query, Vec<u8>);
+
+#[derive(Clone)]
+pub(super) struct Kept {
+    encoded: Bytes,
+    document: (Format, Digest),
+    mentions: Arc<[Id]>,
+    stamp: u128,
+}
+
+impl Weighter<Key, Kept> for ByBytes {
+    fn weight(&self, (_, request): &Key, kept: &Kept) -> u64 {
+        let mentions: usize = kept.mentions.iter().map(|id| 2 * size_of::<Id>() + id.len()).sum();
+        (ENTRY_BYTES + request.len() + kept.encoded.len() + mentions) as u64
+    }
+}
+
+impl Objects {
+    /// Answers a question about a document. `index` runs unless the answer was made for this very document.
+    /// The caller has checked the rights.
+    pub async fn answer<Q: Question, E: From<QuestionError>>(
+        &self,
+        question: Q,
+        document: (Format, Digest),
+        index: impl Future<Output = Result<Arc<Index>, E>>,
+    ) -> Result<Q::Answer, E> {
+        let reply = |encoded: Bytes, from| {
+            self.count(Q::QUERY, from);
+            Ok(Q::Answer::decode(encoded).expect("this process encoded it"))
+        };
+        let key = (Q::QUERY, question.encode_to_vec());
+        let (kept, index) = match self.0.answers.get(&key) {
+            Some(kept) if kept.document == document => return reply(kept.encoded, Source::Hit),
+            kept => (kept, index.await?),
+        };
+        let (kept, from) = match kept.filter(|kept| kept.stamp == index.stamp(&kept.mentions)) {
+            Some(kept) => (Kept { document, ..kept }, Source::Kept),
+            None => (self.make_answer(question, document, index).await?, Source::Made),
+        };
+        let encoded = kept.encoded.clone();
+        self.0.answers.insert(key, kept);
+        self.set_cache_bytes("answers", self.0.answers.weight());
+        reply(encoded, from)
+    }
+
+    async fn make_answer(
+        &self,
+        question: impl Question,
+        document: (Format, Digest),
+        index: Arc<Index>,
+    ) -> Result<Kept, QuestionError> {
+        let make = move || {
+            let mut mentions = Vec::new();
+            let encoded = question.answer(&index, &mut mentions)?.encode_to_vec().into();
+            mentions.sort_unstable();
+            mentions.dedup();
+            Ok(Kept { encoded, document, stamp: index.stamp(&mentions), mentions: mentions.into() })
+        };
+        super::run(self.turn().await?, make).await?
+    }
+}

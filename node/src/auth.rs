@@ -13,7 +13,7 @@ use axum::http::HeaderMap;
 use axum::http::header::AUTHORIZATION;
 use meridian_model::credential::Role;
 use meridian_model::state::Directory;
-use meridian_model::{EnvironmentRef, KeyHash};
+use meridian_model::{EnvironmentRef, KeyHash, Targets};
 use meridian_replication::Catalog;
 
 use crate::now_ms;
@@ -191,15 +191,23 @@ impl Holder {
         }
     }
 
-    /// Whether the credential is still valid for this environment.
-    pub fn still_reads(&self, at: &EnvironmentRef, directory: &Directory) -> bool {
-        match self {
-            Self::Key(hash) => directory.key(hash).is_some_and(|key| key.environment == *at),
-            Self::Operator(hash) => {
-                directory.operator(hash).is_some_and(|operator| operator.may(Role::Reader, Some(&at.project)))
+    /// Checks that the credential is still valid for this environment. Returns the targets of a bound key.
+    pub fn still_reads<'d>(
+        &self,
+        at: &EnvironmentRef,
+        directory: &'d Directory,
+    ) -> Result<Option<&'d Targets>, DeniedError> {
+        let valid = match self {
+            Self::Key(hash) => {
+                directory.key(hash).filter(|key| key.environment == *at).map(|key| key.targets.as_ref())
             }
-            Self::Configured(_) => true,
-        }
+            Self::Operator(hash) => directory
+                .operator(hash)
+                .filter(|operator| operator.may(Role::Reader, Some(&at.project)))
+                .map(|_| None),
+            Self::Configured(_) => Some(None),
+        };
+        valid.ok_or(DeniedError::Unknown)
     }
 }
 
@@ -255,7 +263,7 @@ mod tests {
             (operator, &blog, false, false),
             (configured, &blog, true, true),
         ] {
-            let reads = (holder.still_reads(at, &known), holder.still_reads(at, &revoked));
+            let reads = (holder.still_reads(at, &known).is_ok(), holder.still_reads(at, &revoked).is_ok());
             assert_eq!(reads, (before, after), "{holder:?} {at}");
         }
     }

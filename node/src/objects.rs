@@ -138,7 +138,7 @@ impl Objects {
             inner.cache_bytes.clone(),
         );
         let objects = Self(Arc::new(inner));
-        ["answers", "indexes"].into_iter().for_each(|cache| objects.set_cache_bytes(cache, 0));
+        ["answers", "indexes", "payloads"].into_iter().for_each(|cache| objects.set_cache_bytes(cache, 0));
         objects
     }
 

@@ -8,8 +8,7 @@
 //!    add a module like [`flagd`].
 
 use axum::Router;
-use meridian_model::{EnvironmentRef, Format};
-use meridian_replication::reads::catalog::{Served, View};
+use meridian_model::Format;
 
 use crate::grpc::SdkService;
 use crate::http::Context;
@@ -43,10 +42,4 @@ pub(crate) fn grpc_services() -> Vec<SdkService> {
 
 pub(crate) fn http_routes() -> Router<Context> {
     Protocol::all().fold(Router::new(), |router, protocol| router.merge((protocol.http)()))
-}
-
-/// The served release, if it has this format.
-fn served_as<'a>(format: Format, view: &'a View, at: &EnvironmentRef) -> Option<&'a Served> {
-    let served = view.served(at)?;
-    (served.release.format == format).then_some(&**served)
 }

@@ -1,6 +1,8 @@
-//! The protocol-independent part of reading configs: access, consistency and streams.
+//! The protocol-independent part of reading configs: access, consistency, payloads and streams.
 
 pub mod access;
 pub mod consistency;
+pub mod payloads;
 pub(crate) mod streams;
+pub(crate) mod visible;
 pub(crate) mod watch;

@@ -12,3 +12,4 @@ pub(crate) mod operators;
 pub(crate) mod publish_options;
 pub(crate) mod quota;
 mod rollouts;
+mod targets;

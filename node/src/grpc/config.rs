@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use axum::http::{HeaderName, HeaderValue, Response};
 use bytes::Bytes;
-use meridian_model::{EnvironmentRef, Version};
+use meridian_model::Version;
 use meridian_proto::config::{
     Format, GetConfigRequest, GetConfigResponse, Release, WatchConfigRequest, WatchConfigResponse,
     config_service_server,
 };
 use meridian_replication::failpoint::planted;
-use meridian_replication::reads::catalog::{Served, View};
+use meridian_replication::reads::catalog::Served;
 use prost::Message as _;
 use tonic::Status;
 
@@ -20,8 +20,10 @@ use super::{
 };
 use crate::admission::BytePermit;
 use crate::auth;
-use crate::reads::access::{Access, Reader};
+use crate::reads::access::Access;
 use crate::reads::consistency::{Consistency, Stamp};
+use crate::reads::payloads::Held;
+use crate::reads::visible::Visible;
 use crate::reads::watch::{Feed, Position, Step};
 
 pub(super) const SERVICE: SdkService = SdkService {
@@ -49,12 +51,14 @@ pub(super) async fn get_config(caller: &Caller<'_>, body: Bytes) -> Result<Respo
     let reader = caller
         .admit(&consistency, || caller.by_bearer(CallKind::Read, &request.project, &request.environment))
         .await?;
-    let encoder = DocumentEncoder::new(caller, &reader, request.takes_patch);
+    let encoder = DocumentEncoder::new(caller, request.takes_patch);
     let look = || async {
-        let (view, stamp) = access.look(&consistency, &reader).await?;
-        let served = view.served(&reader.environment);
-        let served = served.ok_or_else(|| status::nothing_published(&reader.environment))?;
-        let document = encoder.encode(&view, served, request.since_version, access).await?;
+        let (visible, stamp) = access.look(&consistency, &reader).await?;
+        let served = visible.served().ok_or_else(|| status::nothing_published(&reader.environment))?;
+        let document = match visible.has_same_payload(Held::Version(request.since_version)) {
+            true => None,
+            false => encoder.encode(&visible, served, request.since_version, access).await?,
+        };
         Ok::<_, Status>((served.clone(), stamp, document))
     };
     let project = &reader.environment.project;
@@ -87,7 +91,7 @@ async fn watch_config(caller: &Caller<'_>, body: Bytes) -> Result<Response<Frame
     let reader = caller
         .admit(&consistency, || caller.by_bearer(CallKind::Stream, &request.project, &request.environment))
         .await?;
-    let encoder = DocumentEncoder::new(caller, &reader, request.takes_patch);
+    let encoder = DocumentEncoder::new(caller, request.takes_patch);
     let takes_zstd = encoder.takes_zstd;
     let feed = NativeFeed {
         encoder,
@@ -156,27 +160,29 @@ impl Feed for NativeFeed {
     type Document = SharedFields;
     type Error = Status;
 
-    async fn prepare(&mut self, view: &View, access: &Access) -> Result<(), Status> {
-        self.document = match view.served(&self.encoder.environment) {
-            Some(served) => self.encoder.encode(view, served, self.position.version, access).await?,
+    async fn prepare(&mut self, visible: &Visible<'_>, access: &Access) -> Result<(), Status> {
+        // The first message is not spared, because the client may have its version from a key with other targets.
+        let is_spared = self.position.begun && visible.has_same_payload(Held::Version(self.position.version));
+        self.document = match visible.served().filter(|_| !is_spared) {
+            Some(served) => self.encoder.encode(visible, served, self.position.version, access).await?,
             None => None,
         };
         Ok(())
     }
 
-    fn weigh(&self, _: &View) -> u64 {
+    fn weigh(&self, _: &Visible<'_>) -> u64 {
         size_bytes(&self.document)
     }
 
     async fn next(
         &mut self,
-        view: &View,
+        visible: &Visible<'_>,
         stamp: &Stamp,
         access: &Access,
     ) -> Result<Option<(WatchConfigResponse, SharedFields)>, Status> {
         let document = self.document.take();
-        let served = view.served(&self.encoder.environment);
-        let step = self.position.step(served.map(|served| served.release.version));
+        let served = visible.served();
+        let step = self.position.step(document.as_ref().and(served).map(|served| served.release.version));
         let tail = match (step, document) {
             (Step::Wait, _) => return Ok(None),
             (Step::Send, Some(document)) => document.open(access).await?,
@@ -210,7 +216,6 @@ const PATCH_FIELD: u32 = 5;
 
 /// Chooses the smallest encoding that a client accepts: a patch, the stored zstd frame or the plain bytes.
 struct DocumentEncoder {
-    environment: EnvironmentRef,
     takes_patch: bool,
     takes_zstd: bool,
 }
@@ -225,22 +230,22 @@ enum EncodedDocument {
 static ACCEPT_ENCODING: HeaderName = HeaderName::from_static("grpc-accept-encoding");
 
 impl DocumentEncoder {
-    fn new(caller: &Caller<'_>, reader: &Reader, takes_patch: bool) -> Self {
+    fn new(caller: &Caller<'_>, takes_patch: bool) -> Self {
         let accepted = caller.headers.get(&ACCEPT_ENCODING).and_then(|value| value.to_str().ok());
         let takes_zstd =
             accepted.is_some_and(|accepted| accepted.split(',').any(|name| name.trim() == "zstd"));
-        Self { environment: reader.environment.clone(), takes_patch, takes_zstd }
+        Self { takes_patch, takes_zstd }
     }
 
     /// `None` if the served release is not newer than the version that the client has.
     async fn encode(
         &self,
-        view: &View,
+        visible: &Visible<'_>,
         served: &Arc<Served>,
         client_version: Version,
         access: &Access,
     ) -> Result<Option<EncodedDocument>, Status> {
-        let (renderings, environment) = (&access.renderings, &self.environment);
+        let renderings = &access.renderings;
         let is_newer = match planted("hand-out-older") {
             true => served.release.version != client_version,
             false => served.release.version > client_version,
@@ -249,11 +254,11 @@ impl DocumentEncoder {
             return Ok(None);
         }
         if self.takes_patch
-            && let Some(old) = view.directory.release(environment, client_version)
+            && let Some(old) = visible.at_hand(client_version)
         {
-            let load = async { access.replica.document(old).await.ok().flatten() };
+            let load = async { old.load(&*access.replica).await.ok().flatten() };
             // Boxed, so that this rare case does not enlarge every call.
-            if let Some(patch) = Box::pin(renderings.patch(old, served, load)).await {
+            if let Some(patch) = Box::pin(renderings.patch(old.release(), served, load)).await {
                 return Ok(Some(EncodedDocument::Ready(SharedFields::plain(PATCH_FIELD, patch))));
             }
         }

@@ -118,7 +118,7 @@ struct EdgeStream {
 
 impl EdgeStream {
     async fn next(&mut self) -> Result<FollowResponse, Status> {
-        let message = tokio::select! {
+        let mut message = tokio::select! {
             message = self.sender.next() => message.map_err(|error| sender_status(&error))?,
             away = self.stream_deadline.due() => return Err(status::not_serving(&away)),
             () = sleep_until(self.ends) => return Err(AccessError::Aged.into()),
@@ -128,7 +128,12 @@ impl EdgeStream {
             self.access.auth.denials().note(Reason::Revoked, None, None);
             return Err(Status::permission_denied("this operator token was revoked, or it expired"));
         }
-        if message.rows.iter().any(|row| RowKey::state_version(&row.key) > self.state_version) {
+        let is_unknown = |key: &[u8]| RowKey::state_version(key) > self.state_version;
+        // An older edge refuses a bound key that it never got, and goes on serving the other keys.
+        message.rows.retain(|row| {
+            !(is_unknown(&row.key) && matches!(RowKey::decode(&row.key), Ok(RowKey::BoundKey(_))))
+        });
+        if message.rows.iter().any(|row| is_unknown(&row.key)) {
             let text = "the cluster uses a feature that this edge's program does not know: upgrade the edge";
             return Err(status::because(Code::FailedPrecondition, reason::UPGRADE_NEEDED, text));
         }

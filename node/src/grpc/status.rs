@@ -64,6 +64,7 @@ impl From<AccessError> for Status {
                 Self::with_error_details(Code::Unavailable, ended.to_string(), why)
             }
             AccessError::Inconsistent(inconsistent) => self::inconsistent(inconsistent),
+            AccessError::NoPayload(_) => Self::unavailable(ended.to_string()),
             AccessError::Limited(refused) => meridian_ratelimit::grpc::status(refused),
         }
     }

@@ -1,15 +1,14 @@
 //! Serves a [`Feed`] over gRPC, as a stream or as a unary response.
 
-use axum::http::Response;
+use axum::http::{HeaderMap, Response};
 use futures::StreamExt as _;
-use meridian_model::EnvironmentRef;
-use meridian_replication::reads::catalog::View;
 use prost::Message;
 use tonic::Status;
 
 use super::{Caller, FrameStream, GrpcFrame, SharedFields};
 use crate::reads::access::{Access, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
+use crate::reads::visible::Visible;
 use crate::reads::watch::{self, Feed, Update, Watch};
 
 /// Streams a feed. The stream ends only with an error, never with OK.
@@ -22,16 +21,16 @@ pub(crate) async fn follow<F: Feed<Document = SharedFields, Error = Status, Mess
     watch::check(consistency).map_err(|too_strict| Status::invalid_argument(too_strict.to_string()))?;
     let (access, from) = (caller.access, Some(caller.from));
     let open = access.open_stream(&reader, from)?;
-    let (view, stamp) = access.look(consistency, &reader).await?;
+    let (visible, stamp) = access.look(consistency, &reader).await?;
     access.events.connected(&reader.environment, from);
-    let environment = reader.environment.clone();
+    let headers = stamp_headers(&stamp, &visible);
     let watch = Watch::new(access.clone(), reader, from, open, consistency, feed);
     let messages = futures::stream::try_unfold(watch, |mut watch| async {
         let Update { message, document: tail, permit } = watch.next().await?;
         Ok(Some((GrpcFrame::new(&message, tail, permit), watch)))
     });
     let mut response = Response::new(messages.boxed());
-    write_stamp(&stamp, &view, &environment, &mut response);
+    *response.headers_mut() = headers;
     Ok(response)
 }
 
@@ -42,20 +41,21 @@ pub(crate) async fn first<F: Feed<Document = SharedFields, Error = Status, Messa
     consistency: &Consistency,
     mut feed: F,
 ) -> Result<Response<GrpcFrame>, Status> {
-    let environment = &reader.environment;
     let looked = access.admission.deliver_newest(
-        &environment.project,
+        &reader.environment.project,
         || access.look(consistency, reader),
-        |(view, _)| feed.weigh(view),
+        |(visible, _)| feed.weigh(visible),
     );
-    let ((view, stamp), permit) = looked.await?;
-    let message = feed.next(&view, &stamp, access).await?;
+    let ((visible, stamp), permit) = looked.await?;
+    let message = feed.next(&visible, &stamp, access).await?;
     let (message, tail) = message.ok_or_else(|| Status::internal("a feed begins with a message"))?;
     let mut response = Response::new(GrpcFrame::new(&message, tail, permit));
-    write_stamp(&stamp, &view, environment, &mut response);
+    *response.headers_mut() = stamp_headers(&stamp, &visible);
     Ok(response)
 }
 
-fn write_stamp<T>(stamp: &Stamp, view: &View, at: &EnvironmentRef, response: &mut Response<T>) {
-    stamp.write(view.served(at).map(|served| &*served.release), response.headers_mut());
+fn stamp_headers(stamp: &Stamp, visible: &Visible<'_>) -> HeaderMap {
+    let mut headers = HeaderMap::new();
+    stamp.write(visible.served().map(|served| &*served.release), &mut headers);
+    headers
 }

@@ -17,7 +17,7 @@ use axum::routing::get;
 use http_body_util::BodyExt as _;
 use meridian_client::Config;
 use meridian_client::bundle::Bundle;
-use meridian_model::EnvironmentRef;
+use meridian_model::{EnvironmentRef, Release};
 use meridian_proto::config::Freshness;
 use tower::ServiceExt as _;
 
@@ -80,7 +80,10 @@ impl Source {
         let number = |name| number(&head.headers, name);
         let catalog = self.access.replica.catalog();
         let view = catalog.view();
-        let release = view.directory.release(at, number("meridian-version")).ok_or_else(broke_off)?;
+        let of_payload = head.extensions.get::<Arc<Release>>();
+        let release = of_payload
+            .or_else(|| view.directory.release(at, number("meridian-version")))
+            .ok_or_else(broke_off)?;
         let freshness = Freshness {
             revision: number("meridian-revision"),
             fresh_as_of_ms: number("meridian-fresh-as-of-ms"),

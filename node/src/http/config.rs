@@ -14,7 +14,6 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
 
-use axum::Router;
 use axum::body::Body;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Request, State};
@@ -22,16 +21,18 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, ETAG, VA
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use axum::{Extension, Router};
 use bytes::Bytes;
 use meridian_model::{Document, EnvironmentRef, Release, Version};
-use meridian_replication::reads::catalog::View;
 
 use super::negotiation::{Preconditions, tag};
 use super::{Call, Context, Refusal, catch_up};
 use crate::admission::{BytePermit, Class, MeteredBody};
 use crate::auth::{self, Credential, DeniedError};
-use crate::reads::access::{Access, Reader};
+use crate::reads::access::{Access, AccessError, Reader};
 use crate::reads::consistency::Consistency;
+use crate::reads::payloads::Held;
+use crate::reads::visible::Visible;
 use crate::render::coding::Coding;
 
 mod caching;
@@ -203,13 +204,16 @@ impl Context {
         let looked = self.access.admission.deliver_newest(
             &at.project,
             || self.access.look(consistency, reader),
-            |(view, _)| match view.served(at).map(|served| (conditions.outcome(&served.release), served)) {
+            |(visible, _)| match visible
+                .served()
+                .map(|served| (conditions.outcome(visible, &served.release), served))
+            {
                 Some((Ok(Outcome::Document(_)), served)) => served.document.size_bytes,
                 _ => 0,
             },
         );
-        let ((view, stamp), permit) = looked.await?;
-        let served = view.served(at).ok_or_else(|| not_found(&view, at))?;
+        let ((visible, stamp), permit) = looked.await?;
+        let served = visible.served().ok_or_else(|| not_found(&visible))?;
         let mut headers = HeaderMap::new();
         stamp.write(Some(&served.release), &mut headers);
         let is_poll = conditions.poll != Poll::default();
@@ -220,7 +224,8 @@ impl Context {
             if is_uncacheable { caching::NO_STORE } else { self.caching.newest.clone() },
         );
         let load = async { Ok(served.document.clone()) };
-        self.release_response(&served.release, conditions, headers, permit, load).await
+        let outcome = conditions.outcome(&visible, &served.release)?;
+        self.release_response(&visible, &served.release, outcome, headers, permit, load).await
     }
 
     /// Serves a release up to the version that this region serves.
@@ -232,38 +237,40 @@ impl Context {
         conditions: &Conditions,
     ) -> Result<Response, Refusal> {
         let at = &reader.environment;
-        let (view, _) = self.access.look(consistency, reader).await?;
-        let served = view.served(at).ok_or_else(|| not_found(&view, at))?;
+        let (visible, _) = self.access.look(consistency, reader).await?;
+        let served = visible.served().ok_or_else(|| not_found(&visible))?;
         let shown = 1..=served.release.version;
         let Some(version) = version.parse::<Version>().ok().filter(|version| shown.contains(version)) else {
             return Err(no_such_version(format_args!("there is no version {version:?} of {at}")));
         };
         let not_kept = || no_such_version(format_args!("version {version} of {at} is not kept here"));
-        let release = view.directory.release(at, version).ok_or_else(not_kept)?;
-        let permit = match conditions.outcome(release)? {
+        let kept = visible.kept(version).await.map_err(AccessError::from)?.ok_or_else(not_kept)?;
+        let release = kept.release();
+        let outcome = conditions.outcome(&visible, release)?;
+        let permit = match outcome {
             Outcome::Document(_) => self.access.admission.deliver(&at.project, release.size_bytes).await?,
             Outcome::NotModified(_) | Outcome::NothingNewer => BytePermit::default(),
         };
-        let mut headers = HeaderMap::from_iter([(CACHE_CONTROL, self.caching.version.clone())]);
+        // The URL names a version, and does not name the targets, so a payload is not immutable.
+        let caching = if visible.is_bound() { &self.caching.newest } else { &self.caching.version };
+        let mut headers = HeaderMap::from_iter([(CACHE_CONTROL, caching.clone())]);
         crate::reads::consistency::write_release(release, &mut headers);
         let load = async {
-            if version == served.release.version {
-                return Ok(served.document.clone());
-            }
-            let read = self.access.replica.document(release).await.map_err(|error| {
+            let read = kept.load(&*self.access.replica).await.map_err(|error| {
                 tracing::warn!(error = &error as &dyn Error, "a version was not read from the disk");
                 Refusal::soon(error)
             });
             read?.ok_or_else(not_kept)
         };
-        self.release_response(release, conditions, headers, permit, load).await
+        self.release_response(&visible, release, outcome, headers, permit, load).await
     }
 
     /// Builds the response for a release. `load` runs only if the document is needed.
     async fn release_response(
         &self,
-        release: &Release,
-        conditions: &Conditions,
+        visible: &Visible<'_>,
+        release: &Arc<Release>,
+        outcome: Outcome,
         mut headers: HeaderMap,
         permit: BytePermit,
         load: impl Future<Output = Result<Document, Refusal>>,
@@ -273,7 +280,7 @@ impl Context {
             let tag = HeaderValue::try_from(tag(&release.digest, coding));
             headers.insert(ETAG, tag.expect("hex digits in quotes are header text"));
         };
-        match conditions.outcome(release)? {
+        match outcome {
             Outcome::NothingNewer => Ok((StatusCode::NO_CONTENT, headers).into_response()),
             Outcome::NotModified(coding) => {
                 describe(coding);
@@ -286,7 +293,9 @@ impl Context {
                     headers.insert(CONTENT_ENCODING, HeaderValue::from_static(coding.name()));
                 }
                 let document: Bytes = self.access.renderings.coded(release.digest, coding, load).await?;
-                Ok((headers, Body::new(MeteredBody::new(document, permit))).into_response())
+                // A bundle signs the release of the payload, which the directory does not have.
+                let of_payload = visible.is_bound().then(|| Extension(release.clone()));
+                Ok((headers, of_payload, Body::new(MeteredBody::new(document, permit))).into_response())
             }
         }
     }
@@ -313,18 +322,20 @@ impl Context {
 }
 
 impl Conditions {
-    fn is_update(&self, release: &Release) -> bool {
+    fn has_update(&self, visible: &Visible<'_>) -> bool {
         match self.poll.since {
-            Some(since) => release.version > since,
-            None => self.preconditions.find(&release.digest, release.size_bytes).is_none(),
+            Some(since) => visible.update_for(Held::Version(since)).is_some(),
+            None => visible.served().is_some_and(|served| {
+                self.preconditions.find(&served.release.digest, served.release.size_bytes).is_none()
+            }),
         }
     }
 
-    fn outcome(&self, release: &Release) -> Result<Outcome, Refusal> {
+    fn outcome(&self, visible: &Visible<'_>, release: &Release) -> Result<Outcome, Refusal> {
         if let Some(coding) = self.preconditions.find(&release.digest, release.size_bytes) {
             return Ok(Outcome::NotModified(coding));
         }
-        if self.poll.since.is_some_and(|since| release.version <= since) {
+        if self.poll.since.is_some() && !self.has_update(visible) {
             return Ok(Outcome::NothingNewer);
         }
         let coding = self.preconditions.accepted().choose(release.size_bytes);
@@ -332,8 +343,9 @@ impl Conditions {
     }
 }
 
-fn not_found(view: &View, at: &EnvironmentRef) -> Refusal {
-    let (text, hint) = match view.directory.environment(at) {
+fn not_found(visible: &Visible<'_>) -> Refusal {
+    let at = visible.environment();
+    let (text, hint) = match visible.directory().environment(at) {
         Some(_) => ("nothing is published in", "publish with `meridian publish`"),
         None => ("there is no environment", "correct the path, or make it with `meridian env create`"),
     };

@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use axum::http::Response;
 use bytes::Bytes;
-use meridian_model::{EnvironmentRef, Format};
+use meridian_model::Format;
 use meridian_proto::flagd::{
     FetchAllFlagsRequest, GetMetadataResponse, SyncFlagsRequest, SyncFlagsResponse, flag_sync_service_server,
 };
-use meridian_replication::reads::catalog::View;
+use meridian_replication::reads::catalog::Served;
 use tonic::Status;
 
-use super::{Protocol, served_as};
+use super::Protocol;
 use crate::admission::BytePermit;
 use crate::auth;
 use crate::grpc::{
@@ -25,6 +25,8 @@ use crate::grpc::{
 };
 use crate::reads::access::{Access, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
+use crate::reads::payloads::Held;
+use crate::reads::visible::Visible;
 use crate::reads::watch::{Feed, Position, Step};
 
 mod normalize;
@@ -92,13 +94,19 @@ async fn admit(
     if access.replica.staleness().is_none_or(|staleness| staleness > MAX_STALENESS) {
         let _ = access.checker.catch_up().await;
     }
-    let feed = FlagdFeed { environment: reader.environment.clone(), position: Position::after(0) };
+    let feed = FlagdFeed { position: Position::after(0) };
     Ok((reader, consistency, feed))
 }
 
 struct FlagdFeed {
-    environment: EnvironmentRef,
     position: Position,
+}
+
+impl FlagdFeed {
+    fn update<'v>(&self, visible: &'v Visible<'_>) -> Option<&'v Served> {
+        let update = visible.update_for(Held::Version(self.position.version))?;
+        (update.release.format == Format::Flagd).then_some(&**update)
+    }
 }
 
 impl Feed for FlagdFeed {
@@ -106,24 +114,22 @@ impl Feed for FlagdFeed {
     type Document = SharedFields;
     type Error = Status;
 
-    fn weigh(&self, view: &View) -> u64 {
-        let served = served_as(Format::Flagd, view, &self.environment);
-        let newer = served.filter(|served| served.release.version > self.position.version);
-        newer.map_or(0, |served| served.document.size_bytes)
+    fn weigh(&self, visible: &Visible<'_>) -> u64 {
+        self.update(visible).map_or(0, |served| served.document.size_bytes)
     }
 
     async fn next(
         &mut self,
-        view: &View,
+        visible: &Visible<'_>,
         _: &Stamp,
         access: &Access,
     ) -> Result<Option<(SyncFlagsResponse, SharedFields)>, Status> {
-        let at = &self.environment;
-        let served = served_as(Format::Flagd, view, at);
+        let at = visible.environment();
+        let served = self.update(visible);
         let flags = match (self.position.step(served.map(|served| served.release.version)), served) {
             (Step::Wait, _) => return Ok(None),
             (_, Some(served)) => render::cached(&access.renderings, served, at).await?,
-            (_, None) if view.directory.is_published(at) => {
+            (_, None) if visible.directory().is_published(at) => {
                 return Err(Status::failed_precondition(format!(
                     "the release of {at} is not a flagd flag set: publish one with `--format flagd`"
                 )));

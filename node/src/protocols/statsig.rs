@@ -10,18 +10,19 @@ use std::time::Duration;
 
 use axum::http::Response;
 use bytes::Bytes;
-use meridian_model::{EnvironmentRef, Format};
+use meridian_model::Format;
 use meridian_proto::statsig::config_spec_request::ApiVersion;
 use meridian_proto::statsig::{ConfigSpecRequest, ConfigSpecResponse, statsig_forward_proxy_server};
-use meridian_replication::reads::catalog::View;
 use tonic::Status;
 
-use super::{Protocol, served_as};
+use super::Protocol;
 use crate::grpc::{
     CallKind, Caller, FrameStream, GrpcFrame, Handler, SdkService, SharedFields, decode, watch,
 };
 use crate::reads::access::{Access, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
+use crate::reads::payloads::Held;
+use crate::reads::visible::Visible;
 use crate::reads::watch::{Feed, Position, Step};
 use crate::render::coding::Coding;
 
@@ -73,7 +74,7 @@ async fn admit(
     let version = spec_version(&request)?;
     let consistency = Consistency::from_headers(caller.headers)?;
     let reader = caller.admit(&consistency, || caller.by_key(kind, &request.sdk_key)).await?;
-    let feed = StatsigFeed::new(reader.environment.clone(), version, request.since_time());
+    let feed = StatsigFeed::new(version, request.since_time());
     Ok((reader, consistency, feed))
 }
 
@@ -96,7 +97,6 @@ impl From<ProjectError> for Status {
 }
 
 struct StatsigFeed {
-    environment: EnvironmentRef,
     version: SpecVersion,
     /// Statsig's version is the `time` of a project.
     position: Position,
@@ -104,8 +104,8 @@ struct StatsigFeed {
 }
 
 impl StatsigFeed {
-    fn new(environment: EnvironmentRef, version: SpecVersion, since_ms: u64) -> Self {
-        Self { environment, version, position: Position::after(since_ms), served_ms: since_ms }
+    fn new(version: SpecVersion, since_ms: u64) -> Self {
+        Self { version, position: Position::after(since_ms), served_ms: since_ms }
     }
 
     /// The empty project stands in for a missing release. Only a client without values is older than it.
@@ -124,21 +124,21 @@ impl Feed for StatsigFeed {
     type Document = SharedFields;
     type Error = Status;
 
-    fn weigh(&self, view: &View) -> u64 {
-        bytes_due(view, &self.environment, self.position.version)
+    fn weigh(&self, visible: &Visible<'_>) -> u64 {
+        bytes_due(visible, self.position.version)
     }
 
     async fn next(
         &mut self,
-        view: &View,
+        visible: &Visible<'_>,
         _: &Stamp,
         access: &Access,
     ) -> Result<Option<(ConfigSpecResponse, SharedFields)>, Status> {
-        if let Some(text) = other_format(view, &self.environment, self.position.version) {
+        if let Some(text) = other_format(visible, self.position.version) {
             return Err(Status::failed_precondition(format!("{text}: {OTHER_FORMAT_HINT}")));
         }
-        let served = served_as(Format::Statsig, view, &self.environment);
-        let spec = match (self.step(served.map(|served| served.release.time_ms)), served) {
+        let served = visible.served_as(Format::Statsig);
+        let spec = match (self.step(time_for(visible, self.position.version)), served) {
             (Step::Wait, _) => return Ok(None),
             (Step::UpToDate, _) => NO_UPDATES.into(),
             (Step::Send, Some(served)) => {
@@ -167,30 +167,35 @@ impl Feed for StatsigFeed {
 const OTHER_FORMAT_HINT: &str = "publish one with `--format statsig`, or go back with `meridian rollback`";
 
 /// The refusal of a client that holds no project, or the empty one, while a release of another format exists.
-fn other_format(view: &View, at: &EnvironmentRef, since_ms: u64) -> Option<String> {
+fn other_format(visible: &Visible<'_>, since_ms: u64) -> Option<String> {
+    let at = visible.environment();
     let is_refused = since_ms <= EMPTY_TIME_MS
-        && served_as(Format::Statsig, view, at).is_none()
-        && view.directory.is_published(at);
+        && visible.served_as(Format::Statsig).is_none()
+        && visible.directory().is_published(at);
     is_refused.then(|| format!("what {at} serves here is not a Statsig project"))
 }
 
+/// The `time` of the served project. A client that has the same payload hears its own.
+fn time_for(visible: &Visible<'_>, since_ms: u64) -> Option<u64> {
+    let time_ms = visible.served_as(Format::Statsig)?.release.time_ms;
+    Some(if visible.has_same_payload(Held::TimeMs(since_ms)) { since_ms } else { time_ms })
+}
+
 /// The size of the served project if it is newer than `since_ms`, or 0.
-fn bytes_due(view: &View, at: &EnvironmentRef, since_ms: u64) -> u64 {
-    let newer = served_as(Format::Statsig, view, at).filter(|served| served.release.time_ms > since_ms);
+fn bytes_due(visible: &Visible<'_>, since_ms: u64) -> u64 {
+    let newer = visible.served_as(Format::Statsig).and(visible.update_for(Held::TimeMs(since_ms)));
     newer.map_or(0, |served| served.document.size_bytes)
 }
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]
     fn statsig_stream_starts_with_message_and_never_regresses() {
         use Step::{Send, UpToDate, Wait};
         let check = |since_ms: u64, served_ms: &[Option<u64>], expected: &[(Step, u64)]| {
-            let mut feed =
-                StatsigFeed::new(EnvironmentRef::parse("shop", "live").unwrap(), SpecVersion::V2, since_ms);
+            let mut feed = StatsigFeed::new(SpecVersion::V2, since_ms);
             let steps: Vec<_> =
                 served_ms.iter().map(|time_ms| (feed.step(*time_ms), feed.served_ms)).collect();
             assert_eq!(steps, expected, "since {since_ms}: {served_ms:?}");

@@ -4,10 +4,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use meridian_model::state::Directory;
-use meridian_model::{EnvironmentRef, KeyHash};
+use meridian_model::{EnvironmentRef, KeyHash, Targets, Version};
 use meridian_ratelimit::LimitError;
 use meridian_replication::Replica;
-use meridian_replication::reads::catalog::View;
 
 use crate::admission::Admission;
 use crate::auth::{Auth, Holder, Reason};
@@ -16,7 +15,9 @@ use crate::lifecycle::{Health, NotServingError};
 use crate::objects::Objects;
 use crate::observability::telemetry::Requests;
 use crate::reads::consistency::{Consistency, ConsistencyChecker, ConsistencyError, Stamp, Stamper};
+use crate::reads::payloads::{PayloadError, Payloads};
 use crate::reads::streams::{StreamPermit, Streams};
+use crate::reads::visible::Visible;
 use crate::render::cache::Renderings;
 
 /// Everything that a read needs. All listeners share one.
@@ -30,6 +31,7 @@ pub struct Access {
     pub events: Events,
     pub objects: Objects,
     pub renderings: Renderings,
+    pub payloads: Payloads,
     pub streams: Arc<Streams>,
     pub requests: Requests,
 }
@@ -54,6 +56,8 @@ pub(crate) enum AccessError {
     Inconsistent(Box<ConsistencyError>),
     #[error(transparent)]
     Limited(#[from] LimitError),
+    #[error(transparent)]
+    NoPayload(Box<PayloadError>),
 }
 
 impl From<ConsistencyError> for AccessError {
@@ -62,20 +66,38 @@ impl From<ConsistencyError> for AccessError {
     }
 }
 
+impl From<PayloadError> for AccessError {
+    fn from(error: PayloadError) -> Self {
+        Self::NoPayload(Box::new(error))
+    }
+}
+
 impl Access {
-    /// The view to respond from, taken after the consistency check.
-    pub(crate) async fn look(
-        &self,
+    /// What the reader may see, taken after the consistency check.
+    pub(crate) async fn look<'a>(
+        &'a self,
         consistency: &Consistency,
-        reader: &Reader,
-    ) -> Result<(Arc<View>, Stamp), AccessError> {
+        reader: &'a Reader,
+    ) -> Result<(Visible<'a>, Stamp), AccessError> {
         if *consistency != Consistency::default() {
             self.checker.check(consistency, &reader.environment).await?;
         }
-        let (view, stamp) = self.stamper.look();
+        self.look_now(reader, consistency.at_least_version).await
+    }
+
+    /// Like [`Self::look`], without a consistency check.
+    pub(crate) async fn look_now<'a>(
+        &'a self,
+        reader: &'a Reader,
+        at_least_version: Version,
+    ) -> Result<(Visible<'a>, Stamp), AccessError> {
+        let ((view, stamp), at) = (self.stamper.look(), &reader.environment);
         // A key that was revoked before a linearizable read must not read.
-        self.reauthorize(reader, &view.directory)?;
-        Ok((view, stamp))
+        let Some(targets) = self.reauthorize(reader, &view.directory)?.cloned() else {
+            return Ok((Visible::whole(view, at), stamp));
+        };
+        // Boxed, so that other readers do not pay for the size of this future.
+        Ok((Box::pin(Visible::bound(view, at, targets, at_least_version, &self.payloads)).await?, stamp))
     }
 
     pub(crate) fn open_stream(
@@ -98,9 +120,14 @@ impl Access {
         admitted.inspect_err(|refused| self.events.rejected(environment, from, refused))
     }
 
-    pub(crate) fn reauthorize(&self, reader: &Reader, directory: &Directory) -> Result<(), AccessError> {
-        if reader.holder.still_reads(&reader.environment, directory) {
-            return Ok(());
+    /// Checks the credential again, and returns the targets to which it is bound.
+    pub(super) fn reauthorize<'d>(
+        &self,
+        reader: &Reader,
+        directory: &'d Directory,
+    ) -> Result<Option<&'d Targets>, AccessError> {
+        if let Ok(targets) = reader.holder.still_reads(&reader.environment, directory) {
+            return Ok(targets);
         }
         self.auth.denials().note(Reason::Revoked, None, None);
         self.events.rejected(&reader.environment, None, &AccessError::Revoked);

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use meridian_model::Version;
 use meridian_replication::Cause;
-use meridian_replication::reads::catalog::{Subscription, View};
+use meridian_replication::reads::catalog::Subscription;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::admission::BytePermit;
@@ -24,16 +24,17 @@ use crate::lifecycle::StreamDeadline;
 use crate::reads::access::{Access, AccessError, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
 use crate::reads::streams::StreamPermit;
+use crate::reads::visible::Visible;
 
 /// The lowest staleness limit of a stream, because the node confirms its freshness about twice a second.
 const MIN_STALENESS_LIMIT: Duration = Duration::from_secs(1);
 
 /// A document that is sent after its message without being copied.
-pub(crate) trait Payload: Default + Send + 'static {
+pub(crate) trait Attachment: Default + Send + 'static {
     fn is_empty(&self) -> bool;
 }
 
-impl Payload for Bytes {
+impl Attachment for Bytes {
     fn is_empty(&self) -> bool {
         self.is_empty()
     }
@@ -45,23 +46,27 @@ type Next<M, D, E> = Result<Option<(M, D)>, E>;
 pub(crate) trait Feed: Send + 'static {
     type Message: Send + 'static;
 
-    type Document: Payload;
+    type Document: Attachment;
 
     type Error: From<AccessError> + Send + 'static;
 
     /// Chooses the encoding of the document in this view. Called for streams only.
-    fn prepare(&mut self, _: &View, _: &Access) -> impl Future<Output = Result<(), Self::Error>> + Send {
+    fn prepare(
+        &mut self,
+        _: &Visible<'_>,
+        _: &Access,
+    ) -> impl Future<Output = Result<(), Self::Error>> + Send {
         std::future::ready(Ok(()))
     }
 
     /// The bytes that [`Feed::next`] would send from the prepared view.
-    fn weigh(&self, view: &View) -> u64;
+    fn weigh(&self, visible: &Visible<'_>) -> u64;
 
     /// The next message and its document, or `None` if the client is up to date. The first call starts the
     /// stream.
     fn next(
         &mut self,
-        view: &View,
+        visible: &Visible<'_>,
         stamp: &Stamp,
         access: &Access,
     ) -> impl Future<Output = Next<Self::Message, Self::Document, Self::Error>> + Send;
@@ -96,6 +101,9 @@ pub(crate) struct Watch<F> {
     timer: Pin<Box<Sleep>>,
     /// The revision of the view behind the last message.
     sent_revision: Option<u64>,
+    /// The served version that the stream of a bound key saw last.
+    seen_version: Option<Version>,
+    at_least_version: Version,
     open: StreamPermit,
 }
 
@@ -151,6 +159,8 @@ impl<F: Feed> Watch<F> {
             feed,
             last_sent,
             sent_revision: None,
+            seen_version: None,
+            at_least_version: consistency.at_least_version,
             open,
         }
     }
@@ -206,34 +216,40 @@ impl<F: Feed> Watch<F> {
     async fn update(&mut self) -> Result<Option<Update<F>>, F::Error> {
         let mut permit = BytePermit::default();
         loop {
-            let (view, stamp) = self.access.stamper.look();
-            self.access.reauthorize(&self.reader, &view.directory)?;
-            self.feed.prepare(&view, &self.access).await?;
-            let bytes = self.feed.weigh(&view);
+            let (visible, stamp) = self.access.look_now(&self.reader, self.at_least_version).await?;
+            self.feed.prepare(&visible, &self.access).await?;
+            let bytes = self.feed.weigh(&visible);
             if !permit.covers(bytes) {
                 drop(permit);
                 let project = &self.reader.environment.project;
                 let Some(at_once) = self.access.admission.deliver(project, bytes).now_or_never() else {
                     // A view keeps outdated documents alive.
-                    drop((view, stamp));
+                    drop((visible, stamp));
                     permit = Box::pin(self.wait_for_budget(bytes)).await?;
                     continue;
                 };
                 permit = at_once.map_err(AccessError::from)?;
             }
-            let Some((message, document)) = self.feed.next(&view, &stamp, &self.access).await? else {
+            let next = self.feed.next(&visible, &stamp, &self.access).await?;
+            if visible.is_bound() {
+                let version = visible.served().map_or(0, |served| served.release.version);
+                if self.seen_version.replace(version).is_some_and(|seen| seen < version) {
+                    self.access.payloads.count_push(next.is_some());
+                }
+            }
+            let Some((message, document)) = next else {
                 return Ok(None);
             };
             // The first message does not count towards the push latency.
-            if self.sent_revision.replace(view.revision).is_some() && !document.is_empty() {
-                self.record_push(&view);
+            if self.sent_revision.replace(visible.revision()).is_some() && !document.is_empty() {
+                self.record_push(&visible);
             }
             return Ok(Some(Update { message, document, permit }));
         }
     }
 
-    fn record_push(&self, view: &View) {
-        let published_ms = view.served(&self.reader.environment).map(|served| served.release.time_ms);
+    fn record_push(&self, visible: &Visible<'_>) {
+        let published_ms = visible.served().map(|served| served.release.time_ms);
         let clock = self.access.replica.leader_clock();
         let after = clock.zip(published_ms).and_then(|(clock, at_ms)| clock.since(at_ms, Instant::now()));
         after.into_iter().for_each(|after| self.open.pushed(after));
@@ -250,7 +266,7 @@ impl<F: Feed> Watch<F> {
             };
             match next_event {
                 Event::Changed(_) => {
-                    self.access.reauthorize(&self.reader, &self.access.stamper.look().0.directory)?
+                    self.access.reauthorize(&self.reader, &self.access.stamper.look().0.directory)?;
                 }
                 // Skips the heartbeat, because a document is about to follow.
                 Event::Heartbeat => self.last_sent = Instant::now(),
@@ -303,7 +319,7 @@ impl<F: Feed> Watch<F> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Position {
     pub(crate) version: Version,
-    begun: bool,
+    pub(crate) begun: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -20,6 +20,7 @@ use crate::observability::metrics::{Metrics, Pusher, Pushes};
 use crate::observability::telemetry::{self, Export, Requests};
 use crate::reads::access::Access;
 use crate::reads::consistency::{self, ConsistencyChecker, Stamper};
+use crate::reads::payloads::{self, Payloads};
 use crate::reads::streams::Streams;
 use crate::render::cache::{DEFAULT_CAPACITY_BYTES, Renderings};
 use crate::server::supervisor::{Policy, Supervisor};
@@ -45,6 +46,7 @@ pub struct Frontend {
     listener_metrics: listener::Metrics,
     denials: Denials,
     objects: Objects,
+    payload_metrics: payloads::Metrics,
     renderings: Renderings,
 }
 
@@ -77,6 +79,7 @@ impl Frontend {
             consistency_metrics: consistency::Metrics::register(registry),
             listener_metrics: listener::Metrics::register(registry),
             objects: Objects::register(registry),
+            payload_metrics: payloads::Metrics::register(registry),
             denials: Denials::register(registry),
             renderings,
             export: collector
@@ -141,6 +144,7 @@ impl Frontend {
             admission: self.admission.clone(),
             events: Events::new(replica.node_id(), self.event_metrics.clone()),
             objects: self.objects.clone(),
+            payloads: Payloads::new(replica.clone(), self.objects.clone(), self.payload_metrics.clone()),
             renderings: self.renderings.clone(),
             streams: self.streams.clone(),
             requests: self.requests.clone(),

@@ -29,6 +29,7 @@ pub enum KeyCommand {
     /// Create a key and print its secret once on stdout. The cluster stores only a hash
     #[command(after_help = examples!(
         "SDK_KEY=$(meridian key create shop/production --label web --expires 90d)",
+        "SDK_KEY=$(meridian key create shop/production --target web --target common)",
         "meridian key create shop/production --label ios --import - < statsig-server-secret"
     ))]
     Create {
@@ -38,6 +39,9 @@ pub enum KeyCommand {
         /// A label that identifies the key in lists
         #[arg(long, default_value = "", hide_default_value = true)]
         label: String,
+        /// Bind the key to this application: it reads only its objects and what they refer to. Repeat for up to 8
+        #[arg(long = "target", value_name = "NAME")]
+        targets: Vec<String>,
         #[command(flatten)]
         validity: Validity,
         #[command(flatten)]
@@ -106,7 +110,7 @@ pub(super) fn new_secret(kind: Kind) -> Result<Secret, CommandError> {
 
 pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) -> Result<(), Exit> {
     match command {
-        KeyCommand::Create { environment, label, validity, import } => {
+        KeyCommand::Create { environment, label, targets, validity, import } => {
             let secret = import.secret()?;
             let request = CreateKeyRequest {
                 project: environment.project.to_string(),
@@ -120,7 +124,14 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
                 "the key may have been made, and its secret is lost: find it with `meridian key list {environment}`, \
                  revoke it and create another"
             );
-            let key = client.create_key(request).await.map_err(|error| import.failed(error, &hint))?;
+            let created = match targets.is_empty() {
+                true => client.create_key(request).await.map(|key| (key, Vec::new())),
+                false => client.create_bound_key(request, targets).await,
+            };
+            let (key, warnings) = created.map_err(|error| import.failed(error, &hint))?;
+            for warning in warnings {
+                output.note(&format!("warning: {} ({})", clean(&warning.message), clean(&warning.rule)));
+            }
             if import.import.is_none() {
                 output
                     .note(&format!("key {} of {environment}: its secret is shown this once", clean(&key.id)));
@@ -168,6 +179,10 @@ fn listed(keys: Vec<WithLastUse<SdkKey>>) -> impl View {
         ("CREATED", |key, now_ms| age(now_ms, key.item.created_at_ms)),
         ("EXPIRES", |key, now_ms| until(now_ms, key.item.expires_at_ms)),
         ("LAST USED", WithLastUse::text),
+        (
+            "TARGETS",
+            |key, _| if key.item.targets.is_empty() { "-".to_owned() } else { key.item.targets.join(", ") },
+        ),
     ];
     list("keys", keys, COLUMNS)
 }
@@ -221,34 +236,34 @@ mod tests {
         let used = |item, last_used_at_ms| WithLastUse { item, last_used_at_ms, last_use_complete: true };
         check(
             &listed(vec![used(key(None), None), used(key(Some(NOW_MS + 90 * 86_400_000)), Some(NOW_MS))]),
-            "ID                PREFIX      ENVIRONMENT  LABEL  CREATED  EXPIRES  LAST USED\n\
-             9f86d081884c7d65  secret-A1…  shop/live    web    60s ago  -        -\n\
-             9f86d081884c7d65  secret-A1…  shop/live    web    60s ago  in 90d   now\n",
+            "ID                PREFIX      ENVIRONMENT  LABEL  CREATED  EXPIRES  LAST USED  TARGETS\n\
+             9f86d081884c7d65  secret-A1…  shop/live    web    60s ago  -        -          -\n\
+             9f86d081884c7d65  secret-A1…  shop/live    web    60s ago  in 90d   now        -\n",
             &format!(
-                r#"{{"keys":[{{{FACTS},"expires_at_ms":null,"last_used_at_ms":null,"last_use_complete":true}},{{{FACTS},"expires_at_ms":1735776000000,"last_used_at_ms":{NOW_MS},"last_use_complete":true}}]}}"#
+                r#"{{"keys":[{{{FACTS},"expires_at_ms":null,"targets":[],"last_used_at_ms":null,"last_use_complete":true}},{{{FACTS},"expires_at_ms":1735776000000,"targets":[],"last_used_at_ms":{NOW_MS},"last_use_complete":true}}]}}"#
             ),
         );
         check(
             &issued(key(None), Some("secret-A1b2C3".into()), None),
             "secret-A1b2C3\n",
-            &format!(r#"{{{FACTS},"expires_at_ms":null,"secret":"secret-A1b2C3"}}"#),
+            &format!(r#"{{{FACTS},"expires_at_ms":null,"targets":[],"secret":"secret-A1b2C3"}}"#),
         );
         check(
             &issued(key(None), None, None),
             "imported key 9f86d081884c7d65 of shop/live\n",
-            &format!(r#"{{{FACTS},"expires_at_ms":null,"secret":null}}"#),
+            &format!(r#"{{{FACTS},"expires_at_ms":null,"targets":[],"secret":null}}"#),
         );
         check(
             &issued(key(None), Some("secret-A1b2C3".into()), Some(key(Some(NOW_MS)))),
             "secret-A1b2C3\n",
             &format!(
-                r#"{{{FACTS},"expires_at_ms":null,"secret":"secret-A1b2C3","old":{{{FACTS},"expires_at_ms":1728000000000}}}}"#
+                r#"{{{FACTS},"expires_at_ms":null,"targets":[],"secret":"secret-A1b2C3","old":{{{FACTS},"expires_at_ms":1728000000000,"targets":[]}}}}"#
             ),
         );
         check(
             &revoked(key(None)),
             "revoked key 9f86d081884c7d65 of shop/live\n",
-            &format!(r#"{{{FACTS},"expires_at_ms":null}}"#),
+            &format!(r#"{{{FACTS},"expires_at_ms":null,"targets":[]}}"#),
         );
     }
 }

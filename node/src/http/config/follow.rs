@@ -15,8 +15,7 @@ use bytes::Bytes;
 use futures::{StreamExt as _, future, stream};
 use http_body::Frame;
 use http_body_util::{BodyStream, StreamBody};
-use meridian_model::{EnvironmentRef, Version};
-use meridian_replication::reads::catalog::View;
+use meridian_model::Version;
 use serde_json::json;
 
 use super::caching::NO_STORE;
@@ -24,7 +23,9 @@ use super::{Conditions, Context, Refusal, invalid_header};
 use crate::admission::MeteredBody;
 use crate::reads::access::{Access, AccessError, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
+use crate::reads::payloads::Held;
 use crate::reads::streams::StreamPermit;
+use crate::reads::visible::Visible;
 use crate::reads::watch::{self, Feed, Position, Step, Update, Watch};
 
 /// Proxies close a connection after a minute of silence.
@@ -47,8 +48,8 @@ impl Context {
         wait: Duration,
         from: Option<SocketAddr>,
     ) -> Result<(), Refusal> {
-        let feed = LongPollFeed { environment: reader.environment.clone(), conditions: conditions.clone() };
-        if feed.has_update(&self.access.look(consistency, reader).await?.0) {
+        let feed = LongPollFeed { conditions: conditions.clone() };
+        if conditions.has_update(&self.access.look(consistency, reader).await?.0) {
             return Ok(());
         }
         let open = self.open(reader, from)?;
@@ -74,11 +75,7 @@ impl Context {
         let open = self.open(&reader, from)?;
         let (_, stamp) = self.access.look(consistency, &reader).await?;
         self.access.events.connected(&reader.environment, from);
-        let feed = Events {
-            environment: reader.environment.clone(),
-            position: Position::after(since),
-            has_begun: false,
-        };
+        let feed = Events { position: Position::after(since), has_begun: false };
         let watch = Watch::new(self.access.clone(), reader, from, open, consistency, feed);
         let sent = stream::try_unfold(watch, |mut watch| async {
             let sent = watch.next().await?;
@@ -107,14 +104,7 @@ impl Context {
 
 /// Yields once the client is out of date.
 struct LongPollFeed {
-    environment: EnvironmentRef,
     conditions: Conditions,
-}
-
-impl LongPollFeed {
-    fn has_update(&self, view: &View) -> bool {
-        view.served(&self.environment).is_some_and(|served| self.conditions.is_update(&served.release))
-    }
 }
 
 impl Feed for LongPollFeed {
@@ -122,18 +112,22 @@ impl Feed for LongPollFeed {
     type Document = Bytes;
     type Error = Refusal;
 
-    fn weigh(&self, _: &View) -> u64 {
+    fn weigh(&self, _: &Visible<'_>) -> u64 {
         0
     }
 
-    async fn next(&mut self, view: &View, _: &Stamp, _: &Access) -> Result<Option<((), Bytes)>, Refusal> {
-        Ok(self.has_update(view).then(Default::default))
+    async fn next(
+        &mut self,
+        visible: &Visible<'_>,
+        _: &Stamp,
+        _: &Access,
+    ) -> Result<Option<((), Bytes)>, Refusal> {
+        Ok(self.conditions.has_update(visible).then(Default::default))
     }
 }
 
 /// A message holds the fields before an event's data, or a comment.
 struct Events {
-    environment: EnvironmentRef,
     position: Position,
     has_begun: bool,
 }
@@ -143,19 +137,18 @@ impl Feed for Events {
     type Document = Bytes;
     type Error = Refusal;
 
-    fn weigh(&self, view: &View) -> u64 {
-        let newer = view.served(&self.environment);
-        let newer = newer.filter(|served| served.release.version > self.position.version);
+    fn weigh(&self, visible: &Visible<'_>) -> u64 {
+        let newer = visible.update_for(Held::Version(self.position.version));
         newer.map_or(0, |served| served.document.size_bytes)
     }
 
     async fn next(
         &mut self,
-        view: &View,
+        visible: &Visible<'_>,
         _: &Stamp,
         access: &Access,
     ) -> Result<Option<(Bytes, Bytes)>, Refusal> {
-        let served = view.served(&self.environment);
+        let served = visible.update_for(Held::Version(self.position.version));
         let mut text = String::new();
         if !std::mem::replace(&mut self.has_begun, true) {
             text += &format!("retry: {}\n", fastrand::u64(RETRY_AFTER_MS));

@@ -6,7 +6,6 @@
 //! The forward proxy treats every response without `x-cache-hit: true` as a new project, and sends
 //! `x-since-time` back as its next `sinceTime`.
 
-use std::future::ready;
 use std::sync::{Arc, LazyLock};
 
 use axum::Router;
@@ -24,13 +23,12 @@ use serde::Deserialize;
 
 use super::render::{EMPTY_TIME_MS, NO_UPDATES};
 use super::version::{ProjectError, SpecVersion, TOO_LARGE_HINT};
-use super::{OTHER_FORMAT_HINT, bytes_due, other_format};
+use super::{OTHER_FORMAT_HINT, bytes_due, other_format, time_for};
 use crate::admission::MeteredBody;
 use crate::auth::{self, Credential, DeniedError, Holder};
 use crate::http::negotiation::Accepted;
 use crate::http::{Call, Context, Refusal, authenticate};
-use crate::protocols::served_as;
-use crate::reads::access::Reader;
+use crate::reads::access::{AccessError, Reader};
 use crate::render::coding::Coding;
 
 /// SDKs send `sinceTime` and a little metadata.
@@ -129,22 +127,22 @@ async fn project(
     since_ms: u64,
 ) -> Result<Response, Refusal> {
     let (access, environment) = (&call.context.access, &reader.environment);
-    let look = || {
-        let (view, stamp) = access.stamper.look();
-        // The key may have been revoked in the meantime.
-        let is_valid = reader.holder.still_reads(environment, &view.directory);
-        ready(if is_valid { Ok((view, stamp)) } else { Err(unknown_key()) })
+    let look = || async {
+        access.look_now(reader, 0).await.map_err(|error| match error {
+            AccessError::Revoked => unknown_key(),
+            other => other.into(),
+        })
     };
-    let ((view, stamp), permit) = access
+    let ((visible, stamp), permit) = access
         .admission
-        .deliver_newest(&environment.project, look, |(view, _)| bytes_due(view, environment, since_ms))
+        .deliver_newest(&environment.project, look, |(visible, _)| bytes_due(visible, since_ms))
         .await?;
-    if let Some(text) = other_format(&view, environment, since_ms) {
+    if let Some(text) = other_format(&visible, since_ms) {
         // SDKs retry most other statuses three times at once.
         return Err(Refusal::new(StatusCode::BAD_REQUEST, text, OTHER_FORMAT_HINT));
     }
-    let served = served_as(Format::Statsig, &view, environment);
-    let newest_ms = served.map_or(EMPTY_TIME_MS, |served| served.release.time_ms);
+    let served = visible.served_as(Format::Statsig);
+    let newest_ms = time_for(&visible, since_ms).unwrap_or(EMPTY_TIME_MS);
     let mut stamped = HeaderMap::new();
     stamp.write(served.map(|served| &*served.release), &mut stamped);
     stamped.insert(SINCE_TIME, newest_ms.into());

@@ -7,7 +7,6 @@
 //! stored hash of the SDK key. Every member and edge can therefore check it, and it ends with the key.
 
 use std::convert::Infallible;
-use std::future::ready;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -60,9 +59,10 @@ async fn index(State(context): State<Context>, file: File, head: Parts) -> Respo
     let call = Call::begin(&context, &METHOD, &head);
     let work = async {
         let reader = admit(&call, file).await?;
-        let (key, view) = (reader.holder.hash(), context.access.replica.catalog().view());
+        let (key, (visible, _)) = (reader.holder.hash(), context.access.look_now(&reader, 0).await?);
         let mut index = Map::new();
-        for (at, list) in view.directory.id_lists_of(&reader.environment) {
+        let lists = visible.directory().id_lists_of(&reader.environment);
+        for (at, list) in lists.filter(|(at, _)| visible.has_id_list(&at.name)) {
             let (base, name, file_id) = (base_url(&head, context.is_tls)?, at.name.as_str(), list.file_id);
             let signature = hex::encode(hmac::sign(&signing_key(key), name.as_bytes()));
             let described = json!({
@@ -131,25 +131,28 @@ async fn download(
 
 async fn send_file(call: &Call<'_>, path: &SignedPath) -> Result<Response, Refusal> {
     let access = &call.context.access;
-    let view = || access.replica.catalog().view();
     access.health.answers_reads()?;
-    let (reader, at) = path.verify(&view().directory).ok_or_else(invalid_url)?;
+    let (reader, at) = path.verify(&access.replica.catalog().view().directory).ok_or_else(invalid_url)?;
     call.charge(&reader).await?;
 
     let range = range_start(call.head);
     let start = range.unwrap_or(0);
-    let look = || {
-        let directory = &view().directory;
-        access.reauthorize(&reader, directory)?;
-        tail(directory, &at, path.file_id, start)
+    let look = || async {
+        let (visible, _) = access.look_now(&reader, 0).await?;
+        // The signature is not enough, because the holder of a key can sign any name.
+        if !visible.has_id_list(&at.name) {
+            let text = "no object of this key's targets names that list";
+            return Err(Refusal::new(StatusCode::NOT_FOUND, text, ASK_INDEX));
+        }
+        tail(visible.directory(), &at, path.file_id, start)
     };
-    if look().is_err() {
+    if look().await.is_err() {
         // The index may come from a node that is ahead of this one.
         let _ = access.replica.barrier(CATCH_UP_TIMEOUT).await;
     }
     let project = &reader.environment.project;
     let ((entries, size), permit) =
-        access.admission.deliver_newest(project, || ready(look()), |(_, size)| size - start).await?;
+        access.admission.deliver_newest(project, look, |(_, size)| size - start).await?;
 
     let mut cut = (start % LINE_BYTES) as usize;
     let text = entries.into_iter().map(move |entries| {

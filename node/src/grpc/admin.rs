@@ -46,6 +46,7 @@ mod quotas;
 mod releases;
 mod review;
 mod schedule;
+mod targets;
 mod validation;
 
 pub(super) use bodies::Bodies;
@@ -185,9 +186,9 @@ calls! {
         |caller, asked| caller.create_environment(asked).await;
     create_key(CreateKeyRequest) -> CreateKeyResponse: |caller, asked| caller.create_key(asked, None).await;
     create_bound_key(CreateBoundKeyRequest) -> CreateBoundKeyResponse:
-        |_caller, _| Err(Status::unimplemented("this node makes no payloads"));
+        |caller, asked| caller.create_bound_key(asked).await;
     get_payload(GetPayloadRequest) -> meridian_proto::config::GetConfigResponse:
-        |_caller, _| Err(Status::unimplemented("this node makes no payloads"));
+        |caller, asked| caller.get_payload(asked).await;
     list_keys(ListKeysRequest) -> ListKeysResponse: |caller, asked| caller.list_keys(&asked);
     revoke_key(RevokeKeyRequest) -> RevokeKeyResponse: |caller, asked| caller.revoke_key(asked).await;
     rotate_key(RotateKeyRequest) -> RotateKeyResponse: |caller, asked| caller.rotate_key(asked).await;

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Args;
+use meridian_client::proto::admin::GetPayloadRequest;
 use meridian_client::proto::config::{self, Demand, GetConfigRequest};
 use meridian_client::{Client, Config, Error, Event, Fetched, StoredRelease};
 use serde::Serialize;
@@ -33,6 +34,9 @@ pub struct Get {
         conflicts_with_all = ["max_staleness", "at_least_version", "linearizable"]
     )]
     pub version: Option<u64>,
+    /// Print what a key with this target reads. Repeat for a key with several
+    #[arg(long = "target", value_name = "NAME")]
+    pub targets: Vec<String>,
     #[command(flatten)]
     pub consistency: Consistency,
 }
@@ -81,8 +85,14 @@ impl Consistency {
 }
 
 pub(crate) async fn get(client: &Client, get: Get, output: Output) -> Result<(), Exit> {
-    let Get { environment, version, consistency } = get;
+    let Get { environment, version, targets, consistency } = get;
     let document = match version {
+        _ if !targets.is_empty() => {
+            let ((project, environment), demand) = (environment.parts(), consistency.demand());
+            let request =
+                GetPayloadRequest { project, environment, version: version.unwrap_or(0), targets, demand };
+            client.payload(request).await?.into()
+        }
         Some(version) => Document::from(release(client, &environment, version).await?),
         None => {
             let (project, environment) = environment.parts();

@@ -1,0 +1,146 @@
+//! Target applications: bound keys, their payloads, and what a new document means for them.
+
+use std::collections::BTreeSet;
+
+use meridian_model::bounds::{MAX_OBJECTS, MAX_REFERENCES};
+use meridian_model::formats::Finding;
+use meridian_model::objects::{Index, payload};
+use meridian_model::state::Directory;
+use meridian_model::{Document, EnvironmentRef, Refusal, Targets};
+use meridian_proto::admin::{CreateBoundKeyRequest, CreateBoundKeyResponse, GetPayloadRequest, Reached};
+use meridian_proto::config::GetConfigResponse;
+use tonic::{Code, Status};
+
+use super::caller::Caller;
+use super::validation::{Queue, run};
+use crate::grpc::{lookup, reason, status, wire};
+use crate::objects;
+use crate::reads::consistency::Consistency;
+use crate::reads::payloads::{Audience, PayloadError};
+
+impl Caller {
+    pub(super) async fn create_bound_key(
+        &self,
+        request: CreateBoundKeyRequest,
+    ) -> Result<CreateBoundKeyResponse, Status> {
+        let (key, targets) = (request.key.unwrap_or_default(), parse(request.targets)?);
+        let at = lookup::environment_name(&key.project, &key.environment)?;
+        // Without the barrier, a new leader may not know the environment. A proposal that the log refuses would
+        // raise the state version in vain.
+        self.outcome(self.change(&key.request_id)?.id).await?;
+        let directory = &self.view()?.directory;
+        let head = lookup::environment(directory, &at).map_err(|unknown| status::refusal(&unknown))?.head;
+        let mut warnings = Vec::new();
+        // During a rollout the key needs a payload of both releases. The warnings are those of the newest.
+        for release in [directory.settled(&at), directory.release(&at, head)].into_iter().flatten() {
+            let index = self.index(release).await?;
+            warnings = payload::empty_targets(&index, &targets.names().iter().cloned().collect());
+        }
+        let key = self.create_key(key, Some(targets)).await?.key;
+        Ok(CreateBoundKeyResponse { key, warnings: warnings.iter().map(wire::finding).collect() })
+    }
+
+    pub(super) async fn get_payload(&self, request: GetPayloadRequest) -> Result<GetConfigResponse, Status> {
+        let access = &self.shared.access;
+        let at = lookup::environment_name(&request.project, &request.environment)?;
+        let audience = Audience { environment: at.clone(), targets: parse(request.targets)? };
+        let consistency = Consistency::from_message(request.demand.as_ref(), &Default::default())?;
+        access.ready()?;
+        access.checker.check(&consistency, &at).await.map_err(|error| status::inconsistent(&error))?;
+        let (view, stamp) = access.stamper.look();
+        lookup::environment(&view.directory, &at).map_err(|unknown| status::refusal(&unknown))?;
+        let payload = match request.version {
+            0 => {
+                let served = view.served(&at).ok_or_else(|| status::nothing_published(&at))?;
+                access.payloads.of_served(&audience, served).await.map_err(no_payload)?
+            }
+            version => {
+                let unknown =
+                    || status::refusal(&Refusal::UnknownVersion { environment: at.to_string(), version });
+                let release = view.directory.release(&at, version).ok_or_else(unknown)?;
+                access.payloads.of_kept(&audience, release).await.map_err(no_payload)?.ok_or_else(unknown)?
+            }
+        };
+        Ok(GetConfigResponse {
+            release: Some(wire::release(&payload.served.release)),
+            freshness: Some(stamp.freshness()),
+            document: access.renderings.plain(&payload.served).await?,
+            ..GetConfigResponse::default()
+        })
+    }
+
+    pub(super) fn has_bound_keys(&self, at: &EnvironmentRef) -> bool {
+        self.handle().catalog().view().directory.key_targets(at).next().is_some()
+    }
+
+    /// The warnings about a whole document. Refuses one of which bound keys would get no payload.
+    pub(super) async fn review_targets(
+        &self,
+        queue: Queue,
+        at: &EnvironmentRef,
+        document: &Document,
+    ) -> Result<Vec<Finding>, Status> {
+        let turn = self.turn(queue).await?;
+        let directory = &self.handle().catalog().view().directory;
+        let bound = bound_targets(directory, at);
+        let new = match self.shared.access.objects.index(document).await {
+            Ok(index) => index,
+            Err(objects::Error::TooMany(_)) if bound.is_empty() => return Ok(Vec::new()),
+            Err(objects::Error::TooMany(_)) => {
+                let text = format!(
+                    "{at} has keys with targets, which need a document of at most {MAX_OBJECTS} objects and \
+                     {MAX_REFERENCES} references: split it, or revoke these keys"
+                );
+                return Err(status::because(Code::FailedPrecondition, reason::TOO_MANY_OBJECTS, text));
+            }
+            Err(error) => return Err(error.into()),
+        };
+        let old = match directory.environment(at).and_then(|found| directory.release(at, found.head)) {
+            // A release without an index must not block its own replacement.
+            Some(newest) => self.index(newest).await.ok(),
+            None => None,
+        };
+        run(turn, move || Ok(warnings(old.as_deref(), &new, &bound))).await
+    }
+}
+
+/// The warnings about a change of objects, and the keys that it reaches. Blocks.
+pub(super) fn review_change(
+    directory: &Directory,
+    at: &EnvironmentRef,
+    old: &Index,
+    new: &Index,
+) -> (Vec<Finding>, Vec<Reached>) {
+    let bound = bound_targets(directory, at);
+    let of_target = |name: String| {
+        let keys = directory.key_targets(at).filter(|targets| targets.contains(&name)).count() as u32;
+        Reached { name, keys }
+    };
+    let mut reached: Vec<_> = payload::reached(old, new, &bound).into_iter().map(of_target).collect();
+    let all_keys = directory.environment(at).map_or(0, |found| found.key_count);
+    let keys = all_keys.saturating_sub(directory.key_targets(at).count() as u32);
+    reached.extend((keys > 0).then(|| Reached { name: String::new(), keys }));
+    (warnings(Some(old), new, &bound), reached)
+}
+
+fn warnings(old: Option<&Index>, new: &Index, bound: &BTreeSet<String>) -> Vec<Finding> {
+    [payload::empty_targets(new, bound), payload::pulled_in(old, new, bound)].concat()
+}
+
+fn bound_targets(directory: &Directory, at: &EnvironmentRef) -> BTreeSet<String> {
+    directory.key_targets(at).flat_map(Targets::names).cloned().collect()
+}
+
+fn parse(names: Vec<String>) -> Result<Targets, Status> {
+    Targets::new(names).map_err(|error| Status::invalid_argument(error.to_string()))
+}
+
+fn no_payload(error: PayloadError) -> Status {
+    match error {
+        PayloadError::TooManyObjects => {
+            status::because(Code::FailedPrecondition, reason::TOO_MANY_OBJECTS, error.to_string())
+        }
+        PayloadError::Index(error) => error.into(),
+        PayloadError::Read(error) => status::read(&error),
+    }
+}

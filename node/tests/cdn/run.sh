@@ -7,25 +7,31 @@ require nginx curl python3
 
 # Under root, nginx runs its workers as another user.
 chmod 755 "$work"
-front=$(free_port)
+front=$(free_port) bound_front=$(free_port)
 configure_node
 start_node
 until_ok "$binary" project create shop
 "$binary" env create shop/live
 key=$("$binary" key create shop/live)
+bound_key=$("$binary" key create shop/live --target web)
 python3 -c 'print([1] * 5000)' >"$work/1.json"
 python3 -c 'print([2] * 5000)' >"$work/2.json"
 python3 -c 'print([3] * 5000)' >"$work/3.json"
 "$binary" publish shop/live "$work/1.json" --format json
 
-# The example for operators, with the addresses and the key of this test.
+# example PORT KEY: the example for operators, with the addresses of this test.
+# shellcheck disable=SC2016
+example() {
+    sed -n '/^```nginx$/,/^```$/p' "$here/../../../docs/guide/http.md" | grep -v '^```' | sed \
+        -e "s|/var/cache/nginx/meridian|$work/cache|" -e "s|listen 8080|listen 127.0.0.1:$1|" \
+        -e "s|server 10.1.0.1:7402|server $http|" -e '/server 10\./d' -e "s|SDK_KEY|$2|"
+}
 {
     echo "daemon off; worker_processes 1; pid $work/nginx.pid; error_log $work/nginx.log; events {}"
     echo "http { access_log off; client_body_temp_path $work/body; proxy_temp_path $work/proxy;"
     echo "fastcgi_temp_path $work/fastcgi; uwsgi_temp_path $work/uwsgi; scgi_temp_path $work/scgi;"
-    sed -n '/^```nginx$/,/^```$/p' "$here/../../../docs/guide/http.md" | grep -v '^```' | sed \
-        -e "s|/var/cache/nginx/meridian|$work/cache|" -e "s|listen 8080|listen 127.0.0.1:$front|" \
-        -e "s|server 10.1.0.1:7402|server $http|" -e '/server 10\./d' -e "s|SDK_KEY|$key|"
+    example "$front" "$key"
+    example "$bound_front" "$bound_key" | sed -n '/^server {/,$p'
     echo "}"
 } >"$work/nginx.conf"
 nginx -p "$work" -e "$work/nginx.log" -c "$work/nginx.conf" &
@@ -53,6 +59,10 @@ echo "50 answers, of which the node gave $((after - before)) whole"
 [ $((after - before)) -le 1 ]
 revalidated() { serves 1 && [ "$(answers 304)" -ge 1 ]; }
 until_ok revalidated
+
+echo "== a key with targets has entries of its own"
+[ "$(curl --silent --fail --compressed "${url/:$front/:$bound_front}")" = '{}' ]
+serves 1
 
 echo "== a release comes through"
 "$binary" publish shop/live "$work/2.json" --format json

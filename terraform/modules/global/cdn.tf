@@ -64,6 +64,8 @@ resource "aws_cloudfront_distribution" "config" {
       origin_ssl_protocols   = ["TLSv1.2"]
     }
   }
+  # Without an origin request policy, nodes see only headers of the cache key. A policy that forwards
+  # `statsig-api-key` would hand the answer for one key to the others.
   default_cache_behavior {
     target_origin_id       = "nearest"
     allowed_methods        = ["GET", "HEAD", "OPTIONS"]

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Real SDKs from PyPI and npm against real clusters: node/tests/sdk/run.sh PATH_TO_MERIDIAN [statsig|flagd|DOCUMENT.json …]
 #
-# With documents it only compares what SDKs evaluate from them, with and without Meridian.
+# With documents it only compares what SDKs evaluate from them, with and without Meridian, and from payloads.
 # An SDK that cannot be installed is SKIPPED, or fails the test if MERIDIAN_REQUIRE_SDK=1.
 # shellcheck source=node/tests/harness.sh
 source "$(dirname "$0")/../harness.sh"
@@ -62,6 +62,7 @@ fi
 run() { "${isolated[@]}" python3 "$here/$1" "$binary" "${installed[@]}" "${@:2}" || status=1; }
 
 run equivalence.py "${documents[@]}"
+run targets.py "${documents[@]}"
 [ ${#documents[@]} = 0 ] || exit "$status"
 run e2e.py
 run id_lists.py

@@ -1,6 +1,11 @@
 //! Deliberate bugs that the simulation must detect (`meridian-sim mutants`). They exist only with the feature
 //! `simulation`.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// A fault of the simulation: no member answers `Uptake`. Without that feature it has no effect.
+pub static LOSE_UPTAKE: AtomicBool = AtomicBool::new(false);
+
 #[cfg(feature = "simulation")]
 const VARIABLE: &str = "MERIDIAN_PLANTED";
 
@@ -13,4 +18,8 @@ pub fn planted(bug: &str) -> bool {
 #[cfg(not(feature = "simulation"))]
 pub const fn planted(_bug: &str) -> bool {
     false
+}
+
+pub fn uptake_is_lost() -> bool {
+    cfg!(feature = "simulation") && LOSE_UPTAKE.load(Ordering::Relaxed)
 }

@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
+use meridian_model::Name;
 use parking_lot::Mutex;
 
 use crate::member::{MemberState, NodeStatus};
+use crate::reads::catalog::View;
 use crate::storage::log;
 pub use crate::storage::log::{DiskFault, DurableLog, Written};
 
@@ -24,8 +26,8 @@ pub struct Seen {
     pub leads: bool,
     /// Two sets during a joint configuration.
     pub voters: Vec<BTreeSet<u64>>,
-    /// The number of valid SDK keys.
-    pub keys: usize,
+    pub region: Name,
+    pub view: Arc<View>,
 }
 
 pub(crate) fn register(state: &Arc<MemberState>) {
@@ -42,8 +44,8 @@ pub fn nodes() -> Vec<Seen> {
     let up = running.values().filter_map(Weak::upgrade);
     let seen = |state: Arc<MemberState>| {
         let voters = state.raft.membership().membership().get_joint_config().clone();
-        let keys = state.catalog.view().directory.key_count();
-        Seen { status: state.status(), leads: state.raft.is_leader(), voters, keys }
+        let (region, view) = (state.catalog.region().clone(), state.catalog.view());
+        Seen { status: state.status(), leads: state.raft.is_leader(), voters, region, view }
     };
     up.map(seen).collect()
 }

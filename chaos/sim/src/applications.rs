@@ -19,6 +19,7 @@ use crate::plan::Plan;
 
 mod flood;
 mod operator;
+pub(crate) mod rollouts;
 
 pub(crate) const PROJECT: &str = "simulated";
 
@@ -120,6 +121,9 @@ pub(crate) async fn run(workload: Workload, region: usize) -> turmoil::Result {
         prepare(&client).await;
         tokio::spawn(flood::run(workload.clone(), client.clone()));
         tokio::spawn(operator::run(workload.clone(), client.clone()));
+        if workload.plan.has_rollouts() {
+            tokio::spawn(rollouts::run(workload.clone(), client.clone()));
+        }
     }
     for environment in 0..ENVIRONMENTS {
         let demands = [Demand::Any, Demand::MaxStalenessMs(MAX_STALENESS_MS), Demand::Linearizable];

@@ -11,6 +11,7 @@ mod committed;
 mod equal_states;
 mod keys;
 mod log_matching;
+mod rollouts;
 mod votes;
 
 /// Logs are checked less often than states, because they are long.
@@ -22,6 +23,7 @@ pub(crate) struct Invariants {
     states: equal_states::States,
     keys: keys::Keys,
     logs: log_matching::Logs,
+    rollouts: rollouts::Rollouts,
     votes: votes::Votes,
     logs_due: Duration,
     last: String,
@@ -33,6 +35,7 @@ impl Invariants {
         let nodes = simulation::nodes();
         self.states.check(&nodes)?;
         self.keys.check(&nodes)?;
+        self.rollouts.check(now, &nodes)?;
         let summary = nodes.iter().map(summary).collect::<Vec<_>>().join(", ");
         if summary != self.last {
             history.note(now, &summary);
@@ -46,6 +49,10 @@ impl Invariants {
             self.votes.check(&logs)?;
         }
         Ok(())
+    }
+
+    pub(crate) fn baked_stages(&self) -> u64 {
+        self.rollouts.baked
     }
 
     /// The nodes as they were last seen.

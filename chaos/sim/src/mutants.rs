@@ -11,7 +11,7 @@ use crate::soak;
 /// Names the bug that nodes and clients enable.
 const VARIABLE: &str = "MERIDIAN_PLANTED";
 
-const BUGS: [(&str, &str); 10] = [
+const BUGS: [(&str, &str); 14] = [
     ("ack-before-quorum", "a leader takes entries for written that no follower was sent"),
     ("skip-fsync", "the log says that entries are durable before they are"),
     ("ignore-failed-sync", "a failed sync counts as a durable one"),
@@ -22,6 +22,10 @@ const BUGS: [(&str, &str); 10] = [
     ("drop-wake-ups", "watches are not told of every release"),
     ("expire-on-jump", "a tick that jumps ends the credentials that expire within the jump"),
     ("ignore-limits", "quotas are not enforced"),
+    ("advance-unbaked", "a stage ends before its bake time"),
+    ("advance-unseen", "a stage ends although its nodes are silent"),
+    ("revert-by-pointer", "a revert moves the pointer back to the old version"),
+    ("publish-clears-regions", "a publish during a rollout goes to all regions"),
 ];
 
 #[derive(Clone, Debug, clap::Args)]

@@ -57,6 +57,16 @@ impl Plan {
         Self { seed, homes, founders, profile, latency_ms, faults, heal_at }
     }
 
+    /// The other runs begin their faults in state version 1, which has its own rules for expiry.
+    pub(crate) fn has_rollouts(&self) -> bool {
+        self.seed % 2 == 1
+    }
+
+    /// Whether all `Uptake` calls are lost.
+    pub(crate) fn loses_uptake(&self) -> bool {
+        self.seed % 8 == 3
+    }
+
     pub(crate) fn nodes(&self) -> usize {
         self.homes.len()
     }

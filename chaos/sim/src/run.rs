@@ -11,6 +11,7 @@ use meridian::observability::telemetry::with_causes;
 use meridian_chaos::actor::Record as _;
 use meridian_chaos::check;
 use meridian_chaos::recording::{Breakdown, End, Event, Recording};
+use meridian_replication::failpoint;
 use turmoil::Sim;
 
 use crate::applications::{self, Workload};
@@ -59,6 +60,7 @@ fn simulate(args: &Args, directory: &Path) -> anyhow::Result<bool> {
     let trace = Trace::new(args.trace.as_deref()).context("cannot write the trace")?;
     let history = History::new(Recording::default(), trace);
     let workload = Workload::new(plan.clone(), history.clone());
+    failpoint::LOSE_UPTAKE.store(plan.loses_uptake(), Ordering::Relaxed);
     let mut sim = network(&plan);
     for node in 0..plan.nodes() {
         let file = nodes::configure(&plan, node, directory)?;
@@ -92,10 +94,11 @@ fn simulate(args: &Args, directory: &Path) -> anyhow::Result<bool> {
     broken.extend(history.read(check::broken));
     let counts = history.read(|recording| {
         format!(
-            "{} reads, {} publishes, {} deliveries",
+            "{} reads, {} publishes, {} deliveries, {} baked stages",
             recording.reads.len(),
             recording.publishes.len(),
-            recording.deliveries.len()
+            recording.deliveries.len(),
+            invariants.baked_stages()
         )
     });
     let (seed, digest, elapsed) = (args.seed, history.digest(), sim.elapsed().as_secs_f64());

@@ -1,6 +1,7 @@
 //! The model's state at a position of the log.
 
 use bytes::Bytes;
+use meridian_model::rollout::{Pace, Step};
 use meridian_model::state::{Applied, State, Tally};
 use meridian_model::{Command, Digest, Mutation, wire};
 use openraft::EntryPayload;
@@ -100,9 +101,7 @@ impl AppliedState {
                 let mut command = wire::decode_command(body).map_err(|error| {
                     Error::refused(format!("log entry {}", self.index()), error.to_string())
                 })?;
-                if planted("apply-repeats") {
-                    command.request_id = None;
-                }
+                self.plant_bugs(&mut command);
                 inspect(&command);
                 // A million ids take longer than the interval of heartbeats, which share this thread.
                 let is_slow =
@@ -110,6 +109,33 @@ impl AppliedState {
                 let apply = || self.state.apply(command);
                 Ok(Some(if is_slow { block_in_place(apply) } else { apply() }))
             }
+        }
+    }
+
+    /// The simulation's bugs of the model. They are planted here, because the model is pure.
+    fn plant_bugs(&mut self, command: &mut Command) {
+        if planted("apply-repeats") {
+            command.request_id = None;
+        }
+        let from = |at: &_| self.state.directory().running_rollout(at).map(|running| running.from);
+        match &mut command.mutation {
+            Mutation::Publish { environment, pace, .. }
+                if planted("publish-clears-regions") && from(environment).is_some() =>
+            {
+                *pace = Pace::Now
+            }
+            Mutation::StepRollout { step, .. } if planted("advance-unbaked") => {
+                if let Step::Baked { stage } = *step {
+                    *step = Step::Advance { stage };
+                }
+            }
+            Mutation::StepRollout { environment, step: Step::Abort, .. } if planted("revert-by-pointer") => {
+                let Some(version) = from(environment) else { return };
+                let back =
+                    Mutation::MovePointer { environment: environment.clone(), version, regions: Vec::new() };
+                self.state.apply(std::mem::replace(command, Command::by_cluster("", back, 0)));
+            }
+            _ => {}
         }
     }
 

@@ -9,11 +9,11 @@ pub(super) struct Keys(u64, usize);
 
 impl Keys {
     pub(super) fn check(&mut self, nodes: &[Seen]) -> anyhow::Result<()> {
-        for Seen { status, keys, .. } in nodes {
-            let index = status.applied_index;
+        for Seen { status, view, .. } in nodes {
+            let (index, keys) = (status.applied_index, view.directory.key_count());
             if index > self.0 {
-                ensure!(*keys >= self.1, "a key has expired early, between entries {} and {index}", self.0);
-                *self = Self(index, *keys);
+                ensure!(keys >= self.1, "a key has expired early, between entries {} and {index}", self.0);
+                *self = Self(index, keys);
             }
         }
         Ok(())

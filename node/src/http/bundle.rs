@@ -1,7 +1,8 @@
 //! Signed config bundles: `GET /v1/projects/{project}/environments/{environment}/bundle`.
 //!
 //! The request is forwarded to `…/config` and the response is signed, so both routes have the same
-//! authorization, limits and metrics.
+//! authorization, limits and metrics. During a rollout the version before it is signed, because an image
+//! would carry the untested one into all regions.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use axum::body::Body;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Request, State};
 use axum::http::header::{ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, IF_NONE_MATCH};
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
@@ -59,8 +61,6 @@ impl Source {
     async fn answer(&self, at: &EnvironmentRef, request: Request) -> Result<Response, Refusal> {
         let signer = signing::signer(self.key_file.clone().ok_or_else(no_key)?).await?;
         let (mut head, _) = request.into_parts();
-        let path = format!("/v1/projects/{}/environments/{}/config", at.project, at.environment);
-        head.uri = Uri::try_from(path).map_err(|_| no_environment())?;
         head.method = Method::GET;
         // Clears this route's path parameters, which would mix with those of the other route.
         let origin = head.extensions.remove::<Origin>();
@@ -71,19 +71,27 @@ impl Source {
         // A bundle needs the whole, uncompressed document.
         head.headers.remove(IF_NONE_MATCH);
         head.headers.remove(ACCEPT_ENCODING);
-        let Ok(config) = self.configs.clone().oneshot(Request::from_parts(head, Body::empty())).await;
+        let mut config = self.forward(head.clone(), at, "config").await?;
+        let stamp = config.headers().clone();
+        let number = |name| number(&stamp, name);
+        let catalog = self.access.replica.catalog();
+        let view = catalog.view();
+        let staged = view.directory.environment(at).and_then(|environment| environment.staged);
+        let served = view.served(at).map_or(0, |served| served.release.version);
+        let version = staged.map_or(served, |staged| staged.from);
+        if config.status() == StatusCode::OK && version != number("meridian-version") {
+            // The first response holds a part of the byte budget, for which the second might wait.
+            drop(config);
+            view.directory.release(at, version).ok_or_else(only_untested)?;
+            config = self.forward(head, at, &format!("versions/{version}")).await?;
+        }
         if config.status() != StatusCode::OK {
             return Ok(config);
         }
         let (head, body) = config.into_parts();
         let document = body.collect().await.map_err(|_| broke_off())?.to_bytes();
-        let number = |name| number(&head.headers, name);
-        let catalog = self.access.replica.catalog();
-        let view = catalog.view();
         let of_payload = head.extensions.get::<Arc<Release>>();
-        let release = of_payload
-            .or_else(|| view.directory.release(at, number("meridian-version")))
-            .ok_or_else(broke_off)?;
+        let release = of_payload.or_else(|| view.directory.release(at, version)).ok_or_else(broke_off)?;
         let freshness = Freshness {
             revision: number("meridian-revision"),
             fresh_as_of_ms: number("meridian-fresh-as-of-ms"),
@@ -107,6 +115,18 @@ impl Source {
         ];
         Ok((described, Body::new(MeteredBody::new(file, permit))).into_response())
     }
+
+    async fn forward(
+        &self,
+        mut head: Parts,
+        at: &EnvironmentRef,
+        resource: &str,
+    ) -> Result<Response, Refusal> {
+        let path = format!("/v1/projects/{}/environments/{}/{resource}", at.project, at.environment);
+        head.uri = Uri::try_from(path).map_err(|_| no_environment())?;
+        let Ok(response) = self.configs.clone().oneshot(Request::from_parts(head, Body::empty())).await;
+        Ok(response)
+    }
 }
 
 /// A numeric stamp header, or 0.
@@ -121,6 +141,15 @@ fn no_environment() -> Refusal {
 fn no_key() -> Refusal {
     let hint = "make one with `meridian bundle key FILE --new`, and name it in bundle.key_file of each node";
     Refusal::new(StatusCode::NOT_IMPLEMENTED, "this node signs no bundles: it has no key", hint)
+}
+
+fn only_untested() -> Refusal {
+    let hint = "ask a member, or wait until the rollout is done";
+    Refusal::new(
+        StatusCode::SERVICE_UNAVAILABLE,
+        "this edge has only the version that is being rolled out",
+        hint,
+    )
 }
 
 fn broke_off() -> Refusal {

@@ -208,14 +208,15 @@ impl Context {
                 .served()
                 .map(|served| (conditions.outcome(visible, &served.release), served))
             {
-                Some((Ok(Outcome::Document(_)), served)) => served.document.size_bytes,
+                Some((Ok(Outcome::Document(_)), served)) if conditions.newer_tag(visible).is_none() => {
+                    served.document.size_bytes
+                }
                 _ => 0,
             },
         );
         let ((visible, stamp), permit) = looked.await?;
         let served = visible.served().ok_or_else(|| not_found(&visible))?;
         let mut headers = HeaderMap::new();
-        stamp.write(Some(&served.release), &mut headers);
         let is_poll = conditions.poll != Poll::default();
         // A cached response would not meet the next client's consistency requirement.
         let is_uncacheable = is_poll || *consistency != Consistency::default();
@@ -225,6 +226,16 @@ impl Context {
         );
         let load = async { Ok(served.document.clone()) };
         let outcome = conditions.outcome(&visible, &served.release)?;
+        if matches!(outcome, Outcome::Document(_))
+            && let Some(tag) = conditions.newer_tag(&visible)
+        {
+            // Names no release, because a cache copies these headers onto the response that it holds.
+            stamp.write(None, &mut headers);
+            return Ok(
+                (StatusCode::NOT_MODIFIED, headers, [(ETAG, tag), (VARY, caching::VARY)]).into_response()
+            );
+        }
+        stamp.write(Some(&served.release), &mut headers);
         self.release_response(&visible, &served.release, outcome, headers, permit, load).await
     }
 
@@ -239,8 +250,11 @@ impl Context {
         let at = &reader.environment;
         let (visible, _) = self.access.look(consistency, reader).await?;
         let served = visible.served().ok_or_else(|| not_found(&visible))?;
-        let shown = 1..=served.release.version;
-        let Some(version) = version.parse::<Version>().ok().filter(|version| shown.contains(version)) else {
+        // After a switch, versions of the rollout lie below the served one.
+        let first_hidden = visible.awaited().map_or(served.release.version, |staged| staged.version);
+        let is_shown =
+            |version: &Version| *version == served.release.version || (1..first_hidden).contains(version);
+        let Some(version) = version.parse::<Version>().ok().filter(is_shown) else {
             return Err(no_such_version(format_args!("there is no version {version:?} of {at}")));
         };
         let not_kept = || no_such_version(format_args!("version {version} of {at} is not kept here"));
@@ -327,8 +341,18 @@ impl Conditions {
             Some(since) => visible.update_for(Held::Version(since)).is_some(),
             None => visible.served().is_some_and(|served| {
                 self.preconditions.find(&served.release.digest, served.release.size_bytes).is_none()
+                    && self.newer_tag(visible).is_none()
             }),
         }
+    }
+
+    /// The client's ETag, if it is that of a document that is still on its way to this region.
+    fn newer_tag(&self, visible: &Visible<'_>) -> Option<HeaderValue> {
+        if !self.preconditions.has_tags() || visible.is_bound() {
+            return None;
+        }
+        let digest = visible.awaited()?.digest;
+        HeaderValue::try_from(tag(&digest, self.preconditions.find(&digest, 0)?)).ok()
     }
 
     fn outcome(&self, visible: &Visible<'_>, release: &Release) -> Result<Outcome, Refusal> {

@@ -88,6 +88,10 @@ impl Preconditions {
         Self { accepted: Accepted::from_headers(headers), tags }
     }
 
+    pub fn has_tags(&self) -> bool {
+        !self.tags.is_empty()
+    }
+
     pub fn accepted(&self) -> &Accepted {
         &self.accepted
     }

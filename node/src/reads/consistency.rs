@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use meridian_model::rollout::duration_text;
 use meridian_model::{EnvironmentRef, Release, Version};
 use meridian_proto::config;
 use meridian_replication::failpoint::planted;
@@ -202,10 +203,25 @@ impl ConsistencyChecker {
                 return Ok(());
             }
             if timeout_at(deadline, changes.changed()).await.is_err() {
-                let reason = format!("this node serves version {served}, not {least} or newer");
+                let outlook = self.outlook(least, at).unwrap_or_default();
+                let reason = format!("this node serves version {served}, not {least} or newer{outlook}");
                 return Err(self.refuse(Kind::AtLeastVersion, at, reason));
             }
         }
+    }
+
+    /// Says when a running rollout brings this version here. An edge does not know the stages.
+    fn outlook(&self, least: Version, at: &EnvironmentRef) -> Option<String> {
+        let (view, region) = (self.replica.catalog().view(), self.replica.catalog().region());
+        let newest =
+            view.directory.environment(at).filter(|it| it.staged.is_some() && it.head >= least)?.head;
+        let when = match view.directory.running_rollout(at).filter(|running| !running.waits_for_operator()) {
+            Some(running) => {
+                duration_text(running.until_stage_s(running.policy.stage_of(region), view.directory.ticks()))
+            }
+            None => "a later stage of its rollout".to_owned(),
+        };
+        Some(format!(": this region gets version {newest} in {when}"))
     }
 
     fn refuse(&self, kind: Kind, at: &EnvironmentRef, reason: String) -> ConsistencyError {

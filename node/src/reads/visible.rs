@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use meridian_model::id_list::IdListName;
+use meridian_model::rollout::Staged;
 use meridian_model::state::Directory;
 use meridian_model::{Document, EnvironmentRef, Format, Release, Targets, Version};
 use meridian_replication::reads::catalog::{Served, View};
@@ -76,6 +77,12 @@ impl<'a> Visible<'a> {
             None => self.view.served(self.at),
             Some(bound) => bound.payload.as_ref().map(|payload| &payload.served),
         }
+    }
+
+    /// The running rollout, if it has not reached this region.
+    pub(crate) fn awaited(&self) -> Option<Staged> {
+        let staged = self.directory().environment(self.at)?.staged?;
+        (self.view.served(self.at)?.release.version == staged.from).then_some(staged)
     }
 
     pub(crate) fn served_as(&self, format: Format) -> Option<&Arc<Served>> {

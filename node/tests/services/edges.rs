@@ -17,10 +17,10 @@ use crate::node::{KEY, Node, bearing, next, operator, refusal};
 use crate::statsig::PROJECT;
 
 /// The edges' operator token.
-const EDGES: &str = "token-of-all-the-edges";
+pub(crate) const EDGES: &str = "token-of-all-the-edges";
 
-struct Edge {
-    listen: Listen,
+pub(crate) struct Edge {
+    pub(crate) listen: Listen,
     running: Running,
     _data_dir: tempfile::TempDir,
 }
@@ -34,6 +34,10 @@ impl GrpcServer for Edge {
 impl Edge {
     /// Starts an edge in region `a`.
     fn start(upstream: &[SocketAddr]) -> Self {
+        Self::start_in("a", upstream, &[])
+    }
+
+    pub(crate) fn start_in(region: &str, upstream: &[SocketAddr], settings: &[(&str, &str)]) -> Self {
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
         let listeners =
             Listeners::bind(&Listen { grpc: any, peer: any, http: any, admin: any, sdk_grpc: None }).unwrap();
@@ -48,20 +52,23 @@ impl Edge {
         let endpoints: Vec<String> = upstream.iter().map(SocketAddr::to_string).collect();
         let flags = [
             ("cluster_id", "test"),
-            ("region", "a"),
+            ("region", region),
             ("data_dir", data_dir.path().to_str().unwrap()),
             ("upstream.endpoints", &endpoints.join(",")),
             ("upstream.token", EDGES),
             ("freshness.degraded_after_ms", "2000"),
         ]
-        .map(|(key, value)| (key.to_owned(), value.to_owned()));
+        .iter()
+        .chain(settings)
+        .map(|&(key, value)| (key.to_owned(), value.to_owned()))
+        .collect();
         let file = config::edge::NO_FILE.into();
-        let loaded = config::edge::load(Sources { file, environment: Vec::new(), flags: flags.into() });
+        let loaded = config::edge::load(Sources { file, environment: Vec::new(), flags });
         let running = Running::spawn(|stop| server::edge::run(loaded.unwrap().config, listeners, stop));
         Self { listen, running, _data_dir: data_dir }
     }
 
-    async fn stop(self) {
+    pub(crate) async fn stop(self) {
         self.running.stop().await;
     }
 

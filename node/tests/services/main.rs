@@ -24,6 +24,7 @@ mod listener;
 mod node;
 mod operators;
 mod patches;
+mod regions;
 mod review;
 mod roles;
 mod slo;

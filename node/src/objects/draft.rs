@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use meridian_model::Document;
 use meridian_model::formats::{Finding, Options};
 use meridian_model::objects::{self, Change, Id, Index, ObjectError, Shown};
-use meridian_proto::admin::Changed;
+use meridian_proto::admin::{Changed, Reached};
 
 /// More than a person reads.
 const MAX_DIFF_BYTES: usize = 256 << 10;
@@ -45,6 +45,7 @@ pub(crate) struct Draft {
     pub(crate) positions: Vec<usize>,
     pub(crate) warnings: Vec<Finding>,
     pub(crate) diff: String,
+    pub(crate) targets: Vec<Reached>,
 }
 
 impl Draft {
@@ -73,7 +74,7 @@ impl Draft {
             .flat_map(|settled| &settled.warnings)
             .filter(|found| !newest.warnings.contains(found));
         let warnings = newest.warnings.iter().chain(others).cloned().collect();
-        Self { newest, settled, changed, positions, warnings, diff }
+        Self { newest, settled, changed, positions, warnings, diff, targets: Vec::new() }
     }
 
     pub(crate) fn documents(&self) -> impl Iterator<Item = &Edited> {

@@ -736,6 +736,7 @@ pub struct Changed {
 /// A target application that a change reaches.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Reached {
+    /// Empty for the keys without targets. A key with several targets counts for each.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
     /// The number of SDK keys that get another payload.

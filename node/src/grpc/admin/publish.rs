@@ -21,6 +21,9 @@ use crate::grpc::{lookup, status, wire};
 /// Metadata with a warning of a rollback. A new field would break the struct literals of applications.
 const WARNING: &str = "meridian-warning-bin";
 
+/// Clients accept 8 KiB of metadata, and base64 adds a third.
+const MAX_WARNING_BYTES: usize = 4 << 10;
+
 impl Caller {
     pub(super) async fn publish(&self, request: PublishRequest) -> Result<PublishResponse, Status> {
         let change = self.change(&request.request_id)?;
@@ -31,8 +34,11 @@ impl Caller {
         })?;
         let message = text("message", request.message)?;
         let queue = if request.validate_only { Queue::DryRuns } else { Queue::Publishes };
-        let Valid { document, content, warnings } =
+        let Valid { document, content, mut warnings, may_name_targets } =
             self.validate(queue, &at, format, request.document).await?;
+        if may_name_targets || self.has_bound_keys(&at) {
+            warnings.extend(Box::pin(self.review_targets(queue, &at, &document)).await?);
+        }
         let mut release = Release {
             version: 0,
             digest: document.digest,
@@ -116,7 +122,12 @@ impl Caller {
         let respond = |release: &Release, findings: &[Finding], revision| {
             let mut response =
                 Response::new(RollbackResponse { release: Some(wire::release(release)), revision });
+            let mut bytes = 0;
             for warning in self.warnings(&at, release, findings) {
+                bytes += warning.encoded_len();
+                if bytes > MAX_WARNING_BYTES {
+                    break;
+                }
                 response
                     .metadata_mut()
                     .append_bin(WARNING, MetadataValue::from_bytes(&warning.encode_to_vec()));
@@ -142,7 +153,7 @@ impl Caller {
             (0, (None, _)) => self.earlier_version(&at)?,
             (named, _) => named,
         };
-        let Review { findings, served } = match kept(to_version) {
+        let Review { mut findings, served } = match kept(to_version) {
             Ok(release) => {
                 let content = self.content(Queue::Publishes, &release).await?;
                 self.review(change, &Candidate { at: &at, release: &release, content, expect_version })
@@ -153,6 +164,12 @@ impl Caller {
         };
         if let Some((served, revision)) = served {
             return respond(&served, &findings, revision);
+        }
+        if let Ok(release) = kept(to_version)
+            && self.has_bound_keys(&at)
+        {
+            let document = self.stored_document(&release).await?;
+            findings.extend(Box::pin(self.review_targets(Queue::Publishes, &at, &document)).await?);
         }
         let mutation = Mutation::Rollback {
             environment: at.clone(),

@@ -15,6 +15,7 @@ use super::caller::Caller;
 use super::validation::{Queue, run};
 use crate::grpc::{lookup, reason, status, wire};
 use crate::objects;
+use crate::objects::draft::Draft;
 use crate::reads::consistency::Consistency;
 use crate::reads::payloads::{Audience, PayloadError};
 
@@ -82,10 +83,10 @@ impl Caller {
     ) -> Result<Vec<Finding>, Status> {
         let turn = self.turn(queue).await?;
         let directory = &self.handle().catalog().view().directory;
-        let bound = bound_targets(directory, at);
+        let keys = Keys::of(directory, at);
         let new = match self.shared.access.objects.index(document).await {
             Ok(index) => index,
-            Err(objects::Error::TooMany(_)) if bound.is_empty() => return Ok(Vec::new()),
+            Err(objects::Error::TooMany(_)) if keys.bound.is_empty() => return Ok(Vec::new()),
             Err(objects::Error::TooMany(_)) => {
                 let text = format!(
                     "{at} has keys with targets, which need a document of at most {MAX_OBJECTS} objects and \
@@ -100,35 +101,42 @@ impl Caller {
             Some(newest) => self.index(newest).await.ok(),
             None => None,
         };
-        run(turn, move || Ok(warnings(old.as_deref(), &new, &bound))).await
+        run(turn, move || Ok(keys.warnings(old.as_deref(), &new))).await
     }
 }
 
-/// The warnings about a change of objects, and the keys that it reaches. Blocks.
-pub(super) fn review_change(
-    directory: &Directory,
-    at: &EnvironmentRef,
-    old: &Index,
-    new: &Index,
-) -> (Vec<Finding>, Vec<Reached>) {
-    let bound = bound_targets(directory, at);
-    let of_target = |name: String| {
-        let keys = directory.key_targets(at).filter(|targets| targets.contains(&name)).count() as u32;
-        Reached { name, keys }
-    };
-    let mut reached: Vec<_> = payload::reached(old, new, &bound).into_iter().map(of_target).collect();
-    let all_keys = directory.environment(at).map_or(0, |found| found.key_count);
-    let keys = all_keys.saturating_sub(directory.key_targets(at).count() as u32);
-    reached.extend((keys > 0).then(|| Reached { name: String::new(), keys }));
-    (warnings(Some(old), new, &bound), reached)
+/// The SDK keys of an environment.
+pub(super) struct Keys {
+    bound: Vec<Targets>,
+    /// The targets that have a key.
+    targets: BTreeSet<String>,
+    unbound: u32,
 }
 
-fn warnings(old: Option<&Index>, new: &Index, bound: &BTreeSet<String>) -> Vec<Finding> {
-    [payload::empty_targets(new, bound), payload::pulled_in(old, new, bound)].concat()
-}
+impl Keys {
+    pub(super) fn of(directory: &Directory, at: &EnvironmentRef) -> Self {
+        let bound: Vec<Targets> = directory.key_targets(at).cloned().collect();
+        let targets = bound.iter().flat_map(Targets::names).cloned().collect();
+        let all = directory.environment(at).map_or(0, |found| found.key_count);
+        Self { unbound: all.saturating_sub(bound.len() as u32), bound, targets }
+    }
 
-fn bound_targets(directory: &Directory, at: &EnvironmentRef) -> BTreeSet<String> {
-    directory.key_targets(at).flat_map(Targets::names).cloned().collect()
+    /// Adds the warnings about targets to a change of objects, and the keys that it reaches. Blocks.
+    pub(super) fn review(&self, draft: &mut Draft) {
+        let reached =
+            draft.documents().flat_map(|edited| payload::reached(&edited.old, &edited.new, &self.targets));
+        let reached = BTreeSet::from_iter(reached).into_iter().map(|name| {
+            let keys = self.bound.iter().filter(|targets| targets.contains(&name)).count() as u32;
+            Reached { name, keys }
+        });
+        let whole = (self.unbound > 0).then(|| Reached { name: String::new(), keys: self.unbound });
+        draft.targets = reached.chain(whole).collect();
+        draft.warnings.extend(self.warnings(Some(&draft.newest.old), &draft.newest.new));
+    }
+
+    fn warnings(&self, old: Option<&Index>, new: &Index) -> Vec<Finding> {
+        [payload::empty_targets(new, &self.targets), payload::pulled_in(old, new, &self.targets)].concat()
+    }
 }
 
 fn parse(names: Vec<String>) -> Result<Targets, Status> {

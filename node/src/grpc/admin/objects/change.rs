@@ -236,6 +236,7 @@ fn describe(draft: &Draft, newest_version: Version) -> ChangeObjectsResponse {
         changed: draft.changed.clone(),
         warnings: draft.warnings.iter().map(wire::finding).collect(),
         diff: draft.diff.clone(),
+        targets: draft.targets.clone(),
         newest_version,
         ..Default::default()
     }

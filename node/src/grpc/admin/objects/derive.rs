@@ -15,6 +15,7 @@ use tonic::{Code, Status};
 use super::refusals;
 use super::request::Request;
 use crate::grpc::admin::caller::Caller;
+use crate::grpc::admin::targets::Keys;
 use crate::grpc::admin::validation::{Queue, run};
 use crate::grpc::{lookup, reason, status};
 use crate::objects::Error;
@@ -73,6 +74,7 @@ impl Caller {
         // This future is dropped when the client leaves or its deadline passes.
         let waiting = Arc::new(());
         let call = Arc::downgrade(&waiting);
+        let keys = Keys::of(directory, &request.at);
         run(self.turn(*queue).await?, move || {
             // With `compared`, an object that was deleted meanwhile is a conflict and not unknown.
             let known: Vec<&Index> =
@@ -99,7 +101,10 @@ impl Caller {
                 Edited::new(index, &changes, options).map_err(|error| refusals::object(error, name))
             };
             let newest = edit(newest, &newest_name)?;
-            Ok(Draft::new(newest, settled.map(|index| edit(index, &settled_name)).transpose()?, &changes))
+            let mut draft =
+                Draft::new(newest, settled.map(|index| edit(index, &settled_name)).transpose()?, &changes);
+            keys.review(&mut draft);
+            Ok(draft)
         })
         .await
     }
@@ -115,6 +120,7 @@ impl Caller {
             Some(index) => index,
             None => {
                 let (turn, document) = (self.turn(queue).await?, self.stored_document(release).await?);
+                let keys = Keys::of(directory, &request.at);
                 run(turn, move || Ok(objects.make_index(&document)?)).await?
             }
         };

@@ -33,7 +33,7 @@ impl GrpcServer for Edge {
 
 impl Edge {
     /// Starts an edge in region `a`.
-    fn start(upstream: &[SocketAddr]) -> Self {
+    pub(crate) fn start(upstream: &[SocketAddr]) -> Self {
         Self::start_in("a", upstream, &[])
     }
 

@@ -31,5 +31,6 @@ mod slo;
 mod statsig;
 mod statsig_http;
 mod stopping;
+mod targets;
 mod unknown_keys;
 mod web;

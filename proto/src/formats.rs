@@ -22,6 +22,10 @@ pub const STATE: u32 = 3;
 /// The gRPC metadata in which an edge reports its [`STATE`]. Edges of version 1 do not send it.
 pub const STATE_METADATA: &str = "meridian-state-version";
 
+/// The gRPC metadata with which a client that reports opens a config stream. See `ReportConfig`.
+pub const CLIENT_ID_METADATA: &str = "meridian-client-id";
+pub const RECONNECT_METADATA: &str = "meridian-reconnect";
+
 /// A stopped node's report for `meridian recover`.
 pub const INSPECTION: u32 = 1;
 

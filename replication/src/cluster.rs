@@ -1,7 +1,7 @@
 //! The methods of [`Handle`] that involve other members.
 //!
-//! Status, service levels, activity and sampled traces are exchanged directly between nodes. They are
-//! neither replicated nor stored, and failed calls are not retried.
+//! Status, service levels, activity, uptake and sampled traces are exchanged directly between nodes. They
+//! are neither replicated nor stored, and failed calls are not retried.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use tonic::Status;
 
 use crate::handle::Handle;
 use crate::member::NodeStatus;
-use crate::member::daemon::{ActivityHandler, SampledHandler};
+use crate::member::daemon::{ActivityHandler, SampledHandler, UptakeHandler};
 use crate::membership::change::ListedMember;
 use crate::network::peer::Client;
 use crate::time::{millis, now_ms};
@@ -29,6 +29,9 @@ mod members;
 
 /// The time that each member has to respond.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Longer, because the counts of many rollouts take several round trips.
+const UPTAKE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A member and its response to a status request.
 #[derive(Clone, Debug)]
@@ -45,14 +48,15 @@ impl Handle {
     /// Calls all members in parallel. `call` gets a member's id and a client, or `None` for this node.
     async fn ask_every_member<T, F: Future<Output = Result<T, Status>>>(
         &self,
+        within: Duration,
         call: impl Fn(u64, Option<Client>) -> F,
     ) -> Vec<(ListedMember, Result<T, String>)> {
         let calls = self.members().into_iter().map(|listed| {
             let is_peer = listed.node_id != self.node_id();
             let client = is_peer.then(|| self.state.peers.control(listed.node_id, &listed.member));
-            timeout(RESPONSE_TIMEOUT, call(listed.node_id, client)).map(|result| match result {
+            timeout(within, call(listed.node_id, client)).map(|result| match result {
                 Ok(result) => (listed, result.map_err(|status| format!("unreachable: {}", status.message()))),
-                Err(_) => (listed, Err(format!("no answer within {RESPONSE_TIMEOUT:?}"))),
+                Err(_) => (listed, Err(format!("no answer within {within:?}"))),
             })
         });
         join_all(calls).await
@@ -60,7 +64,7 @@ impl Handle {
 
     /// Asks every member for its status.
     pub async fn cluster(&self) -> Vec<NodeReport> {
-        let responses = self.ask_every_member(|_, client| async move {
+        let responses = self.ask_every_member(RESPONSE_TIMEOUT, |_, client| async move {
             let (began, clock_ms) = (Instant::now(), now_ms());
             let status = match client {
                 Some(mut client) => client.status(proto::StatusRequest {}).await?.into_inner(),
@@ -79,7 +83,7 @@ impl Handle {
 
     /// Asks every member for the service levels that its daemon reported last.
     pub async fn service_levels(&self) -> Vec<(u64, Option<ServiceLevelsResponse>)> {
-        let responses = self.ask_every_member(|_, client| async move {
+        let responses = self.ask_every_member(RESPONSE_TIMEOUT, |_, client| async move {
             match client {
                 Some(mut client) => Ok(client.service_levels(ServiceLevelsRequest {}).await?.into_inner()),
                 None => Ok(self.state.daemon.service_levels.lock().clone()),
@@ -94,7 +98,7 @@ impl Handle {
         request: impl Fn(u64) -> ActivityRequest,
     ) -> Vec<(u64, Option<ActivityResponse>)> {
         let request = &request;
-        let responses = self.ask_every_member(|node_id, client| async move {
+        let responses = self.ask_every_member(RESPONSE_TIMEOUT, |node_id, client| async move {
             match client {
                 Some(mut client) => Ok(client.activity(request(node_id)).await?.into_inner()),
                 None => Ok(self.state.daemon.activity(request(node_id)).await),
@@ -103,13 +107,29 @@ impl Handle {
         by_id(responses.await)
     }
 
+    /// Asks every member what its clients do. The response of a silent member is empty.
+    pub async fn uptake(&self, request: &proto::UptakeRequest) -> Vec<(ListedMember, proto::UptakeResponse)> {
+        let responses = self.ask_every_member(UPTAKE_TIMEOUT, |_, client| async move {
+            match client {
+                Some(mut client) => Ok(client.uptake(request.clone()).await?.into_inner()),
+                None => Ok(self.state.daemon.uptake(request.clone()).await),
+            }
+        });
+        responses.await.into_iter().map(|(listed, response)| (listed, response.unwrap_or_default())).collect()
+    }
+
+    /// Sets the handler of [`Self::uptake`], once. It must do its work off Raft's thread.
+    pub fn on_uptake(&self, handler: UptakeHandler) {
+        let _ = self.state.daemon.on_uptake.set(handler);
+    }
+
     /// Tells the other members which requests this node sampled. A member that misses it samples a few more.
     pub async fn broadcast_sampled(&self, request: &SampledRequest) {
         let send = |_, client: Option<Client>| async move {
             let Some(mut client) = client else { return Ok(()) };
             client.sampled(request.clone()).await.map(drop)
         };
-        self.ask_every_member(send).await;
+        self.ask_every_member(RESPONSE_TIMEOUT, send).await;
     }
 
     /// Sets the handler of activity requests, once. It must do its work off Raft's thread.

@@ -72,7 +72,27 @@ pub struct WatchConfigResponse {
     /// of `since_version`.
     #[prost(bytes = "bytes", tag = "5")]
     pub patch: ::prost::bytes::Bytes,
+    /// Asks for a `ReportConfig` at a random moment within this time. 0: only a rejection is reported.
+    #[prost(uint32, tag = "6")]
+    pub report_within_ms: u32,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportConfigRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub environment: ::prost::alloc::string::String,
+    /// The `meridian-client-id` of the stream.
+    #[prost(uint64, tag = "3")]
+    pub client_id: u64,
+    #[prost(uint64, tag = "4")]
+    pub version: u64,
+    /// Why the client cannot use the version. The node keeps 128 bytes. Absent: the client has applied it.
+    #[prost(string, optional, tag = "5")]
+    pub rejected: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportConfigResponse {}
 /// One immutable version of an environment's config.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Release {
@@ -329,6 +349,35 @@ pub mod config_service_client {
                 );
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Tells the node of a stream whether the client could use a version. Rejections can revert a rollout.
+        /// A client that reports opens its streams with a random number above 0 in the metadata `meridian-client-id`,
+        /// and all but the first with `meridian-reconnect: true`. A report without such a stream is ignored.
+        pub async fn report_config(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReportConfigRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportConfigResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.config.v1.ConfigService/ReportConfig",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("meridian.config.v1.ConfigService", "ReportConfig"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -370,6 +419,16 @@ pub mod config_service_server {
             request: tonic::Request<super::WatchConfigRequest>,
         ) -> std::result::Result<
             tonic::Response<Self::WatchConfigStream>,
+            tonic::Status,
+        >;
+        /// Tells the node of a stream whether the client could use a version. Rejections can revert a rollout.
+        /// A client that reports opens its streams with a random number above 0 in the metadata `meridian-client-id`,
+        /// and all but the first with `meridian-reconnect: true`. A report without such a stream is ignored.
+        async fn report_config(
+            &self,
+            request: tonic::Request<super::ReportConfigRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportConfigResponse>,
             tonic::Status,
         >;
     }
@@ -536,6 +595,51 @@ pub mod config_service_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.config.v1.ConfigService/ReportConfig" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReportConfigSvc<T: ConfigService>(pub Arc<T>);
+                    impl<
+                        T: ConfigService,
+                    > tonic::server::UnaryService<super::ReportConfigRequest>
+                    for ReportConfigSvc<T> {
+                        type Response = super::ReportConfigResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReportConfigRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ConfigService>::report_config(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReportConfigSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -1473,6 +1473,49 @@ pub struct ServiceCounts {
     #[prost(uint64, repeated, tag = "5")]
     pub bad: ::prost::alloc::vec::Vec<u64>,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UptakeRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub questions: ::prost::alloc::vec::Vec<super::super::relay::v1::UptakeQuestion>,
+    #[prost(message, repeated, tag = "2")]
+    pub names: ::prost::alloc::vec::Vec<uptake_request::Names>,
+}
+/// Nested message and enum types in `UptakeRequest`.
+pub mod uptake_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Names {
+        #[prost(string, tag = "1")]
+        pub environment: ::prost::alloc::string::String,
+        #[prost(string, repeated, tag = "2")]
+        pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UptakeResponse {
+    #[prost(message, optional, tag = "1")]
+    pub node: ::core::option::Option<super::super::relay::v1::NodeUptake>,
+    #[prost(message, repeated, tag = "2")]
+    pub edges: ::prost::alloc::vec::Vec<super::super::relay::v1::NodeUptake>,
+    /// Those of the request for which SDKs asked in the last day.
+    #[prost(message, repeated, tag = "3")]
+    pub names: ::prost::alloc::vec::Vec<super::super::relay::v1::NameUse>,
+    /// Only the leader has any.
+    #[prost(message, repeated, tag = "4")]
+    pub holds: ::prost::alloc::vec::Vec<RolloutHold>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RolloutHold {
+    #[prost(string, tag = "1")]
+    pub environment: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    #[prost(uint32, tag = "3")]
+    pub stage: u32,
+    #[prost(string, tag = "4")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "5")]
+    pub held_ms: u64,
+}
 /// Generated client implementations.
 pub mod peer_service_client {
     #![allow(
@@ -1899,6 +1942,28 @@ pub mod peer_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Returns what the clients of this node and of its edges do with some versions.
+        pub async fn uptake(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UptakeRequest>,
+        ) -> std::result::Result<tonic::Response<super::UptakeResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.raft.v1.PeerService/Uptake",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("meridian.raft.v1.PeerService", "Uptake"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -2014,6 +2079,11 @@ pub mod peer_service_server {
             tonic::Response<super::ServiceLevelsResponse>,
             tonic::Status,
         >;
+        /// Returns what the clients of this node and of its edges do with some versions.
+        async fn uptake(
+            &self,
+            request: tonic::Request<super::UptakeRequest>,
+        ) -> std::result::Result<tonic::Response<super::UptakeResponse>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct PeerServiceServer<T> {
@@ -2704,6 +2774,51 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ServiceLevelsSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.raft.v1.PeerService/Uptake" => {
+                    #[allow(non_camel_case_types)]
+                    struct UptakeSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::UptakeRequest>
+                    for UptakeSvc<T> {
+                        type Response = super::UptakeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UptakeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::uptake(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UptakeSvc(inner);
                         let codec = crate::codec::Prost::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

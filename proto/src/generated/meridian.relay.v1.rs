@@ -69,6 +69,142 @@ pub struct ProveResponse {
     #[prost(uint64, tag = "3")]
     pub leader_clock_ms: u64,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReportUptakeRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub edges: ::prost::alloc::vec::Vec<NodeUptake>,
+    /// Those that changed since the last report.
+    #[prost(message, repeated, tag = "2")]
+    pub names: ::prost::alloc::vec::Vec<NameUse>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReportUptakeResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub questions: ::prost::alloc::vec::Vec<UptakeQuestion>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UptakeQuestion {
+    /// `project/environment`.
+    #[prost(string, tag = "1")]
+    pub environment: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+}
+/// What the clients of one member or edge do with some versions.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NodeUptake {
+    /// An edge chooses a random id when it starts.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(string, tag = "2")]
+    pub region: ::prost::alloc::string::String,
+    /// Open config streams of all environments.
+    #[prost(uint64, tag = "3")]
+    pub streams: u64,
+    #[prost(message, repeated, tag = "4")]
+    pub versions: ::prost::alloc::vec::Vec<VersionUptake>,
+    /// The other fields describe an edge, and its upstream sets them.
+    #[prost(string, tag = "5")]
+    pub address: ::prost::alloc::string::String,
+    /// The scope of its token. Empty: all projects.
+    #[prost(string, repeated, tag = "6")]
+    pub projects: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The time since its last report.
+    #[prost(uint64, tag = "7")]
+    pub age_ms: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct VersionUptake {
+    #[prost(message, optional, tag = "1")]
+    pub question: ::core::option::Option<UptakeQuestion>,
+    /// The version that the node serves.
+    #[prost(uint64, tag = "2")]
+    pub serves: u64,
+    /// Clients with a stream, and those of them that have the version.
+    #[prost(uint32, tag = "3")]
+    pub clients: u32,
+    #[prost(uint32, tag = "4")]
+    pub updated: u32,
+    /// Whether any stream got the version, even one that has ended.
+    #[prost(bool, tag = "5")]
+    pub delivered: bool,
+    /// The time since a stream was last open. Absent: none was.
+    #[prost(uint64, optional, tag = "6")]
+    pub idle_ms: ::core::option::Option<u64>,
+    /// Clients that the node asks for reports and that do not reject the version, and those that have applied it.
+    #[prost(uint32, tag = "7")]
+    pub reporters: u32,
+    #[prost(uint32, tag = "8")]
+    pub applied: u32,
+    /// The ids of the clients that reject the version.
+    #[prost(fixed64, repeated, tag = "9")]
+    pub rejected_by: ::prost::alloc::vec::Vec<u64>,
+    /// A sample, with rejections first.
+    #[prost(message, repeated, tag = "10")]
+    pub laggards: ::prost::alloc::vec::Vec<LaggingClient>,
+    #[prost(message, repeated, tag = "11")]
+    pub streams: ::prost::alloc::vec::Vec<StreamCounts>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LaggingClient {
+    #[prost(string, tag = "1")]
+    pub address: ::prost::alloc::string::String,
+    /// The id of its key or token, as a big-endian number.
+    #[prost(fixed64, tag = "2")]
+    pub key: u64,
+    #[prost(uint64, tag = "3")]
+    pub has: u64,
+    /// The time for which its report is awaited.
+    #[prost(uint64, optional, tag = "4")]
+    pub unreported_ms: ::core::option::Option<u64>,
+    #[prost(string, optional, tag = "5")]
+    pub rejected: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(bool, tag = "6")]
+    pub disconnected: bool,
+}
+/// The streams that clients opened with one SDK key on one version in the last hour.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StreamCounts {
+    #[prost(fixed64, tag = "1")]
+    pub key: u64,
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    #[prost(uint32, tag = "3")]
+    pub opened: u32,
+    /// Those that the client ended within 10 seconds.
+    #[prost(uint32, tag = "4")]
+    pub ended_early: u32,
+    /// Those that ended as early, but probably because of the network.
+    #[prost(uint32, tag = "5")]
+    pub interrupted: u32,
+    /// Such interruptions go on, and are unusual for this key.
+    #[prost(bool, tag = "6")]
+    pub flapping: bool,
+}
+/// An object for which Statsig SDKs asked.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NameUse {
+    #[prost(string, tag = "1")]
+    pub environment: ::prost::alloc::string::String,
+    /// Such as `gate/checkout`.
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    /// Some of the sessions that did not find it in the last hour.
+    #[prost(message, repeated, tag = "3")]
+    pub misses: ::prost::alloc::vec::Vec<name_use::Miss>,
+}
+/// Nested message and enum types in `NameUse`.
+pub mod name_use {
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Miss {
+        /// A hash of the session's id.
+        #[prost(fixed64, tag = "1")]
+        pub session: u64,
+        /// The `time_ms` of the release with which it evaluated.
+        #[prost(uint64, tag = "2")]
+        pub release_ms: u64,
+    }
+}
 /// Generated client implementations.
 pub mod relay_service_client {
     #![allow(
@@ -212,6 +348,34 @@ pub mod relay_service_client {
                 .insert(GrpcMethod::new("meridian.relay.v1.RelayService", "Prove"));
             self.inner.unary(req, path, codec).await
         }
+        /// Delivers the counts of an edge and of the edges behind it, once a second. The response names the versions
+        /// that the next report is to cover.
+        pub async fn report_uptake(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReportUptakeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportUptakeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.relay.v1.RelayService/ReportUptake",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("meridian.relay.v1.RelayService", "ReportUptake"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -248,6 +412,15 @@ pub mod relay_service_server {
             &self,
             request: tonic::Request<super::ProveRequest>,
         ) -> std::result::Result<tonic::Response<super::ProveResponse>, tonic::Status>;
+        /// Delivers the counts of an edge and of the edges behind it, once a second. The response names the versions
+        /// that the next report is to cover.
+        async fn report_uptake(
+            &self,
+            request: tonic::Request<super::ReportUptakeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportUptakeResponse>,
+            tonic::Status,
+        >;
     }
     #[derive(Debug)]
     pub struct RelayServiceServer<T> {
@@ -400,6 +573,51 @@ pub mod relay_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ProveSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.relay.v1.RelayService/ReportUptake" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReportUptakeSvc<T: RelayService>(pub Arc<T>);
+                    impl<
+                        T: RelayService,
+                    > tonic::server::UnaryService<super::ReportUptakeRequest>
+                    for ReportUptakeSvc<T> {
+                        type Response = super::ReportUptakeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReportUptakeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as RelayService>::report_uptake(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReportUptakeSvc(inner);
                         let codec = crate::codec::Prost::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

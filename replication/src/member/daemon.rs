@@ -12,6 +12,9 @@ use super::NodeStatus;
 pub(crate) type ActivityHandler =
     Box<dyn Fn(proto::ActivityRequest) -> BoxFuture<'static, proto::ActivityResponse> + Send + Sync>;
 
+pub(crate) type UptakeHandler =
+    Box<dyn Fn(proto::UptakeRequest) -> BoxFuture<'static, proto::UptakeResponse> + Send + Sync>;
+
 pub(crate) type SampledHandler = Box<dyn Fn(proto::SampledRequest) + Send + Sync>;
 
 /// Data and handlers that the daemon provides for peers. Replication only passes them on.
@@ -21,6 +24,7 @@ pub(crate) struct Daemon {
     pub(crate) status: Mutex<NodeStatus>,
     pub(crate) service_levels: Mutex<proto::ServiceLevelsResponse>,
     pub(crate) on_activity: OnceLock<ActivityHandler>,
+    pub(crate) on_uptake: OnceLock<UptakeHandler>,
     pub(crate) on_sampled: OnceLock<SampledHandler>,
 }
 
@@ -28,6 +32,13 @@ impl Daemon {
     pub(super) fn new(software_version: String) -> Self {
         let status = NodeStatus { software_version, service: Service::Serving as u32, ..Default::default() };
         Self { status: Mutex::new(status), ..Self::default() }
+    }
+
+    pub(crate) async fn uptake(&self, request: proto::UptakeRequest) -> proto::UptakeResponse {
+        match self.on_uptake.get() {
+            Some(handler) => handler(request).await,
+            None => proto::UptakeResponse::default(),
+        }
     }
 
     pub(crate) async fn activity(&self, request: proto::ActivityRequest) -> proto::ActivityResponse {

@@ -324,6 +324,11 @@ impl PeerService for Service {
         Ok(Response::new(self.state.daemon.activity(request.into_inner()).await))
     }
 
+    async fn uptake(&self, request: Request<proto::UptakeRequest>) -> RpcResult<proto::UptakeResponse> {
+        self.check_raft_caller(&request)?;
+        Ok(Response::new(self.state.daemon.uptake(request.into_inner()).await))
+    }
+
     async fn sampled(&self, request: Request<proto::SampledRequest>) -> RpcResult<proto::SampledResponse> {
         self.check_caller(&request)?;
         if let Some(handler) = self.state.daemon.on_sampled.get() {

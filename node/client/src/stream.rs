@@ -1,6 +1,6 @@
 //! A server stream that reconnects to the next node when it is lost. Watches and edges share it.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
@@ -126,6 +126,11 @@ impl<M> ReconnectingStream<M> {
         let open = Open { peer: peer.clone(), connection, messages, failback_at: next_failback() };
         self.open = Some(Box::new(open));
         Ok(())
+    }
+
+    /// The node of the open stream.
+    pub(crate) fn peer(&self) -> Weak<Peer> {
+        self.open.as_ref().map_or_else(Weak::new, |open| Arc::downgrade(&open.peer))
     }
 
     /// Reconnects without a pause and without blaming the node.

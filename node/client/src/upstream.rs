@@ -4,7 +4,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use meridian_proto::formats;
-use meridian_proto::relay::{FollowRequest, FollowResponse, ProveRequest, ProveResponse};
+use meridian_proto::relay::{
+    FollowRequest, FollowResponse, ProveRequest, ProveResponse, ReportUptakeRequest, ReportUptakeResponse,
+};
 use tokio::time::Instant;
 use tonic::Request;
 
@@ -113,6 +115,22 @@ impl FreshnessProver {
     /// The connected node, if any.
     pub fn endpoint(&self) -> Option<Endpoint> {
         lock(&self.connected).as_ref().map(|peer| peer.endpoint.clone())
+    }
+
+    /// Sends the edge's counts, without retries. A failure does not count against the node's health, because
+    /// older nodes lack the call.
+    pub async fn report_uptake(
+        &self,
+        report: ReportUptakeRequest,
+        timeout: Duration,
+    ) -> Option<ReportUptakeResponse> {
+        let peer = lock(&self.connected).clone()?;
+        let call = async {
+            let stubs = self.caller.stubs(&peer).await.ok()?;
+            let request = stubs.request(report);
+            Some(stubs.relay().report_uptake(request).await.ok()?.into_inner())
+        };
+        tokio::time::timeout(timeout, call).await.ok()?
     }
 
     /// Requests a proof for the moment of this call, without retries.

@@ -4,11 +4,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use meridian_proto::config::{Demand, Freshness, WatchConfigRequest, WatchConfigResponse};
+use meridian_proto::config::{
+    Demand, Freshness, ReportConfigRequest, WatchConfigRequest, WatchConfigResponse,
+};
+use meridian_proto::formats::{CLIENT_ID_METADATA, RECONNECT_METADATA};
 use tokio::time::Instant;
+use tonic::Request;
+use tonic::metadata::MetadataValue;
 
 use crate::call::Caller;
 use crate::peer::Peer;
+use crate::report::{ReportTask, Reporter};
 use crate::stream::{Disconnect, ReconnectingStream, Step, elsewhere};
 use crate::stubs::Stubs;
 use crate::{Config, Endpoint, Error};
@@ -58,6 +64,7 @@ pub(crate) enum Update {
 /// - A lost node is replaced after a short random pause. [`Keepalive`](crate::Keepalive) detects a silent
 ///   one.
 /// - The watch honours retry-after, for one node or, over quota, for all.
+/// - During a rollout it reports each config that it returns as applied. See [`Watch::manual_reports`].
 pub struct Watch {
     stream: ReconnectingStream<WatchConfigResponse>,
     message: WatchConfigRequest,
@@ -68,6 +75,12 @@ pub struct Watch {
     /// Doubles after each timeout, so that a large config eventually arrives over a slow link.
     first_message_timeout: Duration,
     progress: Progress,
+    /// Ties the reports to the streams of this watch.
+    client_id: u64,
+    pub(crate) reporter: Reporter,
+    reports_applied: bool,
+    /// Starts with the first stream.
+    report_task: Option<ReportTask>,
 }
 
 /// The state of the open stream.
@@ -95,6 +108,10 @@ impl Watch {
             is_patched: false,
             document: None,
             progress: Progress::default(),
+            client_id: fastrand::u64(1..),
+            reporter: Reporter::default(),
+            reports_applied: true,
+            report_task: None,
         }
     }
 
@@ -118,6 +135,13 @@ impl Watch {
             self.hold(held);
         }
         self
+    }
+
+    /// Leaves the reports to the application, which checks each config first. During a rollout it counts as a
+    /// laggard until it reports the version that it has.
+    pub fn manual_reports(&mut self) -> Reporter {
+        self.reports_applied = false;
+        self.reporter.clone()
     }
 
     /// Asks for a heartbeat after this long without a message.
@@ -148,7 +172,14 @@ impl Watch {
 
     /// Like [`Watch::next`], but includes heartbeats.
     pub(crate) async fn listen(&mut self) -> Result<Update, Error> {
-        let send = |stubs: Stubs, request| async move { stubs.config().watch_config(request).await };
+        let (client_id, is_reconnect) = (self.client_id, self.report_task.is_some());
+        let send = move |stubs: Stubs, mut request: Request<WatchConfigRequest>| async move {
+            request.metadata_mut().insert(CLIENT_ID_METADATA, client_id.into());
+            if is_reconnect {
+                request.metadata_mut().insert(RECONNECT_METADATA, MetadataValue::from_static("true"));
+            }
+            stubs.config().watch_config(request).await
+        };
         let Disconnect { endpoint, why, retry_in } = loop {
             let has_base = self.document.is_some() || self.message.since_version == 0;
             self.message.takes_patch = self.is_patched && has_base;
@@ -178,6 +209,12 @@ impl Watch {
     }
 
     fn connected(&mut self, peer: &Peer) -> Update {
+        self.report_task.get_or_insert_with(|| {
+            let WatchConfigRequest { project, environment, .. } = self.message.clone();
+            let subject =
+                ReportConfigRequest { project, environment, client_id: self.client_id, ..Default::default() };
+            self.reporter.start(self.stream.caller.clone(), subject)
+        });
         self.progress =
             Progress { due: Some(Instant::now() + self.first_message_timeout), ..Progress::default() };
         Update::Event(Event::Connected { endpoint: peer.endpoint.clone() })
@@ -189,7 +226,9 @@ impl Watch {
         let progress = &mut self.progress;
         let is_heartbeat =
             message.not_modified && progress.has_received && self.message.stamp_interval_ms > 0;
-        progress.has_received = true;
+        if !std::mem::replace(&mut progress.has_received, true) {
+            self.reporter.connected(self.stream.peer());
+        }
         progress.has_heartbeats |= is_heartbeat;
         let interval = Duration::from_millis(self.message.stamp_interval_ms.into());
         progress.due = progress.has_heartbeats.then(|| Instant::now() + interval * MAX_MISSED_HEARTBEATS);
@@ -205,6 +244,13 @@ impl Watch {
                 return None;
             };
             message.document = document;
+        }
+        if let Some(release) = &message.release {
+            let held = self.message.since_version.max(if message.not_modified { 0 } else { release.version });
+            self.reporter.ask(held, message.report_within_ms);
+            if self.reports_applied {
+                self.reporter.applied(held);
+            }
         }
         let (freshness, serves) = (message.freshness.clone(), progress.serves);
         match Config::pushed(message) {

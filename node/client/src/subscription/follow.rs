@@ -40,6 +40,9 @@ impl Follow {
         if let Some(demand) = self.demand {
             watch = watch.consistency(demand);
         }
+        // The snapshots report, because a config is applied only when the application can read it.
+        watch.manual_reports();
+        watch.reporter = self.state.peek().reporter.0.clone();
         let mut endpoint = None;
         loop {
             match watch.listen().await {

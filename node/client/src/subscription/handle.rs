@@ -45,6 +45,11 @@ impl Subscription {
         self.inner.state.peek().get_or(path, default)
     }
 
+    /// Calls [`Snapshot::reject`] on the current snapshot.
+    pub fn reject(&self, reason: &str) {
+        self.inner.state.peek().reject(reason);
+    }
+
     /// Returns the current version, its freshness, and the state of the connection.
     pub fn status(&self) -> Status {
         self.inner.state.status()

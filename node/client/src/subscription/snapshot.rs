@@ -1,12 +1,18 @@
 //! One config as an application reads it.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::Config;
+use crate::sync::lock;
+use crate::{Config, Reporter};
+
+/// Bounds the paths with a value of another type that a snapshot remembers. Further ones are not reported.
+const MAX_MISMATCHED_PATHS: usize = 64;
 
 /// Where a config comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -75,6 +81,9 @@ pub struct Snapshot {
     mismatches: Arc<AtomicU64>,
     /// The mismatches of this snapshot alone. The first is logged.
     own_mismatches: AtomicU64,
+    /// Paths whose value is known to have another type. A version that keeps such a value is not to blame.
+    mismatched: Mutex<BTreeSet<String>>,
+    pub(super) reporter: AssertUnwindSafe<Reporter>,
 }
 
 impl Snapshot {
@@ -85,19 +94,35 @@ impl Snapshot {
             document: Ok(Value::Null),
             defaults,
             mismatches: Arc::default(),
+            mismatched: Mutex::default(),
+            reporter: AssertUnwindSafe::default(),
             own_mismatches: AtomicU64::default(),
         }
     }
 
-    /// The snapshot that follows this one.
+    /// The snapshot that follows this one. Reports its version.
     pub(super) fn next(&self, source: Source, config: Config) -> Self {
         let document = serde_json::from_slice(&config.document).map_err(|error| error.to_string());
+        let mut mismatched = lock(&self.mismatched).clone();
+        match &document {
+            Ok(new) => {
+                mismatched.retain(|path| {
+                    self.document.as_ref().is_ok_and(|old| find(old, path) == find(new, path))
+                });
+                self.reporter.applied(config.release.version);
+            }
+            Err(why) => {
+                self.reporter.rejected(config.release.version, &format!("the config is not JSON: {why}"))
+            }
+        }
         Self {
             source,
             config: Some(config),
             document,
             defaults: self.defaults.clone(),
             mismatches: self.mismatches.clone(),
+            mismatched: Mutex::new(mismatched),
+            reporter: AssertUnwindSafe(self.reporter.0.clone()),
             own_mismatches: AtomicU64::default(),
         }
     }
@@ -132,6 +157,7 @@ impl Snapshot {
 
     /// Returns the value at a path, or `default` if it is missing or has another type. Type errors are
     /// counted in [`Status::mismatches`](super::Status::mismatches) and logged once per version.
+    /// A new one also [rejects](Self::reject) the version.
     pub fn get_or<T: DeserializeOwned>(&self, path: &str, default: T) -> T {
         match self.get(path) {
             Ok(value) => value,
@@ -141,9 +167,22 @@ impl Snapshot {
                 if self.own_mismatches.fetch_add(1, Relaxed) == 0 {
                     tracing::warn!(%error, version = self.version(), "a default is used instead of the config's value");
                 }
+                // A read never waits. The next one reports what this one skips.
+                if let Ok(mut known) = self.mismatched.try_lock()
+                    && known.len() < MAX_MISMATCHED_PATHS
+                    && known.insert(path.to_owned())
+                {
+                    self.reject(&error.to_string());
+                }
                 default
             }
         }
+    }
+
+    /// Tells the cluster that the application cannot use this version, which can revert a running rollout.
+    /// The subscription serves the version until a newer one arrives.
+    pub fn reject(&self, reason: &str) {
+        self.reporter.rejected(self.version(), reason);
     }
 
     pub(super) fn mismatches(&self) -> u64 {

@@ -60,6 +60,7 @@ struct State {
     act: Mutex<Act>,
     asked: Mutex<Vec<Asked>>,
     since: Mutex<Vec<u64>>,
+    reports: Mutex<Vec<(u64, Option<String>)>>,
     patch: Mutex<Bytes>,
     connections: AtomicUsize,
     config: Mutex<(u64, Bytes)>,
@@ -73,6 +74,11 @@ struct State {
 impl Node {
     pub(crate) async fn start(act: Act) -> Self {
         Self::start_at("127.0.0.1:0".parse().unwrap(), act).await
+    }
+
+    /// The reported versions, each with the reason of its rejection.
+    pub(crate) fn reports(&self) -> Vec<(u64, Option<String>)> {
+        self.state.reports.lock().unwrap().clone()
     }
 
     pub(crate) async fn start_at(address: SocketAddr, act: Act) -> Self {
@@ -434,6 +440,16 @@ impl ConfigService for State {
         } else {
             GetConfigResponse { release, freshness, document, ..Default::default() }
         }))
+    }
+
+    /// Records the report, and responds like an older node.
+    async fn report_config(
+        &self,
+        request: Request<ReportConfigRequest>,
+    ) -> Result<Response<ReportConfigResponse>, Status> {
+        let report = request.into_inner();
+        self.reports.lock().unwrap().push((report.version, report.rejected));
+        Err(Status::unimplemented(""))
     }
 
     type WatchConfigStream = ReceiverStream<Push>;

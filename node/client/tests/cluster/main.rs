@@ -12,6 +12,7 @@ mod names;
 mod proxy;
 mod reads;
 mod regions;
+mod reports;
 mod subscriptions;
 mod tls;
 mod watches;

@@ -1,0 +1,132 @@
+//! Tells the node of a watch whether the application could use a version.
+//!
+//! A rejection goes out at once, and "applied" only when the node asks. A failed report does not count
+//! against the node's health, because older nodes lack the call.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use meridian_proto::config::ReportConfigRequest;
+use tokio::sync::watch;
+use tokio::task::AbortHandle;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tonic::Code;
+
+use crate::call::Caller;
+use crate::peer::Peer;
+
+/// More than a node keeps, and far below its limit for a request.
+const MAX_REASON_BYTES: usize = 1_024;
+
+/// The mean pause after each failed attempt. The report is dropped after the last one.
+const RETRY_PAUSES_S: [f64; 5] = [1.0, 4.0, 16.0, 64.0, 0.0];
+
+/// Reports what an application makes of a version, from [`Watch::manual_reports`](crate::Watch::manual_reports).
+///
+/// Cheap to clone. Its methods never wait: a task sends the newest report for as long as the watch exists.
+#[derive(Clone, Debug, Default)]
+pub struct Reporter(watch::Sender<State>);
+
+#[derive(Clone, Debug, Default)]
+struct State {
+    version: u64,
+    rejected: Option<String>,
+    /// The node of the stream.
+    peer: Weak<Peer>,
+    /// The version that this node has asked about, and the time to respond.
+    asked: Option<(u64, Instant)>,
+}
+
+impl Reporter {
+    /// Reports that this version is in use, unless it was rejected.
+    pub fn applied(&self, version: u64) {
+        self.record(version, None);
+    }
+
+    /// Reports that the application cannot use this version. Rejections can revert a running rollout.
+    pub fn rejected(&self, version: u64, reason: &str) {
+        self.record(version, Some(&reason[..reason.floor_char_boundary(MAX_REASON_BYTES)]));
+    }
+
+    fn record(&self, version: u64, rejected: Option<&str>) {
+        self.0.send_if_modified(|state| {
+            let is_new =
+                version > 0 && (version, rejected.is_some()) > (state.version, state.rejected.is_some());
+            if is_new {
+                (state.version, state.rejected) = (version, rejected.map(str::to_owned));
+            }
+            // Outside a rollout, a push does not wake the task.
+            is_new && (rejected.is_some() || state.asked.is_some())
+        });
+    }
+
+    /// Records the first message of a stream. The node would ignore an earlier report.
+    pub(crate) fn connected(&self, peer: Weak<Peer>) {
+        self.0.send_modify(|state| (state.peer, state.asked) = (peer, None));
+    }
+
+    /// Records the `report_within_ms` of a message with a release.
+    pub(crate) fn ask(&self, version: u64, within_ms: u32) {
+        let delay = || Duration::from_millis(fastrand::u64(..u64::from(within_ms)));
+        let asked = (within_ms > 0).then(|| (version, Instant::now() + delay()));
+        self.0.send_if_modified(|state| std::mem::replace(&mut state.asked, asked) != asked);
+    }
+
+    /// Starts to send. `subject` names the environment and the client.
+    pub(crate) fn start(&self, caller: Arc<Caller>, subject: ReportConfigRequest) -> ReportTask {
+        let mut states = self.0.subscribe();
+        let task = tokio::spawn(async move {
+            loop {
+                let state = states.borrow_and_update().clone();
+                let changed = tokio::select! {
+                    biased;
+                    changed = states.changed() => changed,
+                    // Boxed, so that an idle watch does not hold the memory for this future.
+                    _ = Box::pin(send(&caller, subject.clone(), state)) => states.changed().await,
+                };
+                if changed.is_err() {
+                    return;
+                }
+            }
+        });
+        ReportTask(task.abort_handle())
+    }
+}
+
+/// Sends reports until it is dropped.
+pub(crate) struct ReportTask(AbortHandle);
+
+impl Drop for ReportTask {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// Sends the report that is due in this state, if any.
+async fn send(caller: &Caller, subject: ReportConfigRequest, state: State) -> Option<()> {
+    let State { version, rejected, peer, asked } = state;
+    if asked.is_some_and(|(asked, _)| version < asked) {
+        return None;
+    }
+    if rejected.is_none() {
+        sleep_until(asked?.1).await;
+    }
+    let report = ReportConfigRequest { version, rejected, ..subject };
+    for pause_s in RETRY_PAUSES_S {
+        let peer = peer.upgrade()?;
+        let attempt = async {
+            let stubs = caller.stubs(&peer).await.ok()?;
+            let request = stubs.request(report.clone());
+            Some(
+                stubs.config().report_config(request).await.map_or_else(|status| status.code(), |_| Code::Ok),
+            )
+        };
+        if caller.pause(&peer).is_none()
+            && let Ok(Some(Code::Ok | Code::Unimplemented)) = timeout(caller.attempt_timeout, attempt).await
+        {
+            return Some(());
+        }
+        sleep(Duration::from_secs_f64(pause_s * (0.5 + fastrand::f64()))).await;
+    }
+    None
+}

@@ -105,6 +105,9 @@ pub(crate) struct Status {
     answered_by: u64,
     nodes: Vec<Node>,
     problems: Vec<String>,
+    /// Rollouts that have been held for long. They do not make the cluster unhealthy.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    held_rollouts: Vec<String>,
     placement: Placement,
 }
 
@@ -150,9 +153,18 @@ pub(super) struct Node {
 
 impl From<ClusterStatusResponse> for Status {
     fn from(answer: ClusterStatusResponse) -> Self {
-        let ClusterStatusResponse { cluster_id, answered_by, nodes, problems, placement, .. } = answer;
+        let ClusterStatusResponse { cluster_id, answered_by, nodes, problems, placement, diagnoses } = answer;
+        let held_rollouts =
+            diagnoses.into_iter().filter(|it| it.subject == "rollouts").map(|it| it.seen).collect();
         let nodes = nodes.into_iter().map(Node::from).collect();
-        Self { cluster_id, answered_by, nodes, problems, placement: placement.unwrap_or_default() }
+        Self {
+            cluster_id,
+            answered_by,
+            nodes,
+            problems,
+            held_rollouts,
+            placement: placement.unwrap_or_default(),
+        }
     }
 }
 
@@ -232,6 +244,9 @@ impl View for Status {
     fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         for problem in &self.problems {
             writeln!(to, "PROBLEM: {}", clean(problem))?;
+        }
+        for hold in &self.held_rollouts {
+            writeln!(to, "HELD: {}", clean(hold))?;
         }
         write_table(STATUS_COLUMNS, &self.nodes, now_ms, to)?;
         for node in self.nodes.iter().filter(|node| !node.problem.is_empty()) {

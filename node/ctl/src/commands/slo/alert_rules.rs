@@ -187,6 +187,7 @@ fn objective_alerts(
 
 /// Alerts on cluster health, which the objectives would reveal too late.
 fn cluster(runbooks: &str) -> Vec<Rule> {
+    const REVERTS: &str = "increase(meridian_rollouts_ended_total{result=\"reverted\"}[1h])";
     const VOTERS: &str = "meridian:follower_answers:max{role=\"voter\"}";
     // More than one node may have led within a scrape: each follower counts once.
     let followers = |metric| aggregate("max", &["node", "region", "role"], metric);
@@ -251,6 +252,20 @@ fn cluster(runbooks: &str) -> Vec<Rule> {
             "10m",
             TICKET,
             "node {{ $labels.node }} in {{ $labels.region }} answers, and does not catch up",
+        ),
+        alert(
+            "MeridianRolloutHeld",
+            &format!("{} >= 900", aggregate("max", &[], "meridian_rollouts_longest_hold_seconds")),
+            "0m",
+            TICKET,
+            "a rollout has been held for 15 minutes, and blocks other changes of its environment",
+        ),
+        alert(
+            "MeridianRolloutReverted",
+            &format!("{} > 0", aggregate("max", &["signal"], REVERTS)),
+            "0m",
+            TICKET,
+            "the guard {{ $labels.signal }} has reverted a rollout",
         ),
     ]
 }

@@ -8,6 +8,8 @@
 //! | [`http`] | HTTP routes for configs, events, health and metrics |
 //! | [`grpc`] | the native API, the admin API and the service for edges |
 //! | [`reads`] | access, consistency and streams, for all protocols |
+//! | [`rollout`] | the controller of rollouts, and its guards |
+//! | `uptake` | what the clients of this node do with each version |
 //! | [`events`] | SDK events and the activity of projects |
 //! | [`backup`] | scheduled and manual backups |
 //! | [`admission`] | load shedding, quotas and the byte budget |
@@ -39,8 +41,10 @@ pub mod observability;
 pub mod protocols;
 pub mod reads;
 pub mod render;
+pub mod rollout;
 pub mod server;
 pub mod tls;
+mod uptake;
 
 fn millis(duration: std::time::Duration) -> u64 {
     duration.as_millis().try_into().unwrap_or(u64::MAX)

@@ -55,6 +55,13 @@ impl ConfigService for Bare {
         Ok(Response::new(self.0.clone()))
     }
 
+    async fn report_config(
+        &self,
+        _: tonic::Request<ReportConfigRequest>,
+    ) -> Result<Response<ReportConfigResponse>, Status> {
+        Ok(Response::new(ReportConfigResponse {}))
+    }
+
     type WatchConfigStream = futures::stream::Empty<Result<WatchConfigResponse, Status>>;
 
     async fn watch_config(

@@ -122,6 +122,11 @@ struct Exposure<'a> {
     gate_value: Option<&'a RawValue>,
     #[serde(rename = "ruleID")]
     rule_id: Option<&'a RawValue>,
+    reason: Option<&'a RawValue>,
+    /// The `time` of the release with which the SDK evaluated. Legacy SDKs call it `configSyncTime`.
+    lcut: Option<&'a RawValue>,
+    #[serde(rename = "configSyncTime")]
+    config_sync_time: Option<&'a RawValue>,
 }
 
 impl<'a> Batch<'a> {
@@ -166,11 +171,22 @@ impl<'a> Event<'a> {
             );
         };
         let said = self.metadata.and_then(|said| serde_json::from_str::<Exposure<'_>>(said.get()).ok());
-        let Exposure { gate, config, gate_value, rule_id } = said.unwrap_or_default();
+        let Exposure { gate, config, gate_value, rule_id, .. } = said.unwrap_or_default();
         let rule = rule_id.map(text).filter(|rule| !rule.is_empty()).map(|rule| format!("rule {rule}"));
         let detail = [Some(what.to_owned()), gate_value.map(|value| text(value).into_owned()), rule];
         let name = gate.or(config).map(text).unwrap_or_default();
         (Kind::Exposure, name, detail.into_iter().flatten().collect::<Vec<_>>().join(", "))
+    }
+
+    /// The id of the object of an exposure, and the `time` of the release if that lacks the object.
+    pub(crate) fn lookup(&self) -> Option<(String, Option<u64>)> {
+        let what = self.exposed()?;
+        let Exposure { gate, config, reason, lcut, config_sync_time, .. } =
+            serde_json::from_str(self.metadata?.get()).ok()?;
+        let is_missing = reason.is_some_and(|reason| text(reason).ends_with("Unrecognized"));
+        let missed_in =
+            lcut.or(config_sync_time).filter(|_| is_missing).and_then(|time| text(time).parse().ok());
+        Some((format!("{what}/{}", text(gate.or(config)?)), missed_in))
     }
 
     /// The type of an exposure event: gate, config or layer.

@@ -7,8 +7,8 @@ use axum::http::{HeaderName, HeaderValue, Response};
 use bytes::Bytes;
 use meridian_model::Version;
 use meridian_proto::config::{
-    Format, GetConfigRequest, GetConfigResponse, Release, WatchConfigRequest, WatchConfigResponse,
-    config_service_server,
+    Format, GetConfigRequest, GetConfigResponse, Release, ReportConfigRequest, ReportConfigResponse,
+    WatchConfigRequest, WatchConfigResponse, config_service_server,
 };
 use meridian_replication::failpoint::planted;
 use meridian_replication::reads::catalog::Served;
@@ -32,6 +32,7 @@ pub(super) const SERVICE: SdkService = SdkService {
     methods: &[
         ("GetConfig", Handler::GetConfig),
         ("WatchConfig", Handler::Stream(|caller, body| Box::pin(watch_config(caller, body)))),
+        ("ReportConfig", Handler::Unary(|caller, body| Box::pin(report_config(caller, body)))),
     ],
 };
 
@@ -102,6 +103,18 @@ async fn watch_config(caller: &Caller<'_>, body: Bytes) -> Result<Response<Frame
     let mut response = watch::follow(caller, reader, &consistency, feed).await?;
     announce_encoding(takes_zstd, &mut response);
     Ok(response)
+}
+
+async fn report_config(caller: &Caller<'_>, body: Bytes) -> Result<Response<GrpcFrame>, Status> {
+    let report: ReportConfigRequest = decode(body)?;
+    let look_up = || caller.by_bearer(CallKind::Read, &report.project, &report.environment);
+    let reader = caller.admit(&Consistency::default(), look_up).await?;
+    caller.access.uptake.clients.report(&reader.environment, reader.holder, &report);
+    Ok(Response::new(GrpcFrame::new(
+        &ReportConfigResponse {},
+        SharedFields::default(),
+        BytePermit::default(),
+    )))
 }
 
 /// Responds to another node's availability probe with a constant document.
@@ -198,6 +211,10 @@ impl Feed for NativeFeed {
             ..WatchConfigResponse::default()
         };
         Ok(Some((message, tail)))
+    }
+
+    fn ask_for_report(message: &mut WatchConfigResponse, within_ms: u32) {
+        message.report_within_ms = within_ms;
     }
 
     fn heartbeat_interval(&self) -> Option<Duration> {

@@ -13,7 +13,9 @@ use meridian_model::row::RowKey;
 use meridian_model::{Digest, KeyHash, Role};
 use meridian_proto::formats;
 use meridian_proto::relay::relay_service_server::RelayService;
-use meridian_proto::relay::{FollowRequest, FollowResponse, ProveRequest, ProveResponse};
+use meridian_proto::relay::{
+    FollowRequest, FollowResponse, ProveRequest, ProveResponse, ReportUptakeRequest, ReportUptakeResponse,
+};
 use meridian_replication::edge::{Scope, SendError, Sender};
 use tokio::time::{Instant, sleep_until};
 use tonic::metadata::MetadataMap;
@@ -90,6 +92,17 @@ impl RelayService for EdgeService {
         };
         let leader_clock_ms = replica.leader_clock().map_or(0, |clock| clock.at(Instant::now()));
         Ok(Response::new(ProveResponse { revision, staleness_ms, leader_clock_ms }))
+    }
+
+    async fn report_uptake(
+        &self,
+        request: Request<ReportUptakeRequest>,
+    ) -> Result<Response<ReportUptakeResponse>, Status> {
+        let (_, extensions, report) = request.into_parts();
+        let scope = &authorize(&self.access, &extensions)?.token().projects;
+        let address = auth::origin(&extensions).map(|at| at.ip().to_string()).unwrap_or_default();
+        let questions = self.access.uptake.edge_reported(report, &address, scope);
+        Ok(Response::new(ReportUptakeResponse { questions }))
     }
 }
 

@@ -10,6 +10,7 @@ use crate::reads::access::{Access, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
 use crate::reads::visible::Visible;
 use crate::reads::watch::{self, Feed, Update, Watch};
+use crate::uptake::ClientId;
 
 /// Streams a feed. The stream ends only with an error, never with OK.
 pub(crate) async fn follow<F: Feed<Document = SharedFields, Error = Status, Message: Message>>(
@@ -24,7 +25,8 @@ pub(crate) async fn follow<F: Feed<Document = SharedFields, Error = Status, Mess
     let (visible, stamp) = access.look(consistency, &reader).await?;
     access.events.connected(&reader.environment, from);
     let headers = stamp_headers(&stamp, &visible);
-    let watch = Watch::new(access.clone(), reader, from, open, consistency, feed);
+    let watch = Watch::new(access.clone(), reader, from, open, consistency, feed)
+        .tracked(from, ClientId::from_headers(caller.headers));
     let messages = futures::stream::try_unfold(watch, |mut watch| async {
         let Update { message, document: tail, permit } = watch.next().await?;
         Ok(Some((GrpcFrame::new(&message, tail, permit), watch)))

@@ -108,7 +108,7 @@ impl Receiver {
         };
         let body = collect(body).await?;
         let turn = self.reading.clone().acquire_owned().await.expect("the semaphore is never closed");
-        let (events, outbox) = (self.access.events.clone(), self.outbox.clone());
+        let (access, outbox) = (self.access.clone(), self.outbox.clone());
         let session_id = head.headers.get(SESSION_ID).and_then(|id| id.to_str().ok()).map(str::to_owned);
         let read = offload(move || {
             // Held here, because the work continues if the client disconnects.
@@ -116,7 +116,8 @@ impl Receiver {
             let opened = encoding.open(body)?;
             let batch = Batch::read(&opened)?;
             let session_id = batch.session_id().or(session_id.as_deref().map(Into::into));
-            events.received(&at, &batch, session_id.as_deref());
+            access.events.received(&at, &batch, session_id.as_deref());
+            access.uptake.names.received(&at.to_string(), &batch, session_id.as_deref());
             if let Some(outbox) = outbox {
                 outbox.put(&at, &batch, session_id.as_deref());
             }

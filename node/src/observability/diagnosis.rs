@@ -26,6 +26,7 @@ pub(crate) enum Subject {
     Latency,
     /// Descriptors and connections.
     Limits,
+    Rollouts,
 }
 
 impl Subject {
@@ -47,6 +48,7 @@ impl Subject {
             Self::Disk => ("disk", "doctor.md#disk"),
             Self::Latency => ("latency", "doctor.md#latency"),
             Self::Limits => ("limits", "limits-and-overload.md#how-to-choose"),
+            Self::Rollouts => ("rollouts", "alerts/MeridianRolloutHeld.md"),
         }
     }
 
@@ -115,7 +117,7 @@ mod tests {
     #[test]
     fn each_subject_has_unique_name_and_existing_runbook() {
         use Subject::*;
-        let of_cluster = [State, Quorum, Drill, Leader, Clocks, Votes, Members, Versions];
+        let of_cluster = [State, Quorum, Drill, Leader, Clocks, Votes, Members, Versions, Rollouts];
         let of_host = [Configuration, Listeners, Permissions, Certificates, Disk, Latency, Limits];
         let mut names = BTreeSet::new();
         let pages = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operations");

@@ -19,6 +19,7 @@ use crate::reads::payloads::{PayloadError, Payloads};
 use crate::reads::streams::{StreamPermit, Streams};
 use crate::reads::visible::Visible;
 use crate::render::cache::Renderings;
+use crate::uptake::Uptake;
 
 /// Everything that a read needs. All listeners share one.
 pub struct Access {
@@ -34,6 +35,7 @@ pub struct Access {
     pub payloads: Payloads,
     pub streams: Arc<Streams>,
     pub requests: Requests,
+    pub(crate) uptake: Arc<Uptake>,
 }
 
 /// A client that is authorized for one environment.

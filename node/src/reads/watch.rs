@@ -25,6 +25,7 @@ use crate::reads::access::{Access, AccessError, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
 use crate::reads::streams::StreamPermit;
 use crate::reads::visible::Visible;
+use crate::uptake::{ClientId, TrackedStream};
 
 /// The lowest staleness limit of a stream, because the node confirms its freshness about twice a second.
 const MIN_STALENESS_LIMIT: Duration = Duration::from_secs(1);
@@ -71,6 +72,9 @@ pub(crate) trait Feed: Send + 'static {
         access: &Access,
     ) -> impl Future<Output = Next<Self::Message, Self::Document, Self::Error>> + Send;
 
+    /// Asks the client to report the version of this message, if the protocol can.
+    fn ask_for_report(_: &mut Self::Message, _within_ms: u32) {}
+
     /// The idle time after which a heartbeat is sent.
     fn heartbeat_interval(&self) -> Option<Duration> {
         None
@@ -105,6 +109,8 @@ pub(crate) struct Watch<F> {
     seen_version: Option<Version>,
     at_least_version: Version,
     open: StreamPermit,
+    /// `None` for a long poll.
+    tracked: Option<Box<TrackedStream>>,
 }
 
 /// The staleness limit of a stream, and the time of its next check.
@@ -162,14 +168,31 @@ impl<F: Feed> Watch<F> {
             seen_version: None,
             at_least_version: consistency.at_least_version,
             open,
+            tracked: None,
         }
+    }
+
+    /// Counts this stream for rollouts.
+    pub(crate) fn tracked(mut self, from: Option<SocketAddr>, client: ClientId) -> Self {
+        let Reader { environment, holder, .. } = &self.reader;
+        let view = self.access.replica.catalog().view();
+        let version = view.served(environment).map_or(0, |served| served.release.version);
+        let address = from.map(|from| from.ip());
+        self.tracked =
+            Some(Box::new(self.access.uptake.clients.open(environment, *holder, address, client, version)));
+        self
     }
 
     /// Waits for the next message. A stream ends only with an error.
     pub(crate) async fn next(&mut self) -> Result<Update<F>, F::Error> {
-        let sent = self.newest().await?;
+        let sent = self.newest().await;
         self.last_sent = Instant::now();
-        Ok(sent)
+        if sent.is_err()
+            && let Some(tracked) = &mut self.tracked
+        {
+            tracked.is_ended_by_node = true;
+        }
+        sent
     }
 
     async fn newest(&mut self) -> Result<Update<F>, F::Error> {
@@ -230,13 +253,14 @@ impl<F: Feed> Watch<F> {
                 };
                 permit = at_once.map_err(AccessError::from)?;
             }
-            let next = self.feed.next(&visible, &stamp, &self.access).await?;
+            let mut next = self.feed.next(&visible, &stamp, &self.access).await?;
             if visible.is_bound() {
                 let version = visible.served().map_or(0, |served| served.release.version);
                 if self.seen_version.replace(version).is_some_and(|seen| seen < version) {
                     self.access.payloads.count_push(next.is_some());
                 }
             }
+            self.record_version(&visible, next.as_mut());
             let Some((message, document)) = next else {
                 return Ok(None);
             };
@@ -246,6 +270,17 @@ impl<F: Feed> Watch<F> {
             }
             return Ok(Some(Update { message, document, permit }));
         }
+    }
+
+    fn record_version(&self, visible: &Visible<'_>, next: Option<&mut (F::Message, F::Document)>) {
+        let at = &self.reader.environment;
+        let (Some(tracked), Some(served)) = (&self.tracked, visible.served()) else { return };
+        let version = served.release.version;
+        let Some((message, document)) = next else { return tracked.unchanged(version) };
+        let is_rolled_out = || {
+            visible.directory().environment(at).is_some_and(|it| it.staged.is_some() && it.head == version)
+        };
+        F::ask_for_report(message, tracked.sent(version, !document.is_empty(), is_rolled_out));
     }
 
     fn record_push(&self, visible: &Visible<'_>) {

@@ -25,7 +25,8 @@ use crate::reads::streams::Streams;
 use crate::render::cache::{DEFAULT_CAPACITY_BYTES, Renderings};
 use crate::server::supervisor::{Policy, Supervisor};
 use crate::tls::{self, ServerTls, Tls};
-use crate::{http, protocols};
+use crate::uptake::Uptake;
+use crate::{http, protocols, rollout};
 
 /// The parts that exist before the state is loaded.
 pub struct Frontend {
@@ -44,6 +45,7 @@ pub struct Frontend {
     pushes: Pushes,
     consistency_metrics: consistency::Metrics,
     listener_metrics: listener::Metrics,
+    rollout_metrics: rollout::Metrics,
     denials: Denials,
     objects: Objects,
     payload_metrics: payloads::Metrics,
@@ -80,6 +82,7 @@ impl Frontend {
             listener_metrics: listener::Metrics::register(registry),
             objects: Objects::register(registry),
             payload_metrics: payloads::Metrics::register(registry),
+            rollout_metrics: rollout::Metrics::register(registry),
             denials: Denials::register(registry),
             renderings,
             export: collector
@@ -148,6 +151,7 @@ impl Frontend {
             renderings: self.renderings.clone(),
             streams: self.streams.clone(),
             requests: self.requests.clone(),
+            uptake: Uptake::new(replica.catalog().clone()),
             replica,
         })
     }
@@ -167,6 +171,7 @@ impl Frontend {
         tasks: &Supervisor,
     ) -> anyhow::Result<()> {
         let (admission, stopping) = (&self.admission, tasks.stopping());
+        self.start_rollouts(state.clone(), access, tasks);
         let services = grpc::Services {
             state,
             access: access.clone(),
@@ -238,6 +243,22 @@ impl Frontend {
         let certificates = self.tls.clone().watch(self.tls_metrics.clone(), stopping.clone());
         tasks.spawn("certificates", Policy::Dispensable, certificates);
         Ok(())
+    }
+
+    /// A member answers the leader's controller and may become it. An edge reports to its upstream.
+    fn start_rollouts(&self, state: Backend, access: &Access, tasks: &Supervisor) {
+        let (uptake, stopping) = (access.uptake.clone(), tasks.stopping().clone());
+        match state {
+            Backend::Member(handle) => {
+                uptake.clone().respond_to_peers(&handle);
+                let (objects, metrics) = (access.objects.clone(), self.rollout_metrics.clone());
+                let controller = rollout::Controller { handle, uptake, objects, metrics };
+                tasks.spawn("rollouts", Policy::Dispensable, controller.run(stopping));
+            }
+            Backend::Edge(_, upstream) => {
+                tasks.spawn("uptake", Policy::Dispensable, uptake.report_to(upstream, stopping))
+            }
+        }
     }
 
     fn options(

@@ -33,6 +33,7 @@ mod released;
 mod reload;
 mod restart;
 mod restore;
+mod rollout_guards;
 mod secrets;
 mod statsig;
 mod support;

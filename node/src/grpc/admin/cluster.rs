@@ -8,6 +8,7 @@ use super::caller::Caller;
 use super::{drill, fleet, members};
 use crate::observability::diagnosis::sort_by_severity;
 use crate::observability::slo;
+use crate::rollout;
 
 mod cluster_checks;
 mod member_checks;
@@ -17,7 +18,7 @@ use cluster_checks::ClusterFacts;
 impl Caller {
     /// Works on a node that is not ready too, because operators need it most then.
     pub(super) async fn cluster_status(&self) -> ClusterStatusResponse {
-        let reports = self.handle().cluster().await;
+        let (reports, holds) = tokio::join!(self.handle().cluster(), rollout::long_holds(self.handle()));
         let view = self.handle().catalog().view();
         let fleet = view.directory.fleet();
         let seen =
@@ -26,6 +27,8 @@ impl Caller {
         let findings = diagnoses.iter().filter(|it| it.severity() != Severity::Ok);
         let problems = findings.map(|it| it.seen.clone()).collect();
         diagnoses.extend(member_checks::diagnoses(&reports, crate::now_ms()));
+        // Not among the problems, because one held rollout must not stop a rolling restart.
+        diagnoses.extend(holds.into_iter().filter(|(at, _)| self.sees(&at.project)).map(|(_, hold)| hold));
         sort_by_severity(&mut diagnoses);
         ClusterStatusResponse {
             cluster_id: self.handle().cluster_id().to_owned(),

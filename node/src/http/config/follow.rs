@@ -27,6 +27,7 @@ use crate::reads::payloads::Held;
 use crate::reads::streams::StreamPermit;
 use crate::reads::visible::Visible;
 use crate::reads::watch::{self, Feed, Position, Step, Update, Watch};
+use crate::uptake::ClientId;
 
 /// Proxies close a connection after a minute of silence.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(25);
@@ -76,7 +77,8 @@ impl Context {
         let (_, stamp) = self.access.look(consistency, &reader).await?;
         self.access.events.connected(&reader.environment, from);
         let feed = Events { position: Position::after(since), has_begun: false };
-        let watch = Watch::new(self.access.clone(), reader, from, open, consistency, feed);
+        let watch = Watch::new(self.access.clone(), reader, from, open, consistency, feed)
+            .tracked(from, ClientId::default());
         let sent = stream::try_unfold(watch, |mut watch| async {
             let sent = watch.next().await?;
             Ok::<_, Refusal>(Some((sent, watch)))

@@ -1,0 +1,57 @@
+//! Carries out rollouts: the leader collects what clients do, and proposes the next step (ADR 0026).
+//!
+//! | module | subject |
+//! |---|---|
+//! | `survey` | asks all nodes, and sums their counts for operators |
+//! | `judge` | decides from one survey, without I/O or a clock |
+//! | `controller` | the leader's task |
+//! | `metrics` | counts how rollouts end |
+//!
+//! The log checks each step again, so a late or failed controller moves nothing.
+
+use std::collections::BTreeSet;
+
+use meridian_model::EnvironmentRef;
+use meridian_model::rollout::duration_text;
+use meridian_proto::admin::Diagnosis;
+use meridian_proto::raft::UptakeRequest;
+use meridian_proto::raft::uptake_request::Names;
+use meridian_replication::Handle;
+
+use crate::observability::diagnosis::Subject;
+use crate::uptake;
+
+mod controller;
+mod judge;
+mod metrics;
+mod survey;
+
+pub(crate) use controller::Controller;
+pub(crate) use metrics::Metrics;
+pub use survey::Survey;
+
+/// The threshold of the alert `MeridianRolloutHeld`.
+const LONG_HOLD_MS: u64 = 15 * 60_000;
+
+/// Those of these objects for which Statsig SDKs asked in the last day. Silent nodes are skipped.
+pub async fn names_in_use(handle: &Handle, at: &EnvironmentRef, ids: Vec<String>) -> Vec<String> {
+    let names = vec![Names { environment: at.to_string(), ids }];
+    let survey = Survey::ask(handle, &UptakeRequest { names, ..UptakeRequest::default() }).await;
+    BTreeSet::from_iter(survey.names.into_iter().map(|used| used.id)).into_iter().collect()
+}
+
+/// The rollouts that have been held for long.
+pub(crate) async fn long_holds(handle: &Handle) -> Vec<(EnvironmentRef, Diagnosis)> {
+    if handle.catalog().view().directory.running_rollouts().next().is_none() {
+        return Vec::new();
+    }
+    let holds = Survey::ask(handle, &UptakeRequest::default()).await.holds;
+    let long = holds.into_iter().filter(|hold| hold.held_ms >= LONG_HOLD_MS).filter_map(|hold| {
+        let (at, time) = (uptake::parse(&hold.environment)?, duration_text(hold.held_ms / 1_000));
+        let seen =
+            format!("the rollout of {at} version {} has been held for {time}: {}", hold.version, hold.reason);
+        let advice = "remove the cause, or use `meridian rollout advance` or `meridian rollout abort`";
+        Some((at, Subject::Rollouts.warning(seen, advice)))
+    });
+    long.collect()
+}

@@ -1,0 +1,293 @@
+//! The responses of all members and edges to one `Uptake` call, and their sums for operators.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use meridian_model::rollout::{Rollout, duration_text};
+use meridian_model::state::Directory;
+use meridian_model::{EnvironmentRef, KeyId, Name, Version};
+use meridian_proto::admin::RolloutProgress;
+use meridian_proto::admin::rollout::Stage;
+use meridian_proto::admin::rollout_progress::Laggard;
+use meridian_proto::raft::{RolloutHold, UptakeRequest};
+use meridian_proto::relay::{
+    LaggingClient, NameUse, NodeUptake, StreamCounts, UptakeQuestion, VersionUptake,
+};
+use meridian_replication::Handle;
+
+use crate::uptake::{churn, covers};
+
+/// An edge reports once a second, and each edge on the way adds up to a second.
+const EDGE_SILENT_MS: u64 = 4_000;
+
+/// An edge that is silent for this long is gone, unless a stage names its region. No command removes one.
+const EDGE_GONE_MS: u64 = 600_000;
+
+/// Fits on a screen.
+const MAX_LAGGARDS: usize = 20;
+
+#[derive(Default)]
+pub struct Survey {
+    pub(super) directory: Directory,
+    pub(super) nodes: Vec<Node>,
+    pub(super) names: Vec<NameUse>,
+    pub(super) holds: Vec<RolloutHold>,
+}
+
+/// A member or an edge.
+pub(super) struct Node {
+    pub(super) id: u64,
+    pub(super) region: Name,
+    /// The address of an edge.
+    pub(super) edge: Option<String>,
+    /// The projects of an edge. Empty: all.
+    scope: Vec<String>,
+    pub(super) is_drained: bool,
+    /// `None` if it answers. Only the controller knows the time of a member.
+    pub(super) silent_ms: Option<u64>,
+    /// It has just failed to answer several times. Only the controller knows this.
+    pub(super) is_unsteady: bool,
+    streams: u64,
+    pub(super) versions: BTreeMap<(String, Version), VersionUptake>,
+}
+
+/// A node with its counts for one version, if it has answered.
+pub(super) type Answer<'a> = (&'a Node, Option<&'a VersionUptake>);
+
+impl Node {
+    pub(super) fn new(id: u64, region: Name, answer: NodeUptake) -> Self {
+        let keyed =
+            |mut it: VersionUptake| it.question.take().map(|asked| ((asked.environment, asked.version), it));
+        Self {
+            id,
+            region,
+            edge: None,
+            scope: answer.projects,
+            is_drained: false,
+            silent_ms: (answer.age_ms >= EDGE_SILENT_MS).then_some(answer.age_ms),
+            is_unsteady: false,
+            streams: answer.streams,
+            versions: answer.versions.into_iter().filter_map(keyed).collect(),
+        }
+    }
+
+    pub(super) fn name(&self) -> String {
+        self.edge.as_ref().map_or_else(|| format!("node {}", self.id), |address| format!("edge {address}"))
+    }
+}
+
+impl Survey {
+    /// Asks all members about these versions. Takes a second if one of them is silent.
+    pub async fn take(handle: &Handle, asked: impl IntoIterator<Item = (EnvironmentRef, Version)>) -> Self {
+        let question =
+            |(at, version): (EnvironmentRef, _)| UptakeQuestion { environment: at.to_string(), version };
+        let request =
+            UptakeRequest { questions: asked.into_iter().map(question).collect(), names: Vec::new() };
+        Self::ask(handle, &request).await
+    }
+
+    pub(super) async fn ask(handle: &Handle, request: &UptakeRequest) -> Self {
+        let responses = handle.uptake(request).await;
+        let mut survey = Self { directory: handle.catalog().view().directory.clone(), ..Self::default() };
+        let mut edges = Vec::new();
+        for (listed, response) in responses {
+            let Ok(region) = listed.member.region.parse() else { continue };
+            survey.nodes.push(Node {
+                is_drained: survey.directory.fleet().drained_since_ms(listed.node_id).is_some(),
+                silent_ms: response.node.is_none().then_some(0),
+                ..Node::new(listed.node_id, region, response.node.unwrap_or_default())
+            });
+            edges.extend(response.edges);
+            survey.names.extend(response.names);
+            survey.holds.extend(response.holds);
+        }
+        // An edge that has changed its upstream appears twice.
+        edges.sort_by_key(|edge| (edge.id, edge.age_ms));
+        edges.dedup_by_key(|edge| edge.id);
+        for edge in edges {
+            let Ok(region) = edge.region.parse() else { continue };
+            survey.nodes.push(Node { edge: Some(edge.address.clone()), ..Node::new(edge.id, region, edge) });
+        }
+        survey
+    }
+
+    /// The regions of members and connected edges, with their open streams.
+    pub fn regions(&self) -> BTreeMap<String, u64> {
+        let mut regions = BTreeMap::<_, u64>::new();
+        for node in self.nodes.iter().filter(|node| node.edge.is_none() || node.silent_ms.is_none()) {
+            let streams = regions.entry(node.region.to_string()).or_default();
+            *streams = streams.saturating_add(node.streams);
+        }
+        regions
+    }
+
+    /// Why the leader holds this rollout.
+    pub fn hold(&self, at: &EnvironmentRef, rollout: &Rollout) -> Option<&str> {
+        let held = (&at.to_string(), rollout.version, rollout.stage());
+        let hold = self.holds.iter().find(|hold| (&hold.environment, hold.version, hold.stage) == held)?;
+        rollout.is_running().then_some(&hold.reason)
+    }
+
+    /// One stage of a running rollout.
+    pub fn stage(&self, at: &EnvironmentRef, rollout: &Rollout, stage: u32) -> Stage {
+        let answers = self.of_stage(at, rollout, stage);
+        let has_begun = stage <= rollout.stage();
+        Stage {
+            regions: rollout.policy.regions(stage).iter().map(Name::to_string).collect(),
+            serves: if has_begun { rollout.newest } else { rollout.from },
+            clients: sum(&answers, |it| it.clients),
+            updated_clients: sum(&answers, |it| it.updated),
+            result: match self.hold(at, rollout) {
+                Some(reason) if stage == rollout.stage() => format!("held: {reason}"),
+                _ if has_begun => self.result(at, rollout, stage),
+                _ => String::new(),
+            },
+        }
+    }
+
+    /// How far a version has come. Leaves `state` and `reason` to the caller.
+    pub fn progress(
+        &self,
+        at: &EnvironmentRef,
+        version: Version,
+        rollout: Option<&Rollout>,
+    ) -> RolloutProgress {
+        let answers = self.answers(at, version, rollout);
+        let (mut nodes, mut clients) = (Vec::new(), Vec::new());
+        let running = rollout.filter(|rollout| rollout.is_running());
+        for (node, counts) in
+            answers.iter().filter(|(node, _)| running.is_none_or(|it| it.has_reached(&node.region)))
+        {
+            let (version, why) = match counts {
+                Some(counts) if counts.serves >= version => {
+                    clients.extend(counts.laggards.iter().map(|client| self.laggard(client, node, version)));
+                    continue;
+                }
+                _ if node.is_drained => continue,
+                Some(counts) => (counts.serves, format!("has not received version {version}")),
+                None => (0, "does not answer".to_owned()),
+            };
+            nodes.push(Laggard {
+                name: node.name(),
+                region: node.region.to_string(),
+                key: String::new(),
+                version,
+                why,
+            });
+        }
+        // A region serves the version if some of its nodes answer, and all of those serve it.
+        let mut regions = BTreeMap::<&Name, Option<bool>>::new();
+        for (node, counts) in answers.iter().filter(|(node, _)| !node.is_drained) {
+            let serves = regions.entry(&node.region).or_default();
+            if node.silent_ms.is_none() {
+                *serves = Some(serves.unwrap_or(true) && counts.is_some_and(|it| it.serves >= version));
+            }
+        }
+        regions.retain(|_, serves| *serves != Some(true));
+        nodes.truncate(MAX_LAGGARDS / 2);
+        RolloutProgress {
+            in_first_stage: regions
+                .keys()
+                .all(|region| rollout.is_some_and(|it| it.policy.stage_of(region) > 1)),
+            in_all_regions: regions.is_empty(),
+            clients: sum(&answers, |it| it.clients),
+            updated_clients: sum(&answers, |it| it.updated),
+            laggards: nodes.into_iter().chain(clients).take(MAX_LAGGARDS).collect(),
+            ..RolloutProgress::default()
+        }
+    }
+
+    /// What the clients of a begun stage have shown.
+    pub(super) fn result(&self, at: &EnvironmentRef, rollout: &Rollout, stage: u32) -> String {
+        let answers = self.of_stage(at, rollout, stage);
+        if !answers.is_empty() && answered(&answers).next().is_none() {
+            return "unknown: no node answers".to_owned();
+        }
+        if !answered(&answers).any(|it| it.delivered) {
+            return format!("tested nothing: no stream got version {}", rollout.newest);
+        }
+        let mut streams = StreamCounts::default();
+        for counts in answered(&answers).flat_map(|it| &it.streams).filter(|it| is_new(rollout, it.version)) {
+            churn::add(&mut streams, counts);
+        }
+        let rejected = rejections(&answers);
+        format!(
+            "{}: {} streams opened, {} ended early; {} reports, {rejected} rejected",
+            if rollout.verdicts.iter().any(|verdict| verdict.stage == stage) { "bad" } else { "good" },
+            streams.opened,
+            streams.ended_early,
+            sum(&answers, |it| it.applied) + rejected,
+        )
+    }
+
+    /// The nodes that serve an environment.
+    pub(super) fn answers(
+        &self,
+        at: &EnvironmentRef,
+        version: Version,
+        rollout: Option<&Rollout>,
+    ) -> Vec<Answer<'_>> {
+        let question = (at.to_string(), version);
+        let is_named =
+            |region| rollout.is_some_and(|it| it.policy.stage_of(region) < it.policy.stage_count());
+        let mut answers = Vec::new();
+        for node in self.nodes.iter().filter(|node| covers(&node.scope, &question.0)) {
+            if node.edge.is_none() || node.silent_ms < Some(EDGE_GONE_MS) || is_named(&node.region) {
+                answers.push((node, node.versions.get(&question).filter(|_| node.silent_ms.is_none())));
+            }
+        }
+        answers
+    }
+
+    pub(super) fn of_stage(&self, at: &EnvironmentRef, rollout: &Rollout, stage: u32) -> Vec<Answer<'_>> {
+        let mut answers = self.answers(at, rollout.newest, Some(rollout));
+        answers.retain(|(node, _)| rollout.policy.stage_of(&node.region) == stage);
+        answers
+    }
+
+    /// The beginning of a credential's id, with the label of an SDK key.
+    pub(super) fn key_name(&self, key: u64) -> String {
+        let id = format!("{:08x}", key >> 32);
+        match self.directory.known_key(KeyId(key.to_be_bytes())) {
+            Some(key) if !key.label.is_empty() => format!("{:.40} ({id})", key.label),
+            _ => id,
+        }
+    }
+
+    fn laggard(&self, client: &LaggingClient, node: &Node, version: Version) -> Laggard {
+        let why = match (&client.rejected, client.unreported_ms) {
+            (Some(reason), _) => format!("rejected version {version}: {reason}"),
+            (None, Some(ms)) => {
+                format!(
+                    "was sent version {version} {} ago and has not reported it",
+                    duration_text(ms / 1_000)
+                )
+            }
+            (None, None) => format!("has not taken version {version} from its stream"),
+        };
+        Laggard {
+            name: client.address.clone(),
+            region: node.region.to_string(),
+            key: self.key_name(client.key),
+            version: client.has,
+            why: why + if client.disconnected { "; its connection has ended" } else { "" },
+        }
+    }
+}
+
+/// Whether a version has the untested document. Each switch makes one version without it, and then one with it.
+pub(super) fn is_new(rollout: &Rollout, version: Version) -> bool {
+    rollout.covers(version) && (rollout.newest - version).is_multiple_of(2)
+}
+
+pub(super) fn answered<'a>(answers: &[Answer<'a>]) -> impl Iterator<Item = &'a VersionUptake> {
+    answers.iter().filter_map(|(_, counts)| *counts)
+}
+
+pub(super) fn sum(answers: &[Answer<'_>], count: fn(&VersionUptake) -> u32) -> u64 {
+    answered(answers).map(|it| u64::from(count(it))).sum()
+}
+
+/// Counts a client once, even if it has told several nodes.
+pub(super) fn rejections(answers: &[Answer<'_>]) -> u64 {
+    BTreeSet::from_iter(answered(answers).flat_map(|it| &it.rejected_by)).len() as u64
+}

@@ -1,0 +1,122 @@
+//! The last report of each edge behind this node.
+//!
+//! A node cannot call its edges. It hands them the recent questions, and answers from their next reports.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::time::Duration;
+
+use meridian_model::{Name, Version};
+use meridian_proto::relay::{NodeUptake, UptakeQuestion};
+use prost::Message as _;
+use tokio::time::Instant;
+
+use super::covers;
+use crate::millis;
+
+/// Edges answer a question for this long after it was last asked.
+const QUESTION_LIFETIME: Duration = Duration::from_secs(10);
+
+/// Twice the rollouts that may run. Further questions do not reach the edges.
+const MAX_QUESTIONS: usize = 2_000;
+
+/// An edge that is silent for this long is forgotten, unless it is the last one of its region and scope.
+const EDGE_LIFETIME_MS: u64 = 60_000;
+
+/// Keeps a response far below the limit of peer messages. At the bound, edges that have expired make room,
+/// or else a report is ignored.
+const MAX_BYTES: usize = 4 << 20;
+
+/// What an edge costs besides its report.
+const ENTRY_BYTES: usize = 256;
+
+#[derive(Default)]
+pub(super) struct Edges {
+    questions: BTreeMap<(String, Version), Instant>,
+    reports: BTreeMap<u64, Report>,
+    bytes: usize,
+}
+
+struct Report {
+    at: Instant,
+    edge: NodeUptake,
+    bytes: usize,
+}
+
+impl Report {
+    fn age_ms(&self) -> u64 {
+        self.edge.age_ms.saturating_add(millis(self.at.elapsed()))
+    }
+}
+
+impl Edges {
+    /// Keeps the reports, limited to the sender's scope, and returns the questions in that scope.
+    pub(super) fn report(
+        &mut self,
+        edges: Vec<NodeUptake>,
+        address: &str,
+        scope: &[String],
+    ) -> Vec<UptakeQuestion> {
+        for mut edge in edges.into_iter().filter(|edge| edge.region.parse::<Name>().is_ok()) {
+            if edge.address.is_empty() {
+                address.clone_into(&mut edge.address);
+            }
+            if !scope.is_empty() {
+                edge.projects =
+                    scope.iter().filter(|project| covers(&edge.projects, project)).cloned().collect();
+                if edge.projects.is_empty() {
+                    continue;
+                }
+            }
+            self.keep(edge);
+        }
+        self.questions.retain(|_, at| at.elapsed() < QUESTION_LIFETIME);
+        let visible = self.questions.keys().filter(|(environment, _)| covers(scope, environment));
+        visible.cloned().map(|(environment, version)| UptakeQuestion { environment, version }).collect()
+    }
+
+    /// Returns each edge with the answers that it has given to these questions, most recent first.
+    pub(super) fn ask(&mut self, questions: &[UptakeQuestion]) -> Vec<NodeUptake> {
+        self.questions.retain(|_, at| at.elapsed() < QUESTION_LIFETIME);
+        for UptakeQuestion { environment, version } in questions {
+            let question = (environment.clone(), *version);
+            if self.questions.len() < MAX_QUESTIONS || self.questions.contains_key(&question) {
+                self.questions.insert(question, Instant::now());
+            }
+        }
+        let current = |report: &Report| NodeUptake { age_ms: report.age_ms(), ..report.edge.clone() };
+        let mut edges: Vec<_> = self.reports.values().map(current).collect();
+        edges.sort_by_key(|edge| edge.age_ms);
+        let (asked, mut seen) = (HashSet::<_>::from_iter(questions), BTreeSet::new());
+        edges.retain_mut(|edge| {
+            edge.versions.retain(|it| it.question.as_ref().is_some_and(|question| asked.contains(question)));
+            let stays =
+                seen.insert((edge.region.clone(), edge.projects.clone())) || edge.age_ms < EDGE_LIFETIME_MS;
+            if !stays {
+                self.remove(edge.id);
+            }
+            stays
+        });
+        edges
+    }
+
+    fn keep(&mut self, edge: NodeUptake) {
+        // An edge that has moved is still passed on by its former upstream.
+        if self.reports.get(&edge.id).is_some_and(|known| known.age_ms() < edge.age_ms) {
+            return;
+        }
+        self.remove(edge.id);
+        let bytes = ENTRY_BYTES + edge.encoded_len();
+        if self.bytes + bytes > MAX_BYTES {
+            self.reports.retain(|_, report| report.age_ms() < EDGE_LIFETIME_MS);
+            self.bytes = self.reports.values().map(|report| report.bytes).sum();
+        }
+        if self.bytes + bytes <= MAX_BYTES {
+            self.bytes += bytes;
+            self.reports.insert(edge.id, Report { at: Instant::now(), edge, bytes });
+        }
+    }
+
+    fn remove(&mut self, id: u64) {
+        self.bytes -= self.reports.remove(&id).map_or(0, |report| report.bytes);
+    }
+}

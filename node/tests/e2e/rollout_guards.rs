@@ -1,0 +1,109 @@
+//! The guards of rollouts. The first stage is an edge behind an edge, so the counts take their longest way.
+
+use std::fs;
+
+use meridian_client::{Client, Options};
+use serde_json::json;
+
+use super::support::{
+    CommandOutput, ManualCluster, Node, Process, SOON, eventually, file, gates, http_post_with,
+    meridian_with, until,
+};
+
+struct Environment<'a> {
+    cluster: &'a ManualCluster,
+    name: String,
+    key: String,
+}
+
+impl<'a> Environment<'a> {
+    fn new(cluster: &'a ManualCluster, name: &str) -> Self {
+        let name = format!("shop/{name}");
+        cluster.meridian(&["env", "create", &name]).ok();
+        let key = cluster.meridian(&["key", "create", &name, "--label", "checkout"]).ok().trim().to_owned();
+        let environment = Self { cluster, name, key };
+        environment.publish(&["kept", "old_banner"], &[]).ok();
+        environment
+    }
+
+    fn publish(&self, names: &[&str], options: &[&str]) -> CommandOutput {
+        let document = file(gates(&Vec::from_iter(names.iter().map(|name| (*name, true)))));
+        let line = ["publish", &self.name, document.path().to_str().unwrap(), "--format", "statsig"];
+        self.cluster.meridian(&[&line, options].concat())
+    }
+
+    /// Waits until the status has all these parts.
+    fn shows(&self, parts: &[&str]) {
+        until(&format!("{} shows {parts:?}", self.name), || {
+            let status = self.cluster.meridian(&["rollout", "status", &self.name]).ok();
+            parts.iter().all(|part| status.contains(part))
+        });
+    }
+}
+
+fn crash_loop_reverts(cluster: &ManualCluster, edge: &Node) {
+    let (shop, endpoint) = (Environment::new(cluster, "crashes"), edge.listen.grpc.to_string());
+    let variables = [("MERIDIAN_ENDPOINTS", &*endpoint), ("MERIDIAN_TOKEN", &shop.key)];
+    let mut healthy = Process::start_with(&variables, ["watch", &shop.name]);
+    healthy.line().unwrap();
+    shop.publish(&["kept"], &[]).ok();
+    shop.shows(&["1 of 1", "1 reports, 0 rejected"]);
+    for _ in 0..5 {
+        meridian_with(&variables, &["watch", &shop.name, "--count", "1"]).ok();
+    }
+    shop.shows(&["reverted", "key checkout", "in canary ended 5 of 5"]);
+    cluster.nodes[0].wait_counted(r#"meridian_rollouts_ended_total{result="reverted",signal="crash-loop"}"#);
+}
+
+fn rejection_reverts(cluster: &ManualCluster, edge: &Node) {
+    let shop = Environment::new(cluster, "rejects");
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let (config, _) = runtime.block_on(async {
+        let options =
+            Options { token: Some(shop.key.as_str().into()), ..Options::new([edge.listen.grpc.into()]) };
+        Client::new(options).unwrap().subscribe("shop", "rejects").init().await
+    });
+    shop.publish(&["kept"], &[]).ok();
+    until("version 2 arrives", || config.status().version == 2);
+    config.reject("needs a banner");
+    until("the revert arrives", || config.status().version == 3);
+    shop.shows(&["reverted", "rejected: 1 of 1", "needs a banner"]);
+}
+
+fn missing_name_holds(cluster: &ManualCluster, edge: &Node) {
+    let shop = Environment::new(cluster, "names");
+    shop.publish(&["kept"], &[]).ok();
+    let metadata = json!({"gate": "old_banner", "reason": "Network:Unrecognized", "lcut": "99999999999999"});
+    for session in ["one", "two"] {
+        let events = [json!({"eventName": "statsig::gate_exposure", "metadata": metadata})];
+        let batch = json!({"events": events, "statsigMetadata": {"sessionID": session}}).to_string();
+        let (address, key) = (edge.listen.http.to_string(), format!("statsig-api-key: {}", shop.key));
+        eventually("the edge takes the events", SOON, || {
+            http_post_with(&address, "/v1/log_event", &[&key], &batch).filter(|(status, _)| *status == 202)
+        });
+    }
+    shop.shows(&["held", "2 applications ask for \"old_banner\""]);
+    shop.publish(&["kept", "new"], &["--replace"]).fails(5, &["change/in-use", "old_banner"]);
+}
+
+#[test]
+fn guards_see_clients_behind_edges_and_hold_on_silence() {
+    let cluster = ManualCluster::seeded(1, "1");
+    let token = cluster.meridian(&["operator", "create", "edge", "--role", "edge"]).ok();
+    let mut near = cluster.edge(0, &cluster.endpoints(), token.trim());
+    let mut far = cluster.edge(1, &near.listen.grpc.to_string(), token.trim());
+    for edge in [&mut near, &mut far] {
+        let config = fs::read_to_string(&edge.config).unwrap();
+        fs::write(&edge.config, config.replace("\"r1\"", "\"canary\"")).unwrap();
+        edge.start_ready();
+    }
+    let policy = ["rollout", "policy", "set", "default", "--stages", "canary", "--bake", "1h"];
+    until("the region of the edges is known", || cluster.meridian(&policy).code == 0);
+    crash_loop_reverts(&cluster, &far);
+    rejection_reverts(&cluster, &far);
+    missing_name_holds(&cluster, &far);
+    near.kill();
+    let shop = Environment::new(&cluster, "silent");
+    shop.publish(&["kept"], &[]).ok();
+    shop.shows(&["held", "no node of canary"]);
+}

@@ -45,6 +45,7 @@ mod publish_options;
 mod quotas;
 mod releases;
 mod review;
+mod rollout;
 mod schedule;
 mod targets;
 mod validation;
@@ -209,13 +210,13 @@ calls! {
     list_releases(ListReleasesRequest) -> ListReleasesResponse: |caller, asked| caller.list_releases(&asked);
     get_release(GetReleaseRequest) -> GetReleaseResponse: |caller, asked| caller.get_release(asked).await;
     set_rollout_policy(SetRolloutPolicyRequest) -> SetRolloutPolicyResponse:
-        |_caller, _| Err(Status::unimplemented("set_rollout_policy"));
+        |caller, asked| caller.set_rollout_policy(asked).await;
     use_rollout_policy(UseRolloutPolicyRequest) -> UseRolloutPolicyResponse:
-        |_caller, _| Err(Status::unimplemented("use_rollout_policy"));
+        |caller, asked| caller.use_rollout_policy(asked).await;
     list_rollouts(ListRolloutsRequest) -> ListRolloutsResponse:
-        |_caller, _| Err(Status::unimplemented("list_rollouts"));
+        |caller, asked| caller.list_rollouts(&asked).await;
     change_rollout(ChangeRolloutRequest) -> ChangeRolloutResponse:
-        |_caller, _| Err(Status::unimplemented("change_rollout"));
+        |caller, asked| caller.change_rollout(asked).await;
     list_objects(ListObjectsRequest) -> ListObjectsResponse:
         |caller, asked| caller.list_objects(asked).await;
     get_objects(GetObjectsRequest) -> GetObjectsResponse:

@@ -26,6 +26,7 @@ meridian_model::names! {
     NO_EARLIER_VERSION = "no-earlier-version";
     NO_MAJORITY = "no-majority";
     NO_SWITCH = "no-switch";
+    NO_ROLLOUT = "no-rollout";
     NONE_WOULD_SERVE = "none-would-serve";
     NOT_EXPIRED = "not-expired";
     NOTHING_PUBLISHED = "nothing-published";

@@ -34,6 +34,7 @@ mod reload;
 mod restart;
 mod restore;
 mod rollout_guards;
+mod rollouts;
 mod secrets;
 mod statsig;
 mod support;

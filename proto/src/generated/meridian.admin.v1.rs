@@ -824,8 +824,8 @@ pub struct RollbackResponse {
 pub struct RolloutPolicy {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// Without the last stage, which is always all other regions. Empty in a request for `default`: the two regions
-    /// with the fewest open streams.
+    /// Without the last stage, which is always all other regions. Empty in a request: the stages that the policy has,
+    /// or for a new `default` the two regions with the fewest open streams.
     #[prost(message, repeated, tag = "2")]
     pub stages: ::prost::alloc::vec::Vec<rollout_policy::Stage>,
     /// Whole seconds.
@@ -856,7 +856,7 @@ pub mod rollout_policy {
         pub regions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     }
 }
-/// A policy and its reach.
+/// A policy and its reach. The reach is left out if the request names a project.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RolloutPolicyStatus {
     #[prost(message, optional, tag = "1")]
@@ -872,10 +872,10 @@ pub struct RolloutPolicyStatus {
 pub struct SetRolloutPolicyRequest {
     #[prost(message, optional, tag = "1")]
     pub policy: ::core::option::Option<RolloutPolicy>,
-    /// Removes the policy of that name. Refused while an environment has chosen it.
+    /// Removes the policy of that name. Refused while an environment uses it.
     #[prost(bool, tag = "2")]
     pub remove: bool,
-    /// Allows a region that no member and no connected edge has.
+    /// Allows a region that no member and no connected edge has, or the removal of `default`.
     #[prost(bool, tag = "3")]
     pub force: bool,
     /// Dry run, which a reader may ask for.
@@ -1081,7 +1081,7 @@ pub mod rollout {
 /// How far one version has come.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RolloutProgress {
-    /// STATE_DONE also for a version that went to all regions at once. Unspecified if the audit log no longer has it.
+    /// STATE_DONE also for a version that went to all regions at once. Unspecified after two later rollouts.
     #[prost(enumeration = "rollout::State", tag = "1")]
     pub state: i32,
     /// Why it was reverted, aborted or superseded.
@@ -2950,7 +2950,8 @@ pub mod admin_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Refused as `rollout-moved` if the named version or stage is over, and otherwise as `no-rollout` if none runs.
+        /// Refused as `rollout-moved` if the named version or stage is over. An abort without a version is refused as
+        /// `no-rollout` if none runs.
         pub async fn change_rollout(
             &mut self,
             request: impl tonic::IntoRequest<super::ChangeRolloutRequest>,
@@ -3761,7 +3762,8 @@ pub mod admin_service_server {
             tonic::Response<super::ListRolloutsResponse>,
             tonic::Status,
         >;
-        /// Refused as `rollout-moved` if the named version or stage is over, and otherwise as `no-rollout` if none runs.
+        /// Refused as `rollout-moved` if the named version or stage is over. An abort without a version is refused as
+        /// `no-rollout` if none runs.
         async fn change_rollout(
             &self,
             request: tonic::Request<super::ChangeRolloutRequest>,

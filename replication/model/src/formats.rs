@@ -142,6 +142,8 @@ pub mod rule {
         OBJECTS_CONFLICT = "objects/conflict";
         OBJECTS_DANGLING = "objects/dangling";
         OBJECTS_OPENS = "objects/opens";
+        ROLLOUT_NO_POLICY = "rollout/no-policy";
+        ROLLOUT_SCHEDULE = "rollout/schedule";
         STATSIG_DISABLED_WITH_RULES = "statsig/disabled-with-rules";
         STATSIG_GATE_CYCLE = "statsig/gate-cycle";
         STATSIG_MISSING_KEY = "statsig/missing-key";

@@ -1,6 +1,6 @@
 //! Tells a publisher when each region gets its version. The answer is a warning, which older clients print too.
 
-use meridian_client::Published;
+use meridian_model::formats::rule;
 use meridian_model::rollout::{Policy, RolloutState, duration_text};
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Version};
@@ -8,14 +8,14 @@ use meridian_proto::admin::{Finding, finding::Severity};
 
 /// The schedule of a rollout that would begin now.
 pub(super) fn planned(policy: &Policy) -> Finding {
-    warning(Published::SCHEDULE, text(policy, 1, 0, false))
+    warning(rule::ROLLOUT_SCHEDULE, text(policy, 1, 0, false))
 }
 
 /// The schedule of this version, if its rollout runs.
 pub(super) fn running(directory: &Directory, at: &EnvironmentRef, version: Version) -> Option<Finding> {
     let rollout = directory.running_rollout(at).filter(|rollout| rollout.covers(version))?;
     let (baked_s, is_paused) = (rollout.baked_s(directory.ticks()), rollout.state == RolloutState::Paused);
-    Some(warning(Published::SCHEDULE, text(&rollout.policy, rollout.stage(), baked_s, is_paused)))
+    Some(warning(rule::ROLLOUT_SCHEDULE, text(&rollout.policy, rollout.stage(), baked_s, is_paused)))
 }
 
 /// How to get a schedule, unless the environment has a policy or has chosen `now`.
@@ -23,7 +23,7 @@ pub(super) fn missing(directory: &Directory, at: &EnvironmentRef) -> Option<Find
     const ADVICE: &str =
         "all regions get a publish at once; `meridian rollout policy set default` takes it region by region";
     let has_none = directory.chosen_policy(at).is_none() && directory.policy_of(at).is_none();
-    has_none.then(|| warning(Published::NO_POLICY, ADVICE.to_owned()))
+    has_none.then(|| warning(rule::ROLLOUT_NO_POLICY, ADVICE.to_owned()))
 }
 
 fn text(policy: &Policy, current: u32, baked_s: u64, is_paused: bool) -> String {

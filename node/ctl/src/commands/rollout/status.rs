@@ -172,7 +172,6 @@ impl View for Rollout {
         for (Stage { regions, serves, clients, updated_clients, result }, number) in
             self.stages.iter().zip(1u32..)
         {
-            let is_held = number == self.stage && !self.hold.is_empty();
             table.row([
                 number.to_string(),
                 if regions.is_empty() { "all others".to_owned() } else { regions.join("+") },
@@ -182,7 +181,7 @@ impl View for Rollout {
                 } else {
                     "-".to_owned()
                 },
-                if is_held { format!("held: {}", self.hold) } else { result.clone() },
+                result.clone(),
             ]);
         }
         table.write(to)?;
@@ -230,7 +229,7 @@ mod tests {
             stage: 2,
             stages: vec![
                 stage(Some("canary"), 42, 14, 14, "good"),
-                stage(Some("eu-west"), 42, 209, 212, ""),
+                stage(Some("eu-west"), 42, 209, 212, "held: node 5 is silent"),
                 stage(None, 41, 0, 640, ""),
             ],
             bake_ms: 600_000,
@@ -245,7 +244,7 @@ mod tests {
              1      canary      42      14 of 14    good\n\
              2      eu-west     42      209 of 212  held: node 5 is silent\n\
              3      all others  41      0 of 640\n",
-            r#"{"project":"shop","environment":"live","version":42,"newest_version":42,"from_version":41,"author":"ann","message":"new\nprices","policy":"default","state":"baking","stage":2,"stages":[{"regions":["canary"],"serves":42,"clients":14,"updated_clients":14,"result":"good"},{"regions":["eu-west"],"serves":42,"clients":212,"updated_clients":209,"result":""},{"regions":[],"serves":41,"clients":640,"updated_clients":0,"result":""}],"bake_ms":600000,"baked_ms":250000,"left_ms":950000,"confirm":false,"reason":"","operator":"","hold":"node 5 is silent","dry_run":""}"#,
+            r#"{"project":"shop","environment":"live","version":42,"newest_version":42,"from_version":41,"author":"ann","message":"new\nprices","policy":"default","state":"baking","stage":2,"stages":[{"regions":["canary"],"serves":42,"clients":14,"updated_clients":14,"result":"good"},{"regions":["eu-west"],"serves":42,"clients":212,"updated_clients":209,"result":"held: node 5 is silent"},{"regions":[],"serves":41,"clients":640,"updated_clients":0,"result":""}],"bake_ms":600000,"baked_ms":250000,"left_ms":950000,"confirm":false,"reason":"","operator":"","hold":"node 5 is silent","dry_run":""}"#,
         );
     }
 }

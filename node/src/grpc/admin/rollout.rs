@@ -1,0 +1,83 @@
+//! The admin calls for rollouts. This file has an operator's steps: advance, pause, resume and abort.
+
+use meridian_model::audit::{Record, action};
+use meridian_model::rollout::Step;
+use meridian_model::{EnvironmentRef, Mutation, Outcome, Refusal, RequestId};
+use meridian_proto::admin::change_rollout_request::Action;
+use meridian_proto::admin::{ChangeRolloutRequest, ChangeRolloutResponse};
+use tonic::{Code, Status};
+
+use super::caller::Caller;
+use super::change;
+use crate::grpc::{lookup, reason, status};
+
+mod list;
+mod policy;
+mod wire;
+
+/// The audit records that are searched for the first attempt of a retry. Each one has to be decoded.
+const MAX_SEARCHED_RECORDS: usize = 1_000;
+
+impl Caller {
+    pub(super) async fn change_rollout(
+        &self,
+        request: ChangeRolloutRequest,
+    ) -> Result<ChangeRolloutResponse, Status> {
+        let change = self.change(&request.request_id)?;
+        let at = lookup::environment_name(&request.project, &request.environment)?;
+        let (action, step): (_, fn(u32) -> Step) = match request.action() {
+            Action::Advance => (action::ADVANCE_ROLLOUT, |stage| Step::Advance { stage }),
+            Action::Pause => (action::PAUSE_ROLLOUT, |stage| Step::Pause { stage }),
+            Action::Resume => (action::RESUME_ROLLOUT, |stage| Step::Resume { stage }),
+            Action::Abort => (action::ABORT_ROLLOUT, |_| Step::Abort),
+            Action::Unspecified => {
+                return Err(Status::invalid_argument(
+                    "action is unknown: use advance, pause, resume or abort",
+                ));
+            }
+        };
+        let reason = change::reason(request.reason)?;
+        let mut version = request.version;
+        if !self.was_done(change.id, action, &at.to_string()).await? {
+            let view = self.handle().catalog().view();
+            lookup::environment(&view.directory, &at).map_err(|unknown| status::refusal(&unknown))?;
+            // The log refuses other steps of an ended rollout as too late.
+            let needs_running = action == action::ABORT_ROLLOUT && version == 0;
+            let last = view.directory.last_rollout(&at).filter(|last| last.is_running() || !needs_running);
+            let last = last.ok_or_else(|| no_rollout(&at))?;
+            version = if version == 0 { last.version } else { version };
+            let step = step(if request.stage == 0 { last.stage() } else { request.stage });
+            change.commit(Mutation::StepRollout { environment: at.clone(), version, step, reason }).await?;
+        }
+        let view = self.handle().catalog().view();
+        let rollout = view.directory.rollout_of(&at, version).or_else(|| view.directory.last_rollout(&at));
+        Ok(ChangeRolloutResponse {
+            rollout: rollout.map(|rollout| wire::rollout(&view.directory, &at, rollout)),
+        })
+    }
+
+    /// Recognizes the retry of a request that the leader completes from its state. The log cannot, because the
+    /// second command would differ. Afterwards the view has all earlier commits.
+    async fn was_done(&self, id: RequestId, action: &str, subject: &str) -> Result<bool, Status> {
+        let Some(outcome) = self.outcome(id).await?.0 else { return Ok(false) };
+        let view = self.handle().catalog().view();
+        let records = view.directory.audit(0).rev().take(MAX_SEARCHED_RECORDS);
+        let first = records
+            .filter_map(|(_, link)| link.record().ok())
+            .filter(|it| it.request_id == Some(id))
+            .min_by_key(|it| it.sequence);
+        let is_other = |first: &Record| first.action != action || first.subject != subject;
+        match outcome {
+            Outcome::Refused(refusal) => Err(status::refusal(&refusal)),
+            _ if first.as_ref().is_some_and(is_other) => Err(status::refusal(&Refusal::RequestIdReused)),
+            _ => Ok(true),
+        }
+    }
+}
+
+fn no_rollout(at: &EnvironmentRef) -> Status {
+    let text = format!(
+        "{at} has no running rollout: `meridian rollback {at}` takes back a version that all regions have"
+    );
+    status::because(Code::FailedPrecondition, reason::NO_ROLLOUT, text)
+}

@@ -1,0 +1,156 @@
+//! Lists policies and rollouts, with what the nodes report of their clients. Any member answers.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use meridian_model::rollout::{Rollout, Rollouts};
+use meridian_model::state::Directory;
+use meridian_model::{EnvironmentRef, Refusal, Version};
+use meridian_proto::admin::rollout::State;
+use meridian_proto::admin::{EnvironmentRollout, ListRolloutsRequest, ListRolloutsResponse, RolloutProgress};
+use tonic::Status;
+
+use super::{policy, wire};
+use crate::grpc::admin::caller::Caller;
+use crate::grpc::{lookup, status};
+use crate::rollout::Survey;
+
+/// Several round trips to a far leader. With the survey it stays below the timeout of a client's attempt.
+const BARRIER_TIMEOUT: Duration = Duration::from_millis(800);
+
+impl Caller {
+    /// Answers without a leader too, except for the progress of a version, on which pipelines rely.
+    pub(in crate::grpc::admin) async fn list_rollouts(
+        &self,
+        request: &ListRolloutsRequest,
+    ) -> Result<ListRolloutsResponse, Status> {
+        match self.handle().barrier(self.time_left().min(BARRIER_TIMEOUT)).await {
+            Err(error) if request.version > 0 => Err(status::barrier(&error)),
+            barrier => {
+                Ok(ListRolloutsResponse { may_be_stale: barrier.is_err(), ..self.rollouts(request).await? })
+            }
+        }
+    }
+
+    /// Like [`Caller::list_rollouts`], without a read barrier.
+    pub(in crate::grpc::admin) async fn rollouts(
+        &self,
+        request: &ListRolloutsRequest,
+    ) -> Result<ListRolloutsResponse, Status> {
+        let view = self.view()?;
+        let directory = &view.directory;
+        let mut rows = self.select(directory, request)?;
+        let awaited = rows.first().filter(|_| request.version > 0).cloned();
+        rows.retain(|(at, _)| !request.running || directory.running_rollout(at).is_some());
+
+        let running =
+            rows.iter().filter_map(|(at, _)| Some((at.clone(), directory.running_rollout(at)?.newest)));
+        let mut asked = Vec::from_iter(running);
+        asked.extend(awaited.iter().map(|(at, _)| (at.clone(), successor(directory, at, request.version))));
+        asked.dedup();
+        let with_reach = request.project.is_empty() && directory.policies().next().is_some();
+        let survey = if with_reach || !asked.is_empty() {
+            Some(Survey::take(self.handle(), asked).await)
+        } else {
+            None
+        };
+        let survey = survey.as_ref();
+
+        let (regions, users) = match survey.filter(|_| with_reach) {
+            Some(survey) => (survey.regions(), self.policy_users(directory)),
+            None => (BTreeMap::new(), BTreeMap::new()),
+        };
+        let progress = awaited
+            .zip(survey)
+            .map(|((at, row), survey)| progress(directory, &at, &row, request.version, survey));
+        Ok(ListRolloutsResponse {
+            policies: directory
+                .policies()
+                .map(|(name, it)| policy::describe(name, it, &regions, &users))
+                .collect(),
+            environments: rows.iter().map(|(at, row)| environment(directory, at, row, survey)).collect(),
+            progress,
+            may_be_stale: false,
+        })
+    }
+
+    /// The rows that the request names and the caller may read.
+    fn select(
+        &self,
+        directory: &Directory,
+        request: &ListRolloutsRequest,
+    ) -> Result<Vec<(EnvironmentRef, Rollouts)>, Status> {
+        let ListRolloutsRequest { project, environment, version, .. } = request;
+        if environment.is_empty() && *version == 0 {
+            let is_asked = |at: &EnvironmentRef| project.is_empty() || at.project.as_str() == project;
+            let rows = directory.rollouts().filter(|(at, _)| is_asked(at) && self.sees(&at.project));
+            return Ok(rows.map(|(at, row)| (at.clone(), row.clone())).collect());
+        }
+        let at = lookup::environment_name(project, environment)?;
+        if *version > lookup::environment(directory, &at).map_err(|unknown| status::refusal(&unknown))?.head {
+            return Err(status::refusal(&Refusal::UnknownVersion {
+                environment: at.to_string(),
+                version: *version,
+            }));
+        }
+        let row = directory.rollouts().find(|(other, _)| **other == at).map(|(_, row)| row.clone());
+        Ok(vec![(at, row.unwrap_or_default())])
+    }
+}
+
+/// The version that carries this one's document after the switches in the middle of its rollout.
+fn successor(directory: &Directory, at: &EnvironmentRef, version: Version) -> Version {
+    directory.rollout_of(at, version).map_or(version, |rollout| rollout.newest)
+}
+
+fn progress(
+    directory: &Directory,
+    at: &EnvironmentRef,
+    row: &Rollouts,
+    version: Version,
+    survey: &Survey,
+) -> RolloutProgress {
+    let rollout = directory.rollout_of(at, version).map(|rollout| &**rollout);
+    let state = match rollout {
+        Some(rollout) => wire::state(rollout.state),
+        None if row.previous.as_ref().is_some_and(|previous| version < previous.version) => {
+            State::Unspecified
+        }
+        None => State::Done,
+    };
+    let counted = survey.progress(at, successor(directory, at, version), rollout);
+    RolloutProgress {
+        state: state.into(),
+        reason: rollout.map(|rollout| rollout.reason.clone()).unwrap_or_default(),
+        // A revert or switch during the survey gives every region a higher version, but not this document.
+        in_all_regions: counted.in_all_regions && rollout.is_none_or(Rollout::is_last_stage),
+        ..counted
+    }
+}
+
+fn environment(
+    directory: &Directory,
+    at: &EnvironmentRef,
+    row: &Rollouts,
+    survey: Option<&Survey>,
+) -> EnvironmentRollout {
+    let describe = |last: &Rollout| {
+        let mut rollout = wire::rollout(directory, at, last);
+        if let Some(survey) = survey.filter(|_| last.is_running()) {
+            rollout.stages =
+                (1..=last.policy.stage_count()).map(|stage| survey.stage(at, last, stage)).collect();
+            rollout.hold = survey.hold(at, last).unwrap_or_default().to_owned();
+        }
+        rollout
+    };
+    let reverted = row.reverted.as_deref();
+    EnvironmentRollout {
+        project: at.project.to_string(),
+        environment: at.environment.to_string(),
+        policy: row.policy.as_ref().map(ToString::to_string).unwrap_or_default(),
+        rollout: row.last.as_deref().map(describe),
+        reverted_digests: reverted.map(|reverted| wire::texts(&reverted.digests)).unwrap_or_default(),
+        reverted_reason: reverted.map(|reverted| reverted.reason.clone()).unwrap_or_default(),
+        newest_version: directory.environment(at).map_or(0, |environment| environment.head),
+    }
+}

@@ -1,0 +1,314 @@
+//! `meridian rollout`, and publishes under a policy. Most tests advance by hand, so that no timing matters.
+
+use std::sync::OnceLock;
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use super::support::{Cluster, CommandOutput, Process, file, shared, signal, until};
+
+const REGIONS: [&str; 3] = ["ap-south", "eu-west", "us-east"];
+
+fn start() -> Cluster {
+    let cluster = Cluster::start(&["--restart"]);
+    for policy in ["manual --confirm", "slow --bake 1h", "quick --bake 1s"] {
+        // A loaded machine misses its service levels.
+        let line = format!("rollout policy set {policy} --stages ap-south,eu-west --guard service-level=off");
+        cluster.meridian(&words(&line)).ok();
+    }
+    cluster
+}
+
+fn words(line: &str) -> Vec<&str> {
+    line.split_whitespace().collect()
+}
+
+/// An environment whose version 1 is `{"v":1}`. `ENV` in a command line stands for its name.
+struct Case<'a> {
+    cluster: &'a Cluster,
+    name: String,
+}
+
+fn case(project: &str, policy: &str) -> Case<'static> {
+    static CLUSTER: OnceLock<Cluster> = OnceLock::new();
+    let case = Case::new(CLUSTER.get_or_init(start), project);
+    case.run(&format!("rollout use ENV {policy}")).ok();
+    case
+}
+
+impl<'a> Case<'a> {
+    fn new(cluster: &'a Cluster, project: &str) -> Self {
+        let case = Self { cluster, name: cluster.environment(project) };
+        case.publish(1, "--wait").ok();
+        case
+    }
+
+    fn run(&self, line: &str) -> CommandOutput {
+        self.cluster.meridian(&words(&line.replace("ENV", &self.name)))
+    }
+
+    fn publish(&self, value: u64, options: &str) -> CommandOutput {
+        self.cluster.publish(&self.name, "json", json!({ "v": value }).to_string(), &words(options))
+    }
+
+    /// Returns when the version is published.
+    fn publish_and_wait(&self, document: &Value) -> Process {
+        let (file, endpoints) =
+            (file(document.to_string()), Vec::from_iter(self.cluster.grpc.values().cloned()).join(","));
+        let variables =
+            [("MERIDIAN_ENDPOINTS", &*endpoints), ("MERIDIAN_TOKEN", &self.cluster.operator_token)];
+        let line = ["publish", &self.name, file.path().to_str().unwrap(), "--format", "json", "--wait"];
+        let mut waiting = Process::start_with(&variables, line);
+        assert!(waiting.line().unwrap().starts_with("published "));
+        waiting
+    }
+
+    fn get(&self, region: &str) -> CommandOutput {
+        self.cluster.meridian_at(&self.cluster.grpc[region], &["get", &self.name, "--linearizable"])
+    }
+
+    fn served(&self) -> [u64; 3] {
+        REGIONS.map(|region| self.get(region).json()["v"].as_u64().unwrap())
+    }
+
+    fn rollout(&self) -> Value {
+        self.run("rollout status ENV --output json").json()["rollouts"][0].take()
+    }
+
+    fn advance(&self) {
+        self.run("rollout advance ENV --reason fine").ok();
+    }
+}
+
+#[track_caller]
+fn assert_has(text: &str, part: &str) {
+    assert!(text.contains(part), "{part:?} is not in {text}");
+}
+
+#[test]
+fn publish_under_policy_goes_stage_by_stage() {
+    let case = case("stages", "manual");
+    let waiting = case.publish_and_wait(&json!({ "v": 2 }));
+    assert_eq!(case.served(), [2, 1, 1]);
+    assert_has(&case.get("us-east").stderr, "version 2 is on its way");
+    assert!(!case.get("ap-south").stderr.contains("on its way"));
+    case.run("rollout wait ENV --until stage").ok();
+    assert_eq!(case.run("rollout wait ENV --until regions --wait-for 1ms").code, 11);
+
+    let id = "--reason fine --request-id 3f1c2f4e-8a53-4b5e-9d0c-2f9f8a1b7c66";
+    for _ in 0..2 {
+        assert_has(&case.run(&format!("rollout advance ENV {id}")).ok(), "stage 2 of 3");
+    }
+    case.run(&format!("rollout abort ENV {id} --output json")).fails(1, &["request-id-reused"]);
+    case.run("rollout advance ENV --stage 1 --reason late --output json").fails(4, &["rollout-moved"]);
+    assert_eq!(case.served(), [2, 2, 1]);
+    case.advance();
+    assert_eq!(case.served(), [2, 2, 2]);
+    case.advance();
+    case.run("rollout advance ENV --reason late").fails(4, &["rollout status"]);
+    let (code, said) = waiting.finish();
+    assert_eq!(code, 0, "{said}");
+    assert_has(&case.publish(2, "").ok(), "unchanged: stages/live serves this document as version 2");
+}
+
+#[test]
+fn second_publish_is_refused_unless_it_repeats_or_replaces() {
+    let case = case("second", "slow");
+    assert_has(
+        &case.publish(2, "--validate-only").ok(),
+        "ap-south now; eu-west in 60 min; all others in 120 min",
+    );
+    let waiting = case.publish_and_wait(&json!({ "v": 2 }));
+    for options in ["--output json", "--output json --validate-only"] {
+        case.publish(3, options).fails(4, &["rollout-running", " left"]);
+        let repeat = case.publish(2, options).json();
+        assert_eq!((&repeat["version"], &repeat["unchanged"]), (&json!(2), &json!(true)));
+    }
+    assert_eq!(case.publish(3, "--replace --rollout manual --output json").json()["version"], 4);
+    assert_eq!((case.served(), &case.rollout()["policy"]), ([3, 1, 1], &json!("manual")));
+    let (code, said) = waiting.finish();
+    assert_eq!(code, 13, "{said}");
+    assert_has(&said, "replaced by version 4");
+    case.publish(4, "--replace").ok();
+    case.run("rollout wait ENV --version 2").fails(1, &["no longer kept"]);
+}
+
+#[test]
+fn pause_keeps_baked_time_until_resume() {
+    let (case, clock) = (case("pause", "slow"), case("clock", "slow"));
+    let baked_ms = |case: &Case<'_>| case.rollout()["baked_ms"].as_u64().unwrap();
+    case.publish(2, "").ok();
+    until("the stage bakes", || baked_ms(&case) > 0);
+    assert_has(&case.run("rollout pause ENV --reason look").ok(), "paused by");
+    let paused_ms = baked_ms(&case);
+    clock.publish(2, "").ok();
+    until("a tick passes", || baked_ms(&clock) > 0);
+    assert_eq!((baked_ms(&case), case.served()), (paused_ms, [2, 1, 1]));
+    case.run("rollout resume ENV --reason fine").ok();
+    until("the stage bakes on", || baked_ms(&case) > paused_ms);
+}
+
+#[test]
+fn aborted_document_needs_again() {
+    let case = case("abort", "manual");
+    let id = "--request-id 67e55044-10b1-426f-9247-bb680e5fe0c8";
+    case.publish(2, id).ok();
+    case.run("rollout abort ENV --reason wrong").ok();
+    let repeat = case.publish(2, &format!("{id} --wait stage --output json"));
+    let answer: Value = serde_json::from_str(&repeat.stdout).unwrap();
+    assert_eq!(
+        (repeat.code, &answer["version"], &answer["wait"]["reason"]),
+        (13, &json!(2), &json!("wrong"))
+    );
+    assert_eq!(case.served(), [1, 1, 1]);
+    case.run("rollout abort ENV --reason twice").fails(1, &["meridian rollback"]);
+    case.publish(2, "--output json").fails(5, &["reverted-before"]);
+    case.run("rollback ENV --to 2").fails(5, &["--again"]);
+    case.run("rollback ENV").fails(1, &["no earlier document"]);
+
+    assert_eq!(case.publish(2, "--again --output json").json()["version"], 4);
+    assert_eq!(case.served(), [2, 1, 1]);
+    for _ in 0..2 {
+        let line = "rollback ENV --reason worse --wait --request-id 77e55044-10b1-426f-9247-bb680e5fe0c8";
+        assert_has(&case.run(line).ok(), "back to 3, as version 5");
+    }
+    case.run("rollout wait ENV").fails(13, &["aborted in stage 1", "worse"]);
+    case.run("rollback ENV --to 2 --again").ok();
+    assert_eq!(case.served(), [2, 2, 2]);
+}
+
+#[test]
+fn emergency_publish_needs_reason_and_ends_rollout() {
+    let case = case("emergency", "manual");
+    case.publish(2, "--now").fails(2, &["--reason"]);
+    case.publish(2, "--rollout now").fails(2, &["--now --reason"]);
+    assert_eq!(case.publish(2, "--now --reason INC-1 --output json").json()["version"], 2);
+    assert_eq!(case.served(), [2, 2, 2]);
+    assert_has(&case.run("audit tail --project emergency").ok(), "INC-1");
+
+    // In the last stage all regions serve the document already.
+    case.publish(3, "").ok();
+    case.advance();
+    case.advance();
+    case.publish(3, "--now --reason INC-2").ok();
+    case.run("rollout wait ENV").fails(13, &["superseded", "INC-2"]);
+}
+
+#[test]
+fn wait_follows_rollout_across_switch() {
+    let case = case("switch", "manual");
+    let waiting = case.publish_and_wait(&json!({ "v": 2, "a": { "enabled": true } }));
+    case.run("flag disable ENV a --now --reason INC-1").ok();
+    assert_has(&case.run("rollout status ENV").ok(), "version 2 (now 4)");
+    assert_eq!(
+        case.run("rollout wait ENV --until regions --wait-for 1s").code,
+        11,
+        "version 3 lacks the change"
+    );
+    (0..3).for_each(|_| case.advance());
+    case.publish(3, "").ok();
+    let (code, said) = waiting.finish();
+    assert_eq!(code, 0, "{said}");
+}
+
+#[test]
+fn bad_input_is_refused_and_leaves_rollout_alone() {
+    let case = case("input", "manual");
+    case.run("rollout pause ENV --reason early").fails(1, &["no running rollout"]);
+    case.publish(2, "--rollout missing").fails(3, &["policy missing"]);
+    case.publish(2, "").ok();
+    for (line, code, parts) in [
+        ("policy set p --stages eu-wset", 1, ["eu-wset", "eu-west, us-east, or add --force"]),
+        ("policy set p --stages eu-west,us-east+eu-west", 1, ["eu-west twice", "one stage"]),
+        ("policy set p --stages eu-west,,us-east", 2, ["stage 2", "write stages"]),
+        ("policy set p --stages eu-west --bake 0s", 2, ["bake", "from 1s"]),
+        ("policy set p --stages eu-west --guard crash=off", 1, ["`crash`", "crash-loop"]),
+        ("policy set p --stages eu-west --limit size=1", 1, ["`size`", "growth-bytes"]),
+        ("policy set p", 1, ["policy p", "--stages"]),
+        ("policy set now --stages eu-west", 1, ["built in", "another name"]),
+        ("policy remove manual", 1, ["in use by", "rollout use"]),
+        ("use ENV p", 3, ["policy p", "policy show"]),
+        ("abort ENV --reason=", 2, ["--reason", "say why"]),
+        ("abort ENV --version 1 --reason old", 4, ["input/live", "rollout status"]),
+        ("wait ENV --version 9", 3, ["9", "history"]),
+    ] {
+        case.run(&format!("rollout {line}")).fails(code, &parts);
+    }
+    assert_eq!((case.served(), &case.rollout()["state"]), ([2, 1, 1], &json!("baking")));
+
+    case.run("rollout policy set p --stages canary --bake 5m --force").ok();
+    let amended = case.run("rollout policy set p --switches now --output json").json();
+    assert_eq!(
+        json!([amended["stages"], amended["bake_ms"], amended["switches"]]),
+        json!([[["canary"]], 300_000, "now"])
+    );
+    case.run("rollout policy remove p").ok();
+    case.run("rollout policy show p").fails(3, &["policy p"]);
+
+    let stranger = case.run("operator create stranger --role reader --project demo").ok();
+    case.served(); // Every node then knows the token.
+    assert_eq!(case.run(&format!("rollout status --token {stranger}")).ok(), "no rollout is running\n");
+}
+
+#[test]
+fn wait_for_hanging_client_lists_it_as_laggard() {
+    let case = case("laggard", "manual");
+    let key = case.run("key create ENV --label checkout").ok();
+    let line = ["watch", &case.name, "--endpoints", &case.cluster.grpc["eu-west"]];
+    let mut client = Process::start_with(&[("MERIDIAN_TOKEN", key.trim())], line);
+    client.line().unwrap();
+    signal(client.pid(), Signal::STOP);
+    case.publish(2, "").ok();
+    case.advance();
+    case.advance();
+    case.run("rollout wait ENV --until regions").ok();
+    let late = case.publish(2, "--wait clients:100% --wait-for 1s --output json");
+    assert_eq!(late.code, 11, "{late:#?}");
+    let laggard = &serde_json::from_str::<Value>(&late.stdout).unwrap()["wait"]["laggards"][0];
+    assert_eq!(
+        json!([laggard["name"], laggard["region"], laggard["version"]]),
+        json!(["127.0.0.1", "eu-west", 1])
+    );
+    assert_has(laggard["key"].as_str().unwrap(), "checkout");
+}
+
+#[test]
+fn publish_without_policy_hints_on_stderr_only() {
+    let case = Case::new(shared(), "unstaged");
+    let published = case.publish(2, "");
+    assert_has(&published.stderr, "rollout policy set default");
+    assert_eq!(published.ok().lines().count(), 1);
+    let answer = case.publish(3, "--now --reason INC-1 --wait clients:100% --output json").json();
+    assert_eq!((&answer["warnings"], &answer["wait"]["state"]), (&json!([]), &json!("done")));
+    assert_has(&case.run("rollout wait ENV").ok(), "no rollout");
+}
+
+#[test]
+fn default_policy_stops_drill_and_outlasts_leader() {
+    let cluster = start();
+    assert_has(
+        &cluster.meridian(&words("rollout policy set default")).ok(),
+        "ap-south → eu-west → all others (us-east)",
+    );
+    let case = Case::new(&cluster, "failover");
+    case.run("rollout policy remove default").fails(1, &["in use", "--force"]);
+    case.run("env create demo/drill").ok();
+    case.served(); // Every node then knows the environment.
+    case.run("drill leader-transfer --yes --force --publish demo/drill")
+        .fails(1, &["rollout use demo/drill now"]);
+
+    case.run("rollout use ENV quick").ok();
+    let mut nodes = REGIONS.iter().cycle().map(|region| cluster.node(region)).take(100);
+    let leader = nodes.find(|node| node["is_leader"] == true).unwrap();
+    let waiting = case.publish_and_wait(&json!({ "v": 2 }));
+    until("the second stage begins", || case.rollout()["stage"] != 1);
+    signal(leader["pid"].as_u64().unwrap().try_into().unwrap(), Signal::KILL);
+    let (code, said) = waiting.finish();
+    assert_eq!((code, case.served()), (0, [2, 2, 2]), "{said}");
+    let audit = case.run("audit tail --project failover").ok();
+    assert_eq!(
+        [1, 2, 3].map(|stage| audit.matches(&format!("stage {stage} of 3:")).count()),
+        [1; 3],
+        "{audit}"
+    );
+}

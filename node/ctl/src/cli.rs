@@ -7,7 +7,7 @@ use clap::Subcommand;
 
 use crate::commands::drain::Goal;
 use crate::commands::{
-    drain, drill, events, expired, get, gitops, history, id_lists, journal, keys, members, objects,
+    drain, drill, events, expired, follow, get, gitops, history, id_lists, journal, keys, members, objects,
     operators, outcome, placement, projects, publish, quota, rollout, slo, status,
 };
 use crate::exit::examples;
@@ -71,6 +71,15 @@ pub enum Command {
         "meridian watch shop/production --output json | while read -r line; do reload \"$line\"; done"
     ))]
     Watch(get::Watch),
+
+    /// Keep a file at the version that its region serves
+    ///
+    /// Writes each version beside the file, checks it, replaces the file in one step and reloads. The old file
+    /// stays as FILE.previous. A failed check or reload is reported as a rejection, which can revert a rollout.
+    #[command(after_help = examples!(
+        "meridian follow shop/production app.json --check 'app --check-config {}' --reload 'systemctl reload app'"
+    ))]
+    Follow(follow::Follow),
 
     /// List the versions of an environment, newest first
     #[command(after_help = examples!("meridian history shop/production --limit 5"))]
@@ -244,6 +253,7 @@ async fn dispatch(global: Global, command: Command, output: Output) -> Result<()
         Command::Publish(args) => publish::publish(&global, args, output).await,
         Command::Get(args) => get::get(client, args, output).await,
         Command::Watch(args) => get::watch(client, args, global.deadline, output).await,
+        Command::Follow(args) => follow::run(client, args, output).await,
         Command::History { environment, limit } => {
             output.show(&history::listed(history::releases(client, &environment, limit).await?))
         }

@@ -5,6 +5,7 @@ pub(crate) mod drain;
 pub(crate) mod drill;
 pub(crate) mod events;
 pub(crate) mod expired;
+pub(crate) mod follow;
 pub(crate) mod get;
 pub(crate) mod gitops;
 pub(crate) mod history;

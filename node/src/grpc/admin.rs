@@ -25,6 +25,7 @@ mod backup;
 mod bodies;
 mod caller;
 mod change;
+mod checks;
 mod cluster;
 pub mod console;
 mod drill;

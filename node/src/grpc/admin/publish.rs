@@ -51,7 +51,8 @@ impl Caller {
             follows: None,
         };
         let expect_version = request.expect_version;
-        let candidate = Candidate { at: &at, release: &release, content, expect_version };
+        let candidate =
+            Candidate { at: &at, release: &release, document: Some(&document), content, expect_version };
         let respond = |release: &Release, findings: &[Finding], revision| {
             let mut warnings = self.warnings(&at, release, &[findings, &warnings].concat());
             warnings.extend(self.schedule(&at, release.version));
@@ -156,8 +157,11 @@ impl Caller {
         let Review { mut findings, served } = match kept(to_version) {
             Ok(release) => {
                 let content = self.content(Queue::Publishes, &release).await?;
-                self.review(change, &Candidate { at: &at, release: &release, content, expect_version })
-                    .await?
+                self.review(
+                    change,
+                    &Candidate { at: &at, release: &release, document: None, content, expect_version },
+                )
+                .await?
             }
             // The log aborts the rollout, refuses the version, or knows the request as a retry.
             Err(_) => Review::default(),
@@ -206,7 +210,7 @@ impl Caller {
     }
 
     /// What the log would do with a publish, as far as this node knows.
-    fn plan(
+    pub(super) fn plan(
         &self,
         at: &EnvironmentRef,
         release: &Release,

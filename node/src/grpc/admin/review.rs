@@ -1,4 +1,4 @@
-//! Compares a publish or rollback with the newest release, before the log.
+//! Compares a publish or rollback with the release that all regions have, before the log.
 //!
 //! An ordinary change passes on this node's view alone. A refusal, and the answer that nothing changes, come
 //! only after a read barrier, because a deposed leader may not know the newest release.
@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use meridian_model::formats::change::{self, Accepted, Content};
 use meridian_model::formats::{Finding, Severity};
-use meridian_model::{EnvironmentRef, Mutation, Outcome, Refusal, Release, RequestId, Version};
+use meridian_model::{Document, EnvironmentRef, Mutation, Outcome, Refusal, Release, RequestId, Version};
 use tonic::Status;
 use tonic::metadata::MetadataMap;
 
@@ -38,6 +38,8 @@ pub(super) fn accepted(metadata: &MetadataMap) -> Accepted {
 pub(super) struct Candidate<'a> {
     pub(super) at: &'a EnvironmentRef,
     pub(super) release: &'a Release,
+    /// `None` for a rollback, which skips the checks of a policy because operators use it in incidents.
+    pub(super) document: Option<&'a Document>,
     pub(super) content: Content,
     pub(super) expect_version: Option<Version>,
 }
@@ -81,7 +83,13 @@ impl Caller {
             return Ok(Review::default());
         }
         let review = self.compare(Queue::Publishes, candidate).await?;
-        review.check(candidate.at)?;
+        if let Err(unaccepted) = review.check(candidate.at) {
+            // A running rollout takes precedence, because `--accept` would not help.
+            let plan = candidate
+                .document
+                .map(|_| self.plan(candidate.at, candidate.release, candidate.expect_version));
+            return Err(plan.and_then(Result::err).map_or(unaccepted, |refusal| status::refusal(&refusal)));
+        }
         // Uses up the request id. Otherwise a delayed or repeated attempt could undo a later publish.
         if review.served.is_some() && change.decide(Mutation::Settle).await?.outcome != SETTLED {
             return Ok(Review::default());
@@ -89,9 +97,9 @@ impl Caller {
         Ok(review)
     }
 
-    /// Compares with the newest release in this node's view. A version conflict takes precedence.
+    /// Compares on this node's view. A version conflict takes precedence.
     pub(super) async fn compare(&self, queue: Queue, candidate: &Candidate<'_>) -> Result<Review, Status> {
-        let Candidate { at, release, content, expect_version } = *candidate;
+        let Candidate { at, release, document, content, expect_version } = *candidate;
         let view = self.handle().catalog().view();
         let environment = view.directory.environment(at);
         let environment =
@@ -108,10 +116,18 @@ impl Caller {
                 served: Some((newest.clone(), view.revision)),
             });
         }
-        let mut findings = Vec::from_iter(change::format(newest.format, release.format, &self.accepted));
+        let old = view.directory.settled(at).unwrap_or(newest);
+        let mut findings = Vec::from_iter(change::format(old.format, release.format, &self.accepted));
         // Spares an ordinary publish the read of the old document.
-        if content != Content::Filled && newest.digest != release.digest {
-            findings.extend(change::emptied(self.content(queue, newest).await?, content, &self.accepted));
+        if content != Content::Filled && old.digest != release.digest {
+            findings.extend(change::emptied(self.content(queue, old).await?, content, &self.accepted));
+        }
+        if let Some(new) = document {
+            // The log refuses an unknown policy.
+            let policy = view.directory.policy_for(at, &self.options.pace).ok().flatten();
+            findings.extend(
+                self.check_change(queue, at, old, new, policy.map(|(_, policy)| policy.limits)).await?,
+            );
         }
         Ok(Review { findings, served: None })
     }

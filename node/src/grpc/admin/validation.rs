@@ -82,11 +82,15 @@ impl Caller {
     /// Reads the document of a release to see how much it holds.
     pub(super) async fn content(&self, queue: Queue, release: &Release) -> Result<Content, Status> {
         let turn = self.turn(queue).await?;
+        let (format, plain) = (release.format, self.plain(release).await?);
+        run(turn, move || Ok(Content::of(format, &plain))).await
+    }
+
+    pub(super) async fn plain(&self, release: &Release) -> Result<Bytes, Status> {
         let kept = self.handle().document(release).await.map_err(|error| status::read(&error))?;
         let kept =
             kept.ok_or_else(|| Status::unavailable("the release left the history meanwhile: try again"))?;
-        let (format, plain) = (release.format, cache::open(kept).await?);
-        run(turn, move || Ok(Content::of(format, &plain))).await
+        Ok(cache::open(kept).await?)
     }
 
     pub(super) async fn turn(&self, queue: Queue) -> Result<OwnedSemaphorePermit, Status> {

@@ -1,6 +1,7 @@
 //! Changes objects. The leader makes the next document from the newest one, and proposes an ordinary publish
 //! that expects that version. A request is done at most once, and as a whole.
 
+use meridian_model::formats::change::{Content, emptied};
 use meridian_model::formats::rule;
 use meridian_model::rollout::{Overrides, Pace, Policy, Rollout, duration_text};
 use meridian_model::state::Directory;
@@ -13,6 +14,7 @@ use super::derive::Bases;
 use super::request::Request;
 use crate::grpc::admin::caller::Caller;
 use crate::grpc::admin::change::Change;
+use crate::grpc::admin::review::Review;
 use crate::grpc::admin::validation::Queue;
 use crate::grpc::{lookup, status, wire};
 use crate::objects::draft::Draft;
@@ -28,6 +30,7 @@ impl Caller {
         self.accepted.0 = accepted.filter_map(|rule| rule.rsplit('/').next()).map(str::to_owned).collect();
         let change = self.change(&request.request_id)?;
         let request = Request::try_from(request)?;
+        self.options.overrides.reason.clone_from(&request.reason);
         if request.queue == Queue::DryRuns {
             self.await_version(&request.at, request.based_on.unwrap_or(0)).await?;
             return self.attempt(&request, None).await;
@@ -103,6 +106,17 @@ impl Caller {
             .plan_publish(at, document.digest, document.format, expect_version, &pace, &overrides)
             .map_err(refused)?;
         let (message, mut response) = (request.message(&draft), describe(&draft, plan.version));
+        // No check stands in the way of a kill switch.
+        if let Some(old) = directory.release(at, environment.head).filter(|_| !request.only_switches()) {
+            let limits = directory.policy_of(at).map(|(_, policy)| policy.limits);
+            let mut findings = self.check_change(request.queue, at, old, &document, limits).await?;
+            if draft.newest.new.objects().is_empty() {
+                let new = Content::of(document.format, draft.newest.new.document());
+                findings.extend(emptied(self.content(request.queue, old).await?, new, &self.accepted));
+            }
+            response.warnings.extend(findings.iter().map(wire::finding));
+            Review { findings, served: None }.check(at)?;
+        }
         if let Some((_, policy)) = &plan.policy {
             schedule(&mut response, policy, 0);
         }

@@ -1,0 +1,96 @@
+//! `plan`, `apply` and `drift` beside rollouts and changes of objects.
+
+use serde_json::json;
+
+use crate::support::{Staged, gates};
+
+#[test]
+fn gitops_reverted_document_needs_again() {
+    let at = Staged::new("reverted", "json", r#"{"v":1}"#);
+    at.write("ENV.json", r#"{"v":3}"#);
+    at.write("other.json", at.run("plan DIR --output json").stdout);
+    at.write("ENV.json", r#"{"v":2}"#);
+    at.says("plan DIR", 2, &["follows policy slow: solo → all others"]);
+    at.write("plan.json", at.run("plan DIR --output json").stdout);
+    at.run("apply DIR").ok();
+    at.says("plan DIR", 0, &["on its way as version 2, stage 1 of 2"]);
+    assert_eq!(at.run("apply --plan DIR/plan.json").ok(), "");
+    at.run("apply --plan DIR/other.json --output json").fails(4, &["rollout-running", "left"]);
+
+    at.run("rollout abort ENV --reason wrong").ok();
+    at.says("plan DIR", 2, &["wrong\nneeds --again"]);
+    at.says("drift DIR", 2, &["document was reverted", "wrong"]);
+    at.run("apply DIR").fails(5, &["wrong", "--again"]);
+    at.run("apply --plan DIR/plan.json --output json").fails(5, &["reverted-before"]);
+    at.write("plan.json", at.run("plan DIR --again --output json").stdout);
+    at.says("apply --plan DIR/plan.json", 0, &["version 4"]);
+
+    at.write("fix.json", r#"{"v":4}"#);
+    at.run("publish ENV DIR/fix.json --format json --now --reason INC-1").ok();
+    at.run("apply DIR").fails(5, &["--again"]);
+}
+
+#[test]
+fn gitops_switch_by_hand_stays_until_file_has_it() {
+    let project = |[a, b, c]: [bool; 3]| gates(&[("checkout", a), ("new_search", b), ("staff_tools", c)]);
+    let at = Staged::new("people", "statsig", &project([true; 3]));
+    at.run("rollout use ENV now").ok();
+    let apply = |switches| {
+        at.write("ENV.statsig.json", project(switches));
+        at.run("apply DIR")
+    };
+    apply([false, true, true]).ok();
+    at.run("flag disable ENV new_search").ok();
+    apply([false, true, false]).fails(4, &["gate/new_search", "--over"]);
+    at.says("plan DIR", 2, &["gate/new_search was changed by hand (version 3"]);
+    at.says("drift DIR", 2, &["gate/new_search was changed by hand"]);
+    apply([false; 3]).ok();
+    at.says("flag list ENV --off", 0, &["gate/checkout", "gate/new_search", "gate/staff_tools"]);
+    apply([true; 3]).ok();
+}
+
+#[test]
+fn gitops_switch_in_rollout_survives_its_end_and_its_revert() {
+    let document = |v: u8, enabled: bool| json!({"grün": {"enabled": enabled}, "v": v});
+    let at = Staged::new("switch", "json", &document(1, true).to_string());
+    let apply = |v, enabled, flags: &str| {
+        at.write("ENV.json", document(v, enabled));
+        at.run(&format!("apply DIR{flags}"))
+    };
+    apply(2, true, "").ok();
+    at.run("flag disable ENV grün --now --reason INC-1").ok();
+    assert_eq!(apply(2, true, "").ok(), "");
+    at.finish_rollout();
+    apply(2, true, " --over v").fails(4, &["entry/grün was changed by hand"]);
+    apply(2, true, " --over v,grün").ok();
+    at.finish_rollout();
+
+    // Only the document from before the rollout needs this switch.
+    apply(3, false, "").ok();
+    at.run("flag disable ENV grün --now --reason INC-2").ok();
+    at.run("rollout abort ENV --reason wrong").ok();
+    let said = apply(4, true, " --again").fails(4, &["entry/grün was changed by hand"]);
+    assert!(!said.contains("entry/v"), "{said}");
+    assert_eq!(at.served(), document(2, false));
+}
+
+#[test]
+fn gitops_policies_saved_on_windows_come_before_configs() {
+    let at = Staged::new("policies", "json", "[1]");
+    at.write("rollouts.toml", "\u{feff}[ours]\r\nstages = ['sollo']\r\n");
+    at.run("plan DIR").fails(1, &["rollouts.toml: [ours]", "sollo"]);
+    at.write("rollouts.toml", "\u{feff}[ours]\r\nstages = ['solo']\r\nbake = '20m'\r\n");
+    let publisher = at.run("operator create ci --role publisher").ok();
+    at.says(&format!("apply DIR --token {}", publisher.trim()), 0, &["skipped rollouts.toml"]);
+    for (choice, wrong) in [("life = 'ours'", "policies/life"), ("live = 'hours'", "hours")] {
+        at.write("policies/project.toml", format!("rollout = {{ {choice} }}"));
+        at.run("apply DIR").fails(3, &[wrong]);
+    }
+    at.write("policies/project.toml", "\u{feff}rollout = { live = 'ours' }\r\n");
+    at.write("ENV.json", "\u{feff}[2]\r\n");
+    at.says("drift DIR", 2, &["3 changed"]);
+    at.write("plan.json", at.run(&format!("plan DIR --output json --token {}", publisher.trim())).stdout);
+    at.says("apply --plan DIR/plan.json", 0, &["uses policy ours", "all others in 20 min"]);
+    assert_eq!(at.run("apply --plan DIR/plan.json").ok(), "");
+    at.says("plan DIR", 0, &["on its way"]);
+}

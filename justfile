@@ -155,6 +155,15 @@ bench-telemetry BINARY="target/release/meridian" *ARGS:
 bench-events BINARY="target/release/meridian" *ARGS:
     python3 chaos/bench/events.py {{BINARY}} {{ARGS}}
 
+# Measure the index of 5,000 objects, kept answers and their hit rates, and a switch in a cluster of three nodes.
+bench-objects BINARY="target/release/meridian" *ARGS:
+    #!/usr/bin/env bash
+    set -euo pipefail
+    coproc {{BINARY}} dev --base-port 0 --output json --until-stdin-closes
+    read -r cluster <&"${COPROC[0]}"
+    MERIDIAN_TOKEN=$(jq -r .operator_token <<<"$cluster") MERIDIAN_ENDPOINTS=$(jq -r '[.grpc[]] | join(",")' <<<"$cluster") \
+        {{BINARY}} bench objects --deadline 1m {{ARGS}}
+
 # Measure the size and latency of `/metrics` and `/slo` with 10,000 projects.
 metrics-size BINARY="target/release/meridian" *ARGS:
     python3 chaos/bench/metrics_size.py {{BINARY}} {{ARGS}}

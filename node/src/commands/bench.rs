@@ -6,6 +6,7 @@
 use futures::future::BoxFuture;
 use meridian_ctl::Global;
 
+mod objects;
 mod output;
 mod project;
 mod publish;
@@ -39,6 +40,12 @@ pub enum Command {
     /// Creates a project bench-… and leaves it behind. This load saturates the cluster.
     Publish(publish::PublishArgs),
 
+    /// Measure the index of objects, kept answers, and the time to commit a switch
+    ///
+    /// The index and the answers are measured in this process, without the network. The switches go to the
+    /// cluster, in a project bench-… that stays behind.
+    Objects(objects::ObjectsArgs),
+
     /// Flood the cluster with reads, and report how many were served and refused
     ///
     /// Latency counts from the moment a request was due. Ctrl-C stops early and prints the report.
@@ -52,6 +59,7 @@ pub fn run(global: Global, command: Command) -> BoxFuture<'static, anyhow::Resul
             Command::Fetch(args) => read::fetch(&global, args).await,
             Command::Watch(args) => watch::run(&global, args).await,
             Command::Publish(args) => publish::run(&global, args).await,
+            Command::Objects(args) => objects::run(&global, args).await,
             Command::Flood(args) => read::flood(&global, args).await,
         }
     })

@@ -134,3 +134,34 @@ async fn a_fetch_from_memory_waits_for_nothing_and_allocates_little() {
     }
     node.stop().await;
 }
+
+/// Each size has four times the gates, and a shared condition of four times the length. Work for each use of the
+/// condition would grow sixteenfold.
+#[test]
+fn objects_with_shared_condition_take_linear_memory() {
+    use meridian_model::objects::{Change, Index, edit};
+    use serde_json::{Value, json};
+
+    let allocated = [25, 100, 400].map(|gates| {
+        let mut random = fastrand::Rng::with_seed(gates as u64);
+        let specs = (0..gates).map(|gate| {
+            (gate.to_string(), json!({"rules": [{"conditions": vec!["c"; random.usize(1..8)]}]}))
+        });
+        let condition = json!({"type": "pass_gate", "targetValue": "x".repeat(1_000 * gates)});
+        let project =
+            json!({"feature_gates": Value::from_iter(specs), "condition_map": {"c": condition}}).to_string();
+        let work = || {
+            let index =
+                std::sync::Arc::new(Index::new(meridian_model::Format::Statsig, project.into()).unwrap());
+            for change in
+                [Change::AsIn(index.clone()), Change::Merge(r#"{"salt":""}"#.into()), Change::Delete]
+            {
+                let changes: Vec<_> =
+                    index.objects().iter().map(|gate| (gate.id.clone(), change.clone())).collect();
+                edit(&index, &changes).unwrap();
+            }
+        };
+        allocation_counter::measure(work).bytes_total
+    });
+    assert!(allocated.windows(2).all(|pair| pair[1] < 5 * pair[0]), "{allocated:?}");
+}

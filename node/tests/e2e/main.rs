@@ -27,6 +27,7 @@ mod hostile;
 mod id_lists;
 mod init;
 mod members;
+mod objects;
 mod publish_and_read;
 mod publish_checks;
 mod recovery;

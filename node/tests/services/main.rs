@@ -22,6 +22,7 @@ mod freshness;
 mod http;
 mod listener;
 mod node;
+mod objects;
 mod operators;
 mod patches;
 mod regions;

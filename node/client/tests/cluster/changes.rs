@@ -1,7 +1,7 @@
 //! Changes follow the leader under one request id, and report unknown outcomes as unknown.
 
 use futures::future::join_all;
-use meridian_client::proto::admin::{CreateProjectRequest, PublishRequest};
+use meridian_client::proto::admin::{ChangeObjectsRequest, CreateProjectRequest, PublishRequest};
 use meridian_client::{Client, Endpoint, Error, Options};
 use tonic::{Code, Status};
 
@@ -164,4 +164,17 @@ fn options_invalid_are_refused() {
     for options in [no_endpoint, too_many, bad_token] {
         assert!(matches!(Client::new(options), Err(Error::Options(_))));
     }
+}
+
+#[tokio::test]
+async fn overtaken_object_change_repeats_under_the_same_new_ids() {
+    let node = Node::start(Act::Say(refused(Code::FailedPrecondition, "version-conflict"))).await;
+    let message = ChangeObjectsRequest { request_id: uuid::Uuid::new_v4().to_string(), ..Default::default() };
+    for _ in 0..2 {
+        let error = client([node.endpoint.clone()]).change_objects(message.clone()).await.unwrap_err();
+        assert!(matches!(error, Error::Refused { .. }), "{error:?}");
+    }
+    let ids: Vec<_> = node.asked().into_iter().map(|asked| asked.request_id).collect();
+    assert_eq!(ids[..6], ids[6..]);
+    assert_eq!(std::collections::BTreeSet::from_iter(ids).len(), 6);
 }

@@ -1,10 +1,14 @@
-// The console's entry point: renders the node's messages as they arrive. It is read-only.
+// The console's entry point: renders the node's messages as they arrive.
 
+import { ask, forgetToken, keepToken, token } from "./api.js";
 import { leadership, showCluster, verdict } from "./cluster.js";
-import { find, mark, write } from "./dom.js";
+import "./colours.js";
+import { announce, find, mark, write } from "./dom.js";
 import { showLevels } from "./levels.js";
 import { Link } from "./link.js";
 import { forgetEvents, showEvents, showProject, showProjects } from "./project.js";
+import { showRollouts, summary } from "./rollouts.js";
+import { signIn } from "./sign-in.js";
 import { clock, span } from "./words.js";
 
 /** Service levels change slowly, and each refresh queries every node. */
@@ -16,9 +20,6 @@ const HIDDEN_FOR_MS = 60_000;
 /** Delays announcements, so that a screen reader gets the result of a change and not each step. */
 const SETTLED_AFTER_MS = 700;
 
-const TOKEN = "operator-token";
-const COLOURS = "colours";
-
 const STATES = { asking: "Asking", live: "Live", lost: "Lost", paused: "Paused", refused: "Signed out" };
 
 /** The last message of each kind. */
@@ -27,11 +28,12 @@ let state = "asking";
 let lost = { since: 0, why: "" };
 
 const link = new Link({ hear, turn });
-const token = () => sessionStorage.getItem(TOKEN);
 /** The project in the URL. Empty means the first one. */
 const asked = () => new URLSearchParams(location.search).get("project");
 
 function open() {
+  // A new stream begins with the recent events.
+  forgetEvents();
   turn("asking");
   link.open(asked(), token());
 }
@@ -49,7 +51,8 @@ function hear(about, news) {
     mark(find("shown"), "empty", "");
   }
   if (about === "events") showEvents(news);
-  if (about === "project" && before.project) sayPublished(before.project, project);
+  if (about === "project" && before.project) sayChanged(before.project, project);
+  if (about === "project") showRollouts(project);
   if (projects && about.startsWith("project")) showProjects(projects, project?.name);
   if (project) showProject(project, cluster.status.nodes, cluster.now_ms);
 }
@@ -87,7 +90,7 @@ function showState() {
   find("shown").hidden = state === "refused";
   find("sign-in").hidden = state !== "refused";
   find("sign-out").hidden = state === "refused" || !token();
-  write(find("pause"), state === "paused" ? "Resume" : "Pause");
+  write(find("pause"), state === "paused" ? "Resume updates" : "Pause updates");
   if (state === "lost") {
     const old = node ? " What you see is from then." : "";
     const since = `${clock(lost.since)}, ${span(Date.now() - lost.since)} ago`;
@@ -102,7 +105,7 @@ function notice(text) {
 
 function refuse({ status, message }) {
   const tried = token();
-  sessionStorage.removeItem(TOKEN);
+  forgetToken();
   told = {};
   notice("");
   write(find("refusal"), tried || status !== 401 ? `Refused: ${message}.` : "");
@@ -120,35 +123,41 @@ function say(about, text) {
   unsaid.set(about, text);
   clearTimeout(settled);
   settled = setTimeout(() => {
-    write(find("said"), [...unsaid.values()].join(" "));
+    announce([...unsaid.values()].join(" "));
     unsaid.clear();
   }, SETTLED_AFTER_MS);
 }
 
-function sayPublished(before, { name, environments }) {
+function sayChanged(before, { name, environments }) {
   if (before.name !== name) return;
-  const old = new Map(before.environments.map((environment) => [environment.name, environment.version]));
-  const newer = environments.filter((environment) => environment.version > (old.get(environment.name) ?? 0));
-  if (newer.length > 0) say("project", newer.map(({ name, version }) => `${name} is at version ${version}.`).join(" "));
+  const state = ({ name, version, rollout }) => `${name} is at version ${version}${rollout ? `, rollout ${summary(rollout).text}` : ""}.`;
+  const old = new Set(before.environments.map(state));
+  const news = environments.filter(({ version }) => version > 0).map(state).filter((text) => !old.has(text));
+  if (news.length > 0) say("project", news.join(" "));
 }
 
 async function askLevels() {
   if (state !== "live") return;
-  const headers = token() ? { authorization: `Bearer ${token()}` } : {};
-  const answer = await fetch("../slo", { headers }).catch(() => null);
-  find("levels-panel").hidden = !answer?.ok;
-  if (answer?.ok) showLevels(await answer.json());
+  const levels = await ask("../slo").catch(() => null);
+  find("levels-panel").hidden = !levels;
+  if (levels) showLevels(levels);
 }
 
 find("sign-in").addEventListener("submit", (event) => {
   event.preventDefault();
-  sessionStorage.setItem(TOKEN, find("token").value.trim());
+  keepToken(find("token").value.trim());
+  open();
+});
+
+find("become-publisher").addEventListener("click", async () => {
+  if (!(await signIn("Sign in as a publisher"))) return;
+  find("rollouts-panel").focus();
   open();
 });
 
 find("sign-out").addEventListener("click", () => {
   link.close();
-  sessionStorage.removeItem(TOKEN);
+  forgetToken();
   turn("refused", { status: 401 });
 });
 
@@ -161,7 +170,6 @@ find("pause").addEventListener("click", () => {
 function change() {
   const { cluster, projects } = told;
   told = { cluster, projects };
-  forgetEvents();
   open();
 }
 
@@ -180,14 +188,6 @@ document.addEventListener("visibilitychange", () => {
     open();
   }
 });
-
-find("colours").value = localStorage.getItem(COLOURS) ?? "";
-function paint() {
-  localStorage.setItem(COLOURS, find("colours").value);
-  mark(document.documentElement, "colours", find("colours").value);
-}
-find("colours").addEventListener("change", paint);
-paint();
 
 setInterval(() => state === "lost" && showState(), 1_000);
 setInterval(askLevels, LEVELS_EVERY_MS);

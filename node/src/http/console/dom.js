@@ -1,5 +1,7 @@
 // DOM helpers. Data always becomes text here, never markup.
 
+import { escaped } from "./words.js";
+
 const SVG = "http://www.w3.org/2000/svg";
 
 export const find = (id) => document.getElementById(id);
@@ -14,15 +16,26 @@ export function draw(name, attributes = {}, ...children) {
   return dress(document.createElementNS(SVG, name), attributes, children);
 }
 
+/** A name from a document, isolated so that its script cannot reorder the text around it. */
+export const named = (name) => make("bdi", {}, escaped(name));
+
+const visible = (text) => text.replace(/[^\n\t]+/g, escaped);
+
 function dress(element, attributes, children) {
   for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, value);
-  element.append(...children);
+  element.append(...children.map((child) => (typeof child === "string" ? visible(child) : child)));
   return element;
 }
 
 /** Leaves unchanged content alone, so that a selection or a screen reader's position survives. */
 export function write(element, text) {
-  if (element.textContent !== text) element.textContent = text;
+  const shown = visible(text);
+  if (element.textContent !== shown) element.textContent = shown;
+}
+
+/** Tells screen readers a result. A dialog has its own live region, because it makes the page behind it inert. */
+export function announce(text) {
+  write(document.querySelector("dialog[open] [role=status]") ?? find("said"), text);
 }
 
 export function mark(element, name, value) {
@@ -53,7 +66,7 @@ export function each(parent, items, keyOf, create, update) {
 
 /**
  * Fills a table with a row for each item. A column has a `label`, and `of(item)`, which returns a text or
- * an object with `note` and `tone`. Its `kind` is `right` for numbers, or `wide` for a full line on a phone.
+ * an object with `note`, `tone` and `link`. Its `kind` is `right` for numbers, or `wide` for a full line on a phone.
  * A `lively` column lights up when it changes. ARIA roles are explicit, because a phone shows rows as cards.
  */
 export function fill(table, columns, items, keyOf) {
@@ -77,8 +90,9 @@ export function fill(table, columns, items, keyOf) {
 }
 
 function say(cell, said, isLively) {
-  const { text, note, tone } = typeof said === "string" ? { text: said } : said;
-  if (!cell.firstElementChild) cell.append(make("span"));
+  const { text, note, tone, link } = typeof said === "string" ? { text: said } : said;
+  if (!cell.firstElementChild) cell.append(make(link ? "a" : "span"));
+  if (link) cell.firstElementChild.href = link;
   const old = cell.firstElementChild.textContent;
   if (isLively && !tone && old && old !== text && !matchMedia("(prefers-reduced-motion: reduce)").matches) {
     cell.animate([{ background: "var(--tint)" }, { background: "transparent" }], 2_000);

@@ -1,6 +1,7 @@
 // The project view: the versions that each region serves, and live events.
 
 import { each, fill, find, make, mark, write } from "./dom.js";
+import { begins, isRunning, stageOf, summary } from "./rollouts.js";
 import { ago, clock, date, several } from "./words.js";
 
 /** The number of events that the page keeps. */
@@ -28,21 +29,31 @@ export function showProject({ name, environments, served }, nodes, now_ms) {
     lively: true,
     of: (environment) => {
       const versions = nodes.map(({ id }) => served[id]?.[environment.name]).filter((version) => version !== undefined);
-      return against(environment.version, versions);
+      const { version, rollout } = environment;
+      const stage = isRunning(rollout) && stageOf(rollout, region);
+      if (!stage || stage <= rollout.stage) return against(version, versions);
+      return { note: `stage ${stage}, ${begins(rollout, stage)}`, ...against(rollout.from_version, versions) };
     },
   });
-  const columns = [{ label: "Environment", of: ({ name }) => name }, newest(now_ms), ...regions.map(inRegion)];
+  const flags = (find("to-flags").href = `flags.html?project=${name}`);
+  const rollouts = { label: "Rollout", kind: "wide", of: ({ rollout }) => (rollout ? summary(rollout) : "–") };
+  const columns = [
+    { label: "Environment", of: ({ name }) => ({ text: name, link: `${flags}&environment=${name}` }) },
+    newest(now_ms),
+    ...(environments.some(({ rollout }) => rollout) ? [rollouts] : []),
+    ...regions.map(inRegion),
+  ];
   fill(find("versions"), columns, environments, (environment) => environment.name);
   write(find("no-versions"), environments.length === 0 ? `${name} has no environment yet. Make one: meridian env create ${name}/live` : "");
   write(find("events-project"), name);
 }
 
-/** Compares the versions on a region's nodes with the newest one. */
+/** Compares the versions on a region's nodes with the newest one that it may serve. */
 function against(newest, served) {
   if (served.length === 0) return { text: "–", note: "no answer", tone: "odd" };
   const oldest = Math.min(...served);
   if (newest === 0) return { text: "–", note: "nothing yet" };
-  if (oldest === newest) return { text: String(newest) };
+  if (oldest >= newest) return { text: String(oldest) };
   return { text: oldest === 0 ? "–" : String(oldest), note: `behind ${newest}`, tone: "odd" };
 }
 

@@ -1,4 +1,4 @@
-// Numbers and times, as people read them.
+// Numbers, times and names, as people read them.
 
 const whole = new Intl.NumberFormat("en");
 const short = new Intl.NumberFormat("en", { maximumSignificantDigits: 2 });
@@ -26,6 +26,25 @@ export function span(ms) {
   if (ms < 7_200_000) return `${Math.round(ms / 60_000)} min`;
   if (ms < 172_800_000) return `${Math.round(ms / 3_600_000)} h`;
   return `${Math.round(ms / 86_400_000)} days`;
+}
+
+/** A bake time or what is left of it, in whole units. */
+export function duration(ms) {
+  if (ms < 120_000) return `${Math.ceil(ms / 1_000)} s`;
+  const minutes = Math.round(ms / 60_000);
+  return minutes < 180 ? `${minutes} min` : `${Math.floor(minutes / 60)} h${minutes % 60 ? ` ${minutes % 60} min` : ""}`;
+}
+
+/** A message of the node as a sentence. A name at its start keeps its case. */
+export const sentence = (text) => `${text.replace(/^[a-z](?=[a-z]* )/, (first) => first.toUpperCase())}.`;
+
+/** An author without the id of their token. */
+export const person = (author) => author.replace(/ \([0-9a-f]{16}\)$/, "");
+
+/** Spells out control characters and direction marks, with which one name could look like another. */
+export function escaped(text) {
+  const hidden = /[\p{Cc}\p{Bidi_Control}\u200b\u2028\u2029\u2060\ufeff]/gu;
+  return text.replace(hidden, (mark) => `\\u${mark.charCodeAt(0).toString(16).padStart(4, "0")}`);
 }
 
 export const ago = (ms) => (ms < 2_000 ? "just now" : `${span(ms)} ago`);

@@ -1,0 +1,124 @@
+// The running rollouts of a project, and the dialog in which an operator changes one.
+
+import { commit, requestId } from "./api.js";
+import { each, find, make, mark, write } from "./dom.js";
+import { count, duration, list, sentence, several } from "./words.js";
+
+const ACTIONS = {
+  pause: { label: "Pause", effect: () => "No further region gets it until you resume. The guards can still revert it." },
+  resume: { label: "Resume", effect: ({ stage }) => `Stage ${stage} bakes on from where it stopped.` },
+  advance: {
+    label: "Advance",
+    effect: ({ stage, stages }) =>
+      stages[stage] ? `It goes to ${regions(stages[stage])} now, whatever the guards see.` : "The rollout ends now, and the guards stop watching.",
+  },
+  abort: { label: "Abort", effect: ({ from_version }) => `All regions get the document of version ${from_version} at once, as a new version.` },
+};
+
+export const isRunning = (rollout) => ["baking", "paused"].includes(rollout?.state);
+
+const regions = (stage) => list(stage.regions) || "all other regions";
+
+/** The stage of a region, from 1. */
+export const stageOf = ({ stages }, region) => stages.findIndex(({ regions }) => regions.includes(region)) + 1 || stages.length;
+
+/** When a later stage begins. The stage after the last one is the end. */
+export function begins({ state, hold, confirm, stage, bake_ms, baked_ms }, later) {
+  const left_ms = (later - stage) * bake_ms - baked_ms;
+  if (confirm) return "when an operator advances";
+  if (state === "paused") return `${duration(left_ms)} after the pause`;
+  if (hold) return left_ms > 0 ? `in ${duration(left_ms)} at the earliest` : "when the hold ends";
+  return `in ${duration(left_ms)}`;
+}
+
+/** The state of a running or ended rollout, as a cell of a table. */
+export function summary(rollout) {
+  const { state, stage, stages, version, hold, reason, operator, confirm, baked_ms, bake_ms, dry_run } = rollout;
+  const place = `stage ${stage} of ${stages.length}`;
+  const why = [state === "reverted" ? "" : operator, reason].filter(Boolean).join(": ");
+  if (state === "done") return { text: "done", note: dry_run };
+  if (!isRunning(rollout)) return { text: `${version} ${state} in ${place}`, note: why, tone: "bad" };
+  if (state === "paused") return { text: `paused in ${place}`, note: why, tone: "odd" };
+  if (hold) return { text: `held in ${place}`, note: hold, tone: "odd" };
+  if (confirm && baked_ms >= bake_ms) return { text: `waits in ${place}`, note: "an operator has to advance it", tone: "odd" };
+  return { text: place, note: `done ${begins(rollout, stages.length + 1)}` };
+}
+
+export function showRollouts({ environments, may_publish }) {
+  const running = environments.map(({ rollout }) => rollout).filter(isRunning);
+  const hadFocus = find("rollouts").contains(document.activeElement);
+  const create = () => find("rollout-card").content.firstElementChild.cloneNode(true);
+  each(find("rollouts"), running, ({ environment }) => environment, create, (card, rollout) => showCard(card, rollout, may_publish));
+  find("rollouts-panel").hidden = running.length === 0;
+  find("become-publisher").hidden = may_publish;
+  if (hadFocus && document.activeElement === document.body) find("main").focus();
+}
+
+function showCard(card, rollout, mayPublish) {
+  const { project, environment, version, newest_version, message, author, policy, state, stage, stages, dry_run } = rollout;
+  const part = (selector) => card.querySelector(selector);
+  const { text, note, tone } = summary(rollout);
+  const switched = newest_version === version ? "" : ` (now ${newest_version})`;
+  write(part("h3"), `${project}/${environment}, version ${version}${switched}: ${text}`);
+  write(part(".about"), `${message && `“${message}” `}by ${author}, policy ${policy}`);
+  write(part(".why"), tone ? `${state === "paused" ? "Paused by" : "It waits:"} ${note}` : "");
+  write(part(".watched"), dry_run && sentence(dry_run));
+  write(part(".next"), `Next: ${stages[stage] ? regions(stages[stage]) : "the end"}, ${begins(rollout, stage + 1)}.`);
+  mark(card, "tone", tone);
+
+  const item = () => make("li", {}, make("b"), make("progress", { "aria-hidden": "true" }), make("span"), make("small"), make("small"));
+  each(part("ol"), stages.map((_, index) => index + 1), String, item, (item, number) => showStage(item, rollout, number));
+
+  // Pause and Resume are one button, so that it keeps the focus.
+  const actions = mayPublish ? [state === "paused" ? "resume" : "pause", "advance", "abort"] : [];
+  each(part(".buttons"), actions, (_, index) => index, () => make("button", { type: "button" }), (button, action) => {
+    write(button, ACTIONS[action].label);
+    button.ariaLabel = `${ACTIONS[action].label} the rollout of ${environment}`;
+    button.onclick = () => askReason(rollout, action);
+  });
+}
+
+function showStage(item, rollout, number) {
+  const { stage: current, stages, bake_ms, baked_ms } = rollout;
+  const stage = stages[number - 1];
+  const [title, progress, time, serves, result] = item.children;
+  item.ariaCurrent = number === current ? "step" : null;
+  write(title, `${number}. ${regions(stage)}`);
+  progress.value = number === current ? baked_ms / bake_ms : Number(number < current);
+  if (number === current) write(time, `${duration(baked_ms)} of ${duration(bake_ms)} baked`);
+  else write(time, number < current ? "passed" : `begins ${begins(rollout, number)}`);
+  const clients = number > current ? several(stage.clients, "client") : `${count(stage.updated_clients)} of ${several(stage.clients, "client")}`;
+  write(serves, `serves version ${stage.serves}${stage.clients > 0 ? ` to ${clients}` : ""}`);
+  write(result, stage.result);
+}
+
+/** The request names the version and the stage that the operator saw, so that a late one changes nothing. */
+function askReason(rollout, action) {
+  const { project, environment, version, stage } = rollout;
+  const { label, effect } = ACTIONS[action];
+  const [dialog, reason, refusal] = ["step", "step-reason", "step-refusal"].map(find);
+  write(find("step-title"), `${label} the rollout of ${project}/${environment}, version ${version}`);
+  write(find("step-effect"), effect(rollout));
+  write(find("step-send"), label);
+  write(refusal, "");
+  Object.assign(reason, { value: "", readOnly: false });
+  let request_id = requestId();
+  dialog.onsubmit = async (event) => {
+    event.preventDefault();
+    // A repeat must be the same request.
+    const isRepeat = reason.readOnly;
+    reason.readOnly = true;
+    try {
+      await commit(`../rollout/${project}/${environment}`, JSON.stringify({ action, reason: reason.value, version, stage, request_id }), isRepeat);
+      dialog.close();
+    } catch (error) {
+      if (error.inDoubt) return write(refusal, `The answer was lost, so this may be done. “${label}” asks again, and never does it twice.`);
+      write(refusal, `Nothing was changed: ${error.message}.`);
+      reason.readOnly = false;
+      request_id = requestId();
+    }
+  };
+  dialog.showModal();
+}
+
+find("step-cancel").addEventListener("click", () => find("step").close());

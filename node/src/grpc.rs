@@ -18,6 +18,7 @@ use tonic_health::server::{HealthReporter, HealthService};
 
 use crate::listener::Protocol;
 use crate::reads::access::Access;
+use crate::tls;
 
 mod admin;
 mod call;
@@ -45,6 +46,7 @@ pub use health::report_health;
 pub(crate) use methods::{Handler, decode};
 pub use methods::{Metrics, SdkService};
 pub(crate) use response::{FrameStream, GrpcFrame, SharedFields};
+pub(crate) use status::details as refusal_details;
 
 #[derive(Clone)]
 pub struct Services {
@@ -93,6 +95,9 @@ impl Backend {
 /// Fits the largest document, with enough margin to tell a client by how much its document is too large.
 const MAX_UPLOAD_BYTES: usize = 8 << 20;
 
+/// A larger change is a whole publish.
+pub(crate) const MAX_OBJECT_CHANGES: usize = 10_000;
+
 /// Fits a few names and a key. Also applies to calls without a credential.
 const MAX_SDK_REQUEST_BYTES: usize = 16 << 10;
 
@@ -124,13 +129,14 @@ const OTHER_SERVICES: [&str; 4] = [
 
 impl Services {
     /// The backend of the console on the admin listener. An edge has none.
-    pub fn console(&self) -> Option<console::Console> {
+    pub fn console(&self, tls: tls::settings::Settings) -> Option<console::Console> {
         let handle = self.state.member()?.clone();
-        Some(console::Console::new(handle, self.access.clone(), self.stopping.clone()))
+        Some(console::Console::new(handle, self.access.clone(), tls, self.stopping.clone()))
     }
 }
 
-pub fn service(services: Services) -> anyhow::Result<Calls> {
+/// Shares the turns and bounds of admin calls with `console`.
+pub fn service(services: Services, console: Option<&console::Console>) -> anyhow::Result<Calls> {
     let Services { state, access, health, metrics, foreign, stopping } = services;
     let sdks = sdk_services(&foreign);
     let offered: Vec<_> = sdks.iter().map(|service| service.name).chain(OTHER_SERVICES).collect();
@@ -159,7 +165,9 @@ pub fn service(services: Services) -> anyhow::Result<Calls> {
 
     let routes = match state {
         Backend::Member(handle) => {
-            let admin = AdminServiceServer::new(admin::Admin::new(handle, access.clone()))
+            let admin =
+                console.map_or_else(|| admin::Admin::new(handle, access.clone()), console::Console::admin);
+            let admin = AdminServiceServer::new(admin)
                 .max_decoding_message_size(MAX_UPLOAD_BYTES)
                 .max_encoding_message_size(MAX_ADMIN_RESPONSE_BYTES);
             routes.add_service(InterceptedService::new(bodies.guard(admin), interceptor))
@@ -186,7 +194,7 @@ pub fn sdk_service(services: Services) -> anyhow::Result<Calls> {
     let health = HealthServer::new(HealthService::from_health_reporter(services.health.clone()))
         .max_decoding_message_size(MAX_SDK_REQUEST_BYTES);
     let others = Routes::from(axum::Router::new().fallback(refuse)).add_service(health).prepare();
-    let context = Arc::into_inner(service(services)?.0).expect("the new service has no clone");
+    let context = Arc::into_inner(service(services, None)?.0).expect("the new service has no clone");
     Ok(Calls(Arc::new(call::CallContext { others, ..context })))
 }
 

@@ -21,10 +21,13 @@ pub mod config;
 pub mod console;
 pub mod cors;
 pub mod events;
+mod gateway;
 pub mod health;
 mod metrics;
 pub mod negotiation;
+pub(crate) mod objects;
 mod refusal;
+pub(crate) mod rollout;
 pub mod runbooks;
 
 pub use metrics::Metrics;

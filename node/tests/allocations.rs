@@ -107,14 +107,17 @@ async fn a_fetch_from_memory_waits_for_nothing_and_allocates_little() {
     let node = Node::start().await;
     let document = format!("\"{}\"", "x".repeat(100_000));
     node.publish(Format::Json, &document).await;
-    let ours = grpc::service(Services {
-        state: Backend::Member(node.handle.clone()),
-        access: node.access.clone(),
-        health: HealthReporter::new(),
-        foreign: Vec::new(),
-        metrics: Metrics::register(&mut Registry::default(), true),
-        stopping: CancellationToken::new(),
-    });
+    let ours = grpc::service(
+        Services {
+            state: Backend::Member(node.handle.clone()),
+            access: node.access.clone(),
+            health: HealthReporter::new(),
+            foreign: Vec::new(),
+            metrics: Metrics::register(&mut Registry::default(), true),
+            stopping: CancellationToken::new(),
+        },
+        None,
+    );
     let ours = ours.unwrap();
     // Renders the document, and creates the metric series.
     let first = ours.handle(FROM, request(&GetConfigRequest::default())).await;

@@ -1,15 +1,15 @@
 //! The JSON output of commands, for the console and the node's HTTP routes.
 
 use meridian_client::proto::admin::{
-    ChangeObjectsRequest, ChangeObjectsResponse, ClusterStatusResponse, Diagnosis, GetServiceLevelsResponse,
-    ListObjectsResponse, ListReferencesResponse, LiveEvent, Object, Rollout,
+    ChangeObjectsRequest, ChangeObjectsResponse, ClusterStatusResponse, Diagnosis, Finding,
+    GetServiceLevelsResponse, ListObjectsResponse, ListReferencesResponse, LiveEvent, Object, Rollout,
 };
 use serde::Serialize;
 use serde_json::Value;
 
 use crate::commands::objects::{change, questions};
 use crate::commands::{doctor, events, rollout, slo, status};
-use crate::error::Kind;
+use crate::error::{FindingView, Kind};
 
 /// As `meridian status`.
 pub fn status(answer: ClusterStatusResponse) -> Value {
@@ -37,13 +37,18 @@ pub fn objects(answer: ListObjectsResponse) -> Value {
 }
 
 /// As `meridian object refs`, with the object.
-pub fn object(object: Object, references: ListReferencesResponse) -> Value {
-    value(&questions::References::new(Some(object), references))
+pub fn object(object: Option<Object>, references: ListReferencesResponse) -> Value {
+    value(&questions::References::new(object, references))
 }
 
 /// As `meridian object set`.
 pub fn object_change(request: &ChangeObjectsRequest, answer: ChangeObjectsResponse) -> Value {
     value(&change::Answer::new(request, answer))
+}
+
+/// As a finding of a refused command.
+pub fn finding(finding: Finding) -> Value {
+    value(&FindingView::from(finding))
 }
 
 /// The body of `GET /slo`, as `meridian slo` prints it.

@@ -32,6 +32,7 @@ pub fn lines(program: &Command) -> BTreeSet<String> {
     let console = routes(&http::console::routes()).into_iter().filter(|route| route.ends_with("/console/"));
     let admin =
         routes(&http::admin::routes()).into_iter().chain(routes(&http::health::routes())).chain(console);
+    let admin = admin.chain(routes(&http::objects::routes())).chain(routes(&http::rollout::routes()));
     lines.extend(public.concat().iter().map(|route| format!("route http {route}")));
     lines.extend(admin.map(|route| format!("route admin {route}")));
     lines.extend(reason::ALL.iter().map(|name| format!("refusal {name}")));

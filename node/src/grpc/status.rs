@@ -287,7 +287,14 @@ pub(super) fn read(error: &ReadError) -> Status {
     }
 }
 
-fn refused(code: Code, text: String, refusal: admin::Refusal) -> Status {
+/// The reason and the findings of a status. Both are empty if it is not a refusal.
+pub(crate) fn details(status: &Status) -> admin::Refusal {
+    let details = tonic_types::Status::decode(status.details()).unwrap_or_default().details;
+    let refusal = details.iter().find(|any| any.type_url == REFUSAL_TYPE_URL);
+    refusal.and_then(|any| admin::Refusal::decode(any.value.as_slice()).ok()).unwrap_or_default()
+}
+
+pub(super) fn refused(code: Code, text: String, refusal: admin::Refusal) -> Status {
     with_details(code, text, REFUSAL_TYPE_URL, &refusal)
 }
 

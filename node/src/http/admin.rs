@@ -1,4 +1,4 @@
-//! The admin listener: liveness, readiness, freshness, metrics and the console.
+//! The admin listener: liveness, readiness, freshness, metrics, the console and its routes.
 //!
 //! It has its own thread and runtime, so that it responds while the node is overloaded.
 
@@ -17,7 +17,7 @@ use tokio::runtime;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use super::{console, health, runbooks};
+use super::{console, health, objects, rollout, runbooks};
 use crate::lifecycle::{Health, HealthError};
 use crate::listener;
 use crate::observability::metrics::{Format, Metrics};
@@ -34,6 +34,8 @@ const INDEX: &str = "/console/ a page about the cluster, for people\n\
                      /healthz  200 while this node is both ready and fresh, else 503\n\
                      /runbooks/NAME.md  the runbook of an alert\n\
                      /metrics  numbers, for Prometheus\n\
+                     /objects/PROJECT/ENV  reads (GET) or changes (POST) flags, with a token\n\
+                     /rollout/PROJECT/ENV  pauses, resumes, advances or aborts a rollout (POST), with a token\n\
                      /slo      how well all nodes keep what was promised, as JSON\n";
 
 #[derive(Clone)]
@@ -67,8 +69,8 @@ pub fn spawn(
         let served = async {
             let listener = platform::adopt(listener)?;
             let healthz = health::routes().with_state(node.health.clone());
-            let router =
-                routes().with_state(node).merge(healthz).merge(console::routes().with_state(console));
+            let calls = console::routes().merge(objects::routes()).merge(rollout::routes());
+            let router = routes().with_state(node).merge(healthz).merge(calls.with_state(console));
             let Ok(()) = listener::serve(listener, router, options, stopping).await;
             io::Result::Ok(())
         };

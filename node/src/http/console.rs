@@ -1,34 +1,35 @@
-//! Serves the console, a web page about the cluster.
+//! Serves the console: a web page about the cluster, and one for flags.
 //!
 //! Its files are embedded and public. Its data comes as server-sent events, which [`crate::grpc::console`]
 //! authorizes. Connections close after each response and streams are few, so that health probes and scrapers
 //! always get a connection.
 
 use std::convert::Infallible;
-use std::sync::{Arc, OnceLock};
 
 use axum::Router;
-use axum::extract::{Path, State};
+use axum::extract::{Path, Request, State};
 use axum::http::header::{
-    CACHE_CONTROL, CONNECTION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HOST, REFERRER_POLICY,
-    X_CONTENT_TYPE_OPTIONS,
+    CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
 };
-use axum::http::{Extensions, HeaderMap, HeaderName, StatusCode};
+use axum::http::{Extensions, HeaderMap};
 use axum::response::sse::{Event, Sse};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
 use futures::stream;
+use meridian_model::Role;
 use tokio::runtime;
-use tonic::{Code, Status};
+use tonic::Status;
 
-use super::refusal::Refusal;
-use crate::auth;
-use crate::grpc::console::{Console, Message, Page};
+pub use super::gateway::Source;
+use super::gateway::{self, CONNECTION_CLOSE, http_status, refused};
+use crate::grpc::console::{Message, Page};
 
 /// Name, media type and text of each file of the page.
-const FILES: [(&str, &str, &str); 11] = [
+const FILES: &[(&str, &str, &str)] = &[
     ("", "text/html; charset=utf-8", include_str!("console/console.html")),
     ("console.css", "text/css; charset=utf-8", include_str!("console/console.css")),
+    ("flags.html", "text/html; charset=utf-8", include_str!("console/flags.html")),
+    ("flags.css", "text/css; charset=utf-8", include_str!("console/flags.css")),
     ("icon.svg", "image/svg+xml", include_str!("console/icon.svg")),
     ("console.js", SCRIPT, include_str!("console/console.js")),
     ("dom.js", SCRIPT, include_str!("console/dom.js")),
@@ -38,6 +39,18 @@ const FILES: [(&str, &str, &str); 11] = [
     ("ring.js", SCRIPT, include_str!("console/ring.js")),
     ("project.js", SCRIPT, include_str!("console/project.js")),
     ("levels.js", SCRIPT, include_str!("console/levels.js")),
+    ("api.js", SCRIPT, include_str!("console/api.js")),
+    ("colours.js", SCRIPT, include_str!("console/colours.js")),
+    ("sign-in.js", SCRIPT, include_str!("console/sign-in.js")),
+    ("rollouts.js", SCRIPT, include_str!("console/rollouts.js")),
+    ("flags.js", SCRIPT, include_str!("console/flags.js")),
+    ("flags/draft.js", SCRIPT, include_str!("console/flags/draft.js")),
+    ("flags/environment.js", SCRIPT, include_str!("console/flags/environment.js")),
+    ("flags/list.js", SCRIPT, include_str!("console/flags/list.js")),
+    ("flags/object.js", SCRIPT, include_str!("console/flags/object.js")),
+    ("flags/report.js", SCRIPT, include_str!("console/flags/report.js")),
+    ("flags/review.js", SCRIPT, include_str!("console/flags/review.js")),
+    ("flags/text.js", SCRIPT, include_str!("console/flags/text.js")),
 ];
 
 const SCRIPT: &str = "text/javascript; charset=utf-8";
@@ -46,33 +59,17 @@ const SCRIPT: &str = "text/javascript; charset=utf-8";
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
 
-/// The console's data source, which is empty until the node runs. Clones share it.
-#[derive(Clone, Default)]
-pub struct Source(Arc<OnceLock<Backend>>);
-
-struct Backend {
-    console: Console,
-    /// Polls run here, to keep them off the thread that serves health probes.
-    runtime: runtime::Handle,
-}
-
-impl Source {
-    /// Starts to serve data, on the current runtime.
-    pub fn open(&self, console: Console) {
-        self.0.get_or_init(|| Backend { console, runtime: runtime::Handle::current() });
-    }
-}
-
 /// The page at `/console/`, and what it reads.
 pub(crate) fn routes() -> Router<Source> {
     let mut router = Router::new()
         .route("/console", get(|| async { Redirect::to("/console/") }))
+        .route("/console/session", get(session))
         .route("/console/events", get(|source, headers, from| events(source, headers, from, None)))
         .route(
             "/console/events/{project}",
             get(|source, headers, from, Path(project)| events(source, headers, from, Some(project))),
         );
-    for (name, media_type, text) in FILES {
+    for &(name, media_type, text) in FILES {
         router =
             router.route(&format!("/console/{name}"), get(move || async move { file(media_type, text) }));
     }
@@ -92,8 +89,13 @@ fn file(media_type: &'static str, text: &'static str) -> impl IntoResponse {
     (headers, text)
 }
 
-/// A browser would otherwise hold one of the listener's few connections.
-const CONNECTION_CLOSE: (HeaderName, &str) = (CONNECTION, "close");
+async fn session(State(source): State<Source>, request: Request) -> Response {
+    let served = source.serve(request, Role::Reader, None, |session, _| async move {
+        let described = session.describe()?;
+        gateway::respond(move || described).await
+    });
+    served.await
+}
 
 async fn events(
     State(source): State<Source>,
@@ -101,15 +103,10 @@ async fn events(
     extensions: Extensions,
     project: Option<String>,
 ) -> Response {
-    let Some(Backend { console, runtime }) = source.0.get() else {
-        return refused(&Status::unavailable(
-            "this node is starting, or it is an edge, which has no console",
-        ));
+    let (console, runtime) = match source.backend(&headers) {
+        Ok(backend) => backend,
+        Err(status) => return refused(&status),
     };
-    if auth::bearer(&headers).is_none() && !is_local(&headers) {
-        return refused(&Status::unauthenticated("send an operator token as `authorization: Bearer …`"));
-    }
-    let (console, runtime) = (console.clone(), runtime.clone());
     let opened = runtime.spawn(async move { console.open(headers, extensions, project).await });
     match opened.await {
         Ok(Ok(page)) => {
@@ -132,7 +129,7 @@ async fn poll(runtime: runtime::Handle, page: Option<Page>) -> Option<(Events, O
         (Some(Ok(messages)), page) => Some((messages.iter().map(event).collect(), Some(page))),
         (Some(Err(status)), _) => {
             let data =
-                serde_json::json!({ "status": http_status(&status).as_u16(), "error": status.message() });
+                serde_json::json!({ "status": http_status(&status).0.as_u16(), "error": status.message() });
             Some((vec![event(&Message { topic: "end", data })], None))
         }
         (None, _) => None,
@@ -142,54 +139,4 @@ async fn poll(runtime: runtime::Handle, page: Option<Page>) -> Option<(Events, O
 fn event(message: &Message) -> Result<Event, Infallible> {
     // Compact JSON has no line breaks.
     Ok(Event::default().event(message.topic).data(message.data.to_string()))
-}
-
-/// Whether `host` names this machine. This guards an open console against DNS rebinding.
-fn is_local(headers: &HeaderMap) -> bool {
-    let host = headers.get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
-    let name = host.rsplit_once(':').map_or(host, |(name, _)| name);
-    matches!(name, "localhost" | "127.0.0.1" | "[::1]")
-}
-
-fn refused(status: &Status) -> Response {
-    let hint = match status.code() {
-        Code::Unauthenticated | Code::PermissionDenied => {
-            "a token with the role `reader` is enough: `meridian operator create NAME --role reader`"
-        }
-        Code::NotFound => "choose another project",
-        _ => "try again, or open the console of another node",
-    };
-    ([CONNECTION_CLOSE], Refusal::new(http_status(status), status.message(), hint)).into_response()
-}
-
-fn http_status(status: &Status) -> StatusCode {
-    match status.code() {
-        Code::Unauthenticated => StatusCode::UNAUTHORIZED,
-        Code::PermissionDenied => StatusCode::FORBIDDEN,
-        Code::NotFound => StatusCode::NOT_FOUND,
-        Code::InvalidArgument => StatusCode::BAD_REQUEST,
-        _ => StatusCode::SERVICE_UNAVAILABLE,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use super::*;
-
-    #[test]
-    fn is_local_accepts_only_loopback_hosts() {
-        for (host, expected) in [
-            ("127.0.0.1:7403", true),
-            ("localhost:7403", true),
-            ("localhost", true),
-            ("[::1]:7403", true),
-            ("rebound.example:7403", false),
-            ("127.0.0.1.example", false),
-            ("", false),
-        ] {
-            let headers = HeaderMap::from_iter([(HOST, host.parse().unwrap())]);
-            assert_eq!(is_local(&headers), expected, "{host:?}");
-        }
-    }
 }

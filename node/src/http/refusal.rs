@@ -34,7 +34,12 @@ impl Refusal {
     /// `{"error": text, "hint": hint}`.
     pub(crate) fn new(status: StatusCode, text: impl fmt::Display, hint: &str) -> Self {
         let text = text.to_string();
-        let response = (status, Json(json!({ "error": text, "hint": hint }))).into_response();
+        let body = json!({ "error": text, "hint": hint });
+        Self::with_body(status, text, body)
+    }
+
+    pub(super) fn with_body(status: StatusCode, text: String, body: serde_json::Value) -> Self {
+        let response = (status, Json(body)).into_response();
         let refusal = Self(Box::new(Inner { text, response, reason: None }));
         match status {
             StatusCode::UNAUTHORIZED => refusal.with(WWW_AUTHENTICATE, "Bearer"),

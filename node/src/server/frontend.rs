@@ -180,12 +180,13 @@ impl Frontend {
             metrics: self.grpc_metrics.clone(),
             stopping: stopping.clone(),
         };
-        if let Some(answering) = services.console() {
+        let answering = services.console(config.into());
+        if let Some(answering) = answering.clone() {
             console.open(answering);
         }
         let (ip_filter, tls) = (&config.network.grpc, self.tls.grpc());
         let options = self.options(config, "grpc", grpc::PROTOCOL, ip_filter, self.places.clone(), tls);
-        let service = grpc::service(services.clone()).context("cannot serve grpc")?;
+        let service = grpc::service(services.clone(), answering.as_ref()).context("cannot serve grpc")?;
         let serving = listener::serve(adopted(grpc_listener)?, service, options, stopping.clone());
         tasks.spawn("grpc listener", Policy::Essential, serving);
         if let Some(sdk_listener) = sdk_listener {

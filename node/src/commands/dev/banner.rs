@@ -29,6 +29,7 @@ pub(super) fn json(dir: &DataDir, processes: &[Process]) -> Value {
             json[listener][region] = json!(address);
         }
         json["console"][region] = console_url(site).into();
+        json["flags_page"][region] = flags_url(site).into();
         json["pids"][region] = process.ok().into();
     }
     for (name, path) in client_files(dir) {
@@ -54,6 +55,7 @@ pub(super) fn text(dir: &DataDir) -> String {
     }
     format!(
         "In a browser: {console}
+Switch flags: {flags_page}  (publish with the token below)
 In another terminal:
   export MERIDIAN_ENDPOINTS={endpoints}
   export MERIDIAN_TOKEN={token}
@@ -78,6 +80,7 @@ Ctrl-C stops everything.
 ",
         // The last region's node is seldom the first leader, which the user is invited to kill.
         console = dir.sites.last().map(console_url).unwrap_or_default(),
+        flags_page = dir.sites.last().map(flags_url).unwrap_or_default(),
         endpoints = Vec::from_iter(dir.sites.iter().map(endpoint)).join(","),
         by_region = Vec::from_iter(dir.sites.iter().map(regional)).join(","),
         token = dir.record.operator_token,
@@ -96,6 +99,10 @@ fn client_files(dir: &DataDir) -> Vec<(&'static str, PathBuf)> {
 
 fn console_url(site: &Site) -> String {
     format!("http://{}/", site.listen().admin)
+}
+
+fn flags_url(site: &Site) -> String {
+    format!("{}console/flags.html?project={PROJECT}&environment={ENVIRONMENT}", console_url(site))
 }
 
 #[cfg(test)]
@@ -125,6 +132,7 @@ mod tests {
         let text = text(&dir);
         for part in [
             "In a browser: http://127.0.0.1:7423/",
+            "http://127.0.0.1:7423/console/flags.html?project=demo&environment=production",
             "MERIDIAN_ENDPOINTS=127.0.0.1:7400,127.0.0.1:7410,127.0.0.1:7420",
             &dir.record.operator_token,
             &dir.record.sdk_key,

@@ -1,15 +1,15 @@
 //! Feeds the open pages of the console.
 //!
 //! A page has the permissions of its operator. It costs each member two queries a second: one about the
-//! cluster, which all pages share, and one about its project. After a change, pages poll faster until the
-//! other nodes have had time to apply it.
+//! cluster, which all pages share, and one about its project. Running rollouts add a third. After a change,
+//! pages poll faster until the other nodes have had time to apply it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::{Extensions, HeaderMap};
-use meridian_model::Name;
+use meridian_model::{Name, Role};
 use meridian_proto::admin::{ClusterStatusRequest, ClusterStatusResponse, TailEventsRequest};
 use meridian_proto::raft::{ActivityRequest, RefusedOften};
 use meridian_replication::Handle;
@@ -26,9 +26,15 @@ use super::events::{Extra, Tail};
 use super::{Admin, OperatorsOnly};
 use crate::auth;
 use crate::grpc::reason;
+use crate::grpc::shares::Shares;
 use crate::reads::access::Access;
+use crate::tls::settings::Settings;
 
+mod forward;
 mod messages;
+mod session;
+
+pub use session::Session;
 
 /// Each page holds a connection of the admin listener, and health probes need some too.
 const MAX_PAGES: usize = 16;
@@ -50,6 +56,9 @@ struct Inner {
     admin: Admin,
     interceptor: OperatorsOnly,
     pages: Arc<Semaphore>,
+    sessions: Shares<session::Account>,
+    /// The gRPC ports of the other members are assumed to match.
+    tls: Settings,
     /// The last poll of the cluster, shared by all pages. Locked during a poll.
     cluster: Mutex<Option<Arc<Cluster>>>,
     stopping: CancellationToken,
@@ -102,14 +111,25 @@ impl ChangeMarker {
 }
 
 impl Console {
-    pub(in crate::grpc) fn new(handle: Handle, access: Arc<Access>, stopping: CancellationToken) -> Self {
+    pub(in crate::grpc) fn new(
+        handle: Handle,
+        access: Arc<Access>,
+        tls: Settings,
+        stopping: CancellationToken,
+    ) -> Self {
         Self(Arc::new(Inner {
             admin: Admin::new(handle, access.clone()),
             interceptor: OperatorsOnly(access),
             pages: Arc::new(Semaphore::new(MAX_PAGES)),
+            sessions: Shares::new(),
+            tls,
             cluster: Mutex::default(),
             stopping,
         }))
+    }
+
+    pub(in crate::grpc) fn admin(&self) -> Admin {
+        Admin { shared: self.0.admin.shared.clone() }
     }
 
     /// Authorizes the request, and opens a page for the project or else for the first visible one.
@@ -119,7 +139,7 @@ impl Console {
         extensions: Extensions,
         project: Option<String>,
     ) -> Result<Page, Status> {
-        let request = self.authenticate(headers, extensions)?;
+        let request = self.authenticate(headers, extensions, Role::Reader)?;
         let admin = &self.0.admin;
         let (caller, project) = match project {
             None => (admin.admit(request.map(|()| ClusterStatusRequest {})).await?.0, None),
@@ -144,10 +164,20 @@ impl Console {
         })
     }
 
-    /// Needs an operator token unless the configuration opens the console.
-    fn authenticate(&self, headers: HeaderMap, extensions: Extensions) -> Result<Request<()>, Status> {
+    /// Needs an operator token unless the configuration opens the console to readers.
+    fn authenticate(
+        &self,
+        headers: HeaderMap,
+        extensions: Extensions,
+        role: Role,
+    ) -> Result<Request<()>, Status> {
         let Inner { admin, interceptor, .. } = &*self.0;
-        let anonymous = admin.shared.access.auth.anonymous().filter(|_| auth::bearer(&headers).is_none());
+        let anonymous = admin
+            .shared
+            .access
+            .auth
+            .anonymous()
+            .filter(|_| role == Role::Reader && auth::bearer(&headers).is_none());
         let mut request = Request::from_parts(MetadataMap::from_headers(headers), extensions, ());
         let Some(anonymous) = anonymous else {
             // HTTP has 401 for an unknown token, and 403 for a missing role.
@@ -198,10 +228,8 @@ impl Page {
             self.project = self.caller.first_project().map(|name| follow(&self.caller, name));
         }
         let in_project = async {
-            match &mut self.project {
-                Some((_, tail)) => Some(tail.poll(Extra::Served).await),
-                None => None,
-            }
+            let (name, tail) = self.project.as_mut()?;
+            Some(tokio::join!(self.caller.environments_json(name), tail.poll(Extra::Served)))
         };
         // Reuses the result of another page that polled just now.
         let (cluster, in_project) = tokio::join!(self.console.poll(&self.caller, interval / 2), in_project);
@@ -209,8 +237,11 @@ impl Page {
             Message { topic: "cluster", data: self.caller.cluster_json(&cluster) },
             Message { topic: "projects", data: self.caller.projects_json() },
         ];
-        if let (Some((name, _)), Some(poll)) = (&self.project, in_project) {
-            messages.push(Message { topic: "project", data: self.caller.project_json(name, poll.served) });
+        if let (Some((name, _)), Some((environments, poll))) = (&self.project, in_project) {
+            messages.push(Message {
+                topic: "project",
+                data: self.caller.project_json(name, environments, poll.served),
+            });
             messages.extend(messages::events(poll.message));
         }
         messages.retain(|message| self.is_news(message));

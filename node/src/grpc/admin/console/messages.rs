@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_ctl::json;
-use meridian_model::{Name, QuotaTarget};
-use meridian_proto::admin::TailEventsResponse;
+use meridian_model::{Name, QuotaTarget, Role};
 use meridian_proto::admin::diagnosis::Severity;
+use meridian_proto::admin::rollout::State;
+use meridian_proto::admin::{ListRolloutsRequest, Rollout, TailEventsResponse};
 use meridian_proto::raft::refused_often::Who;
 use meridian_proto::raft::{RefusedOften, ServedVersion};
 use meridian_ratelimit::Quota;
@@ -32,24 +33,45 @@ impl Caller {
         json!({ "names": names[..names.len().min(MAX_LISTED_PROJECTS)], "are_more": names.len() > MAX_LISTED_PROJECTS })
     }
 
-    /// Environments with their newest releases, and the version of each that a node serves.
-    pub(super) fn project_json(&self, project: &Name, served: BTreeMap<u64, Vec<ServedVersion>>) -> Value {
+    /// Environments with their newest releases, and the rollouts that led to those.
+    pub(super) async fn environments_json(&self, project: &Name) -> Vec<Value> {
+        // Precedes the rollouts, because a new release without its rollout would show regions as lagging.
         let view = self.handle().catalog().view();
+        let asked = ListRolloutsRequest { project: project.to_string(), ..Default::default() };
+        let listed = self.rollouts(&asked).await.unwrap_or_default().environments;
+        let mut rollouts: BTreeMap<_, _> =
+            listed.into_iter().filter_map(|it| Some((it.environment, it.rollout?))).collect();
         let environments =
             view.directory.environments_of(project).take(MAX_ENVIRONMENTS).map(|(at, head)| {
-                let newest = view.directory.release(at, head.head);
-                let newest = newest.map(|release| {
+                let (name, version) = (at.environment.as_str(), head.head);
+                let newest = view.directory.release(at, version).map(|release| {
                 json!({ "author": release.author, "message": release.message, "time_ms": release.time_ms })
+});
+                // A rollout that ends early makes one more version.
+                let is_current =
+                    |it: &Rollout| version <= it.newest_version + u64::from(it.state() != State::Done);
+                let rollout = rollouts.remove(name).filter(is_current).map(json::rollout);
+                json!({ "name": name, "version": version, "newest": newest, "rollout": rollout })
             });
-                json!({ "name": at.environment.as_str(), "version": head.head, "newest": newest })
-            });
-        let environments: Vec<Value> = environments.collect();
+        environments.collect()
+    }
+
+    /// Adds the version of each environment that a node serves.
+    pub(super) fn project_json(
+        &self,
+        project: &Name,
+        environments: Vec<Value>,
+        served: BTreeMap<u64, Vec<ServedVersion>>,
+    ) -> Value {
         let by_environment = |served: Vec<ServedVersion>| {
             served.into_iter().map(|served| (served.environment, served.version)).collect()
         };
         let served: BTreeMap<u64, BTreeMap<String, u64>> =
             served.into_iter().map(|(node, served)| (node, by_environment(served))).collect();
-        json!({ "name": project.as_str(), "environments": environments, "served": served })
+        json!({
+            "name": project.as_str(), "environments": environments, "served": served,
+            "may_publish": self.operator.may(Role::Publisher, Some(project)),
+        })
     }
 
     pub(super) fn cluster_json(&self, cluster: &Cluster) -> Value {

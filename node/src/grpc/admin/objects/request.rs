@@ -10,11 +10,8 @@ use tonic::Status;
 
 use crate::grpc::admin::change::text;
 use crate::grpc::admin::validation::Queue;
-use crate::grpc::lookup;
+use crate::grpc::{MAX_OBJECT_CHANGES, lookup};
 use crate::objects::draft::Draft;
-
-/// A larger change is a whole publish.
-const MAX_CHANGES: usize = 10_000;
 
 /// Each version that objects are taken from holds an index in memory.
 const MAX_OLD_VERSIONS: usize = 4;
@@ -41,9 +38,9 @@ impl TryFrom<ChangeObjectsRequest> for Request {
 
     fn try_from(request: ChangeObjectsRequest) -> Result<Self, Status> {
         let invalid = |text: String| Err(Status::invalid_argument(text));
-        if !(1..=MAX_CHANGES).contains(&request.changes.len()) {
+        if !(1..=MAX_OBJECT_CHANGES).contains(&request.changes.len()) {
             return invalid(format!(
-                "the request changes {} objects: name 1 to {MAX_CHANGES}",
+                "the request changes {} objects: name 1 to {MAX_OBJECT_CHANGES}",
                 request.changes.len()
             ));
         }

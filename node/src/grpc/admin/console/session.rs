@@ -1,0 +1,168 @@
+//! The admin calls of one HTTP request. They run the handlers of gRPC, with the same rights and audit.
+
+use axum::http::{Extensions, HeaderMap};
+use meridian_client::{Client, Secret};
+use meridian_model::{KeyId, Role};
+use meridian_proto::admin::admin_service_server::AdminService as _;
+use meridian_proto::admin::*;
+use serde_json::{Value, json};
+use tonic::metadata::MetadataMap;
+use tonic::{Code, Request, Response, Status};
+
+use super::{Caller, Console, forward};
+use crate::auth;
+use crate::grpc::admin::permission::{AdminRequest, Permission};
+use crate::grpc::shares::Share;
+use crate::grpc::{reason, status};
+use crate::tls::settings::Clients;
+
+/// Bounds queries and changes each. Together with the pages, they leave connections for health probes.
+const MAX_SESSIONS: usize = 12;
+
+/// As many as a browser sends at once.
+const MAX_SESSIONS_PER_TOKEN: usize = 6;
+
+/// Queries never take room from changes, so that readers cannot keep an abort out.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(super) struct Account {
+    is_change: bool,
+    /// `None` for the whole node.
+    token: Option<KeyId>,
+}
+
+/// An authorized request whose body may not have arrived yet.
+pub struct Session {
+    console: Console,
+    caller: Caller,
+    /// Holds the operator and the origin.
+    extensions: Extensions,
+    token: Secret,
+    _share: Share<Account>,
+}
+
+impl AdminRequest for Permission<'_> {
+    fn permission(&self) -> Permission<'_> {
+        *self
+    }
+}
+
+impl Console {
+    /// Checks the role in the project, or else in the token's own scope.
+    pub async fn session(
+        &self,
+        headers: HeaderMap,
+        extensions: Extensions,
+        role: Role,
+        project: Option<&str>,
+    ) -> Result<Session, Status> {
+        let token = Secret::from(auth::bearer(&headers).unwrap_or_default());
+        let request = self.authenticate(headers, extensions, role)?;
+        let extensions = request.extensions().clone();
+        let permission =
+            project.map_or(Permission::Somewhere(role), |project| Permission::Project(role, project));
+        let (caller, _) = self.0.admin.admit(request.map(|()| permission)).await?;
+        self.check_origin(&extensions)?;
+        let account = |token| Account { is_change: role != Role::Reader, token };
+        let limits = vec![
+            (account(Some(caller.operator.id())), MAX_SESSIONS_PER_TOKEN),
+            (account(None), MAX_SESSIONS),
+        ];
+        let share = self
+            .0
+            .sessions
+            .take(1, limits)
+            .map_err(|_| status::busy("too many requests are under way on the admin port"))?;
+        Ok(Session { console: self.clone(), caller, extensions, token, _share: share })
+    }
+
+    /// The admin listener asks for no client certificate, and must not be a way around a required one.
+    fn check_origin(&self, extensions: &Extensions) -> Result<(), Status> {
+        let is_required =
+            self.0.tls.tls.as_ref().is_some_and(|tls| matches!(tls.clients, Clients::Required(_)));
+        if is_required && !auth::origin(extensions).is_some_and(|from| from.ip().is_loopback()) {
+            return Err(Status::permission_denied(
+                "this node requires client certificates, which its admin port does not check: use a tunnel or a proxy on the node's machine",
+            ));
+        }
+        Ok(())
+    }
+}
+
+impl Session {
+    /// The operator, and the environments that they may read.
+    pub fn describe(&self) -> Result<Value, Status> {
+        let (view, token) = (self.caller.view()?, self.caller.operator.token());
+        let projects = view.directory.projects().map(|(name, _)| name).filter(|name| self.caller.sees(name));
+        let environments: Vec<String> = projects
+            .flat_map(|name| view.directory.environments_of(name))
+            .map(|(at, _)| at.to_string())
+            .collect();
+        Ok(
+            json!({ "operator": token.name, "may_publish": token.role.includes(Role::Publisher), "environments": environments }),
+        )
+    }
+
+    pub async fn list_objects(&self, asked: ListObjectsRequest) -> Result<ListObjectsResponse, Status> {
+        self.console.0.admin.list_objects(self.request(asked)).await.map(Response::into_inner)
+    }
+
+    /// An object and its references, from one release. A target or an ID list has only references.
+    pub async fn object(
+        &self,
+        asked: ListReferencesRequest,
+    ) -> Result<(Option<Object>, ListReferencesResponse), Status> {
+        let admin = &self.console.0.admin;
+        let references = admin.list_references(self.request(asked.clone())).await?.into_inner();
+        let version = references.release.as_ref().map_or(0, |release| release.version);
+        let ListReferencesRequest { project, environment, id, .. } = asked;
+        match admin
+            .get_objects(self.request(GetObjectsRequest { project, environment, version, ids: vec![id] }))
+            .await
+        {
+            Ok(found) => Ok((found.into_inner().objects.pop(), references)),
+            Err(status) if status.code() == Code::NotFound => Ok((None, references)),
+            Err(status) => Err(status),
+        }
+    }
+
+    /// Runs a dry run on this node, because an onlooker has no token to pass on.
+    pub async fn change_objects(&self, asked: ChangeObjectsRequest) -> Result<ChangeObjectsResponse, Status> {
+        // The client library repeats a change that a whole publish has overtaken.
+        let is_overtaken = |status: &Status| {
+            [reason::VERSION_CONFLICT, reason::ROLLOUT_MOVED]
+                .contains(&status::details(status).reason.as_str())
+        };
+        match self.console.0.admin.change_objects(self.request(asked.clone())).await {
+            Err(status)
+                if !asked.validate_only && (status.code() == Code::Unavailable || is_overtaken(&status)) =>
+            {
+                self.leader().await?.change_objects(asked).await.map_err(forward::into_status)
+            }
+            answer => answer.map(Response::into_inner),
+        }
+    }
+
+    pub async fn change_rollout(&self, asked: ChangeRolloutRequest) -> Result<Rollout, Status> {
+        match self.console.0.admin.change_rollout(self.request(asked.clone())).await {
+            Err(status) if status.code() == Code::Unavailable => {
+                self.leader().await?.change_rollout(asked).await.map_err(forward::into_status)
+            }
+            answer => Ok(answer?.into_inner().rollout.unwrap_or_default()),
+        }
+    }
+
+    /// Whether no rollout runs in the environment.
+    pub async fn is_idle(&self, project: &str, environment: &str) -> Result<bool, Status> {
+        let (project, environment) = (project.to_owned(), environment.to_owned());
+        let asked = ListRolloutsRequest { project, environment, running: true, ..Default::default() };
+        Ok(self.console.0.admin.list_rollouts(self.request(asked)).await?.get_ref().environments.is_empty())
+    }
+
+    async fn leader(&self) -> Result<Client, Status> {
+        forward::client(self.caller.handle(), self.console.0.tls.clone(), self.token.clone()).await
+    }
+
+    fn request<T>(&self, asked: T) -> Request<T> {
+        Request::from_parts(MetadataMap::new(), self.extensions.clone(), asked)
+    }
+}

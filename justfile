@@ -82,10 +82,10 @@ sdk BINARY="target/release/meridian" *SDKS="statsig flagd":
 console BINARY="target/release/meridian":
     node/tests/console/run.sh {{BINARY}}
 
-# Test the console and update its screenshot in the docs.
+# Test the console and update its screenshots in the docs.
 console-screenshots BINARY="target/release/meridian" DIRECTORY="target/console":
     node/tests/console/run.sh {{BINARY}} {{DIRECTORY}}
-    cp {{DIRECTORY}}/console.png docs/console.png
+    cp {{DIRECTORY}}/console.png {{DIRECTORY}}/flags.png docs/
 
 # Record this release's disk formats, wire formats and interface. Later builds must stay compatible.
 release-formats:

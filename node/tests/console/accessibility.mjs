@@ -1,17 +1,23 @@
-// Checks accessible names and colour contrast.
+// Checks accessible names, colour contrast and reflow.
 
 import assert from "node:assert/strict";
 
 /** Roles that need an accessible name. */
-const NAMED = ["button", "combobox", "textbox", "link", "table", "region", "image", "form"];
+const NAMED = ["button", "combobox", "textbox", "searchbox", "checkbox", "dialog", "link", "table", "region", "image", "form"];
 
 export async function everythingHasAName(page) {
   const session = await page.context().newCDPSession(page);
   const { nodes } = await session.send("Accessibility.getFullAXTree");
   const seen = nodes.filter(({ ignored, role }) => !ignored && NAMED.includes(role?.value));
-  assert(seen.length > 5, "the page is there");
+  assert(seen.length > 3, "the page is there");
   const nameless = seen.filter(({ name }) => !name?.value);
   assert.deepEqual(nameless.map(({ role }) => role.value), [], "without a name");
+}
+
+/** Neither the page nor an open dialog scrolls sideways. */
+export async function everythingFits(page) {
+  const wide = await page.$$eval("html, dialog[open]", (all) => all.filter((it) => it.scrollWidth > it.clientWidth).map((it) => it.tagName));
+  assert.deepEqual(wide, [], "wider than the window");
 }
 
 /** WCAG 2.2 AA: 4.5 to 1, or 3 to 1 for large text. */

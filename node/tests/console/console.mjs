@@ -6,7 +6,9 @@ import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 
-import { everythingCanBeRead, everythingHasAName } from "./accessibility.mjs";
+import { everythingCanBeRead, everythingFits, everythingHasAName } from "./accessibility.mjs";
+import { testFlags } from "./flags.mjs";
+import { testRollouts } from "./rollouts.mjs";
 
 const { chromium } = await import(process.env.DRIVER);
 const [binary, executablePath, screenshots] = process.argv.slice(2);
@@ -46,13 +48,33 @@ page.on("console", (message) => {
 const step = (text) => console.log(`== ${text}`);
 const row = (table, name) => page.getByRole("table", { name: table }).getByRole("row").filter({ hasText: name });
 
+async function put(environment, format, document, ...flags) {
+  const child = run(binary, ["publish", environment, "-", "--format", format, ...flags], { env });
+  child.child.stdin.end(document);
+  await child;
+}
+
 async function publish(version, ...flags) {
   const document = await meridian("get", "demo/production", "--version", "1");
-  const child = run(binary, ["publish", "demo/production", "-", "--format", "statsig", ...flags], { env });
   // Equal bytes would make no version.
-  child.child.stdin.end(document + "\n".repeat(version));
-  await child;
-  return version;
+  await put("demo/production", "statsig", document + "\n".repeat(version), ...flags);
+}
+
+/** Uses a control by keyboard, as soon as no dialog covers it. */
+async function press(name, role = "button", key = "Enter") {
+  await page.getByRole(role, { name }).and(page.locator("dialog[open] *, body:not(:has(dialog[open])) *")).press(key);
+}
+
+/** Checks accessibility on a dark phone and a light desktop. */
+async function inspect(name, desktop = { width: 1280, height: 800 }) {
+  await everythingHasAName(page);
+  for (const [file, colorScheme, size] of [[`${name}-phone`, "dark", { width: 320, height: 800 }], [name, "light", desktop]]) {
+    await page.emulateMedia({ colorScheme });
+    await page.setViewportSize(size);
+    if (screenshots) await page.screenshot({ path: `${screenshots}/${file}.png` });
+    await everythingCanBeRead(page);
+    await everythingFits(page);
+  }
 }
 
 /** Opens a follower's page and returns the leader. A busy machine may elect another one meanwhile. */
@@ -113,11 +135,11 @@ try {
   step("the keyboard reaches everything");
   const focused = () => page.evaluate(() => document.activeElement.id || document.activeElement.textContent);
   const reached = [];
-  for (let presses = 0; presses < 6; presses += 1) {
+  for (let presses = 0; presses < 8; presses += 1) {
     await page.keyboard.press("Tab");
     reached.push(await focused());
   }
-  assert.deepEqual(reached, ["Skip to the cluster", "pause", "colours", "warnings-count", "project", "events"]);
+  assert.deepEqual(reached, ["Skip to the cluster", "to-flags", "pause", "colours", "warnings-count", "project", "production", "events"]);
   await page.getByRole("link", { name: "Skip to the cluster" }).focus();
   await page.keyboard.press("Enter");
   await page.keyboard.press("Tab");
@@ -135,6 +157,11 @@ try {
     const { takeScreenshots } = await import("./screenshots.mjs");
     await takeScreenshots({ page, binary, env, meridian, publish, cluster, directory: screenshots });
   }
+
+  const tools = { page, cluster, meridian, put, step, inspect, press };
+  await testRollouts(tools);
+  await testFlags(tools);
+  await press("Cluster", "link");
 
   step("another project can be chosen, and the address says which");
   await meridian("project", "create", "shop");

@@ -11,9 +11,10 @@ done
 driver=$target/console-driver
 reason=$(install_packages npm "$driver" playwright-core@1.66.0) || skip "$reason"
 
-# Statsig's SDK, where its own test has installed it.
+# SDKs, where their own test has installed them.
 sdk=
 if [ -e "$target/sdk-statsig-python/installed" ]; then sdk=$target/sdk-statsig-python/bin/python; fi
+if [ -e "$target/sdk-flagd-node/installed" ]; then export FLAGD_MODULES=$target/sdk-flagd-node/node_modules; fi
 
 # Node looks for packages from the script upwards, and this one is elsewhere.
 DRIVER=$driver/node_modules/playwright-core/index.mjs SDK_PYTHON=$sdk node "$here/console.mjs" "$binary" "$browser" "$screenshots"

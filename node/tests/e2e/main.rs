@@ -8,6 +8,7 @@
 #![allow(clippy::unwrap_used)]
 #![allow(clippy::print_stdout)] // measurements, shown with --nocapture
 
+mod admin_routes;
 mod audit;
 mod bad_input;
 mod bench;

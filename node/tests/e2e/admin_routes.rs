@@ -1,0 +1,139 @@
+//! `/objects` and `/rollout` on the admin port.
+
+use serde_json::{Value, json};
+
+use crate::support::{Cluster, http_exchange, http_get_with, http_post_with, shared, until};
+
+/// An admin port, and the header with a token.
+struct Port<'a>(&'a str, String);
+
+impl<'a> Port<'a> {
+    fn new(address: &'a str, token: &str) -> Self {
+        Self(address, format!("authorization: Bearer {}", token.trim()))
+    }
+
+    #[track_caller]
+    fn get(&self, path: &str, status: u16) -> Value {
+        expect(http_get_with(self.0, path, &[&self.1]), status)
+    }
+
+    #[track_caller]
+    fn post(&self, path: &str, body: &str, status: u16) -> Value {
+        expect(http_post_with(self.0, path, &[&self.1], body), status)
+    }
+}
+
+#[track_caller]
+fn expect(answer: Option<(u16, String)>, expected: u16) -> Value {
+    let (status, body) = answer.unwrap();
+    assert_eq!(status, expected, "{body}");
+    serde_json::from_str(&body).unwrap()
+}
+
+#[test]
+fn admin_routes_with_mutual_tls_answer_alike_on_every_node() {
+    const OBJECTS: &str = "/objects/demo/production";
+    const ROLLOUT: &str = "/rollout/demo/production";
+    let cluster = Cluster::start(&["--tls", "mutual"]);
+    let token = cluster.meridian(&["operator", "create", "ann", "--role", "publisher"]).ok();
+    let ports: Vec<_> = cluster.admin.values().map(|address| Port::new(address, &token)).collect();
+    let off =
+        r#"{"enabled": {"gate/checkout": false}, "request_id": "67e55044-10b1-426f-9247-bb680e5fe0c8"}"#;
+    for port in &ports {
+        until("the node knows the token", || http_get_with(port.0, OBJECTS, &[&port.1]).unwrap().0 == 200);
+        let dry_run = Port::new(port.0, "").post(&format!("{OBJECTS}?dry_run"), off, 200);
+        assert!(dry_run["diff"].as_str().unwrap().contains(r#""enabled": false"#), "{dry_run}");
+    }
+    assert_eq!(cluster.version("demo/production"), 1);
+    for port in &ports {
+        let release = &port.post(OBJECTS, off, 200)["release"];
+        assert!(
+            release["version"] == 2 && release["author"].as_str().unwrap().starts_with("ann"),
+            "{release}"
+        );
+        assert_eq!(
+            port.get(&format!("{OBJECTS}?id=gate%2Fcheckout&version=2"), 200)["object"]["enabled"],
+            false
+        );
+        for (body, status, reason) in [
+            (r#"{"enabled": {"gate/none": true}}"#, 404, "unknown-object"),
+            (r#"{"enabled": {"checkout": true}, "based_on_version": 1}"#, 409, "object-conflict"),
+            (r#"{"put": {"gate/checkout": {}}}"#, 400, "invalid-document"),
+        ] {
+            assert_eq!(port.post(OBJECTS, body, status)["reason"], reason);
+        }
+    }
+
+    cluster.meridian(&["rollout", "policy", "set", "default", "--stages", "eu-west", "--bake", "10m"]).ok();
+    let webhook = format!("{ROLLOUT}?action=abort");
+    let alert = |status| {
+        let summary = format!("errors\u{1b}doubled{}", "!".repeat(2_000));
+        let alert = json!({ "status": status, "labels": { "alertname": "Cart" }, "annotations": { "summary": summary } });
+        json!({ "version": "4", "status": status, "alerts": [alert] }).to_string()
+    };
+    for port in &ports {
+        port.post(OBJECTS, r#"{"enabled": {"checkout": true}, "again": true}"#, 200);
+        assert_eq!(port.post(&webhook, &alert("resolved"), 200)["ignored"], "the alert is resolved");
+        let pause = r#"{"action": "pause", "reason": "look"}"#;
+        assert_eq!(port.post(ROLLOUT, pause, 200)["rollout"]["state"], "paused");
+        let rollout = &port.post(&webhook, &alert("firing"), 200)["rollout"];
+        assert_eq!(rollout["state"], "aborted");
+        assert!(rollout["reason"].as_str().unwrap().starts_with("alert Cart: errors doubled!"), "{rollout}");
+        assert_eq!(port.post(&webhook, &alert("firing"), 200)["ignored"], "no rollout is running");
+        assert_eq!(port.post(ROLLOUT, pause, 409)["reason"], "rollout-moved");
+        assert!(port.post(&format!("{ROLLOUT}?action=pause&reason=x"), "text", 200)["ignored"].is_string());
+    }
+}
+
+#[test]
+fn admin_routes_check_role_and_size_before_the_body() {
+    let cluster = shared();
+    let environment = cluster.environment("routes-roles");
+    let create = |role, project| {
+        cluster.meridian(&["operator", "create", "routes", "--role", role, "--project", project]).ok()
+    };
+    for (token, status) in [
+        (String::new(), 401),
+        (cluster.key(&environment), 401),
+        (create("reader", "routes-roles"), 403),
+        (create("publisher", "demo"), 403),
+        (create("publisher", "routes-roles"), 413),
+    ] {
+        let port = Port::new(&cluster.admin["solo"], &token);
+        for route in ["objects", "rollout"] {
+            let headers = [port.1.as_str(), "content-length: 5000000", "expect: 100-continue"];
+            let response =
+                http_exchange(port.0, &format!("POST /{route}/{environment}"), &headers, "").unwrap();
+            assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{response}");
+        }
+    }
+}
+
+#[test]
+fn admin_routes_keep_texts_and_refuse_mistakes() {
+    let cluster = shared();
+    let environment = cluster.environment("routes-texts");
+    let port = Port::new(&cluster.admin["solo"], &cluster.operator_token);
+    let [objects, rollout] = ["objects", "rollout"].map(|route| format!("/{route}/{environment}"));
+    let first = r#"{"format": "json", "put": {"entry/z": {"b": 123456789012345678901, "a": 1.0}, "entry/..": {"enabled": true}}}"#;
+    port.post(&objects, &format!("\u{feff}{first}"), 200);
+    let stored: String = cluster.meridian(&["get", &environment]).ok().split_whitespace().collect();
+    assert_eq!(stored, r#"{"z":{"b":123456789012345678901,"a":1.0},"..":{"enabled":true}}"#);
+    assert_eq!(port.get(&format!("{objects}?after=entry%2F.."), 200)["objects"][0]["id"], "entry/z");
+
+    let off = r#"{"enabled": {"..": false}}"#;
+    for (path, body, named) in [
+        (&format!("{objects}?dryrun"), off, "dryrun"),
+        (&format!("{objects}?dry_run=false"), off, "dry_run"),
+        (&objects, r#"{"enabled": {"..": false}, "dry_run": true}"#, "dry_run"),
+        (&objects, r#"{"enabled": {"..": true, "..": false}}"#, "twice"),
+        (&objects, "enabled=false", "JSON"),
+        (&format!("{rollout}?action=advance&reason=x"), "", "abort or pause"),
+        (&rollout, r#"{"action": "stop", "reason": "x"}"#, "action"),
+        (&rollout, r#"{"action": "abort", "reason": " "}"#, "reason"),
+    ] {
+        let error = &port.post(path, body, 400)["error"];
+        assert!(error.as_str().unwrap().contains(named), "{error}");
+    }
+    assert_eq!(cluster.version(&environment), 1);
+}

@@ -16,6 +16,7 @@ use meridian_proto::raft::{
 use tokio::time::{Instant, timeout};
 use tonic::Status;
 
+use crate::failpoint::uptake_is_lost;
 use crate::handle::Handle;
 use crate::member::NodeStatus;
 use crate::member::daemon::{ActivityHandler, SampledHandler, UptakeHandler};
@@ -111,6 +112,7 @@ impl Handle {
     pub async fn uptake(&self, request: &proto::UptakeRequest) -> Vec<(ListedMember, proto::UptakeResponse)> {
         let responses = self.ask_every_member(UPTAKE_TIMEOUT, |_, client| async move {
             match client {
+                _ if uptake_is_lost() => Err(Status::unavailable("the call is lost")),
                 Some(mut client) => Ok(client.uptake(request.clone()).await?.into_inner()),
                 None => Ok(self.state.daemon.uptake(request.clone()).await),
             }

@@ -8,6 +8,7 @@ use meridian_model::rollout::{GuardMode, Rollout, Signal, Step};
 use meridian_model::{EnvironmentRef, Name, Version};
 use meridian_proto::admin::ServiceLevel;
 use meridian_proto::relay::StreamCounts;
+use meridian_replication::failpoint::planted;
 
 use super::survey::{Answer, Survey, answered, is_new, rejections, sum};
 use crate::config::Slo;
@@ -61,14 +62,14 @@ impl Evidence<'_> {
             }
         }
         let current = survey.of_stage(at, rollout, stage);
-        hold = hold.or_else(|| self.silence(&current));
+        hold = hold.or_else(|| self.silence(&current).filter(|_| !planted("advance-unseen")));
         // These two say that the guards are blind, which does not matter if none of them may act.
         if Signal::ALL.into_iter().any(|signal| signal.reverts() && guards.mode(signal) == GuardMode::On) {
             hold = hold.or_else(|| self.flapping(&begun)).or_else(|| self.untested(&current));
         }
         match hold {
             Some(reason) => Decision::Hold(reason),
-            None if rollout.may_advance(self.ticks) => {
+            None if rollout.may_advance(self.ticks) || planted("advance-unbaked") => {
                 Decision::Propose(Step::Baked { stage }, survey.result(at, rollout, stage))
             }
             None => Decision::Wait,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use meridian_proto::config::{
-    Demand, Freshness, ReportConfigRequest, WatchConfigRequest, WatchConfigResponse,
+    Demand, Freshness, Release, ReportConfigRequest, WatchConfigRequest, WatchConfigResponse,
 };
 use meridian_proto::formats::{CLIENT_ID_METADATA, RECONNECT_METADATA};
 use tokio::time::Instant;
@@ -52,8 +52,8 @@ pub(crate) enum Update {
     /// A message without a new config.
     Heartbeat {
         freshness: Freshness,
-        /// The version that the node last said it serves, on this stream.
-        serves: Option<u64>,
+        /// The release that the node last said it serves, on this stream.
+        serves: Option<Release>,
     },
 }
 
@@ -92,8 +92,8 @@ struct Progress {
     has_heartbeats: bool,
     /// The deadline for the next message.
     due: Option<Instant>,
-    /// The version of the last release that came.
-    serves: Option<u64>,
+    /// The last release that came.
+    serves: Option<Release>,
 }
 
 impl Watch {
@@ -233,7 +233,7 @@ impl Watch {
         let interval = Duration::from_millis(self.message.stamp_interval_ms.into());
         progress.due = progress.has_heartbeats.then(|| Instant::now() + interval * MAX_MISSED_HEARTBEATS);
         if let Some(release) = &message.release {
-            progress.serves = Some(release.version);
+            progress.serves = Some(release.clone());
         }
         self.first_message_timeout = self.stream.caller.attempt_timeout;
         if let Some(release) = message.release.as_ref().filter(|_| !message.patch.is_empty()) {
@@ -252,7 +252,7 @@ impl Watch {
                 self.reporter.applied(held);
             }
         }
-        let (freshness, serves) = (message.freshness.clone(), progress.serves);
+        let (freshness, serves) = (message.freshness.clone(), progress.serves.clone());
         match Config::pushed(message) {
             Some(config) if config.release.version > self.message.since_version => {
                 self.hold(&config);

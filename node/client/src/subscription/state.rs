@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
-use meridian_proto::config::Freshness;
+use meridian_proto::config::{Freshness, Release};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -95,10 +95,13 @@ impl State {
         }
     }
 
-    /// Takes a node's config if it is newer. Saves it before serving it, so that a restart cannot go back.
+    /// Takes a node's config if it is newer, or as new as one from a file. Saves it before serving it, so that
+    /// a restart cannot go back.
     pub(super) async fn offer(&self, config: Config, link: Link, endpoint: Option<&Endpoint>) {
         let _taking = self.taking.lock().await;
-        let is_newer = config.release.version > self.peek().version();
+        let (version, current) = (config.release.version, self.current());
+        let is_newer =
+            version > current.version() || version == current.version() && current.source() != Source::Live;
         if is_newer {
             self.cache_writer.keep(config.clone()).await;
         }
@@ -109,11 +112,11 @@ impl State {
         }
     }
 
-    /// Handles "not modified". A config from a file becomes live only if the node `serves` the same version,
+    /// Handles "not modified". A config from a file becomes live only if the node `serves` the same bytes,
     /// because the node may be lagging.
     pub(super) async fn confirm(
         &self,
-        serves: Option<u64>,
+        serves: Option<&Release>,
         freshness: &Freshness,
         link: Link,
         endpoint: Option<&Endpoint>,
@@ -123,7 +126,7 @@ impl State {
         let current = self.current();
         if let Some(config) = current.config()
             && current.source() != Source::Live
-            && serves == Some(current.version())
+            && serves.is_some_and(|served| served.digest == config.release.digest)
         {
             self.replace(current.next(Source::Live, config.clone()));
         }

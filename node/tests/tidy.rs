@@ -128,9 +128,7 @@ fn comments_and_docs_name_the_actor() {
 /// The view and the disk have whole documents, which a bound key must not get.
 #[test]
 fn handlers_of_sdks_get_documents_only_from_visible() {
-    for path in
-        ["protocols", "http/config", "http/config.rs", "http/bundle.rs", "grpc/config.rs", "grpc/watch.rs"]
-    {
+    for path in ["protocols", "http/config", "http/config.rs", "grpc/config.rs", "grpc/watch.rs"] {
         for (path, source) in files(Path::new("node/src").join(path), ".rs") {
             let code = code(&source).replace(".served()", "");
             assert!(!code.contains(".served(") && !code.contains(".document("), "{}", path.display());

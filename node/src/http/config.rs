@@ -30,7 +30,7 @@ use super::{Call, Context, Refusal, catch_up};
 use crate::admission::{BytePermit, Class, MeteredBody};
 use crate::auth::{self, Credential, DeniedError};
 use crate::reads::access::{Access, AccessError, Reader};
-use crate::reads::consistency::Consistency;
+use crate::reads::consistency::{Consistency, Stamp};
 use crate::reads::payloads::Held;
 use crate::reads::visible::Visible;
 use crate::render::coding::Coding;
@@ -194,6 +194,20 @@ impl Context {
         Ok(Reader { environment, holder })
     }
 
+    /// What the reader may see, ready for [`Conditions::newer_tag`].
+    async fn look<'a>(
+        &'a self,
+        reader: &'a Reader,
+        consistency: &Consistency,
+        conditions: &Conditions,
+    ) -> Result<(Visible<'a>, Stamp), AccessError> {
+        let (visible, stamp) = self.access.look(consistency, reader).await?;
+        if conditions.preconditions.has_tags() {
+            visible.make_awaited().await;
+        }
+        Ok((visible, stamp))
+    }
+
     async fn newest(
         &self,
         reader: &Reader,
@@ -203,7 +217,7 @@ impl Context {
         let at = &reader.environment;
         let looked = self.access.admission.deliver_newest(
             &at.project,
-            || self.access.look(consistency, reader),
+            || self.look(reader, consistency, conditions),
             |(visible, _)| match visible
                 .served()
                 .map(|served| (conditions.outcome(visible, &served.release), served))
@@ -348,10 +362,10 @@ impl Conditions {
 
     /// The client's ETag, if it is that of a document that is still on its way to this region.
     fn newer_tag(&self, visible: &Visible<'_>) -> Option<HeaderValue> {
-        if !self.preconditions.has_tags() || visible.is_bound() {
+        if !self.preconditions.has_tags() {
             return None;
         }
-        let digest = visible.awaited()?.digest;
+        let digest = visible.awaited_digest()?;
         HeaderValue::try_from(tag(&digest, self.preconditions.find(&digest, 0)?)).ok()
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use meridian_model::id_list::IdListName;
 use meridian_model::rollout::Staged;
 use meridian_model::state::Directory;
-use meridian_model::{Document, EnvironmentRef, Format, Release, Targets, Version};
+use meridian_model::{Digest, Document, EnvironmentRef, Format, Release, Targets, Version};
 use meridian_replication::reads::catalog::{Served, View};
 use meridian_replication::{ReadError, Replica};
 
@@ -83,6 +83,24 @@ impl<'a> Visible<'a> {
     pub(crate) fn awaited(&self) -> Option<Staged> {
         let staged = self.directory().environment(self.at)?.staged?;
         (self.view.served(self.at)?.release.version == staged.from).then_some(staged)
+    }
+
+    /// The digest of what the reader gets from that rollout. A bound key needs [`Self::make_awaited`] first.
+    pub(crate) fn awaited_digest(&self) -> Option<Digest> {
+        let staged = self.awaited()?;
+        if self.is_bound() { Some(self.at_hand(self.head())?.release().digest) } else { Some(staged.digest) }
+    }
+
+    /// An edge cannot make that payload, because it lacks the document.
+    pub(crate) async fn make_awaited(&self) {
+        if self.is_bound() && self.awaited().is_some() {
+            // The served release must not depend on the next one.
+            let _ = self.kept(self.head()).await;
+        }
+    }
+
+    fn head(&self) -> Version {
+        self.directory().environment(self.at).map_or(0, |environment| environment.head)
     }
 
     pub(crate) fn served_as(&self, format: Format) -> Option<&Arc<Served>> {

@@ -50,7 +50,7 @@ impl Context {
         from: Option<SocketAddr>,
     ) -> Result<(), Refusal> {
         let feed = LongPollFeed { conditions: conditions.clone() };
-        if conditions.has_update(&self.access.look(consistency, reader).await?.0) {
+        if conditions.has_update(&self.look(reader, consistency, conditions).await?.0) {
             return Ok(());
         }
         let open = self.open(reader, from)?;

@@ -5,6 +5,8 @@ use std::net::SocketAddr;
 use aws_lc_rs::hmac;
 use meridian::commands::bundle::{self, Command};
 use meridian_client::bundle::Bundle;
+use meridian_client::subscription::Source;
+use meridian_client::{Client, Options};
 use meridian_model::row::RowKey;
 use meridian_model::{Digest, KeyHash};
 use meridian_proto::admin::*;
@@ -339,4 +341,39 @@ async fn bundle_of_bound_key_signs_payload() {
     assert_payload(config.document);
     assert_eq!(Some(config.release), node.read(WEB).await.unwrap().release);
     cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn subscription_replaces_cache_file_of_other_key() {
+    let (node, directory) = (start().await, tempfile::tempdir().unwrap());
+    for key in [KEY, WEB, KEY] {
+        let mut options = Options::new([format!("http://{}", node.address).parse().unwrap()]);
+        options.token = Some(key.into());
+        let builder = Client::new(options).unwrap().subscribe("shop", "live").wait(PATIENCE);
+        let (subscription, source) = builder.cache_file(directory.path().join("cache")).init().await;
+        let served = node.read(key).await.unwrap().release.unwrap();
+        assert_eq!((source, subscription.status().digest), (Source::Live, served.digest));
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rollout_neither_shows_nor_takes_back_payload_of_earlier_stage() {
+    let node = start().await;
+    node.add_operator(EDGES, Role::Edge, &[]).await;
+    let canary = Edge::start(&[node.address]);
+    let stages = vec![rollout_policy::Stage { regions: vec!["a".into()] }];
+    let policy = RolloutPolicy { name: "default".into(), stages, bake_ms: 600_000, ..Default::default() };
+    let request = SetRolloutPolicyRequest { policy: Some(policy), force: true, ..Default::default() };
+    node.admin().set_rollout_policy(operator(request)).await.unwrap();
+    node.publish(Format::Statsig, &project(1, 0)).await;
+    until("the canary serves it", async || canary.version().await == 2).await;
+    let (path, bearer) = (format!("{LIVE}/config"), format!("Bearer {WEB}"));
+    let newer = fetch(canary.listen.http, &path).await;
+    let headers = [("authorization", &*bearer), ("if-none-match", newer.header("etag").unwrap())];
+    assert_eq!(get(node.http, &path, &headers).await.status, 304);
+    assert!(newer.body.contains("salt-1") && fetch(node.http, &path).await.body.contains("salt-0"));
+    assert_eq!(fetch(node.http, &format!("{LIVE}/versions/2")).await.status, 404);
+    canary.stop().await;
+    node.stop().await;
 }

@@ -260,3 +260,27 @@ async fn edge_restart_never_serves_older_state() {
     assert!(path.with_extension("damaged").exists());
     member.handle.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn secret_imported_with_other_targets_replaces_its_key_in_one_change() {
+    let (member, dir, hash) = (Member::start().await, tempfile::tempdir().unwrap(), KeyHash::of("secret"));
+    member.apply(Mutation::CreateProject { project: "shop".parse().unwrap() }).await;
+    member.apply(Mutation::CreateEnvironment { environment: at("live") }).await;
+    let (edge, mut receiver) = opened(dir.path());
+    let mut sender = follow(&member.handle, &mut receiver);
+    for targets in [None, meridian_model::Targets::new(["web"]).ok(), None] {
+        let (environment, prefix, label) = (at("live"), String::new(), String::new());
+        let key = Mutation::CreateKey {
+            environment,
+            hash,
+            prefix,
+            label,
+            valid_for_ms: None,
+            targets: targets.clone(),
+        };
+        catch_up(&mut sender, &mut receiver, member.apply(key).await).await;
+        assert_eq!(edge.catalog().view().directory.key(&hash).unwrap().targets, targets);
+        member.apply(Mutation::RevokeKey { id: hash.id() }).await;
+    }
+    member.handle.stop().await;
+}

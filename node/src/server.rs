@@ -188,7 +188,12 @@ async fn run_with(
     let replica = access.replica.clone();
     let saver = counters::Saver::new(
         &config.data_dir,
-        vec![Box::new(levels.clone()), Box::new(last_use), Box::new(events)],
+        vec![
+            Box::new(levels.clone()),
+            Box::new(last_use),
+            Box::new(access.uptake.edges.clone()),
+            Box::new(events),
+        ],
         move || replica.readiness().is_ready().then(|| replica.catalog().view().directory.clone()),
     );
     let (health, streams, admission) =

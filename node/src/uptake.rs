@@ -7,7 +7,7 @@
 //! | `names` | objects for which Statsig SDKs ask |
 //! | `edges` | the same counts from the edges behind this node |
 //!
-//! All of it is in memory, and begins empty after a restart. Fetches are not counted.
+//! The counts begin at 0 after a restart. Fetches are not counted.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ pub(crate) struct Uptake {
     catalog: Arc<Catalog>,
     pub(crate) clients: Arc<clients::Clients>,
     pub(crate) names: names::Names,
-    edges: Mutex<edges::Edges>,
+    pub(crate) edges: Arc<Mutex<edges::Edges>>,
     /// The holds of this node's controller. Responses carry them, so that any member can show them.
     pub(crate) holds: Mutex<Vec<RolloutHold>>,
 }

@@ -19,7 +19,7 @@ use crate::uptake::{churn, covers};
 /// An edge reports once a second, and each edge on the way adds up to a second.
 const EDGE_SILENT_MS: u64 = 4_000;
 
-/// An edge that is silent for this long is gone, unless a stage names its region. No command removes one.
+/// An edge that is silent for this long is gone, unless it is the last node of a region that a stage names.
 const EDGE_GONE_MS: u64 = 600_000;
 
 /// Fits on a screen.
@@ -229,13 +229,18 @@ impl Survey {
         let question = (at.to_string(), version);
         let is_named =
             |region| rollout.is_some_and(|it| it.policy.stage_of(region) < it.policy.stage_count());
-        let mut answers = Vec::new();
-        for node in self.nodes.iter().filter(|node| covers(&node.scope, &question.0)) {
-            if node.edge.is_none() || node.silent_ms < Some(EDGE_GONE_MS) || is_named(&node.region) {
-                answers.push((node, node.versions.get(&question).filter(|_| node.silent_ms.is_none())));
+        let nodes = self.nodes.iter().filter(|node| covers(&node.scope, &question.0));
+        let (gone, mut nodes): (Vec<_>, Vec<_>) =
+            nodes.partition(|node| node.edge.is_some() && node.silent_ms >= Some(EDGE_GONE_MS));
+        for edge in gone {
+            if is_named(&edge.region) && nodes.iter().all(|node| node.region != edge.region) {
+                nodes.push(edge);
             }
         }
-        answers
+        nodes
+            .into_iter()
+            .map(|node| (node, node.versions.get(&question).filter(|_| node.silent_ms.is_none())))
+            .collect()
     }
 
     pub(super) fn of_stage(&self, at: &EnvironmentRef, rollout: &Rollout, stage: u32) -> Vec<Answer<'_>> {

@@ -3,14 +3,18 @@
 //! A node cannot call its edges. It hands them the recent questions, and answers from their next reports.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::sync::Arc;
 use std::time::Duration;
 
+use meridian_model::state::Directory;
 use meridian_model::{Name, Version};
 use meridian_proto::relay::{NodeUptake, UptakeQuestion};
+use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::time::Instant;
 
 use super::covers;
+use crate::counters::Table;
 use crate::millis;
 
 /// Edges answer a question for this long after it was last asked.
@@ -30,7 +34,7 @@ const MAX_BYTES: usize = 4 << 20;
 const ENTRY_BYTES: usize = 256;
 
 #[derive(Default)]
-pub(super) struct Edges {
+pub(crate) struct Edges {
     questions: BTreeMap<(String, Version), Instant>,
     reports: BTreeMap<u64, Report>,
     bytes: usize,
@@ -89,8 +93,7 @@ impl Edges {
         let (asked, mut seen) = (HashSet::<_>::from_iter(questions), BTreeSet::new());
         edges.retain_mut(|edge| {
             edge.versions.retain(|it| it.question.as_ref().is_some_and(|question| asked.contains(question)));
-            let stays =
-                seen.insert((edge.region.clone(), edge.projects.clone())) || edge.age_ms < EDGE_LIFETIME_MS;
+            let stays = seen.insert(group(edge)) || edge.age_ms < EDGE_LIFETIME_MS;
             if !stays {
                 self.remove(edge.id);
             }
@@ -118,5 +121,52 @@ impl Edges {
 
     fn remove(&mut self, id: u64) {
         self.bytes -= self.reports.remove(&id).map_or(0, |report| report.bytes);
+    }
+}
+
+/// `region/project/…`. Edges of one group can stand in for each other.
+fn group(edge: &NodeUptake) -> String {
+    edge.projects.iter().fold(edge.region.clone(), |group, project| group + "/" + project)
+}
+
+/// A row is a group, with the address of one edge. Without it, a restart would turn a region whose edges are
+/// silent into one without nodes, for which a rollout does not wait.
+impl Table for Arc<Mutex<Edges>> {
+    fn name(&self) -> &'static str {
+        "edges"
+    }
+
+    fn revisions(&self) -> Vec<(String, u64)> {
+        self.lock().reports.values().map(|report| (group(&report.edge), 0)).collect()
+    }
+
+    fn encode(&self, key: &str) -> Option<Vec<u8>> {
+        Some(
+            self.lock()
+                .reports
+                .values()
+                .find(|report| group(&report.edge) == key)?
+                .edge
+                .address
+                .clone()
+                .into(),
+        )
+    }
+
+    fn restore(&self, key: &str, value: &[u8]) -> Option<()> {
+        let mut names = key.split('/').map(str::to_owned);
+        self.lock().keep(NodeUptake {
+            id: fastrand::u64(..),
+            region: names.next()?,
+            projects: names.collect(),
+            address: String::from_utf8_lossy(value).into_owned(),
+            age_ms: u64::MAX,
+            ..NodeUptake::default()
+        });
+        Some(())
+    }
+
+    fn prune(&self, _: &str, _: &Directory) -> bool {
+        false
     }
 }

@@ -88,7 +88,7 @@ fn missing_name_holds(cluster: &ManualCluster, edge: &Node) {
 
 #[test]
 fn guards_see_clients_behind_edges_and_hold_on_silence() {
-    let cluster = ManualCluster::seeded(1, "1");
+    let mut cluster = ManualCluster::seeded(1, "1");
     let token = cluster.meridian(&["operator", "create", "edge", "--role", "edge"]).ok();
     let mut near = cluster.edge(0, &cluster.endpoints(), token.trim());
     let mut far = cluster.edge(1, &near.listen.grpc.to_string(), token.trim());
@@ -103,7 +103,10 @@ fn guards_see_clients_behind_edges_and_hold_on_silence() {
     rejection_reverts(&cluster, &far);
     missing_name_holds(&cluster, &far);
     near.kill();
+    // The node remembers the region across a restart.
+    cluster.nodes[0].stop();
+    cluster.nodes[0].start_ready();
     let shop = Environment::new(&cluster, "silent");
     shop.publish(&["kept"], &[]).ok();
-    shop.shows(&["held", "no node of canary"]);
+    shop.shows(&["held", "no node of canary answers"]);
 }

@@ -26,7 +26,7 @@ use super::call::CallContext;
 use super::methods::Method;
 use super::status;
 use crate::admission::BytePermit;
-use crate::reads::watch::Payload;
+use crate::reads::watch::Attachment;
 
 /// The part of a message that all its receivers share: pre-encoded fields, and a last field of type `bytes`
 /// or `string`. The message itself leaves both unset.
@@ -60,7 +60,7 @@ impl SharedFields {
     }
 }
 
-impl Payload for SharedFields {
+impl Attachment for SharedFields {
     fn is_empty(&self) -> bool {
         self.bytes.is_empty()
     }

@@ -3,7 +3,9 @@
 mod change;
 mod derive;
 mod refusals;
+mod repeat;
 mod request;
+mod response;
 mod turns;
 
 use std::sync::Arc;

@@ -2,16 +2,18 @@
 //! that expects that version. A request is done at most once, and as a whole.
 
 use meridian_model::formats::change::{Content, emptied};
-use meridian_model::formats::rule;
-use meridian_model::rollout::{Overrides, Pace, Policy, Rollout, duration_text};
+use meridian_model::formats::{Finding, rule};
+use meridian_model::objects::{Object, Type};
+use meridian_model::rollout::{Overrides, Pace};
 use meridian_model::state::Directory;
-use meridian_model::{Document, Mutation, Outcome, Refusal, Release, Version};
+use meridian_model::{Document, Mutation, Outcome, Refusal, Release};
 use meridian_proto::admin::{ChangeObjectsRequest, ChangeObjectsResponse};
-use meridian_proto::config;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::derive::Bases;
+use super::repeat::is_refusal;
 use super::request::Request;
+use super::response::{describe, goes_on, schedule};
 use crate::grpc::admin::caller::Caller;
 use crate::grpc::admin::change::Change;
 use crate::grpc::admin::review::Review;
@@ -28,9 +30,10 @@ impl Caller {
         // Only the names of rules reach the log.
         let accepted = rule::ALL.iter().filter(|rule| self.accepted.has(rule));
         self.accepted.0 = accepted.filter_map(|rule| rule.rsplit('/').next()).map(str::to_owned).collect();
-        let change = self.change(&request.request_id)?;
+        let request_id = std::mem::take(&mut request.request_id);
         let request = Request::try_from(request)?;
         self.options.overrides.reason.clone_from(&request.reason);
+        let change = self.change(&request_id)?;
         if request.queue == Queue::DryRuns {
             self.await_version(&request.at, request.based_on.unwrap_or(0)).await?;
             return self.attempt(&request, None).await;
@@ -58,12 +61,9 @@ impl Caller {
         let refused = |refusal| status::refusal(&refusal);
         let environment = lookup::environment(directory, at).map_err(refused)?;
         let running = directory.running_rollout(at);
-        let mut policies = directory
-            .policy_of(at)
-            .map(|(_, policy)| policy)
-            .into_iter()
-            .chain(running.map(|found| &found.policy));
-        let is_now = request.is_now || request.only_switches() && policies.any(|policy| policy.switches_now);
+        let switches_now = directory.policy_of(at).is_some_and(|(_, policy)| policy.switches_now)
+            || running.is_some_and(|running| running.policy.switches_now);
+        let is_now = request.is_now || request.only_switches() && switches_now;
         if !is_now {
             directory.must_be_idle(at).map_err(refused)?;
         }
@@ -107,15 +107,10 @@ impl Caller {
             .map_err(refused)?;
         let (message, mut response) = (request.message(&draft), describe(&draft, plan.version));
         // No check stands in the way of a kill switch.
-        if let Some(old) = directory.release(at, environment.head).filter(|_| !request.only_switches()) {
-            let limits = directory.policy_of(at).map(|(_, policy)| policy.limits);
-            let mut findings = self.check_change(request.queue, at, old, &document, limits).await?;
-            if draft.newest.new.objects().is_empty() {
-                let new = Content::of(document.format, draft.newest.new.document());
-                findings.extend(emptied(self.content(request.queue, old).await?, new, &self.accepted));
-            }
-            response.warnings.extend(findings.iter().map(wire::finding));
-            Review { findings, served: None }.check(at)?;
+        if !request.only_switches() {
+            response
+                .warnings
+                .extend(self.check_draft(request, directory, bases, &draft).await?.iter().map(wire::finding));
         }
         if let Some((_, policy)) = &plan.policy {
             schedule(&mut response, policy, 0);
@@ -164,120 +159,29 @@ impl Caller {
         })
     }
 
-    /// The answer to a request that the log has decided. It is the same request if it gives the same documents
-    /// when it is made again on the releases before.
-    async fn first_answer(
+    /// Applies the checks of a publish to each document, and returns the warnings.
+    async fn check_draft(
         &self,
         request: &Request,
-        change: Change<'_>,
-    ) -> Result<Option<ChangeObjectsResponse>, Status> {
-        let reused = || status::refusal(&Refusal::RequestIdReused);
-        let (outcome, revision) = self.outcome(change.id).await?;
-        let (version, time_ms) = match outcome {
-            // A request that changed nothing gets that answer for as long as it is true.
-            None | Some(Outcome::Refused(Refusal::Abandoned)) => return Ok(None),
-            Some(Outcome::Refused(refusal)) => return Err(status::refusal(&refusal)),
-            Some(Outcome::Done | Outcome::IdListChanged { .. }) => return Err(reused()),
-            Some(Outcome::Published { version, time_ms }) => (version, time_ms),
-        };
-        let (view, at) = (self.view()?, &request.at);
-        let directory = &view.directory;
-        let before = |version| directory.releases(at, 0..version).next_back();
-        let made = directory.release(at, version);
-        let twin = before(version)
-            .filter(|twin| twin.follows.is_some() && made.is_some_and(|made| made.message == twin.message));
-        let bases = Bases {
-            newest: before(twin.map_or(version, |twin| twin.version)),
-            settled: twin.and_then(|twin| directory.release(at, twin.follows?)),
-            compared: None,
-        };
-        let oldest = directory.releases(at, 0..Version::MAX).next().map_or(1, |oldest| oldest.version);
-        let mut needed = request
-            .old_versions
-            .iter()
-            .copied()
-            .chain(twin.and_then(|twin| twin.follows))
-            .chain([version - 1]);
-        if oldest > 1 && needed.any(|needed| needed < oldest) {
-            // The history has dropped what the comparison needs.
-            let release = made.map_or(config::Release { version, time_ms, ..Default::default() }, |made| {
-                wire::release(made)
-            });
-            return Ok(Some(ChangeObjectsResponse {
-                release: Some(release),
-                revision,
-                newest_version: version,
-                ..Default::default()
-            }));
-        }
-        let made = made.filter(|made| made.time_ms == time_ms).ok_or_else(reused)?;
-        let draft = self
-            .derive(request, directory, bases)
-            .await
-            .map_err(|error| if is_refusal(&error) { reused() } else { error })?;
-        if !draft
-            .documents()
-            .map(|edited| edited.document.digest)
-            .eq(twin.into_iter().chain([made]).map(|made| made.digest))
-        {
-            return Err(reused());
-        }
-        let mut response = describe(&draft, version);
-        match directory.running_rollout(at).filter(|running| running.covers(version)) {
-            Some(running) if twin.is_some() => response.rollout = goes_on(running, version, directory),
-            Some(running) => {
-                let baked_s = u64::from(running.stage() - 1) * running.policy.bake_s
-                    + running.baked_s(directory.ticks());
-                schedule(&mut response, &running.policy, baked_s);
+        directory: &Directory,
+        bases: Bases<'_>,
+        draft: &Draft,
+    ) -> Result<Vec<Finding>, Status> {
+        let Request { at, queue, .. } = request;
+        let limits = directory.policy_of(at).map(|(_, policy)| policy.limits);
+        let mut review = Review::default();
+        for (old, edited) in bases.settled.into_iter().chain(bases.newest).zip(draft.documents()) {
+            let mut findings = self.check_change(*queue, at, old, &edited.document, limits).await?;
+            let is_evaluated =
+                |object: &Object| !matches!(object.of_type, Type::Evaluator | Type::Store | Type::Bandit);
+            if !edited.new.objects().iter().any(is_evaluated) {
+                findings.extend(emptied(self.content(*queue, old).await?, Content::Empty, &self.accepted));
             }
-            None => {}
+            for finding in findings.iter_mut().filter(|_| draft.settled.is_some()) {
+                finding.message = format!("in version {} {}", old.version, finding.message);
+            }
+            review.findings.extend(findings);
         }
-        let was_last_stage = directory.rollout_of(at, version).is_some_and(|rollout| {
-            rollout.is_last_stage() && rollout.stages.last().is_some_and(|last| last.began_at_ms <= time_ms)
-        });
-        let release = wire::release(twin.filter(|_| !was_last_stage).unwrap_or(made));
-        Ok(Some(ChangeObjectsResponse { release: Some(release), revision, ..response }))
+        review.check(at).map(|()| review.findings)
     }
-}
-
-/// Whether a status judges the request, and not the condition of the cluster.
-fn is_refusal(status: &Status) -> bool {
-    matches!(status.code(), Code::InvalidArgument | Code::NotFound | Code::FailedPrecondition)
-}
-
-fn describe(draft: &Draft, newest_version: Version) -> ChangeObjectsResponse {
-    ChangeObjectsResponse {
-        changed: draft.changed.clone(),
-        warnings: draft.warnings.iter().map(wire::finding).collect(),
-        diff: draft.diff.clone(),
-        targets: draft.targets.clone(),
-        newest_version,
-        ..Default::default()
-    }
-}
-
-/// Tells when all regions have a change that follows a policy, whose stages have baked `baked_s` in all.
-fn schedule(response: &mut ChangeObjectsResponse, policy: &Policy, baked_s: u64) {
-    let left_s = |stages| (u64::from(stages) * policy.bake_s).saturating_sub(baked_s);
-    let everywhere_s = left_s(policy.stage_count() - 1);
-    (response.everywhere_in_ms, response.blocks_for_ms) =
-        (everywhere_s * 1_000, left_s(policy.stage_count()) * 1_000);
-    let first: Vec<_> = policy.regions(1).iter().map(|region| region.as_str()).collect();
-    let when = if policy.confirm {
-        "after an operator has advanced each stage".to_owned()
-    } else {
-        format!("in {}", duration_text(everywhere_s))
-    };
-    response.rollout = format!("{} now, all regions {when}", first.join("+"));
-}
-
-fn goes_on(rollout: &Rollout, newest: Version, directory: &Directory) -> String {
-    let (baked_s, bake_s) = (rollout.baked_s(directory.ticks()), rollout.policy.bake_s);
-    let baked = if bake_s < 120 {
-        format!("{baked_s} of {bake_s} s")
-    } else {
-        format!("{} of {} min", baked_s / 60, bake_s / 60)
-    };
-    let (version, stage, stages) = (rollout.version, rollout.stage(), rollout.policy.stage_count());
-    format!("the rollout of {version} goes on with it as {newest}, stage {stage} of {stages}, {baked} baked")
 }

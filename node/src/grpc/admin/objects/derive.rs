@@ -120,7 +120,6 @@ impl Caller {
             Some(index) => index,
             None => {
                 let (turn, document) = (self.turn(queue).await?, self.stored_document(release).await?);
-                let keys = Keys::of(directory, &request.at);
                 run(turn, move || Ok(objects.make_index(&document)?)).await?
             }
         };

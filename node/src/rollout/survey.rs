@@ -281,7 +281,7 @@ impl Survey {
 
 /// Whether a version has the untested document. Each switch makes one version without it, and then one with it.
 pub(super) fn is_new(rollout: &Rollout, version: Version) -> bool {
-    rollout.covers(version) && (rollout.newest - version).is_multiple_of(2)
+    version == rollout.version || (rollout.covers(version) && (rollout.newest - version).is_multiple_of(2))
 }
 
 pub(super) fn answered<'a>(answers: &[Answer<'a>]) -> impl Iterator<Item = &'a VersionUptake> {

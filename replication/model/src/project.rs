@@ -70,7 +70,7 @@ impl Environment {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServedPointer {
     /// The version for regions that are not in `by_region`. 0 before the first publish.
-    pub(crate) everywhere: Version,
+    pub everywhere: Version,
     pub(crate) by_region: BTreeMap<Name, Version>,
 }
 

@@ -18,8 +18,8 @@ use crate::types::EncodedCommand;
 /// How often the leader commits its clock. The `fresh_as_of` of a response is older by up to this.
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A tick that takes longer to commit is late. A stage is shorter than its bake time by at most this.
-const PROMPT_COMMIT: Duration = Duration::from_millis(500);
+/// The least time from the commit of a tick to the next tick. A stage can be short by the rest of a second.
+const MIN_TICK_GAP: Duration = Duration::from_millis(500);
 
 /// Longer than a slow commit. It ends the wait for entries that another leader has removed.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -36,20 +36,21 @@ pub(crate) async fn run(cluster: Arc<Coordinator>) {
     let _: ((), ()) = join(comparing, commit_ticks(&cluster)).await;
 }
 
-/// From state version 3 on, ticks measure bake times. So they must not pile up without a majority and commit
+/// With a rollout policy, ticks measure bake times. So they must not pile up without a majority and commit
 /// together, or closely follow a late tick or one of the previous leader.
 async fn commit_ticks(cluster: &Arc<Coordinator>) {
     let last_tick = || cluster.catalog.view().tallied.map(|(index, _)| index);
     let (mut interval, mut held_since) = (ticker(TICK_INTERVAL), None);
-    let (mut seen, mut was_prompt) = (None, false);
+    let (mut seen, mut was_committed) = (None, false);
     loop {
         let mut due = interval.tick().await;
         let seen_before = std::mem::replace(&mut seen, last_tick());
         if !cluster.raft.is_leader() {
-            (held_since, was_prompt) = (None, false);
+            (held_since, was_committed) = (None, false);
             continue;
         }
-        if !was_prompt && cluster.state_version() >= 3 {
+        let measures = cluster.catalog.view().directory.policies().next().is_some();
+        if measures && !was_committed {
             let is_applied = apply_own_log(cluster, due + APPLY_TIMEOUT).await.is_some();
             interval.reset();
             (due, seen) = (Instant::now(), last_tick());
@@ -61,7 +62,10 @@ async fn commit_ticks(cluster: &Arc<Coordinator>) {
         let tick = wire::encode_command(&Command::by_cluster("", Mutation::Tick, time_ms));
         // A failed tick is not repeated, because the next one replaces it.
         let written = timeout(TICK_INTERVAL, cluster.raft.client_write(EncodedCommand(tick))).await;
-        was_prompt = matches!(written, Ok(Ok(_))) && due.elapsed() <= PROMPT_COMMIT;
+        was_committed = matches!(written, Ok(Ok(_)));
+        if measures && due.elapsed() + MIN_TICK_GAP > TICK_INTERVAL {
+            interval.reset_after(MIN_TICK_GAP);
+        }
     }
 }
 

@@ -85,10 +85,6 @@ impl Signal {
         }
     }
 
-    pub fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|signal| signal.as_str() == name)
-    }
-
     /// Whether the signal reverts a rollout. The others hold it.
     pub const fn reverts(self) -> bool {
         matches!(self, Self::CrashLoop | Self::Rejected)
@@ -121,10 +117,6 @@ impl GuardMode {
             Self::Watch => "watch",
             Self::Off => "off",
         }
-    }
-
-    pub fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|mode| mode.as_str() == name)
     }
 }
 

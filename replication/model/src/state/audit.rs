@@ -231,6 +231,12 @@ impl State {
                 (action::ROLLOUT_VERDICT, format!("would have been {verb} by {signal}"))
             }
         };
+        let reason = match step {
+            Step::Revert(signal) | Step::Verdict(signal) => {
+                reason.strip_prefix(&format!("{signal}: ")).unwrap_or(reason)
+            }
+            _ => reason,
+        };
         self.about_release(action, environment, joined([&format!("version {version}"), &what, reason]))
     }
 

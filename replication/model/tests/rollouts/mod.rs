@@ -131,6 +131,7 @@ fn rollout_follows_its_transitions() {
         ("B abort B:again advance advance advance C:now B", "6B 5C 5C baking"),
         ("B advance C:replace", "4C 3A 3A baking"),
         ("B C:replace B:replace", "6B 5A 5A baking"),
+        ("B A:replace", "4A 4A 4A aborted"),
         ("B C:now", "3C 3C 3C superseded"),
         ("B 0", "3A 3A 3A aborted"),
         ("B 1", "3A 3A 3A superseded"),
@@ -148,6 +149,7 @@ fn rollout_follows_its_transitions() {
         ("B b:a advance advance advance back back", "6A 6A 6A done"),
         ("B:now C:now B abort back", "6A 6A 6A aborted"),
         // A restore skips to version 500.
+        ("restore A", "500A 500A 500A none"),
         ("B restore", "2B 1A 1A paused"),
         ("B .. restore resume . baked", "2B 2B 1A baking"),
         ("B restore abort", "500A 500A 500A aborted"),

@@ -215,6 +215,11 @@ fn switch_during_rollout_reaches_all_regions_and_survives_abort() {
         "in the last stage all regions serve the newest"
     );
     serve(document(true, true), document(true, true));
+
+    live.run("rollout advance", "--reason fine").ok();
+    live.set(json!({"entry/a": {"rules": [1]}}), "--merge").ok();
+    live.set(json!({"entry/a": {"rules": [1, 2]}}), "--merge --now --reason list").fails(4, &["entry/a"]);
+    live.set(json!({"entry/a": {"limit": 2}}), "--merge --now --reason field").ok();
 }
 
 /// In each round, writers of their own objects and rivals for one object start at once. The leader dies after a

@@ -7,7 +7,7 @@ mod slow_walk;
 use meridian_model::Format;
 use meridian_model::bounds::{MAX_OBJECTS, MAX_REFERENCES};
 use meridian_model::formats::Options;
-use meridian_model::objects::{Change, Index, ObjectError, TooManyObjects, check, edit};
+use meridian_model::objects::{Change, Index, ObjectError, TooManyObjects, check, edit, effect};
 use serde_json::{Value, json};
 
 fn apply(format: Format, document: &str, id: &str, change: Change) -> Result<String, ObjectError> {
@@ -79,7 +79,35 @@ fn document_past_a_bound_has_no_index() {
         "override_rules": {"r": {"conditions": vec!["c"; 1_001]}},
         "overrides": {"g": [{"rules": vec![json!({"rule_name": "r"}); MAX_REFERENCES / 1_000]}]},
     });
-    for (format, document) in [(Format::Json, entries), (Format::Statsig, overrides)] {
+    let deep =
+        (0..100).fold(json!(vec![json!({"$ref": "e"}); 6_000]), |rule, _| json!({"k".repeat(60): rule}));
+    let long_paths = json!({"$evaluators": {"e": deep}});
+    for (format, document) in
+        [(Format::Json, entries), (Format::Flagd, long_paths), (Format::Statsig, overrides)]
+    {
         assert_eq!(Index::new(format, document.to_string().into()).err(), Some(TooManyObjects));
     }
+}
+
+#[test]
+fn overrides_and_lists_of_gates_keep_their_objects() {
+    let project = r#"{
+        "feature_gates": {"a": {"enabled": true, "defaultValue": false}, "b": {"rules": [{"conditions": ["c"]}]}, "s": {}},
+        "condition_map": {"c": {"type": "MULTI_FAIL_GATE", "targetValue": ["b", "s"]}},
+        "overrides": {"a": [{"new_config_name": "b"}]}}"#;
+    for id in ["gate/a", "gate/b", "gate/s"] {
+        assert!(
+            matches!(
+                apply(Format::Statsig, project, id, Change::Delete),
+                Err(ObjectError::Referenced { .. })
+            ),
+            "{id}"
+        );
+    }
+    let [on, off] = ["true", "false"]
+        .map(|state| Index::new(Format::Statsig, project.replace("true", state).into()).unwrap());
+    assert_eq!(
+        effect(&on, &off, "gate/a"),
+        "all users get false, except where an override gives them gate/b"
+    );
 }

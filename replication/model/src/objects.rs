@@ -19,7 +19,7 @@ pub use check::{check, effect};
 pub use edit::{Change, edit, resolve};
 pub use error::{ObjectError, TooManyObjects};
 pub use index::Index;
-pub use text::{Shown, canonical};
+pub use text::Shown;
 
 pub use crate::formats::graph::{Connection, Id, REST, Type};
 use crate::ids::Digest;

@@ -52,7 +52,13 @@ fn statsig(project: &Value) -> Vec<Found> {
                 }
             }
             for (field, value) in members(&spec["parameters"]).flat_map(|(_, parameter)| members(parameter)) {
-                let to = if field == "experiment_name" { "config" } else { field.trim_end_matches("_name") };
+                let to = match field {
+                    "experiment_name" if project["cmab_configs"][value.as_str().unwrap()].is_object() => {
+                        "bandit"
+                    }
+                    "experiment_name" => "config",
+                    _ => field.trim_end_matches("_name"),
+                };
                 ends.push(("reads", to, filled(value)));
             }
             ends.push((

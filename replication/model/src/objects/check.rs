@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::scan::is_rest;
 use super::text::{Layout, entries};
 use super::{Change, Connection, Id, Index, Object, ObjectError, REST, Reference, Shown, Type};
+use crate::document::Format;
 use crate::formats::json::Node;
 use crate::formats::path::Path;
 use crate::formats::statsig::project::CONDITIONS;
@@ -44,7 +45,8 @@ pub fn check(
     let written: Vec<&str> = written.map(|(id, _)| &**id).collect();
     let mut warnings = Vec::new();
     if !written.is_empty() {
-        refuse_dangling(&new.newly_dangling(old).collect::<Vec<_>>())?;
+        let overrides = left_overrides(&new, &written);
+        refuse_dangling(&new.newly_dangling(old).chain(&overrides).collect::<Vec<_>>())?;
         let scope = Scope::new(old, &new, &written);
         warnings = validate(&|path| scope.has(path))?;
     }
@@ -71,13 +73,33 @@ pub fn effect(old: &Index, new: &Index, id: &str) -> String {
                     && new.get(&reference.to).is_some_and(|gate| &*gate.kind == "holdout")
             });
             let users = if has_holdout { "all users outside of its holdouts" } else { "all users" };
-            format!("{users} get {}", Shown(&Layout::default().write(default_value(new, after))))
+            // SDKs apply an override before they look at the switch.
+            let replaced =
+                new.references_from(id).iter().find(|found| found.connection == Connection::ReplacedBy);
+            let exception = replaced
+                .map(|found| format!(", except where an override gives them {}", Shown(&found.to)))
+                .unwrap_or_default();
+            format!("{users} get {}{exception}", Shown(&Layout::default().write(default_value(new, after))))
         }
     }
 }
 
 fn default_value<'a>(index: &'a Index, object: &Object) -> &'a str {
     Node::of(index.source(object)).member("defaultValue").map_or("null", Node::text)
+}
+
+/// The entries of `overrides` whose objects were deleted. SDKs would go on applying them.
+fn left_overrides(new: &Index, written: &[&str]) -> Vec<Reference> {
+    let rest = new.get(REST).filter(|_| new.format() == Format::Statsig);
+    let overrides = rest.and_then(|rest| Node::of(new.source(rest)).member("overrides"));
+    let names: HashSet<_> = overrides.into_iter().flat_map(Node::members).map(|(name, _)| name).collect();
+    let is_gone = |name| Type::NAMED.iter().all(|of_type| new.get(&of_type.id(name)).is_none());
+    let left = written.iter().filter_map(|id| {
+        let (_, name) = Type::split(id).filter(|(_, name)| names.contains(*name) && is_gone(*name))?;
+        let path = Path::Root.key("overrides").key(name).to_string().into();
+        Some(Reference { from: REST.into(), connection: Connection::Reads, to: (*id).into(), path })
+    });
+    left.collect()
 }
 
 fn refuse_dangling(dangling: &[&Reference]) -> Result<(), ObjectError> {

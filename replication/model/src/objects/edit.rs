@@ -90,6 +90,10 @@ pub fn edit(index: &Index, changes: &[(Id, Change)]) -> Result<Bytes, ObjectErro
         conditions.count(of_type, new.as_deref(), 1);
         if let Some(map) = of_type.map() {
             if of_type == Type::Flag && find(&parts, map).is_some_and(|flags| flags.kind() == Kind::Array) {
+                let given = new.as_deref().and_then(|flag| Node::of(flag).member("key")?.string());
+                if given.is_some_and(|key| key != name) {
+                    return impossible("its `key` names another flag: change the id too, or leave `key` out");
+                }
                 let key = format!(r#"{{"key":{}}}"#, quoted(name));
                 new = new.map(|flag| inner.merge(Some(Node::of(&flag)), Node::of(&key)));
             }

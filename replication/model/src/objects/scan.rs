@@ -3,11 +3,13 @@
 
 use std::borrow::Cow;
 use std::collections::HashMap;
+use std::fmt::Display;
 use std::ops::Range;
+use std::sync::Arc;
 
 use sha2::{Digest as _, Sha256};
 
-use super::text::{entries, rewrite};
+use super::text::{canonical, entries, rewrite};
 use super::{Connection, Id, Object, REST, Reference, TooManyObjects, Type};
 use crate::bounds::{MAX_OBJECTS, MAX_REFERENCES};
 use crate::document::Format;
@@ -20,6 +22,9 @@ use crate::ids::Digest;
 /// Statsig's entities are single words. A longer one would inflate every list.
 const MAX_KIND_BYTES: usize = 64;
 
+/// All paths together. Real ones have under 100 bytes, but one in a deeply nested rule can have kilobytes.
+const MAX_PATH_BYTES: usize = 32 << 20;
+
 type Members<'a> = [(Cow<'a, str>, Node<'a>)];
 
 /// An entry of Statsig's `condition_map`.
@@ -29,12 +34,13 @@ pub(super) struct Condition {
     pub(super) digest: Digest,
     /// How many places name it.
     pub(super) uses: usize,
-    link: Option<(Connection, Id)>,
+    links: Arc<[(Connection, Id)]>,
 }
 
 #[derive(Default)]
 pub(super) struct Scan<'a> {
     document: &'a [u8],
+    path_bytes: usize,
     pub(super) objects: Vec<Object>,
     pub(super) references: Vec<Reference>,
     pub(super) conditions: HashMap<Box<str>, Condition>,
@@ -92,9 +98,10 @@ impl<'a> Scan<'a> {
 
     fn statsig(&mut self, project: &Project<'a>) -> Result<(), TooManyObjects> {
         for (key, node) in project.part(CONDITIONS) {
-            let link = Link::of_condition(node).map(|(link, _)| (link.connection, link.to.id(&link.name)));
+            let links =
+                Link::of_condition(node).map(|(link, _)| (link.connection, link.to.id(&link.name))).collect();
             let (span, digest) = (node.span_in(self.document), Digest::of(node.text().as_bytes()));
-            self.conditions.insert(key.into(), Condition { span, digest, uses: 0, link });
+            self.conditions.insert(key.into(), Condition { span, digest, uses: 0, links });
         }
         for &of_type in Type::of_format(Format::Statsig) {
             let map = of_type.map().unwrap_or_default();
@@ -131,16 +138,11 @@ impl<'a> Scan<'a> {
     /// The references in an override rule are those of each object that it overrides.
     fn override_rules(&mut self, project: &Project<'a>) -> Result<(), TooManyObjects> {
         let mut by_rule = HashMap::new();
-        let mut count = 0;
         for (name, rule) in project.part(OVERRIDE_RULES) {
             let (first, mut digest) = (self.references.len(), Sha256::new());
             self.rule(&REST.into(), Rule::new(rule), &Path::Root.key(OVERRIDE_RULES).key(name), &mut digest);
             self.rest_digest.update(digest.finalize());
             self.check_bounds()?;
-            count += self.references.len() - first;
-            if count > MAX_REFERENCES {
-                return Err(TooManyObjects);
-            }
             by_rule.insert(name, self.references.split_off(first));
         }
         project.override_rules(|name, rule, _| {
@@ -150,10 +152,12 @@ impl<'a> Scan<'a> {
                 project.types_of(name).collect()
             };
             for from in owners.into_iter().map(|of_type| of_type.id(name)) {
-                let room = MAX_REFERENCES + 1 - self.references.len();
-                let shared = by_rule.get(&*rule).into_iter().flatten().take(room);
-                self.references
-                    .extend(shared.map(|shared| Reference { from: from.clone(), ..shared.clone() }));
+                for shared in by_rule.get(&*rule).into_iter().flatten() {
+                    if self.check_bounds().is_err() {
+                        return;
+                    }
+                    self.refer(&from, shared.connection, shared.to.clone(), &shared.path);
+                }
             }
         });
         Ok(())
@@ -166,8 +170,11 @@ impl<'a> Scan<'a> {
             };
             condition.uses += 1;
             digest.update(condition.digest.0);
-            if let Some((connection, to)) = condition.link.clone() {
-                self.refer(from, connection, to, &path.key("conditions").index(index));
+            for (connection, to) in condition.links.clone().iter() {
+                if self.check_bounds().is_err() {
+                    return;
+                }
+                self.refer(from, *connection, to.clone(), &path.key("conditions").index(index));
             }
         }
         if let Some(link) = rule.delegate {
@@ -191,8 +198,10 @@ impl<'a> Scan<'a> {
                 if of_type == Type::Evaluator {
                     Expression::of(node).references(&path, &mut uses);
                 } else {
-                    if let Some(targeting) = find(&members, "targeting") {
-                        Expression::of(targeting).references(&path.key("targeting"), &mut uses);
+                    for (key, part) in
+                        members.iter().filter(|(key, _)| key == "targeting" || key == "variants")
+                    {
+                        Expression::of(*part).references(&path.key(key), &mut uses);
                     }
                     if let Some((to, owner)) =
                         target(&members).map(|to| (to, path)).or_else(|| of_set.clone())
@@ -225,7 +234,7 @@ impl<'a> Scan<'a> {
         let enabled = switch(of_type).and_then(|(key, states)| {
             let state =
                 find(members, key).filter(|state| matches!(state.kind(), Kind::Bool | Kind::String))?;
-            let state = super::canonical(state.text());
+            let state = canonical(state.text());
             states.contains(&&*state).then(|| state == states[1])
         });
         let kind = entity.as_deref().unwrap_or(of_type.as_str()).into();
@@ -238,20 +247,19 @@ impl<'a> Scan<'a> {
         self.rest_digest.update(value.0);
     }
 
-    /// Stops at one more than the bound, which [`Self::check_bounds`] then reports.
-    fn refer(&mut self, from: &Id, connection: Connection, to: Id, path: &Path<'_>) {
-        if self.references.len() <= MAX_REFERENCES {
-            self.references.push(Reference {
-                from: from.clone(),
-                connection,
-                to,
-                path: path.to_string().into(),
-            });
+    /// Stops past a bound, which [`Self::check_bounds`] then reports.
+    fn refer(&mut self, from: &Id, connection: Connection, to: Id, path: &dyn Display) {
+        if self.check_bounds().is_ok() {
+            let path = path.to_string().into_boxed_str();
+            self.path_bytes += path.len();
+            self.references.push(Reference { from: from.clone(), connection, to, path });
         }
     }
 
     fn check_bounds(&self) -> Result<(), TooManyObjects> {
-        let fits = self.objects.len() <= MAX_OBJECTS && self.references.len() <= MAX_REFERENCES;
+        let fits = self.objects.len() <= MAX_OBJECTS
+            && self.references.len() <= MAX_REFERENCES
+            && self.path_bytes <= MAX_PATH_BYTES;
         if fits { Ok(()) } else { Err(TooManyObjects) }
     }
 }

@@ -13,6 +13,9 @@ const MAX_INDENT_BYTES: usize = 64;
 /// Indentation makes real documents up to three times as long. Text that would grow more stays on one line.
 const MAX_GROWTH: usize = 8;
 
+/// Deeper values are compared as text, because each level reads its text again.
+const MAX_COMPARED_DEPTH: usize = 16;
+
 /// An id or a value in a message: cut short, with control characters and direction marks escaped.
 pub struct Shown<'a>(pub &'a str);
 
@@ -29,19 +32,23 @@ impl fmt::Display for Shown<'_> {
 }
 
 /// JSON with sorted keys, uniform escapes and no whitespace. Equal values have the same one.
-pub fn canonical(json: &str) -> String {
-    let node = Node::of(json);
+pub(super) fn canonical(json: &str) -> String {
+    canonical_at(Node::of(json), 0)
+}
+
+fn canonical_at(node: Node<'_>, depth: usize) -> String {
     match node.kind() {
+        _ if depth == MAX_COMPARED_DEPTH => Layout::default().write(node.text()),
         Kind::Object => {
             let member = |(key, value): (Cow<'_, str>, Node<'_>)| {
-                format!("{}:{}", quoted(&key), canonical(value.text()))
+                format!("{}:{}", quoted(&key), canonical_at(value, depth + 1))
             };
             let mut members: Vec<_> = node.members().into_iter().map(member).collect();
             members.sort_unstable();
             format!("{{{}}}", members.join(","))
         }
         Kind::Array => {
-            let items: Vec<_> = node.items().into_iter().map(|item| canonical(item.text())).collect();
+            let items: Vec<_> = node.items().into_iter().map(|item| canonical_at(item, depth + 1)).collect();
             format!("[{}]", items.join(","))
         }
         Kind::String => quoted(&node.string().unwrap_or_default()),
@@ -197,6 +204,10 @@ impl<'a> Layout<'a> {
         let Some(old) = old.filter(|old| old.kind() == new.kind()) else { return self.write(new.text()) };
         match new.kind() {
             _ if old.text() == new.text() => old.text().to_owned(),
+            _ if self.depth >= MAX_COMPARED_DEPTH => {
+                let [was, is] = [old, new].map(|value| Self::default().write(value.text()));
+                if was == is { old.text().to_owned() } else { self.write(&is) }
+            }
             Kind::Object => {
                 let mut others: HashMap<_, _> = old.members().into_iter().collect();
                 let mut values = Vec::new();
@@ -207,8 +218,11 @@ impl<'a> Layout<'a> {
                 values.extend(others.into_keys().map(|key| (key, None)));
                 self.set(old, &values)
             }
-            Kind::Array if old.items().len() == new.items().len() => {
-                let pairs = old.items().into_iter().zip(new.items());
+            Kind::Array
+                if let (was, is) = (old.items(), new.items())
+                    && was.len() == is.len() =>
+            {
+                let pairs = was.into_iter().zip(is);
                 splice(old.text(), pairs.map(|(old, new)| (old, self.inner().overwrite(Some(old), new))))
             }
             Kind::String if old.string() == new.string() => old.text().to_owned(),

@@ -95,7 +95,7 @@ impl Caller {
         let (document, expect_version) = (draft.newest.document.clone(), Some(environment.head));
         // A kill switch works even if it gives the document of a reverted rollout.
         let again = request.again
-            || request.only_switches() && directory.reverted_with(at, document.digest).is_some();
+            || request.is_kill_switch() && directory.reverted_with(at, document.digest).is_some();
         let overrides = Overrides {
             again,
             accepted: self.accepted.0.clone(),

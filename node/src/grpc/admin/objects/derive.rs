@@ -10,6 +10,7 @@ use meridian_model::objects::{Change, Id, Index};
 use meridian_model::state::Directory;
 use meridian_model::{Release, Version};
 use meridian_proto::admin::object_change;
+use serde_json::Value;
 use tonic::{Code, Status};
 
 use super::refusals;
@@ -86,9 +87,10 @@ impl Caller {
                 let ids: Vec<_> = changes.iter().map(|(id, _)| id).filter(differs).collect();
                 refusals::conflict(&ids, version, compared.is_some())?;
             }
+            let mut until_cancelled = changes.iter().take_while(|_| call.strong_count() > 0);
             if let Some(settled) = &settled
                 && let Some((id, _)) =
-                    changes.iter().find(|(id, change)| is_whole(change) && settled.differs(&newest, id))
+                    until_cancelled.find(|(id, change)| is_untested(id, change, &newest, settled))
             {
                 return Err(refusals::untested(id));
             }
@@ -145,10 +147,28 @@ fn resolve(
     resolved.collect()
 }
 
-fn is_whole(change: &Change) -> bool {
+/// Whether a change may carry text of the document that is being rolled out into all regions.
+fn is_untested(id: &str, change: &Change, newest: &Index, settled: &Index) -> bool {
+    let value = |index: &Index| serde_json::from_str::<Value>(&index.text(index.get(id)?)).ok();
     match change {
+        _ if !settled.differs(newest, id) => false,
         Change::Put(json) => json.trim_ascii() != b"null",
         Change::AsIn(_) => true,
-        Change::Merge(_) | Change::Switch(_) | Change::Delete => false,
+        Change::Merge(json) => match (serde_json::from_slice(json), value(newest), value(settled)) {
+            (Ok(patch), Some(newest), Some(settled)) => replaces_changed_list(&patch, &newest, &settled),
+            _ => false,
+        },
+        Change::Switch(_) | Change::Delete => false,
+    }
+}
+
+/// A merge replaces a list, such as `rules`, as a whole.
+fn replaces_changed_list(patch: &Value, newest: &Value, settled: &Value) -> bool {
+    match patch {
+        Value::Array(items) => !items.is_empty() && newest != settled && patch != settled,
+        Value::Object(members) => {
+            members.iter().any(|(key, patch)| replaces_changed_list(patch, &newest[key], &settled[key]))
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => false,
     }
 }

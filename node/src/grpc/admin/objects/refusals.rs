@@ -72,7 +72,8 @@ pub(super) fn conflict(ids: &[&Id], based_on: Version, is_kept: bool) -> Result<
 /// Refuses a whole object for all regions, because its text may come from the untested document.
 pub(super) fn untested(id: &str) -> Status {
     let text = format!(
-        "the running rollout changes {}, so all of it cannot go to all regions at once: switch it, or merge single fields",
+        "the running rollout changes {}, so neither all of it nor a changed list in it can go to all \
+         regions at once: switch it, or merge single fields",
         Shown(id)
     );
     status::because(Code::FailedPrecondition, reason::ROLLOUT_RUNNING, text)

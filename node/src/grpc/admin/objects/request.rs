@@ -91,6 +91,11 @@ impl Request {
         self.changes.iter().all(|(_, change)| matches!(change, Change::Enabled(_)))
     }
 
+    /// Switching on counts only with `now`, because a job that runs again must not bring a reverted flag back.
+    pub(super) fn is_kill_switch(&self) -> bool {
+        self.changes.iter().all(|(_, change)| matches!(change, Change::Enabled(on) if self.is_now || !on))
+    }
+
     /// What was done, switches first, and then the operator's words: `gate/checkout off: cart is slow`.
     pub(super) fn message(&self, draft: &Draft) -> String {
         let changes = draft.positions.iter().map(|position| &self.changes[*position].1);

@@ -70,7 +70,16 @@ impl<'a> Project<'a> {
     /// Visits the references outside of rules, each with the type and name of the object that refers.
     pub(crate) fn links(&self, mut visit: impl FnMut(Type, &str, Link<'a>, &Path<'_>)) {
         for (from, way, connection, to) in FIELDS {
-            self.names(way, |owner, name, path| visit(from, owner, Link { connection, to, name }, path));
+            self.names(way, |owner, name, path| {
+                // SDKs look for an experiment among the bandits first.
+                let is_bandit = way.ends_with(&["experiment_name"]) && self.has("cmab_configs", &name);
+                visit(
+                    from,
+                    owner,
+                    Link { connection, to: if is_bandit { Type::Bandit } else { to }, name },
+                    path,
+                );
+            });
         }
         for (owner, overrides) in self.part("overrides") {
             for to in self.types_of(owner) {
@@ -96,20 +105,30 @@ impl<'a> Project<'a> {
 }
 
 impl<'a> Link<'a> {
-    /// What a condition refers to, and the member that names it.
-    pub(crate) fn of_condition(condition: Node<'a>) -> Option<(Self, &'static str)> {
+    /// What a condition refers to, and the member that names it. Legacy SDKs ignore the letter case of its type,
+    /// and know types with a list of gates.
+    pub(crate) fn of_condition(condition: Node<'a>) -> impl Iterator<Item = (Self, &'static str)> {
         let members = condition.members();
         let text = |key| find(&members, key).and_then(Node::string).unwrap_or_default();
-        let (connection, to, field) = match (&*text("type"), &*text("operator")) {
-            ("pass_gate", _) => (Connection::Passes, Type::Gate, "targetValue"),
-            ("fail_gate", _) => (Connection::Fails, Type::Gate, "targetValue"),
+        let found = match (&*text("type").to_ascii_lowercase(), &*text("operator")) {
+            ("pass_gate" | "multi_pass_gate", _) => Some((Connection::Passes, Type::Gate, "targetValue")),
+            ("fail_gate" | "multi_fail_gate", _) => Some((Connection::Fails, Type::Gate, "targetValue")),
             ("experiment_group", _) if !text("field").is_empty() => {
-                (Connection::Group, Type::Config, "field")
+                Some((Connection::Group, Type::Config, "field"))
             }
-            (_, "in_segment_list" | "not_in_segment_list") => (Connection::List, Type::List, "targetValue"),
-            _ => return None,
+            (_, "in_segment_list" | "not_in_segment_list") => {
+                Some((Connection::List, Type::List, "targetValue"))
+            }
+            _ => None,
         };
-        Some((Self { connection, to, name: text(field) }, field))
+        found.into_iter().flat_map(move |(connection, to, field)| {
+            let value = find(&members, field).unwrap_or(Node::of("null"));
+            let names =
+                if to == Type::Gate && value.kind() == Kind::Array { value.items() } else { vec![value] };
+            names
+                .into_iter()
+                .map(move |name| (Self { connection, to, name: name.string().unwrap_or_default() }, field))
+        })
     }
 }
 

@@ -87,19 +87,24 @@ fn gate_conditions<'p>(
     gates: &[(&str, Node<'_>)],
     findings: &mut Findings,
 ) -> BTreeMap<&'p str, GateCondition> {
-    let (path, mut found) = (Path::Root.key(CONDITIONS), BTreeMap::new());
-    for (id, condition) in findings.until_cancelled(project.part(CONDITIONS)) {
-        let Some((link, field)) = Link::of_condition(condition) else { continue };
+    let (path, mut found) = (Path::Root.key(CONDITIONS), Vec::new());
+    let links = project.part(CONDITIONS).flat_map(|(id, condition)| {
+        let links = Link::of_condition(condition);
+        links.map(move |(link, field)| (id, condition, link, field))
+    });
+    for (id, condition, link, field) in findings.until_cancelled(links) {
         let path = path.key(id);
         match (link.to, gates.binary_search_by_key(&&*link.name, |(name, _)| name)) {
             (Type::Gate, Ok(gate)) => {
-                found.insert(id, GateCondition { gate, passes: link.connection == Connection::Passes });
+                found.push((id, GateCondition { gate, passes: link.connection == Connection::Passes }));
             }
             (Type::List, _) => check_id_list(condition, &link.name, &path.key(field), findings),
             _ => check_link(project, &link, &path.key(field), findings),
         }
     }
-    found
+    // By address, because a condition with a list of gates repeats its id, which may be long.
+    found.dedup_by_key(|(id, _)| id.as_ptr());
+    found.into_iter().collect()
 }
 
 /// Checks the names in a rule, and returns those of its conditions.

@@ -80,7 +80,7 @@ impl Evidence<'_> {
         let old = streams(begun, |version| self.is_baseline(version));
         streams(begun, |version| is_new(self.rollout, version)).into_iter().find_map(
             |((region, key), new)| {
-                let (early, opened) = (new.ended_early, new.opened.saturating_sub(new.interrupted));
+                let (early, opened) = (new.ended_early, new.opened);
                 let is_exempt =
                     old.get(&(region, key)).is_some_and(|old| is_habit(short_lived(old), old.opened.into()));
                 (is_loop(early.into(), opened.into()) && !is_exempt).then(|| {

@@ -1,9 +1,11 @@
 //! Counts the streams that each SDK key opens, and those that its clients end early.
 //!
 //! A crashed process and a broken link both end a stream. An early end counts as *interrupted* by the network
-//! if its client had reconnected, or if streams of other environments ended early at the same time.
+//! if its client says that it had reconnected. For a client that cannot say so, it counts as interrupted if
+//! other hosts ended streams of other environments early at the same time.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::net::IpAddr;
 use std::time::Duration;
 
 use meridian_model::{EnvironmentRef, Version};
@@ -51,7 +53,9 @@ pub(super) struct Opened {
     pub(super) key: u64,
     pub(super) version: Version,
     pub(super) at: Instant,
-    pub(super) is_reconnect: bool,
+    pub(super) address: Option<IpAddr>,
+    /// `None` for a client without an id.
+    pub(super) is_reconnect: Option<bool>,
 }
 
 #[derive(Default)]
@@ -60,8 +64,10 @@ pub(super) struct Churn {
     keys: BTreeMap<(EnvironmentRef, u64), VecDeque<Bucket>>,
     /// Early ends that are not counted yet, oldest first.
     waiting: VecDeque<(Instant, Opened)>,
-    /// The last early end of each environment, unless it was a habit.
-    disturbed: BTreeMap<EnvironmentRef, Instant>,
+    /// The last early end of each environment that the network may have caused.
+    disturbed: BTreeMap<EnvironmentRef, (Instant, Option<IpAddr>)>,
+    /// The last early end of each host in each environment, for at most [`MAX_WAITING`] of them.
+    hosts: BTreeMap<(EnvironmentRef, Option<IpAddr>), Instant>,
 }
 
 /// The streams of one key that were opened on one version within [`BUCKET`].
@@ -95,8 +101,12 @@ impl Churn {
 
     /// Call [`Self::settle`] first, so that this end does not excuse older ones.
     pub(super) fn ended_early(&mut self, stream: Opened) {
-        if !self.keys.get(&(stream.environment.clone(), stream.key)).is_some_and(has_habit) {
-            self.disturbed.insert(stream.environment.clone(), Instant::now());
+        let is_usual = self.keys.get(&(stream.environment.clone(), stream.key)).is_some_and(has_habit);
+        if !is_usual && stream.is_reconnect != Some(false) {
+            self.disturbed.insert(stream.environment.clone(), (Instant::now(), stream.address));
+        }
+        if self.hosts.len() < MAX_WAITING {
+            self.hosts.insert((stream.environment.clone(), stream.address), Instant::now());
         }
         self.waiting.push_back((Instant::now(), stream));
     }
@@ -111,11 +121,8 @@ impl Churn {
             .is_some_and(|(at, _)| at.elapsed() >= COINCIDENCE || self.waiting.len() >= MAX_WAITING)
             && let Some((at, stream)) = self.waiting.pop_front()
         {
-            let mut others = self
-                .disturbed
-                .iter()
-                .filter(|(other, last)| **last + COINCIDENCE >= at && **other != stream.environment);
-            let is_interrupted = stream.is_reconnect || others.nth(needed - 1).is_some();
+            let is_interrupted =
+                stream.is_reconnect.unwrap_or_else(|| self.coinciding(at, &stream).nth(needed - 1).is_some());
             let Some(bucket) = self.bucket(&stream) else { continue };
             if is_interrupted {
                 bucket.counts.interrupted += 1;
@@ -124,6 +131,19 @@ impl Churn {
                 bucket.counts.ended_early += 1;
             }
         }
+    }
+
+    /// The other environments with an early end around this one. A host that lost streams in both does not
+    /// count, because one crashing service may read both.
+    fn coinciding(&self, at: Instant, stream: &Opened) -> impl Iterator<Item = &EnvironmentRef> {
+        self.disturbed.iter().filter_map(move |(other, (last, host))| {
+            let reads_both = || {
+                self.hosts
+                    .get(&(stream.environment.clone(), *host))
+                    .is_some_and(|own| *own + COINCIDENCE >= *last)
+            };
+            (*last + COINCIDENCE >= at && *other != stream.environment && !reads_both()).then_some(other)
+        })
     }
 
     /// One entry for each key and version.
@@ -142,7 +162,8 @@ impl Churn {
     }
 
     pub(super) fn expire(&mut self) {
-        self.disturbed.retain(|_, at| at.elapsed() < 2 * COINCIDENCE);
+        self.hosts.retain(|_, at| at.elapsed() < 3 * COINCIDENCE);
+        self.disturbed.retain(|_, (at, _)| at.elapsed() < 2 * COINCIDENCE);
         self.keys.retain(|_, buckets| {
             buckets.retain(|bucket| bucket.since.elapsed() < HISTORY);
             !buckets.is_empty()

@@ -112,7 +112,9 @@ impl Clients {
         version: Version,
     ) -> TrackedStream {
         let key = key_of(holder);
-        let opened = Opened { environment: at.clone(), key, version, at: Instant::now(), is_reconnect };
+        let is_reconnect = (id != 0).then_some(is_reconnect);
+        let opened =
+            Opened { environment: at.clone(), key, version, at: Instant::now(), address, is_reconnect };
         // An operator's short look is not a crash.
         let is_judged = matches!(holder, Holder::Key(_));
         let state = &mut *self.state();

@@ -24,8 +24,10 @@ async fn pass(seconds: u64) {
 }
 
 impl Node {
+    /// Each credential has its own host.
     fn open_as(&self, environment: &str, holder: Holder, id: ClientId) -> TrackedStream {
-        let stream = self.0.open(&parse(environment).unwrap(), holder, None, id, 1);
+        let host = Some([10, 0, holder.hash().0[0], holder.hash().0[1]].into());
+        let stream = self.0.open(&parse(environment).unwrap(), holder, host, id, 1);
         stream.sent(1, true, || false);
         stream
     }
@@ -79,6 +81,17 @@ async fn early_end_beside_other_environment_or_after_reconnect_is_interruption()
     pass(15).await;
     drop(node.open(SHOP, 0));
     assert_eq!(node.churn().await, (3, 1, 2, false));
+}
+
+#[tokio::test(start_paused = true)]
+async fn early_end_of_new_process_or_of_service_with_two_environments_is_not_excused() {
+    let node = Node::default();
+    drop((node.open(SHOP, 7), node.open(BLOG, 0)));
+    assert_eq!(node.churn().await, (1, 1, 0, false));
+    drop((node.open(SHOP, 0), node.open(BLOG, 8)));
+    assert_eq!(node.churn().await, (2, 2, 0, false));
+    drop((node.open(SHOP, 0), node.open_as(BLOG, key(SHOP), ClientId::default())));
+    assert_eq!(node.churn().await, (3, 3, 0, false));
 }
 
 #[tokio::test(start_paused = true)]

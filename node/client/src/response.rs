@@ -7,7 +7,7 @@ use meridian_proto::admin::get_outcome_response::State;
 use meridian_proto::admin::{
     Finding, GetOutcomeResponse, GetReleaseResponse, PublishResponse, RollbackResponse,
 };
-use meridian_proto::config::{Freshness, GetConfigResponse, Release, WatchConfigResponse};
+use meridian_proto::config::{Freshness, GetConfigResponse, Release, WatchConfigUpdate};
 
 use crate::Error;
 
@@ -121,7 +121,7 @@ impl TryFrom<GetConfigResponse> for Fetched {
 
 impl Config {
     /// Extracts the config from a stream message; `None` for a "not modified" message.
-    pub(crate) fn pushed(message: WatchConfigResponse) -> Option<Self> {
+    pub(crate) fn pushed(message: WatchConfigUpdate) -> Option<Self> {
         let release = message.release.filter(|_| !message.not_modified)?;
         Some(Self { release, freshness: message.freshness.unwrap_or_default(), document: message.document })
     }

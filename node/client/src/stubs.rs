@@ -1,12 +1,16 @@
 //! The gRPC stubs of an open connection.
 
 use meridian_proto::admin::admin_service_client::AdminServiceClient;
+use meridian_proto::codec::Prost;
 use meridian_proto::config::config_service_client::ConfigServiceClient;
+use meridian_proto::config::{WatchConfigRequest, WatchConfigUpdate};
 use meridian_proto::relay::relay_service_client::RelayServiceClient;
+use tonic::client::Grpc;
 use tonic::codec::CompressionEncoding;
+use tonic::codegen::http::uri::PathAndQuery;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
-use tonic::{Request, Status, Streaming};
+use tonic::{Request, Response, Status, Streaming};
 
 use crate::peer::Connection;
 
@@ -29,6 +33,19 @@ impl Stubs {
         ConfigServiceClient::new(self.connection.channel)
             .accept_compressed(CompressionEncoding::Zstd)
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
+    }
+
+    /// Like the generated call, but decodes the node's requests for reports too.
+    pub(crate) async fn watch_config(
+        self,
+        request: Request<WatchConfigRequest>,
+    ) -> Result<Response<Streaming<WatchConfigUpdate>>, Status> {
+        let mut grpc = Grpc::new(self.connection.channel)
+            .accept_compressed(CompressionEncoding::Zstd)
+            .max_decoding_message_size(MAX_MESSAGE_BYTES);
+        grpc.ready().await.map_err(|error| Status::unknown(format!("Service was not ready: {error}")))?;
+        let path = PathAndQuery::from_static("/meridian.config.v1.ConfigService/WatchConfig");
+        grpc.server_streaming(request, path, Prost::default()).await
     }
 
     pub(crate) fn relay(self) -> RelayServiceClient<Channel> {

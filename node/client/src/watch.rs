@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use meridian_proto::config::{
-    Demand, Freshness, Release, ReportConfigRequest, WatchConfigRequest, WatchConfigResponse,
+    Demand, Freshness, Release, ReportConfigRequest, WatchConfigRequest, WatchConfigUpdate,
 };
 use meridian_proto::formats::{CLIENT_ID_METADATA, RECONNECT_METADATA};
 use tokio::time::Instant;
@@ -66,7 +66,7 @@ pub(crate) enum Update {
 /// - The watch honours retry-after, for one node or, over quota, for all.
 /// - During a rollout it reports each config that it returns as applied. See [`Watch::manual_reports`].
 pub struct Watch {
-    stream: ReconnectingStream<WatchConfigResponse>,
+    stream: ReconnectingStream<WatchConfigUpdate>,
     message: WatchConfigRequest,
     /// Whether the newest document is kept, so that the next one may come as a patch.
     is_patched: bool,
@@ -178,7 +178,7 @@ impl Watch {
             if is_reconnect {
                 request.metadata_mut().insert(RECONNECT_METADATA, MetadataValue::from_static("true"));
             }
-            stubs.config().watch_config(request).await
+            stubs.watch_config(request).await
         };
         let Disconnect { endpoint, why, retry_in } = loop {
             let has_base = self.document.is_some() || self.message.since_version == 0;
@@ -222,7 +222,7 @@ impl Watch {
 
     /// Handles a message; `None` if it is outdated. A failed patch restarts the stream to get the whole
     /// document.
-    fn take(&mut self, mut message: WatchConfigResponse) -> Option<Update> {
+    fn take(&mut self, mut message: WatchConfigUpdate) -> Option<Update> {
         let progress = &mut self.progress;
         let is_heartbeat =
             message.not_modified && progress.has_received && self.message.stamp_interval_ms > 0;

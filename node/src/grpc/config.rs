@@ -8,7 +8,7 @@ use bytes::Bytes;
 use meridian_model::Version;
 use meridian_proto::config::{
     Format, GetConfigRequest, GetConfigResponse, Release, ReportConfigRequest, ReportConfigResponse,
-    WatchConfigRequest, WatchConfigResponse, config_service_server,
+    WatchConfigRequest, WatchConfigUpdate, config_service_server,
 };
 use meridian_replication::failpoint::planted;
 use meridian_replication::reads::catalog::Served;
@@ -169,7 +169,7 @@ struct NativeFeed {
 }
 
 impl Feed for NativeFeed {
-    type Message = WatchConfigResponse;
+    type Message = WatchConfigUpdate;
     type Document = SharedFields;
     type Error = Status;
 
@@ -192,7 +192,7 @@ impl Feed for NativeFeed {
         visible: &Visible<'_>,
         stamp: &Stamp,
         access: &Access,
-    ) -> Result<Option<(WatchConfigResponse, SharedFields)>, Status> {
+    ) -> Result<Option<(WatchConfigUpdate, SharedFields)>, Status> {
         let document = self.document.take();
         let served = visible.served();
         let step = self.position.step(document.as_ref().and(served).map(|served| served.release.version));
@@ -205,15 +205,15 @@ impl Feed for NativeFeed {
             Some(served) => tail.with_fields(encoded_release(served)),
             None => tail,
         };
-        let message = WatchConfigResponse {
+        let message = WatchConfigUpdate {
             freshness: Some(stamp.freshness()),
             not_modified: step == Step::UpToDate,
-            ..WatchConfigResponse::default()
+            ..WatchConfigUpdate::default()
         };
         Ok(Some((message, tail)))
     }
 
-    fn ask_for_report(message: &mut WatchConfigResponse, within_ms: u32) {
+    fn ask_for_report(message: &mut WatchConfigUpdate, within_ms: u32) {
         message.report_within_ms = within_ms;
     }
 
@@ -221,9 +221,9 @@ impl Feed for NativeFeed {
         self.stamp_interval
     }
 
-    fn heartbeat(&self, stamp: &Stamp) -> Option<WatchConfigResponse> {
+    fn heartbeat(&self, stamp: &Stamp) -> Option<WatchConfigUpdate> {
         let freshness = Some(stamp.freshness());
-        Some(WatchConfigResponse { freshness, not_modified: true, ..Default::default() })
+        Some(WatchConfigUpdate { freshness, not_modified: true, ..Default::default() })
     }
 }
 

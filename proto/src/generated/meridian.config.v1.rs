@@ -72,6 +72,21 @@ pub struct WatchConfigResponse {
     /// of `since_version`.
     #[prost(bytes = "bytes", tag = "5")]
     pub patch: ::prost::bytes::Bytes,
+}
+/// A `WatchConfigResponse` as a client that reports decodes it. The two are compatible on the wire. They are
+/// separate, because a new field would break code that constructs the released type.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WatchConfigUpdate {
+    #[prost(message, optional, tag = "1")]
+    pub release: ::core::option::Option<Release>,
+    #[prost(message, optional, tag = "2")]
+    pub freshness: ::core::option::Option<Freshness>,
+    #[prost(bool, tag = "3")]
+    pub not_modified: bool,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub document: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "5")]
+    pub patch: ::prost::bytes::Bytes,
     /// Asks for a `ReportConfig` at a random moment within this time. 0: only a rejection is reported.
     #[prost(uint32, tag = "6")]
     pub report_within_ms: u32,

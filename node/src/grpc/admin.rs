@@ -192,6 +192,8 @@ calls! {
     get_payload(GetPayloadRequest) -> meridian_proto::config::GetConfigResponse:
         |caller, asked| caller.get_payload(asked).await;
     list_keys(ListKeysRequest) -> ListKeysResponse: |caller, asked| caller.list_keys(&asked);
+    list_key_targets(ListKeysRequest) -> ListKeyTargetsResponse:
+        |caller, asked| caller.list_key_targets(&asked);
     revoke_key(RevokeKeyRequest) -> RevokeKeyResponse: |caller, asked| caller.revoke_key(asked).await;
     rotate_key(RotateKeyRequest) -> RotateKeyResponse: |caller, asked| caller.rotate_key(asked).await;
     who_am_i(WhoAmIRequest) -> WhoAmIResponse: |caller, _| Ok(caller.who_am_i());

@@ -41,7 +41,6 @@ pub(super) fn sdk_key(key: &SdkKey) -> admin::SdkKey {
         label: key.label.clone(),
         created_at_ms: key.created_at_ms,
         expires_at_ms: key.expires_at_ms,
-        targets: key.target_names().to_vec(),
     }
 }
 

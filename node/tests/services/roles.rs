@@ -69,6 +69,7 @@ fn table(key_id: &str, operator_id: &str) -> Vec<Row> {
         row!("GetPayload" get_payload Reader Shop GetPayloadRequest { project: shop(), ..Default::default() }),
         row!("ListKeys" list_keys Reader Any ListKeysRequest::default()),
         row!("ListKeys" list_keys Reader Shop ListKeysRequest { project: shop(), environment: live() }),
+        row!("ListKeyTargets" list_key_targets Reader Shop ListKeysRequest { project: shop(), environment: live() }),
         row!("RevokeKey" revoke_key Admin Shop RevokeKeyRequest { id: key(), request_id: id() }),
         row!("RotateKey" rotate_key Admin Shop RotateKeyRequest {
             id: key(), request_id: id(), ..Default::default()

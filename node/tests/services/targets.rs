@@ -247,13 +247,13 @@ async fn targets_survive_rotation_expiry_and_reinstatement() {
     let id = KeyHash::of(WEB).id().to_string();
     let request =
         RotateKeyRequest { id: id.clone(), secret: NEXT.into(), overlap_ms: 1, ..Default::default() };
-    assert_eq!(
-        node.admin().rotate_key(operator(request)).await.unwrap().into_inner().key.unwrap().targets,
-        ["web"]
-    );
+    node.admin().rotate_key(operator(request)).await.unwrap();
     until("the old key expires", async || node.reads(WEB).await == Err(Code::PermissionDenied)).await;
     let request = ReinstateRequest { id, valid_for_ms: Some(3_600_000), ..Default::default() };
     node.admin().reinstate(operator(request)).await.unwrap();
+    let listed =
+        node.admin().list_key_targets(operator(ListKeysRequest::default())).await.unwrap().into_inner();
+    assert_eq!(Vec::from_iter(listed.keys.iter().map(|key| key.targets.join(","))), ["", "web", "web"]);
     for key in [WEB, NEXT] {
         assert_payload(node.read(key).await.unwrap().document);
     }

@@ -1,6 +1,9 @@
 //! Admin calls for target applications.
 
-use meridian_proto::admin::{CreateBoundKeyRequest, CreateKeyRequest, Finding, GetPayloadRequest, SdkKey};
+use meridian_proto::admin::{
+    CreateBoundKeyRequest, CreateKeyRequest, Finding, GetPayloadRequest, KeyTargets, ListKeysRequest, SdkKey,
+};
+use tonic::{Code, Response};
 
 use super::catalog::request_id;
 use crate::change::Effect;
@@ -22,6 +25,23 @@ impl Client {
             let send = |stubs: Stubs, request| async move { stubs.admin().create_bound_key(request).await };
             let response = self.caller.change(Effect::Change(&id), message, send).await?;
             Ok((required(response.key)?, response.warnings))
+        })
+    }
+
+    /// Like [`Client::keys`], with the targets of each key. A key without any reads whole documents.
+    pub fn keys_with_targets(&self, message: ListKeysRequest) -> Answer<'_, Vec<(SdkKey, Vec<String>)>> {
+        Box::pin(async move {
+            let send = |stubs: Stubs, request| async move {
+                match stubs.admin().list_key_targets(request).await {
+                    Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
+                    answer => answer.map(|response| response.map(Some)),
+                }
+            };
+            let Some(listed) = self.caller.read(ReadMode::Plain, message.clone(), send).await? else {
+                // A cluster has no bound key as long as one of its members lacks that call.
+                return Ok(self.keys(message).await?.into_iter().map(|key| (key, Vec::new())).collect());
+            };
+            listed.keys.into_iter().map(|KeyTargets { key, targets }| Ok((required(key)?, targets))).collect()
         })
     }
 

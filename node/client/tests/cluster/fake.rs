@@ -367,6 +367,7 @@ admin_service! {
         CreateKeyResponse { key: Some(SdkKey::default()) };
     create_bound_key(CreateBoundKeyRequest) -> CreateBoundKeyResponse = Default::default();
     get_payload(GetPayloadRequest) -> GetConfigResponse = Default::default();
+    list_key_targets(ListKeysRequest) -> ListKeyTargetsResponse = Default::default();
     list_keys(ListKeysRequest) -> ListKeysResponse = Default::default();
     revoke_key(RevokeKeyRequest, id request_id) -> RevokeKeyResponse =
         RevokeKeyResponse { key: Some(SdkKey::default()) };

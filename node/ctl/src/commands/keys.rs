@@ -126,7 +126,7 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
             );
             let created = match targets.is_empty() {
                 true => client.create_key(request).await.map(|key| (key, Vec::new())),
-                false => client.create_bound_key(request, targets).await,
+                false => client.create_bound_key(request, targets.clone()).await,
             };
             let (key, warnings) = created.map_err(|error| import.failed(error, &hint))?;
             for warning in warnings {
@@ -136,12 +136,13 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
                 output
                     .note(&format!("key {} of {environment}: its secret is shown this once", clean(&key.id)));
             }
-            output.show(&issued(key, import.import.is_none().then_some(secret), None))
+            output.show(&issued(key, targets, import.import.is_none().then_some(secret), None))
         }
         KeyCommand::List { environment } => {
             let (project, environment) = environment.map(|name| name.parts()).unwrap_or_default();
-            let keys = client.keys(ListKeysRequest { project, environment }).await?;
-            output.show(&listed(last_use::add(client, output, keys, |key| &key.id).await))
+            let keys = client.keys_with_targets(ListKeysRequest { project, environment }).await?;
+            let keys = keys.into_iter().map(|(key, targets)| ListedKey { key, targets }).collect();
+            output.show(&listed(last_use::add(client, output, keys, |it: &ListedKey| &it.key.id).await))
         }
         KeyCommand::Revoke { id, retry } => {
             let request = RevokeKeyRequest { id: id.to_string(), request_id: retry.id() };
@@ -165,23 +166,30 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
                 let (new, old) = (clean(&key.id), clean(&old.id));
                 output.note(&format!("key {new} comes in place of {old}: its secret is shown this once"));
             }
-            output.show(&issued(key, import.import.is_none().then_some(secret), Some(old)))
+            output.show(&issued(key, Vec::new(), import.import.is_none().then_some(secret), Some(old)))
         }
     }
 }
 
-fn listed(keys: Vec<WithLastUse<SdkKey>>) -> impl View {
-    const COLUMNS: &[Column<WithLastUse<SdkKey>>] = &[
-        ("ID", |key, _| key.item.id.clone()),
-        ("PREFIX", |key, _| format!("{}…", key.item.prefix)),
-        ("ENVIRONMENT", |key, _| format!("{}/{}", key.item.project, key.item.environment)),
-        ("LABEL", |key, _| key.item.label.clone()),
-        ("CREATED", |key, now_ms| age(now_ms, key.item.created_at_ms)),
-        ("EXPIRES", |key, now_ms| until(now_ms, key.item.expires_at_ms)),
+#[derive(Serialize)]
+struct ListedKey {
+    #[serde(flatten)]
+    key: SdkKey,
+    targets: Vec<String>,
+}
+
+fn listed(keys: Vec<WithLastUse<ListedKey>>) -> impl View {
+    const COLUMNS: &[Column<WithLastUse<ListedKey>>] = &[
+        ("ID", |row, _| row.item.key.id.clone()),
+        ("PREFIX", |row, _| format!("{}…", row.item.key.prefix)),
+        ("ENVIRONMENT", |row, _| format!("{}/{}", row.item.key.project, row.item.key.environment)),
+        ("LABEL", |row, _| row.item.key.label.clone()),
+        ("CREATED", |row, now_ms| age(now_ms, row.item.key.created_at_ms)),
+        ("EXPIRES", |row, now_ms| until(now_ms, row.item.key.expires_at_ms)),
         ("LAST USED", WithLastUse::text),
         (
             "TARGETS",
-            |key, _| if key.item.targets.is_empty() { "-".to_owned() } else { key.item.targets.join(", ") },
+            |row, _| if row.item.targets.is_empty() { "-".to_owned() } else { row.item.targets.join(", ") },
         ),
     ];
     list("keys", keys, COLUMNS)
@@ -191,6 +199,9 @@ fn listed(keys: Vec<WithLastUse<SdkKey>>) -> impl View {
 struct IssuedKey {
     #[serde(flatten)]
     key: SdkKey,
+    /// Only for a new bound key.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    targets: Vec<String>,
     /// `None` for an imported key, because the operator has its secret.
     secret: Option<String>,
     /// The key that a rotation replaces, with its new expiry.
@@ -199,9 +210,9 @@ struct IssuedKey {
 }
 
 /// The text form is the bare secret, so that a shell can assign it to a variable.
-fn issued(key: SdkKey, secret: Option<Secret>, old: Option<SdkKey>) -> impl View {
+fn issued(key: SdkKey, targets: Vec<String>, secret: Option<Secret>, old: Option<SdkKey>) -> impl View {
     let secret = secret.map(|secret| secret.expose().to_owned());
-    line(IssuedKey { key, secret, old }, |IssuedKey { key, secret, .. }, _| match secret {
+    line(IssuedKey { key, targets, secret, old }, |IssuedKey { key, secret, .. }, _| match secret {
         Some(secret) => secret.clone(),
         None => format!("imported key {} of {}/{}", key.id, key.project, key.environment),
     })
@@ -225,7 +236,6 @@ mod tests {
             label: "web".into(),
             created_at_ms: NOW_MS - 60_000,
             expires_at_ms,
-            targets: Vec::new(),
         }
     }
 
@@ -233,7 +243,11 @@ mod tests {
 
     #[test]
     fn key_output_matches_golden() {
-        let used = |item, last_used_at_ms| WithLastUse { item, last_used_at_ms, last_use_complete: true };
+        let used = |key, last_used_at_ms| WithLastUse {
+            item: ListedKey { key, targets: Vec::new() },
+            last_used_at_ms,
+            last_use_complete: true,
+        };
         check(
             &listed(vec![used(key(None), None), used(key(Some(NOW_MS + 90 * 86_400_000)), Some(NOW_MS))]),
             "ID                PREFIX      ENVIRONMENT  LABEL  CREATED  EXPIRES  LAST USED  TARGETS\n\
@@ -244,26 +258,26 @@ mod tests {
             ),
         );
         check(
-            &issued(key(None), Some("secret-A1b2C3".into()), None),
+            &issued(key(None), Vec::new(), Some("secret-A1b2C3".into()), None),
             "secret-A1b2C3\n",
-            &format!(r#"{{{FACTS},"expires_at_ms":null,"targets":[],"secret":"secret-A1b2C3"}}"#),
+            &format!(r#"{{{FACTS},"expires_at_ms":null,"secret":"secret-A1b2C3"}}"#),
         );
         check(
-            &issued(key(None), None, None),
+            &issued(key(None), Vec::new(), None, None),
             "imported key 9f86d081884c7d65 of shop/live\n",
-            &format!(r#"{{{FACTS},"expires_at_ms":null,"targets":[],"secret":null}}"#),
+            &format!(r#"{{{FACTS},"expires_at_ms":null,"secret":null}}"#),
         );
         check(
-            &issued(key(None), Some("secret-A1b2C3".into()), Some(key(Some(NOW_MS)))),
+            &issued(key(None), Vec::new(), Some("secret-A1b2C3".into()), Some(key(Some(NOW_MS)))),
             "secret-A1b2C3\n",
             &format!(
-                r#"{{{FACTS},"expires_at_ms":null,"targets":[],"secret":"secret-A1b2C3","old":{{{FACTS},"expires_at_ms":1728000000000,"targets":[]}}}}"#
+                r#"{{{FACTS},"expires_at_ms":null,"secret":"secret-A1b2C3","old":{{{FACTS},"expires_at_ms":1728000000000}}}}"#
             ),
         );
         check(
             &revoked(key(None)),
             "revoked key 9f86d081884c7d65 of shop/live\n",
-            &format!(r#"{{{FACTS},"expires_at_ms":null,"targets":[]}}"#),
+            &format!(r#"{{{FACTS},"expires_at_ms":null}}"#),
         );
     }
 }

@@ -2,10 +2,10 @@
 
 use meridian_model::{KeyHash, KeyId, Mutation, SdkKey, Targets};
 use meridian_proto::admin::{
-    self, CreateKeyRequest, CreateKeyResponse, ListKeysRequest, ListKeysResponse, RevokeKeyRequest,
-    RevokeKeyResponse, RotateKeyRequest, RotateKeyResponse,
+    self, CreateKeyRequest, CreateKeyResponse, KeyTargets, ListKeyTargetsResponse, ListKeysRequest,
+    ListKeysResponse, RevokeKeyRequest, RevokeKeyResponse, RotateKeyRequest, RotateKeyResponse,
 };
-use prost::Message as _;
+use prost::Message;
 use tonic::Status;
 
 use super::caller::Caller;
@@ -32,6 +32,27 @@ impl Caller {
     }
 
     pub(super) fn list_keys(&self, request: &ListKeysRequest) -> Result<ListKeysResponse, Status> {
+        self.keys(request, |keys| ListKeysResponse {
+            keys: keys.iter().copied().map(wire::sdk_key).collect(),
+        })
+    }
+
+    pub(super) fn list_key_targets(
+        &self,
+        request: &ListKeysRequest,
+    ) -> Result<ListKeyTargetsResponse, Status> {
+        let describe =
+            |key: &SdkKey| KeyTargets { key: Some(wire::sdk_key(key)), targets: key.target_names().to_vec() };
+        self.keys(request, |keys| ListKeyTargetsResponse {
+            keys: keys.iter().copied().map(describe).collect(),
+        })
+    }
+
+    fn keys<M: Message>(
+        &self,
+        request: &ListKeysRequest,
+        describe: impl FnOnce(&[&SdkKey]) -> M,
+    ) -> Result<M, Status> {
         let view = self.view()?;
         let mut keys: Vec<&SdkKey> = if request.project.is_empty() && request.environment.is_empty() {
             view.directory.keys().filter(|key| self.sees(&key.environment.project)).collect()
@@ -41,11 +62,11 @@ impl Caller {
             view.directory.keys().filter(|key| key.environment == at).collect()
         };
         keys.sort_by(|a, b| (&a.environment, a.created_at_ms).cmp(&(&b.environment, b.created_at_ms)));
-        let answer = ListKeysResponse { keys: keys.into_iter().map(wire::sdk_key).collect() };
+        let answer = describe(&keys);
         if answer.encoded_len() > MAX_RESPONSE_BYTES {
             return Err(Status::failed_precondition(format!(
                 "{} keys are too many for one answer: name a project and an environment",
-                answer.keys.len()
+                keys.len()
             )));
         }
         Ok(answer)

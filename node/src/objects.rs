@@ -165,6 +165,13 @@ impl Objects {
         self.0.indexes.get(&key)
     }
 
+    /// For callers with a queue of their own, which must not wait behind questions. Blocks.
+    pub(crate) fn index_now(&self, document: &Document) -> Result<Arc<Index>, Error> {
+        Ok(self
+            .cached_index((document.format, document.digest))
+            .map_or_else(|| self.make_index(document), Ok)??)
+    }
+
     /// Makes and keeps an index on this thread, so the work is not lost if the request has ended meanwhile.
     pub(crate) fn make_index(&self, document: &Document) -> Result<Indexed, Error> {
         let started = Instant::now();

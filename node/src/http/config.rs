@@ -202,7 +202,7 @@ impl Context {
         conditions: &Conditions,
     ) -> Result<(Visible<'a>, Stamp), AccessError> {
         let (visible, stamp) = self.access.look(consistency, reader).await?;
-        if conditions.preconditions.has_tags() {
+        if visible.is_bound() && conditions.preconditions.has_tags() && conditions.has_update(&visible) {
             visible.make_awaited().await;
         }
         Ok((visible, stamp))

@@ -167,19 +167,20 @@ impl Payloads {
         let worker = self.workers.clone().acquire_owned().await;
         // Documents are stored by digest, so the same bytes may carry the format of another release.
         let format = whole.release.format;
-        let index = self.objects.index(&Document { format, ..whole.document.clone() }).await?;
+        let (objects, source) = (self.objects.clone(), Document { format, ..whole.document.clone() });
         let targets = audience.targets.clone();
         let made = offload(move || {
             // The work outlasts a cancelled request.
             let _worker = worker;
+            let index = objects.index_now(&source)?;
             let selection = Selection::new(&index, &targets);
             let mut document = Document::seal(format, selection.payload().into());
             // Drops the spare capacity of the buffer, which the cache could not count.
             document.stored = document.stored.to_vec().into();
-            (document, selection.id_lists())
+            Ok::<_, objects::Error>((document, selection.id_lists()))
         });
         let (document, id_lists) =
-            made.await.map_err(|_| objects::Error::Render(cache::Error::Interrupted))?;
+            made.await.map_err(|_| objects::Error::Render(cache::Error::Interrupted))??;
         let (Document { digest, size_bytes, .. }, Release { version, time_ms, .. }) =
             (&document, &*whole.release);
         let is_same =

@@ -93,7 +93,7 @@ impl<'a> Visible<'a> {
 
     /// An edge cannot make that payload, because it lacks the document.
     pub(crate) async fn make_awaited(&self) {
-        if self.is_bound() && self.awaited().is_some() {
+        if self.awaited().is_some() {
             // The served release must not depend on the next one.
             let _ = self.kept(self.head()).await;
         }

@@ -15,6 +15,7 @@ use super::change::text;
 use super::publish_options::PublishOptions;
 use super::review::{Candidate, Review};
 use super::schedule;
+use super::targets;
 use super::validation::{Queue, Valid};
 use crate::grpc::{lookup, status, wire};
 
@@ -34,9 +35,11 @@ impl Caller {
         })?;
         let message = text("message", request.message)?;
         let queue = if request.validate_only { Queue::DryRuns } else { Queue::Publishes };
-        let Valid { document, content, mut warnings, may_name_targets } =
+        let reviews_targets =
+            self.has_bound_keys(&at) || targets::is_worth_review(queue, format, &request.document);
+        let Valid { document, content, mut warnings } =
             self.validate(queue, &at, format, request.document).await?;
-        if may_name_targets || self.has_bound_keys(&at) {
+        if reviews_targets {
             warnings.extend(Box::pin(self.review_targets(queue, &at, &document)).await?);
         }
         let mut release = Release {

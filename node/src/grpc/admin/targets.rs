@@ -6,7 +6,7 @@ use meridian_model::bounds::{MAX_OBJECTS, MAX_REFERENCES};
 use meridian_model::formats::Finding;
 use meridian_model::objects::{Index, payload};
 use meridian_model::state::Directory;
-use meridian_model::{Document, EnvironmentRef, Refusal, Targets};
+use meridian_model::{Document, EnvironmentRef, Format, Refusal, Targets};
 use meridian_proto::admin::{CreateBoundKeyRequest, CreateBoundKeyResponse, GetPayloadRequest, Reached};
 use meridian_proto::config::GetConfigResponse;
 use tonic::{Code, Status};
@@ -83,26 +83,33 @@ impl Caller {
     ) -> Result<Vec<Finding>, Status> {
         let turn = self.turn(queue).await?;
         let directory = &self.handle().catalog().view().directory;
-        let keys = Keys::of(directory, at);
-        let new = match self.shared.access.objects.index(document).await {
-            Ok(index) => index,
-            Err(objects::Error::TooMany(_)) if keys.bound.is_empty() => return Ok(Vec::new()),
-            Err(objects::Error::TooMany(_)) => {
-                let text = format!(
-                    "{at} has keys with targets, which need a document of at most {MAX_OBJECTS} objects and \
-                     {MAX_REFERENCES} references: split it, or revoke these keys"
-                );
-                return Err(status::because(Code::FailedPrecondition, reason::TOO_MANY_OBJECTS, text));
-            }
-            Err(error) => return Err(error.into()),
-        };
+        let (keys, objects, document) =
+            (Keys::of(directory, at), self.shared.access.objects.clone(), document.clone());
         let old = match directory.environment(at).and_then(|found| directory.release(at, found.head)) {
-            // A release without an index must not block its own replacement.
-            Some(newest) => self.index(newest).await.ok(),
+            // A release that cannot be read or indexed must not block its own replacement.
+            Some(newest) => self.stored_document(newest).await.ok(),
             None => None,
         };
-        run(turn, move || Ok(keys.warnings(old.as_deref(), &new))).await
+        run(turn, move || match objects.index_now(&document) {
+            Ok(new) => Ok(keys.warnings(old.and_then(|old| objects.index_now(&old).ok()).as_deref(), &new)),
+            Err(objects::Error::TooMany(_)) if keys.bound.is_empty() => Ok(Vec::new()),
+            Err(objects::Error::TooMany(_)) => {
+                let text = format!(
+                    "this environment has keys with targets, which need a document of at most {MAX_OBJECTS} \
+                     objects and {MAX_REFERENCES} references: split it, or revoke these keys"
+                );
+                Err(status::because(Code::FailedPrecondition, reason::TOO_MANY_OBJECTS, text))
+            }
+            Err(error) => Err(error.into()),
+        })
+        .await
     }
+}
+
+/// Whether a document is reviewed although no key is bound. An index would slow down the publish of a large one.
+pub(super) fn is_worth_review(queue: Queue, format: Format, document: &[u8]) -> bool {
+    const MAX_BYTES: usize = 16 << 10;
+    (queue == Queue::DryRuns || document.len() <= MAX_BYTES) && payload::may_name_targets(format, document)
 }
 
 /// The SDK keys of an environment.

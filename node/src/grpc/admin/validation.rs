@@ -6,7 +6,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use meridian_model::formats::change::Content;
 use meridian_model::formats::{self, Finding, Options};
-use meridian_model::objects::payload;
 use meridian_model::{Document, EnvironmentRef, Format, Release};
 use meridian_proto::formats::without_byte_order_mark;
 use meridian_replication::platform::offload;
@@ -35,7 +34,6 @@ pub(super) struct Valid {
     pub(super) document: Document,
     pub(super) content: Content,
     pub(super) warnings: Vec<Finding>,
-    pub(super) may_name_targets: bool,
 }
 
 impl Caller {
@@ -130,8 +128,7 @@ fn validate(format: Format, plain: &Bytes, options: Options<'_>) -> Result<Valid
         return Err(status::invalid_document(&errors));
     }
     let (content, warnings) = (Content::of(format, &plain), report.findings().to_vec());
-    let may_name_targets = payload::may_name_targets(format, &plain);
-    Ok(Valid { document: Document::seal(format, plain), content, warnings, may_name_targets })
+    Ok(Valid { document: Document::seal(format, plain), content, warnings })
 }
 
 fn interrupted() -> Status {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use meridian_model::bounds::MAX_RELEASES;
 use meridian_model::objects::payload::Selection;
 use meridian_model::{Digest, Document, EnvironmentRef, Release, Targets, Version};
 use meridian_replication::platform::offload;
@@ -31,9 +32,9 @@ pub struct Payloads {
     objects: Objects,
     /// The digest is that of the whole document. `None` stands for a document with too many objects.
     cache: Cache<Key, Option<Arc<Payload>>, ByBytes>,
-    /// The version and digest of each payload that was made. One "same since" would be wrong, because a region
+    /// The version and digest of each payload that was made. `same_since` is not enough, because a region
     /// skips versions that a client may have from another region.
-    remembered: Cache<(Audience, Held), (Version, Digest)>,
+    remembered: Cache<(Audience, Held), Remembered>,
     workers: Arc<Semaphore>,
     /// Admits one older release at a time, so that a walk through the history leaves a worker to pushes.
     history: Semaphore,
@@ -53,6 +54,16 @@ pub(crate) struct Payload {
     /// Has its own size and digest. Author and message are empty, because they name other objects.
     pub(crate) served: Arc<Served>,
     pub(super) id_lists: BTreeSet<String>,
+    /// This node knows no other payload since that version. An older client is not spared even if it has the
+    /// same bytes, because it would then take the undone change from a lagging node.
+    pub(super) same_since: Version,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Remembered {
+    pub(super) version: Version,
+    pub(super) digest: Digest,
+    same_since: Version,
 }
 
 /// How a client names the release that it has.
@@ -155,7 +166,7 @@ impl Payloads {
     }
 
     /// The version and digest of the payload that a client has, if this node made it too.
-    pub(super) fn recall(&self, audience: &Audience, held: Held) -> Option<(Version, Digest)> {
+    pub(super) fn recall(&self, audience: &Audience, held: Held) -> Option<Remembered> {
         self.remembered.get(&(audience.clone(), held))
     }
 
@@ -181,17 +192,26 @@ impl Payloads {
         });
         let (document, id_lists) =
             made.await.map_err(|_| objects::Error::Render(cache::Error::Interrupted))??;
-        let (Document { digest, size_bytes, .. }, Release { version, time_ms, .. }) =
-            (&document, &*whole.release);
-        let is_same =
-            self.recall(audience, Held::Version(version - 1)).is_some_and(|(_, old)| old == *digest);
-        self.objects.count(Query::Payload, if is_same { Source::Kept } else { Source::Made });
-        for held in [Held::Version(*version), Held::TimeMs(*time_ms)] {
-            self.remembered.insert((audience.clone(), held), (*version, *digest));
-        }
-        let (author, message) = (String::new(), String::new());
+        self.objects.count(Query::Payload, Source::Made);
+        let (Document { digest, size_bytes, .. }, author, message) =
+            (&document, String::new(), String::new());
         let release = Release { digest: *digest, size_bytes: *size_bytes, author, message, ..*whole.release };
-        Ok(Payload { served: Arc::new(Served::new(Arc::new(release), document)), id_lists })
+        let same_since = self.remember(audience, &release);
+        Ok(Payload { served: Arc::new(Served::new(Arc::new(release), document)), id_lists, same_since })
+    }
+
+    /// Records the release of a payload, and returns its [`Payload::same_since`].
+    fn remember(&self, audience: &Audience, release: &Release) -> Version {
+        let Release { version, time_ms, digest, .. } = *release;
+        // The version before a revert or a switch in a rollout is served elsewhere, and may differ.
+        let reach = if release.rollback_of.or(release.follows).is_some() { 1 } else { MAX_RELEASES };
+        let before = (1..version).rev().take(reach).find_map(|old| self.recall(audience, Held::Version(old)));
+        let same_since =
+            before.filter(|before| before.digest == digest).map_or(version, |before| before.same_since);
+        for held in [Held::Version(version), Held::TimeMs(time_ms)] {
+            self.remembered.insert((audience.clone(), held), Remembered { version, digest, same_since });
+        }
+        same_since
     }
 }
 

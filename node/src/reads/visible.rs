@@ -119,8 +119,9 @@ impl<'a> Visible<'a> {
         else {
             return false;
         };
-        payloads.recall(audience, held).is_some_and(|(version, digest)| {
-            version >= *at_least_version && digest == payload.served.release.digest
+        payloads.recall(audience, held).is_some_and(|held| {
+            held.version >= payload.same_since.max(*at_least_version)
+                && held.digest == payload.served.release.digest
         })
     }
 

@@ -211,7 +211,7 @@ async fn change_of_another_application_causes_no_push() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn client_with_version_that_node_skipped_gets_payload() {
+async fn client_is_not_spared_after_unknown_or_undone_version() {
     let node = start().await;
     node.reads(WEB).await.unwrap();
     node.publish(Format::Statsig, &project(1, 0)).await;
@@ -219,6 +219,10 @@ async fn client_with_version_that_node_skipped_gets_payload() {
     for (since, status) in [(1, 204), (2, 200)] {
         assert_eq!(fetch(node.http, &format!("{LIVE}/config?since={since}")).await.status, status);
     }
+    node.publish(Format::Statsig, &project(2, 0)).await;
+    node.reads(WEB).await.unwrap();
+    node.publish(Format::Statsig, &project(0, 0)).await;
+    assert_eq!(fetch(node.http, &format!("{LIVE}/config?since=3")).await.status, 200);
     node.stop().await;
 }
 

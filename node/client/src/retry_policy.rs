@@ -73,6 +73,9 @@ pub(crate) fn classify(status: &Status) -> AttemptError {
         };
     }
     let why = || match status.message() {
+        "" if status.code() == Code::Unimplemented => {
+            "this node is too old for the call: upgrade it".to_owned()
+        }
         "" => status.code().description().to_owned(),
         message => message.to_owned(),
     };

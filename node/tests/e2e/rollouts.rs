@@ -198,7 +198,7 @@ fn emergency_publish_needs_reason_and_ends_rollout() {
 fn wait_follows_rollout_across_switch() {
     let case = case("switch", "manual");
     let waiting = case.publish_and_wait(&json!({ "v": 2, "a": { "enabled": true } }));
-    case.run("flag disable ENV a --now --reason INC-1").ok();
+    case.run("flag disable ENV a --now --reason INC-1 --wait-for 30s").ok();
     assert_has(&case.run("rollout status ENV").ok(), "version 2 (now 4)");
     assert_eq!(
         case.run("rollout wait ENV --until regions --wait-for 1s").code,
@@ -242,6 +242,8 @@ fn bad_input_is_refused_and_leaves_rollout_alone() {
         json!([amended["stages"], amended["bake_ms"], amended["switches"]]),
         json!([[["canary"]], 300_000, "now"])
     );
+    case.run("rollout use ENV p").ok();
+    case.run("rollout use ENV default").ok();
     case.run("rollout policy remove p").ok();
     case.run("rollout policy show p").fails(3, &["policy p"]);
 
@@ -281,6 +283,8 @@ fn publish_without_policy_hints_on_stderr_only() {
     let answer = case.publish(3, "--now --reason INC-1 --wait clients:100% --output json").json();
     assert_eq!((&answer["warnings"], &answer["wait"]["state"]), (&json!([]), &json!("done")));
     assert_has(&case.run("rollout wait ENV").ok(), "no rollout");
+    case.run("rollback ENV").ok();
+    case.run("rollout wait ENV --version 3").fails(13, &["rollback to version 2"]);
 }
 
 #[test]

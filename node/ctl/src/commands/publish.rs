@@ -152,15 +152,17 @@ pub(crate) async fn publish(global: &Global, publish: Publish, output: Output) -
         output.note(&format!("trace {}", trace.id()));
     }
     // A leader without rollouts would ignore the policy, and publish to all regions.
-    if let Some(name) = &publish.rollout
-        && client
-            .rollouts(ListRolloutsRequest { running: true, ..Default::default() })
+    if let Some(name) = &publish.rollout {
+        let (project, environment) = environment.parts();
+        if client
+            .rollouts(ListRolloutsRequest { project, environment, ..Default::default() })
             .await?
             .policies
             .is_empty()
-    {
-        let message = format!("there is no policy {name}");
-        return Err(Error::NotFound { reason: "unknown-policy".to_owned(), message }.into());
+        {
+            let message = format!("there is no policy {name}");
+            return Err(Error::NotFound { reason: "unknown-policy".to_owned(), message }.into());
+        }
     }
     let mut options = overrides.options();
     options.policy = or_empty(publish.rollout);

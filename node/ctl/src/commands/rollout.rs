@@ -1,5 +1,6 @@
 //! `meridian rollout`: its subcommands, and the steps that an operator takes in a running rollout.
 
+mod goal;
 pub(crate) mod policy;
 pub(crate) mod status;
 mod time_unit;
@@ -40,7 +41,7 @@ pub enum RolloutCommand {
         version: Option<u64>,
         /// What to wait for: stage, regions, clients:99% or done, as in `publish --wait`
         #[arg(long, value_name = "WHAT", default_value = "done")]
-        until: wait::Goal,
+        until: goal::Goal,
         /// Exit with 11 after this time [default: the sum of the bake times and 10 minutes]
         #[arg(long, alias = "timeout", value_name = "TIME", value_parser = flags::wait_time)]
         wait_for: Option<Duration>,

@@ -148,7 +148,7 @@ impl Caller {
                 return respond(&release, &[], revision);
             }
             // The log takes version 0 as an abort, and the message as its reason.
-            (0, (None, _)) if self.handle().catalog().view().directory.running_rollout(&at).is_some() => {
+            (0, (None, _)) if self.means_abort(&at) => {
                 if message.is_empty() {
                     message.clone_from(&self.options.overrides.reason);
                 }
@@ -197,6 +197,18 @@ impl Caller {
             .gap_before(at, release.version)
             .filter(|_| !findings.contains(&change::none(release.version)));
         findings.iter().map(wire::finding).chain(gap).collect()
+    }
+
+    /// Whether a rollback without a version is about the last rollout. Just after a guard's revert it still is, and
+    /// the log refuses it, because both react to one fault and would together go back two versions.
+    fn means_abort(&self, at: &EnvironmentRef) -> bool {
+        const REACTION_MS: u64 = 60_000;
+        let directory = &self.handle().catalog().view().directory;
+        let Some((last, environment)) = directory.last_rollout(at).zip(directory.environment(at)) else {
+            return false;
+        };
+        let serves_revert = last.signal.is_some() && environment.head == last.newest + 1;
+        last.is_running() || serves_revert && crate::now_ms().abs_diff(last.changed_at_ms) < REACTION_MS
     }
 
     /// The target of a rollback that names no version.

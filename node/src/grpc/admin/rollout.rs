@@ -1,7 +1,7 @@
 //! The admin calls for rollouts. This file has an operator's steps: advance, pause, resume and abort.
 
 use meridian_model::audit::{Record, action};
-use meridian_model::rollout::Step;
+use meridian_model::rollout::{Rollout, RolloutState, Step};
 use meridian_model::{EnvironmentRef, Mutation, Outcome, Refusal, RequestId};
 use meridian_proto::admin::change_rollout_request::Action;
 use meridian_proto::admin::{ChangeRolloutRequest, ChangeRolloutResponse};
@@ -17,6 +17,9 @@ mod wire;
 
 /// The audit records that are searched for the first attempt of a retry. Each one has to be decoded.
 const MAX_SEARCHED_RECORDS: usize = 1_000;
+
+/// The time between an operator's look at the status and the command.
+const REACTION_S: u64 = 10;
 
 impl Caller {
     pub(super) async fn change_rollout(
@@ -46,7 +49,11 @@ impl Caller {
             let last = view.directory.last_rollout(&at).filter(|last| last.is_running() || !needs_running);
             let last = last.ok_or_else(|| no_rollout(&at))?;
             version = if version == 0 { last.version } else { version };
-            let step = step(if request.stage == 0 { last.stage() } else { request.stage });
+            let step = step(match request.stage {
+                0 if action == action::ADVANCE_ROLLOUT => self.seen_stage(last, view.directory.ticks()),
+                0 => last.stage(),
+                named => named,
+            });
             change.commit(Mutation::StepRollout { environment: at.clone(), version, step, reason }).await?;
         }
         let view = self.handle().catalog().view();
@@ -54,6 +61,15 @@ impl Caller {
         Ok(ChangeRolloutResponse {
             rollout: rollout.map(|rollout| wire::rollout(&view.directory, &at, rollout)),
         })
+    }
+
+    /// The stage that an advance means. It is the one before if the cluster or another operator has only just
+    /// begun this one, which would otherwise end unbaked.
+    fn seen_stage(&self, rollout: &Rollout, ticks: u64) -> u32 {
+        let is_new = rollout.baked_s(ticks) < REACTION_S.min(rollout.policy.bake_s / 10);
+        let is_unseen =
+            rollout.state == RolloutState::Baking && is_new && rollout.operator != self.operator.to_string();
+        (rollout.stage() - u32::from(is_unseen)).max(1)
     }
 
     /// Recognizes the retry of a request that the leader completes from its state. The log cannot, because the

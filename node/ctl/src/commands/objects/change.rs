@@ -62,8 +62,9 @@ pub(super) async fn send(
         ..changes
     };
     let answer = client.change_objects(request.clone()).await.map_err(|error| with_hint(error, now))?;
+    let version = answer.release.as_ref().map_or(answer.newest_version, |release| release.version);
     let answer = Answer::new(&request, answer);
-    wait.show_and_wait(client, at, answer.newest_version, &answer, output).await
+    wait.show_and_wait(client, at, version, &answer, output).await
 }
 
 /// Replaces the hints that name options of `meridian publish`.

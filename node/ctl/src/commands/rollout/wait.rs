@@ -4,7 +4,6 @@
 //! never takes a later rollout for its own.
 
 use std::io::{self, Write};
-use std::str::FromStr;
 use std::time::Duration;
 
 use clap::Args;
@@ -15,6 +14,7 @@ use serde::Serialize;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
+use super::goal::{Goal, is_lost};
 use super::status::{Rollout, is_running, state_name};
 use crate::error::{CommandError, Kind};
 use crate::flags;
@@ -29,8 +29,6 @@ const GRACE: Duration = Duration::from_secs(600);
 
 /// Stages move on ticks, which come once a second.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-
-const MILLION: u64 = 1_000_000;
 
 #[derive(Clone, Copy, Debug, Args)]
 pub struct WaitArgs {
@@ -84,53 +82,6 @@ impl<C: Serialize> View for AwaitedChange<'_, C> {
     fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         self.wait.text(now_ms, to)
     }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Goal {
-    Stage,
-    Regions,
-    Clients { per_million: u64 },
-    Done,
-}
-
-impl FromStr for Goal {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let percent =
-            text.strip_prefix("clients:").and_then(|share| share.strip_suffix('%')?.parse::<f64>().ok());
-        match (text, percent) {
-            ("stage", _) => Ok(Self::Stage),
-            ("regions", _) => Ok(Self::Regions),
-            ("done", _) => Ok(Self::Done),
-            (_, Some(percent @ 0.0..=100.0)) => {
-                Ok(Self::Clients { per_million: (percent * 1e4).round() as u64 })
-            }
-            _ => Err("write stage, regions, done, or a share of the clients up to 100%: clients:99%"),
-        }
-    }
-}
-
-impl Goal {
-    fn is_reached(self, progress: &RolloutProgress) -> bool {
-        let RolloutProgress { in_first_stage, in_all_regions, clients, updated_clients, .. } = *progress;
-        match self {
-            _ if is_lost(progress.state()) => false,
-            Self::Stage => in_first_stage,
-            Self::Regions => in_all_regions,
-            Self::Clients { per_million } => {
-                in_all_regions
-                    && updated_clients.saturating_mul(MILLION) >= clients.saturating_mul(per_million)
-            }
-            Self::Done => in_all_regions && progress.state() == State::Done,
-        }
-    }
-}
-
-/// Whether no goal can be reached any more.
-fn is_lost(state: State) -> bool {
-    !is_running(state) && state != State::Done
 }
 
 pub(super) async fn run(
@@ -204,7 +155,7 @@ impl Wait {
                         format!("not in time: the progress of version {version} is unknown: {error}");
                     return Err(CommandError::new(Kind::NotInTime, message).hint(wait_again(at, version)));
                 }
-                Err(_) => {}
+                Err(error) => output.note(&clean(&format!("still waiting: {error}"))),
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -286,7 +237,10 @@ impl Waited {
             }
             None => "no client has a config stream".to_owned(),
         };
-        let ended = rollout.clone().map_or_else(|| format!("{}: {reason}", state_name(state)), position);
+        let ended = rollout
+            .clone()
+            .filter(|it| it.state() == state)
+            .map_or_else(|| format!("{}: {reason}", state_name(state)), position);
         let late = |why: String| {
             Err(CommandError::new(Kind::NotInTime, format!("not in time: {share}{why}"))
                 .hint(wait_again(at, version)))
@@ -394,13 +348,6 @@ mod tests {
         ] {
             let result = waited(goal, state, in_all_regions, updated_clients).result;
             assert_eq!(result.err().map_or(0, |error| error.exit_code()), expected, "{goal}, {state:?}");
-        }
-    }
-
-    #[test]
-    fn malformed_goal_is_refused() {
-        for goal in ["", "all", "clients", "clients:99", "clients:101%", "clients:-1%", "clients:NaN%"] {
-            assert!(goal.parse::<Goal>().is_err(), "{goal}");
         }
     }
 

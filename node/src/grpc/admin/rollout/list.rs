@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use meridian_model::rollout::{Rollout, Rollouts};
 use meridian_model::state::Directory;
-use meridian_model::{EnvironmentRef, Refusal, Version};
+use meridian_model::{EnvironmentRef, Version};
 use meridian_proto::admin::rollout::State;
 use meridian_proto::admin::{EnvironmentRollout, ListRolloutsRequest, ListRolloutsResponse, RolloutProgress};
 use tonic::Status;
@@ -87,20 +87,25 @@ impl Caller {
             return Ok(rows.map(|(at, row)| (at.clone(), row.clone())).collect());
         }
         let at = lookup::environment_name(project, environment)?;
-        if *version > lookup::environment(directory, &at).map_err(|unknown| status::refusal(&unknown))?.head {
-            return Err(status::refusal(&Refusal::UnknownVersion {
-                environment: at.to_string(),
-                version: *version,
-            }));
+        lookup::environment(directory, &at).map_err(|unknown| status::refusal(&unknown))?;
+        if *version > 0 && directory.rollout_of(&at, *version).is_none() {
+            lookup::release(directory, &at, *version).map_err(|unknown| status::refusal(&unknown))?;
         }
         let row = directory.rollouts().find(|(other, _)| **other == at).map(|(_, row)| row.clone());
         Ok(vec![(at, row.unwrap_or_default())])
     }
 }
 
+/// The rollout that a version waits for. The lower version of a switch in the middle has none, because all regions
+/// get the switch at once.
+fn own_rollout<'a>(directory: &'a Directory, at: &EnvironmentRef, version: Version) -> Option<&'a Rollout> {
+    let is_switch = directory.release(at, version).is_some_and(|release| release.follows.is_some());
+    directory.rollout_of(at, version).filter(|_| !is_switch).map(|rollout| &**rollout)
+}
+
 /// The version that carries this one's document after the switches in the middle of its rollout.
 fn successor(directory: &Directory, at: &EnvironmentRef, version: Version) -> Version {
-    directory.rollout_of(at, version).map_or(version, |rollout| rollout.newest)
+    own_rollout(directory, at, version).map_or(version, |rollout| rollout.newest)
 }
 
 fn progress(
@@ -110,18 +115,21 @@ fn progress(
     version: Version,
     survey: &Survey,
 ) -> RolloutProgress {
-    let rollout = directory.rollout_of(at, version).map(|rollout| &**rollout);
-    let state = match rollout {
-        Some(rollout) => wire::state(rollout.state),
-        None if row.previous.as_ref().is_some_and(|previous| version < previous.version) => {
-            State::Unspecified
+    let rollout = own_rollout(directory, at, version);
+    let mut later = directory.releases(at, version + 1..Version::MAX);
+    let rollback = later.find_map(|release| release.rollback_of.filter(|restored| *restored < version));
+    let (state, reason) = match (rollout, rollback) {
+        (Some(rollout), _) => (wire::state(rollout.state), rollout.reason.clone()),
+        _ if row.previous.as_ref().is_some_and(|previous| version < previous.version) => {
+            (State::Unspecified, String::new())
         }
-        None => State::Done,
+        (None, Some(restored)) => (State::Superseded, format!("rollback to version {restored}")),
+        (None, None) => (State::Done, String::new()),
     };
     let counted = survey.progress(at, successor(directory, at, version), rollout);
     RolloutProgress {
         state: state.into(),
-        reason: rollout.map(|rollout| rollout.reason.clone()).unwrap_or_default(),
+        reason,
         // A revert or switch during the survey gives every region a higher version, but not this document.
         in_all_regions: counted.in_all_regions && rollout.is_none_or(Rollout::is_last_stage),
         ..counted

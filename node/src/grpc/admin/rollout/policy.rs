@@ -106,7 +106,12 @@ impl Caller {
         let change = self.change(&request.request_id)?;
         let environment = lookup::environment_name(&request.project, &request.environment)?;
         let name = lookup::name("policy", &request.policy)?;
-        change.commit(Mutation::UseRolloutPolicy { environment, policy: Some(name.clone()) }).await?;
+        // `default` forgets the choice. An older state has none to forget, and is not raised for that.
+        let forgets =
+            name.as_str() == DEFAULT_POLICY && self.handle().catalog().view().directory.state_version() >= 3;
+        change
+            .commit(Mutation::UseRolloutPolicy { environment, policy: (!forgets).then(|| name.clone()) })
+            .await?;
         let policy = self.handle().catalog().view().directory.policy(&name).cloned();
         let status = policy.map(|policy| describe(&name, &policy, &Regions::new(), &BTreeMap::new()));
         Ok(UseRolloutPolicyResponse { status })

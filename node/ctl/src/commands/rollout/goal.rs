@@ -1,0 +1,69 @@
+//! What a wait is for.
+
+use std::str::FromStr;
+
+use meridian_client::proto::admin::RolloutProgress;
+use meridian_client::proto::admin::rollout::State;
+
+use super::status::is_running;
+
+const MILLION: u64 = 1_000_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Goal {
+    Stage,
+    Regions,
+    Clients { per_million: u64 },
+    Done,
+}
+
+impl FromStr for Goal {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let percent =
+            text.strip_prefix("clients:").and_then(|share| share.strip_suffix('%')?.parse::<f64>().ok());
+        match (text, percent) {
+            ("stage", _) => Ok(Self::Stage),
+            ("regions", _) => Ok(Self::Regions),
+            ("done", _) => Ok(Self::Done),
+            (_, Some(percent @ 0.0..=100.0)) => {
+                Ok(Self::Clients { per_million: (percent * 1e4).round() as u64 })
+            }
+            _ => Err("write stage, regions, done, or a share of the clients up to 100%: clients:99%"),
+        }
+    }
+}
+
+impl Goal {
+    pub(super) fn is_reached(self, progress: &RolloutProgress) -> bool {
+        let RolloutProgress { in_first_stage, in_all_regions, clients, updated_clients, .. } = *progress;
+        match self {
+            _ if is_lost(progress.state()) => false,
+            Self::Stage => in_first_stage,
+            Self::Regions => in_all_regions,
+            Self::Clients { per_million } => {
+                in_all_regions
+                    && updated_clients.saturating_mul(MILLION) >= clients.saturating_mul(per_million)
+            }
+            Self::Done => in_all_regions && progress.state() == State::Done,
+        }
+    }
+}
+
+/// Whether no goal can be reached any more.
+pub(super) fn is_lost(state: State) -> bool {
+    !is_running(state) && state != State::Done
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn malformed_goal_is_refused() {
+        for goal in ["", "all", "clients", "clients:99", "clients:101%", "clients:-1%", "clients:NaN%"] {
+            assert!(goal.parse::<Goal>().is_err(), "{goal}");
+        }
+    }
+}

@@ -1,6 +1,6 @@
 //! `plan`, `apply` and `drift` beside rollouts and changes of objects.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::support::{Staged, gates};
 
@@ -32,7 +32,14 @@ fn gitops_reverted_document_needs_again() {
 
 #[test]
 fn gitops_switch_by_hand_stays_until_file_has_it() {
-    let project = |[a, b, c]: [bool; 3]| gates(&[("checkout", a), ("new_search", b), ("staff_tools", c)]);
+    let project = |switches: [bool; 3]| {
+        let names = ["checkout", "new_search", "staff_tools"];
+        let mut project: Value = serde_json::from_str(&gates(&names.map(|name| (name, true)))).unwrap();
+        for (name, enabled) in names.into_iter().zip(switches) {
+            project["feature_gates"][name]["enabled"] = enabled.into();
+        }
+        project.to_string()
+    };
     let at = Staged::new("people", "statsig", &project([true; 3]));
     at.run("rollout use ENV now").ok();
     let apply = |switches| {
@@ -60,6 +67,7 @@ fn gitops_switch_in_rollout_survives_its_end_and_its_revert() {
     apply(2, true, "").ok();
     at.run("flag disable ENV grün --now --reason INC-1").ok();
     assert_eq!(apply(2, true, "").ok(), "");
+    at.says("plan DIR", 0, &["on its way", "lacks a change by hand"]);
     at.finish_rollout();
     apply(2, true, " --over v").fails(4, &["entry/grün was changed by hand"]);
     apply(2, true, " --over v,grün").ok();
@@ -72,6 +80,32 @@ fn gitops_switch_in_rollout_survives_its_end_and_its_revert() {
     let said = apply(4, true, " --again").fails(4, &["entry/grün was changed by hand"]);
     assert!(!said.contains("entry/v"), "{said}");
     assert_eq!(at.served(), document(2, false));
+}
+
+#[test]
+fn gitops_recognizes_each_kind_of_change() {
+    let (long, message, on) = ("z".repeat(200), "x".repeat(890), json!({"enabled": true}));
+    let document = json!({"a": on, "b": {"enabled": false}, "c,→": on, long.clone(): on});
+    let at = Staged::new("kinds", "json", r#"{"a":0}"#);
+    at.run("rollout use ENV now").ok();
+    at.write("ENV.json", document);
+    at.run("apply DIR").ok();
+    at.write("edit.json", json!({"entry/a": {"limit": 1}}));
+    for (change, name) in [
+        ("enable ENV b", "b"),
+        ("disable ENV c,→", "c,→"),
+        ("set ENV DIR/edit.json", "a"),
+        ("set ENV DIR/edit.json --merge", "a"),
+        ("delete ENV a", "a"),
+        ("rollback ENV a --to 1", "a"),
+        // These leave room for one id, and for none.
+        (&*format!("disable ENV a {long} --message {message}"), &*long),
+        (&*format!("disable ENV {long} --message {message}"), &*long),
+    ] {
+        at.run(&format!("object {change}")).ok();
+        at.run("apply DIR").fails(4, &[&format!("entry/{name} was changed by hand")]);
+        at.run(&format!("apply DIR --over a --over {name}")).ok();
+    }
 }
 
 #[test]

@@ -43,7 +43,8 @@ pub(super) async fn run(client: &Client, mut plan: Plan, output: Output) -> Resu
     let lists = id_lists::pending(client, lists, accept_removal).await?;
     on_its_way.iter().for_each(|release| output.note(&release.text()));
     if changes.is_empty() && lists.is_empty() && limits.is_empty() && rollouts.count() == 0 {
-        output.note("nothing to do: the cluster is as it should be");
+        let why = if on_its_way.is_empty() { ": the cluster is as it should be" } else { "" };
+        output.note(&format!("nothing to do{why}"));
     }
     rollouts.apply(client, &mut state, output).await?;
     // Lists precede documents, because a new rule would take a missing list for an empty one.

@@ -42,7 +42,12 @@ pub(super) async fn make_plan(
         let has_format = head.format() == Format::from(file.format);
         if let Some(rollout) = state.rolling_out(&name, &digest).filter(|_| has_format) {
             let (project, environment) = file.environment.parts();
-            on_its_way.push(OnItsWay { project, environment, rollout });
+            on_its_way.push(OnItsWay {
+                project,
+                environment,
+                rollout,
+                changed_by_hand: head.digest != digest,
+            });
             continue;
         }
         let is_served = head.digest == digest && has_format;

@@ -81,11 +81,15 @@ pub(crate) struct OnItsWay {
     pub(crate) project: String,
     pub(crate) environment: String,
     pub(crate) rollout: String,
+    /// Objects were changed in the middle of the rollout, and the file lacks that.
+    pub(crate) changed_by_hand: bool,
 }
 
 impl OnItsWay {
     pub(super) fn text(&self) -> String {
-        format!("{}/{}: on its way as {}", self.project, self.environment, clean(&self.rollout))
+        let lacks =
+            if self.changed_by_hand { "; the file lacks a change by hand: see `meridian drift`" } else { "" };
+        format!("{}/{}: on its way as {}{lacks}", self.project, self.environment, clean(&self.rollout))
     }
 }
 

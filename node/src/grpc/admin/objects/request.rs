@@ -97,6 +97,8 @@ impl Request {
     }
 
     /// What was done, switches first, and then the operator's words: `gate/checkout off: cart is slow`.
+    ///
+    /// `meridian apply` recognizes a change of objects by this wording: see `gitops/by_hand.rs` in `meridian-ctl`.
     pub(super) fn message(&self, draft: &Draft) -> String {
         let changes = draft.positions.iter().map(|position| &self.changes[*position].1);
         let mut changes: Vec<_> = changes.zip(&draft.changed).collect();

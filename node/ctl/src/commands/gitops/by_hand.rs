@@ -95,11 +95,16 @@ pub(super) fn is_change_of_objects(message: &str) -> bool {
     if let Some((count, _)) = message.strip_prefix("and ").and_then(|rest| rest.split_once(" more")) {
         return count.parse::<u32>().is_ok();
     }
-    let first = message.trim_start_matches('"').split('/').next().unwrap_or_default();
-    let has_id = first == "entry" || first.starts_with("rest ") || MAPS.iter().any(|map| map.2 == first);
-    let mut words = message.split([' ', ',', ':', ';']);
-    has_id
-        && (message.contains(" as in ") || words.any(|word| ["off", "on", "set", "deleted"].contains(&word)))
+    let mut quoted = serde_json::Deserializer::from_str(message).into_iter::<String>();
+    let (id, rest) = match quoted.next() {
+        Some(Ok(id)) => (id, &message[quoted.byte_offset()..]),
+        _ => message.split_once(' ').map(|(id, rest)| (id.to_owned(), rest)).unwrap_or_default(),
+    };
+    let is_type = |name: &str| name == "entry" || MAPS.iter().any(|map| map.2 == name);
+    let is_id = id == "rest" || id.split_once('/').is_some_and(|(of_type, _)| is_type(of_type));
+    let verb = rest.split([',', ':', '(']).next().unwrap_or_default().trim();
+    let is_rollback = verb.strip_prefix("as in ").is_some_and(|version| version.parse::<u64>().is_ok());
+    is_id && (is_rollback || ["off", "on", "set", "deleted"].contains(&verb))
 }
 
 /// The changes of objects that the newest release descends from, newest first, and the release before them.
@@ -211,8 +216,8 @@ mod tests {
     #[test]
     fn by_hand_follows_lineage_to_last_apply() {
         for (messages, expected, expected_base) in [
-            (&["", "turn it off", "config/shop: prices"][..], &[][..], None),
-            (&["", OFF, "a whole publish", "flag/b set"], &[4, 2], Some(1)),
+            (&["", "rest api: set it", "config/shop: turn on checkout"][..], &[][..], None),
+            (&["", OFF, "a whole publish", "flag/b set (why)"], &[4, 2], Some(1)),
             (&["", OFF, RECONCILED, ""], &[], None),
             (&["", OFF, RECONCILED, "2"], &[2], Some(1)),
             (&["", OFF, "1"], &[], None),

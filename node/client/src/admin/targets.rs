@@ -3,7 +3,7 @@
 use meridian_proto::admin::{
     CreateBoundKeyRequest, CreateKeyRequest, Finding, GetPayloadRequest, KeyTargets, ListKeysRequest, SdkKey,
 };
-use tonic::{Code, Response};
+use tonic::{Code, Response, Status};
 
 use super::catalog::request_id;
 use crate::change::Effect;
@@ -22,7 +22,9 @@ impl Client {
         Box::pin(async move {
             let id = request_id(&mut key.request_id);
             let message = CreateBoundKeyRequest { key: Some(key), targets };
-            let send = |stubs: Stubs, request| async move { stubs.admin().create_bound_key(request).await };
+            let send = |stubs: Stubs, request| async move {
+                stubs.admin().create_bound_key(request).await.map_err(explain)
+            };
             let response = self.caller.change(Effect::Change(&id), message, send).await?;
             Ok((required(response.key)?, response.warnings))
         })
@@ -49,10 +51,20 @@ impl Client {
     pub fn payload(&self, message: GetPayloadRequest) -> Answer<'_, Config> {
         Box::pin(async move {
             let mode = ReadMode::Hedged { is_consistent: message.demand.is_some() };
-            let send = |stubs: Stubs, request| async move { stubs.admin().get_payload(request).await };
+            let send = |stubs: Stubs, request| async move {
+                stubs.admin().get_payload(request).await.map_err(explain)
+            };
             let response = self.caller.read(mode, message, send).await?;
             let (release, freshness) = (required(response.release)?, required(response.freshness)?);
             Ok(Config { release, freshness, document: response.document })
         })
     }
+}
+
+/// An older node refuses these calls without a text.
+fn explain(status: Status) -> Status {
+    if status.code() != Code::Unimplemented {
+        return status;
+    }
+    Status::unimplemented("this node does not know target applications: upgrade it")
 }

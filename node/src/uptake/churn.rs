@@ -101,8 +101,15 @@ impl Churn {
 
     /// Call [`Self::settle`] first, so that this end does not excuse older ones.
     pub(super) fn ended_early(&mut self, stream: Opened) {
+        if stream.is_reconnect == Some(false) {
+            // Nothing excuses a new process, so it counts without the delay.
+            if let Some(bucket) = self.bucket(&stream) {
+                bucket.counts.ended_early += 1;
+            }
+            return;
+        }
         let is_usual = self.keys.get(&(stream.environment.clone(), stream.key)).is_some_and(has_habit);
-        if !is_usual && stream.is_reconnect != Some(false) {
+        if !is_usual {
             self.disturbed.insert(stream.environment.clone(), (Instant::now(), stream.address));
         }
         if self.hosts.len() < MAX_WAITING {

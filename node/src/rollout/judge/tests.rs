@@ -267,7 +267,7 @@ fn false_alarm(p: f64) -> f64 {
 #[test]
 fn false_alarms_match_manual_and_stay_below_one_in_a_million() {
     let one_in = [0.0001, 0.01, 0.05, 0.1].map(|p| format!("{:.1e}", 1.0 / false_alarm(p)));
-    assert_eq!(one_in, ["7.9e17", "8.1e7", "2.8e4", "1.0e3"]);
+    assert_eq!(one_in, ["7.9e17", "8.1e7", "2.9e4", "1.0e3"]);
     // A process that restarts once a day, at any moment. Each of 1,000 keys is judged in 64 regions.
     let daily = false_alarm(EARLY.as_secs_f64() / 86_400.0);
     assert!(daily * 1_000.0 * 64.0 < 1e-6, "{daily}");

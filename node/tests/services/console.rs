@@ -90,8 +90,10 @@ async fn console_shows_only_operators_projects() {
     // The console shows each node's served version.
     cluster.publish(Format::Json, "1").await;
     let everywhere = json!({ "1": { "live": 1 }, "2": { "live": 1 }, "3": { "live": 1 } });
-    while page.hear("project").await["served"] != everywhere {}
     while page.hear("events").await["events"][0]["name"] != "publish" {}
+    // Another page, because the wait for one type of event skips the others.
+    let mut page = Page::open(node, "", Some(ALICE), "127.0.0.1").await;
+    while page.hear("project").await["served"] != everywhere {}
 
     let revoked = RevokeOperatorRequest { id: alice.id, ..Default::default() };
     leader.admin().revoke_operator(operator(revoked)).await.unwrap();

@@ -42,6 +42,8 @@ fn follow_failed_check_reverts_rollout() {
         "{waited:?}"
     );
     assert_eq!([read(&at, FILE), read(&at, &format!("{FILE}.previous"))], ["[2]", "[1]"]);
+    // A rollback that reacts to the same fault must not go back a second version.
+    at.run("rollback ENV --output json").fails(4, &["rollout-moved"]);
     assert_eq!(at.served(), json!([2]));
     assert!(follow.stop(SOON).success());
 }

@@ -112,6 +112,17 @@ fn publish_under_policy_goes_stage_by_stage() {
 }
 
 #[test]
+fn advance_just_after_that_of_another_operator_is_refused() {
+    let case = case("late", "slow");
+    let token = case.run("operator create colleague --role publisher --project late").ok();
+    case.publish(2, "").ok();
+    case.advance();
+    let line = format!("rollout advance ENV --reason fine --output json --token {token}");
+    case.run(&line).fails(4, &["rollout-moved"]);
+    assert_eq!(case.served(), [2, 2, 1]);
+}
+
+#[test]
 fn second_publish_is_refused_unless_it_repeats_or_replaces() {
     let case = case("second", "slow");
     assert_has(

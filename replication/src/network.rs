@@ -14,6 +14,7 @@ pub(crate) mod heartbeat;
 pub(crate) mod identify;
 pub(crate) mod identity;
 pub(crate) mod keepalive;
+mod late_acks;
 mod log_match_hint;
 pub(crate) mod peer;
 mod piggyback;

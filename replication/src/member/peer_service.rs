@@ -316,7 +316,7 @@ impl PeerService for Service {
     ) -> RpcResult<proto::ReadIndexResponse> {
         self.check_raft_caller(&request)?;
         let _step = Step::of_call("confirm leadership", request.metadata());
-        Ok(Response::new(read_index::serve(&self.state.raft, request.into_inner()).await))
+        Ok(Response::new(read_index::serve(&self.state.raft, &self.state.peers, request.into_inner()).await))
     }
 
     async fn activity(&self, request: Request<proto::ActivityRequest>) -> RpcResult<proto::ActivityResponse> {

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{FutureExt as _, Stream, StreamExt as _, stream};
+use futures::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _, stream};
 use meridian_proto::raft as proto;
 use meridian_proto::raft::peer_service_client::PeerServiceClient;
 use openraft::OptionalSend;
@@ -17,6 +17,7 @@ use openraft::raft::{
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
@@ -25,6 +26,7 @@ use super::MAX_MESSAGE_BYTES;
 use super::dial::{BULK, CONTROL, CertificateSlot, Dialler, Expected};
 use super::drill::{self, Drills};
 use super::identity::{IdentityInterceptor, LocalIdentity};
+use super::late_acks::LateAcks;
 use super::log_match_hint::{Granted, Search};
 use super::piggyback::piggyback_commits;
 use super::rtt::RoundTrips;
@@ -56,6 +58,8 @@ pub(crate) struct Peers {
     pub(crate) sending: Sending,
     pub(crate) drills: Drills,
     pub(crate) round_trips: Arc<RoundTrips>,
+    /// When this node last began to confirm its leadership for a read.
+    pub(super) last_barrier: Arc<Mutex<Option<Instant>>>,
 }
 
 /// The connections to one peer. Holders of a link follow the peer to a new address.
@@ -88,6 +92,7 @@ impl Peers {
             sending: Sending::default(),
             drills,
             round_trips: Arc::default(),
+            last_barrier: Arc::default(),
         }
     }
 
@@ -126,7 +131,8 @@ impl Peers {
 
     fn peer(&self, node_id: u64, member: &Member, pipelined: bool) -> Peer {
         let link = self.link(node_id, member);
-        Peer { link, pipelined, search: Search::default(), sending: self.sending.clone() }
+        let (sending, last_barrier) = (self.sending.clone(), self.last_barrier.clone());
+        Peer { link, pipelined, search: Search::default(), sending, last_barrier }
     }
 
     fn update_address(&self, link: &Link, node_id: u64, member: &Member) {
@@ -209,6 +215,7 @@ pub(crate) struct Peer {
     pipelined: bool,
     search: Search,
     sending: Sending,
+    last_barrier: Arc<Mutex<Option<Instant>>>,
 }
 
 impl RaftNetworkV2<TypeConfig> for Peer {
@@ -253,7 +260,12 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             if let Some(answer) = self.search.answer(&first, granted.as_ref()) {
                 return Ok(Box::pin(stream::once(std::future::ready(Ok(answer)))) as BoxStream<'s, _>);
             }
+            // openraft passes the heartbeat interval as the deadline.
+            let acks = Arc::new(Mutex::new(LateAcks::new(option.hard_ttl())));
+            let (issued, sent) = (acks.clone(), acks.clone());
+            let requests = requests.inspect(move |request| issued.lock().issued(request.entries.is_empty()));
             let requests = stream::once(std::future::ready(first)).chain(piggyback_commits(requests));
+            let requests = requests.inspect(move |_| sent.lock().sent());
             let call = client.append_stream(requests.map(Wire::into_message));
             let responses = within(OPEN_STREAM_TIMEOUT, call).await?;
             let gate = &self.link.gate;
@@ -263,7 +275,15 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                     cut = gate.closed() => Err(cut),
                 };
                 let Some(message) = response.map_err(rpc_error)? else { return Ok(None) };
-                Ok(Some((StreamAppendResult::from_message(message).map_err(malformed)?, responses)))
+                Ok::<_, RpcError>(Some((
+                    StreamAppendResult::from_message(message).map_err(malformed)?,
+                    responses,
+                )))
+            });
+            let last_barrier = &self.last_barrier;
+            let results = results.try_filter_map(move |result: StreamAppendResult<TypeConfig>| {
+                let passed = result.map(|matching| acks.lock().acknowledged(matching, *last_barrier.lock()));
+                std::future::ready(Ok(passed.transpose()))
             });
             Ok(Box::pin(results) as BoxStream<'s, _>)
         })

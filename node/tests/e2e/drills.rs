@@ -6,7 +6,9 @@ use super::support::{ManualCluster, http_get, until};
 
 /// Three nodes in three regions, with a release, and an environment for drills.
 fn cluster() -> ManualCluster {
-    let cluster = ManualCluster::seeded(3, "1");
+    // Long timeouts, because a spurious election before a transfer lets it return to the planned leader.
+    let cluster = ManualCluster::new(3).start_with(&[("MERIDIAN_RAFT__PROFILE", "wan")]);
+    cluster.seed_release("1");
     cluster.meridian(&["env", "create", "shop/drill"]).ok();
     cluster.meridian(&["status", "--wait", "healthy"]).ok();
     cluster

@@ -113,23 +113,23 @@ async fn node_behind_purged_log_gets_snapshot() {
     cluster.served(3, &at, "before").await;
     cluster.stop(3).await;
 
-    for _ in 0..45 {
+    // A purge needs two snapshots, and a slow one covers more of the log, so the amount varies.
+    let log = cluster.disk(1).join("group-1/log");
+    let mut longest = 0;
+    for published in 0.. {
+        assert!(published < 200, "the log of {longest} bytes is not purged");
         cluster.propose(publish(&at, large_document())).await;
+        let files = std::fs::read_dir(&log).unwrap();
+        let bytes: u64 = files.filter_map(|entry| Some(entry.ok()?.metadata().ok()?.len())).sum();
+        if bytes < longest {
+            break;
+        }
+        longest = bytes;
     }
-    let purged = eventually("the log is purged", async || {
-        let snapshots = std::fs::read_dir(cluster.disk(1).join("group-1/snapshots")).unwrap().count();
-        let log: u64 = std::fs::read_dir(cluster.disk(1).join("group-1/log"))
-            .unwrap()
-            .filter_map(|entry| Some(entry.ok()?.metadata().ok()?.len()))
-            .sum();
-        (snapshots > 0 && log < 170_000_000).then_some(log)
-    })
-    .await;
     cluster.publish(&at, "after").await;
     cluster.start(3).await;
     cluster.served(3, &at, "after").await;
     cluster.agree().await;
-    assert!(purged > 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,5 +1,5 @@
 # Three voters and a learner in one region, to try things out in AWS. If the region is lost, so is the cluster; `terraform
-# destroy` removes all of it, backups too. To save an authority, its learner can sign for voters.
+# destroy` removes all of it, backups too, but for a last snapshot of each disk. To save an authority, its learner can sign for voters.
 
 terraform {
   required_version = ">= 1.9.0, < 2.0.0"

@@ -16,8 +16,12 @@ module "configuration" {
   cluster_id      = var.cluster_id
   voters          = module.topology.voters
   learner_regions = [for name, region in var.regions : name if region.learners > 0]
-  # Probes come from the node's own namespace. And nobody wants to wait for ten seconds until a learner is gone.
-  settings = merge({ drain = { window_ms = 2000 } }, var.settings, { listen = { admin = "127.0.0.1:7403" } })
+  settings = merge(var.settings, {
+    # Shorter than the default, so that a learner leaves quickly.
+    drain = merge({ window_ms = 2000 }, try(var.settings.drain, {}))
+    # Probes come from the node's own namespace.
+    listen = merge(try(var.settings.listen, {}), { admin = "127.0.0.1:7403" })
+  })
 }
 
 locals {

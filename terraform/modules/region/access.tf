@@ -73,6 +73,13 @@ locals {
   })
 }
 
+check "learners_cannot_sign_for_voters" {
+  assert {
+    condition     = var.may_be_destroyed || var.learner_authority_arn != null
+    error_message = "A learner in ${var.region} can sign itself a voter's certificate: set learner_authority_arn, or separate_learners in the three-region example. Roll older voters first, because they would refuse the learners."
+  }
+}
+
 resource "aws_iam_role" "node" {
   for_each             = local.token_secrets
   name                 = "${var.cluster_id}-${each.key}-${var.region}"

@@ -8,7 +8,9 @@ module "configuration" {
   edge_regions          = [var.region]
   operator_token_sha256 = var.operator_token_sha256
   join_token_sha256     = var.join_token_sha256
-  settings              = merge({ backup = { url = "s3://${local.backups}/${var.cluster_id}" } }, var.settings)
+  settings = merge(var.settings, {
+    backup = merge({ url = "s3://${local.backups}/${var.cluster_id}" }, try(var.settings.backup, {}))
+  })
 }
 
 locals {

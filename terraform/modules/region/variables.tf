@@ -238,7 +238,7 @@ variable "oncall_endpoints" {
 }
 
 variable "may_be_destroyed" {
-  description = "Let `terraform destroy` remove everything, voters' data and backups too. For trying things out. Changing it touches no disk. To true it is refused until Terraform forgets what keeps the voters: `terraform state rm module.….terraform_data.keeps_{disk,machine}`."
+  description = "Let `terraform destroy` remove everything, voters' disks and backups too; only a last snapshot of each disk stays. For trying things out. Changing it touches no disk. To true it is refused until Terraform forgets what keeps the voters: `terraform state rm module.….terraform_data.keeps_{disk,machine}`."
   type        = bool
   default     = false
 }

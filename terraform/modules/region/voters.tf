@@ -24,10 +24,11 @@ resource "aws_ebs_volume" "voter" {
   kms_key_id        = aws_kms_key.this.arn
   tags              = merge(local.tags, { Name = "${var.cluster_id}-${each.value.name}" })
   # For a module block that is removed, which also removes the guard below.
-  final_snapshot = !var.may_be_destroyed
+  final_snapshot = true
 
   lifecycle {
-    # The provider answers a change with a modification of the volume, which AWS may refuse.
+    # The provider answers a change with a modification of the volume, which AWS may refuse. So a rehearsal's disks need it from
+    # the start, and those of the first release stay without it.
     ignore_changes = [final_snapshot]
   }
 }

@@ -73,10 +73,11 @@ run "a_given_vpc_is_used_as_it_is" {
   }
 }
 
-run "alarms_without_a_pager_give_a_warning" {
+run "no_pager_and_a_shared_authority_give_warnings" {
   command = plan
   variables {
-    oncall_endpoints = []
+    oncall_endpoints      = []
+    learner_authority_arn = null
   }
-  expect_failures = [check.alarms_reach_an_engineer]
+  expect_failures = [check.alarms_reach_an_engineer, check.learners_cannot_sign_for_voters]
 }

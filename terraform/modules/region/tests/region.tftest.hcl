@@ -5,11 +5,10 @@ mock_provider "aws" {
 # As in AWS, but for what AWS decides: quotas, whether a policy suffices, whether a machine comes up.
 run "a_region" {
   variables {
-    may_be_destroyed               = true
-    tags                           = { Team = "platform" }
-    learner_authority_arn          = "arn:aws:acm-pca:us-east-1:123456789012:certificate-authority/learners"
-    learner_authority_certificates = ["learners"]
-    edges                          = { token_secret_arn = "arn:aws:secretsmanager:us-east-1:123456789012:secret:acme-edge-AbCdEf", min = 3 }
+    may_be_destroyed = true
+    tags             = { Team = "platform" }
+    settings         = { backup = { keep_daily = 7 } }
+    edges            = { token_secret_arn = "arn:aws:secretsmanager:us-east-1:123456789012:secret:acme-edge-AbCdEf", min = 3 }
   }
 
   assert {
@@ -114,6 +113,10 @@ run "a_region" {
     condition     = aws_cloudwatch_metric_alarm.this["voter-silent"].threshold == 0
     error_message = "one dead voter pages"
   }
+  assert {
+    condition     = module.configuration.voters["us-east-1-1"].backup == { url = "s3://${aws_s3_bucket.backups.bucket}/acme", keep_daily = 7 }
+    error_message = "a setting for backups keeps their bucket"
+  }
 }
 
 # The id of a disk is known in a plan only if the disk is there and stays.
@@ -126,5 +129,9 @@ run "a_rehearsal_that_is_kept_keeps_its_disks" {
   assert {
     condition     = keys(terraform_data.keeps_disk) == ["1001", "1012"] && aws_lb.this.enable_deletion_protection
     error_message = "from then on nothing may be destroyed"
+  }
+  assert {
+    condition     = alltrue([for volume in aws_ebs_volume.voter : volume.final_snapshot])
+    error_message = "a disk that is deleted all the same leaves a snapshot"
   }
 }

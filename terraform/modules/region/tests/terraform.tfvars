@@ -20,3 +20,6 @@ topology = {
   }
 }
 oncall_endpoints = ["https://pager.example.com/acme"]
+
+learner_authority_arn          = "arn:aws:acm-pca:us-east-1:123456789012:certificate-authority/learners"
+learner_authority_certificates = ["learners"]

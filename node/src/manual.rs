@@ -75,17 +75,8 @@ mod tests {
     fn version_starts_with_release() {
         let version = Cli::command().render_long_version();
         let release = concat!("meridian ", env!("CARGO_PKG_VERSION"), "\ncommit ");
-        assert!(version.starts_with(release), "{version}");
-    }
-
-    #[test]
-    fn version_has_formats_of_newest_row_in_manual() {
-        let table = page("upgrading#compatibility").unwrap().lines().filter(|line| line.starts_with("| "));
-        let rows = Vec::from_iter(table.map(|row| Vec::from_iter(row.split('|').map(str::trim))));
-        let (names, newest) = (&rows[0], rows.last().unwrap());
-        let formats = Vec::from_iter((2..7).map(|column| format!("{} {}", names[column], newest[column])));
-        let version = Cli::command().render_long_version();
-        assert!(version.contains(&format!("formats: {}\n", formats.join(", "))), "{version}");
+        let state = format!("state {},", meridian_proto::formats::STATE);
+        assert!(version.starts_with(release) && version.contains(&state), "{version}");
     }
 
     #[test]

@@ -22,7 +22,7 @@ trap cleanup EXIT
 
 echo "== a clean Debian"
 root=$work/root
-debootstrap --variant=minbase --include=systemd-sysv,dbus bookworm "$root" >"$work/debootstrap.log" 2>&1 ||
+debootstrap --variant=minbase --include=systemd-sysv,dbus,sudo bookworm "$root" >"$work/debootstrap.log" 2>&1 ||
     skip "debootstrap failed: $(tail -1 "$work/debootstrap.log")"
 cp "$package" "$root/meridian.deb"
 chroot "$root" dpkg --install /meridian.deb
@@ -30,6 +30,7 @@ chroot "$root" meridian --version
 
 echo "== under systemd"
 install "$here/install_inside.sh" "$root/inside.sh"
+sed -n 's/.*ssh "$ADDRESS" "\(.*\)".*/\1/p' "$here/../../docs/operations/upgrading.md" >"$root/upgrade.sh"
 cat >"$root/etc/systemd/system/inside.service" <<'UNIT'
 [Unit]
 After=multi-user.target

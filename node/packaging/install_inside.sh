@@ -49,9 +49,13 @@ MERIDIAN_TOKEN=$(awk '/^operator token/ { print $3 }' /tmp/said)
 export MERIDIAN_TOKEN MERIDIAN_CA=/tmp/cluster/ca.pem
 meridian status --wait healthy --timeout 60s
 
-echo "the check before an upgrade needs the service's user"
-fails runuser -u nobody meridian check-config /etc/meridian/node.toml
-runuser -u meridian meridian check-config /etc/meridian/node.toml >/dev/null
+echo "an operator who is not root restarts it with the command of upgrading.md"
+useradd alice
+echo 'alice ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/alice
+before=$(shows MainPID)
+runuser -u alice sh /upgrade.sh >/dev/null
+[ "$(shows MainPID)" != "$before" ]
+until_status ready
 
 echo "one that hangs is ended and started again"
 kill -STOP "$(shows MainPID)"

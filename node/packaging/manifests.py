@@ -42,6 +42,10 @@ def render(values=None):
     return [manifest for text in texts for manifest in yaml.safe_load_all(text) if manifest]
 
 
+def notes(values):
+    return helm.Chart.load(CHART).render(values, name=RELEASE, namespace=NAMESPACE)["meridian/templates/NOTES.txt"]
+
+
 def of_kind(manifests, *kinds):
     return [manifest for manifest in manifests if manifest["kind"] in kinds]
 
@@ -60,7 +64,6 @@ def selects(selector, labels):
 def check_schemas(manifests):
     pods = pod_labels(manifests, "StatefulSet", "Deployment")
     for manifest in manifests:
-        # The schema of a custom resource is not part of Kubernetes.
         for version in KUBERNETES if manifest["kind"] != "PodMonitor" else []:
             kubernetes_validate.validate(manifest, version, strict=True)
         if selector := manifest.get("spec", {}).get("selector"):
@@ -122,4 +125,6 @@ if __name__ == "__main__":
     assert "requiredDuringScheduling" in str(default) and "requiredDuringScheduling" not in str(everything)
     check_access(everything)
     check_refusals()
+    assert "each other's keys" in notes({"regions": [{"name": "a", "nodes": [7, 9]}]}) and "Warning" not in notes(EVERYTHING)
+    print("SKIPPED the schema of the PodMonitor: it comes with the Prometheus Operator, not with Kubernetes")
     print(f"{len(default + everything + plaintext)} manifests of the chart are valid")

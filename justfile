@@ -62,7 +62,7 @@ proof:
     set -uo pipefail
     outcomes=()
     for recipe in chaos-full chaos-common-mode chaos-rollouts chaos-upgrade power-loss region-loss one-way rolling-restart bench-failover bench-overload bench \
-        soak "fuzz 600" "sim-soak --seeds 2000" terraform-upgrade terraform-mutants; do
+        soak "fuzz 600" "sim-soak --seeds 2000" "deb packaging-install" terraform-upgrade terraform-mutants; do
         echo "== just $recipe"
         # shellcheck disable=SC2086 # a recipe and its arguments
         just $recipe && outcomes+=("passed   $recipe") || outcomes+=("FAILED   $recipe")
@@ -130,7 +130,7 @@ terraform-check BINARY="target/release/meridian" *PARTS:
 terraform-upgrade BINARY="target/release/meridian":
     terraform/check.sh {{BINARY}} upgrade
 
-# Breaks the modules on purpose, and fails if their tests do not notice. Needs root.
+# Breaks the modules, the packaging and the alert rules on purpose, and fails if their tests do not notice. Needs root.
 terraform-mutants BINARY="target/release/meridian":
     cargo build --release -p meridian-client --example keep_reading
     terraform/check.sh {{BINARY}} mutants

@@ -6,13 +6,13 @@
 #   modules    the modules' own tests, with a mocked provider
 #   refusals   the messages of refused plans
 #   policy     checkov
-#   plans      the three-region example with the real provider against moto: options on and off
+#   plans      the three-region example with the real provider against moto: a rehearsal with all options, kept without them
 #   days       machines that boot from the rendered files, and live through the days of a region
 #
 # These take minutes more, and run only when named:
 #
 #   upgrade    the released modules against moto, their upgrade, and destroy
-#   mutants    plants faults in the modules, which the tests have to notice
+#   mutants    plants faults in the modules, the packaging and the alert rules, which the tests have to notice
 #
 # AWS_PROVIDER_DIR names a directory with another version of the provider. KEEP_READING names that example of the client.
 # shellcheck source=node/tests/harness.sh
@@ -73,6 +73,7 @@ check_form() {
 check_modules() {
     test_in modules/topology
     test_in modules/configuration
+    test_in modules/local
     share_provider
     test_in modules/region
     test_in modules/global
@@ -108,7 +109,7 @@ check_days() {
 
 check_mutants() {
     share_provider
-    tests/mutants.sh "$binary" "$reader"
+    AWS_PROVIDER_DIR=$provider CARGO_TARGET_DIR=$target tests/mutants.sh "$binary" "$reader"
 }
 
 for part; do declare -F "check_$part" >/dev/null || fail "there is no part $part: the head of $0 lists them"; done

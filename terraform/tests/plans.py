@@ -19,6 +19,22 @@ SOURCE, WORK = Path(__file__).resolve().parents[1], Path(sys.argv[1])
 EXAMPLE = WORK / "examples/aws-three-regions"
 DESTRUCTIVE = {"delete", "replace"}
 APPLY = "apply -auto-approve -refresh=false"
+BOOT = [
+    "aws_iam_role_policy.node",
+    "aws_route_table_association.nodes",
+    "aws_ssm_parameter.authorities",
+    "aws_vpc_endpoint.service",
+    "aws_vpc_security_group_egress_rule.endpoints",
+    "aws_vpc_security_group_ingress_rule.endpoints",
+    "aws_vpc_security_group_ingress_rule.peers",
+]
+# The order that AWS needs, and that no reference gives. moto accepts any order.
+NEEDS = {
+    "aws_autoscaling_group.voter": BOOT,
+    "aws_autoscaling_group.reader": BOOT,
+    "aws_lb.this": ["aws_internet_gateway.this"],
+    "aws_vpc_endpoint.service": ["aws_ec2_subnet_cidr_reservation.voters"],
+}
 BEGAN = time.monotonic()
 
 
@@ -48,10 +64,17 @@ def destroyed(changes: dict[str, str]) -> list[str]:
     return [address for address, action in changes.items() if action in DESTRUCTIVE]
 
 
-def untagged() -> list[str]:
+def instances() -> list[tuple[str, dict[str, Any]]]:
     resources = [it for it in json.loads(run("terraform state pull"))["resources"] if it["mode"] == "managed"]
-    instances = [(f"{it['type']}.{it['name']}", instance["attributes"]) for it in resources for instance in it["instances"]]
-    return sorted({name for name, values in instances if "tags" in values and "Team" not in (values["tags"] or {})})
+    return [(f"{it['type']}.{it['name']}", instance) for it in resources for instance in it["instances"]]
+
+
+def is_untagged(instance: dict[str, Any]) -> bool:
+    return "tags" in instance["attributes"] and "Team" not in (instance["attributes"]["tags"] or {})
+
+
+def not_awaited(name: str, instance: dict[str, Any]) -> list[str]:
+    return [need for need in NEEDS.get(name, []) if not any(it.endswith(need) for it in instance.get("dependencies", []))]
 
 
 def use_current_modules() -> None:
@@ -65,16 +88,21 @@ def use_current_modules() -> None:
 def plans(plain: dict[str, Any], optional: dict[str, Any]) -> None:
     use_current_modules()
     terraform(APPLY, optional)
-    expect_none("with every option on, every resource has the tags", untagged())
+    state, disks = instances(), set(stand_in.volumes())
+    expect_none("with every option on, every resource has the tags", {name for name, it in state if is_untagged(it)})
+    expect_none("resources wait for what they need", {(name, need) for name, it in state for need in not_awaited(name, it)})
+    expect_none("a second plan changes nothing", terraform("plan", optional))
 
-    wrong = json.loads(json.dumps(optional | {"cluster_id": "other"}).replace("secret:acme-join", "secret:missing"))
+    kept = plain | {"may_be_destroyed": False}
+    lost = [it for it in destroyed(terraform(APPLY, kept)) if ".voter[" in it] + list(disks ^ set(stand_in.volumes()))
+    expect_none("switching may_be_destroyed and the options off keeps the voters and their disks", lost)
+    expect_none("a second plan changes nothing", terraform("plan", kept))
+
+    wrong = json.loads(json.dumps(kept | {"cluster_id": "other"}).replace("secret:acme-join", "secret:missing"))
     errors = str(terraform("plan -refresh=false -target=module.eu_west_1", wrong, refused=True))
     unsaid = [text for text in ["keeps_machine", "secret:missing"] if text not in errors]
     expect_none("a missing secret, and a plan that replaces voters, are refused", unsaid)
-
-    kept = plain | {"may_be_destroyed": False}
-    expect_none("switching the options off keeps the voters", [it for it in destroyed(terraform(APPLY, kept)) if ".voter[" in it])
-    expect_none("a second plan changes nothing", terraform("plan", kept))
+    print("SKIPPED the upgrade and destroy in AWS: they do not fit into five minutes (just terraform-upgrade)")
 
 
 def upgrade(plain: dict[str, Any], optional: dict[str, Any]) -> None:
@@ -86,10 +114,14 @@ def upgrade(plain: dict[str, Any], optional: dict[str, Any]) -> None:
     run("terraform get")
     terraform(APPLY, plain)
     use_current_modules()
-    rehearsal = optional | {"may_be_destroyed": True}
-    expect_none("the upgrade, with every option on, destroys nothing", destroyed(terraform(APPLY, rehearsal)))
-    expect_none("a second plan changes nothing", terraform("plan", rehearsal))
-    terraform("destroy -auto-approve -refresh=false", rehearsal)
+    kept = optional | {"may_be_destroyed": False}
+    expect_none("the upgrade of a kept rehearsal, with every option on, destroys nothing", destroyed(terraform(APPLY, kept)))
+    expect_none("a second plan changes nothing", terraform("plan", kept))
+
+    # The steps of the runbook.
+    run("terraform state rm " + " ".join(it for it in run("terraform state list").split() if ".keeps_" in it))
+    terraform(APPLY, optional)
+    terraform("destroy -auto-approve -refresh=false", optional)
     expect_none("destroy leaves no disk", stand_in.volumes())
 
 
@@ -106,7 +138,6 @@ def main() -> None:
     }
     east = plain["regions"]["us-east-1"]
     optional = plain | {
-        "may_be_destroyed": False,
         "separate_learners": True,
         "tags": {"Team": "platform"},
         "operator_networks": ["10.200.0.0/16"],

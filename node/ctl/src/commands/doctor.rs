@@ -110,7 +110,7 @@ impl View for Diagnoses {
                 writeln!(to, "{:<13}  do: {}", "", clean(advice))?;
             }
             if !runbook.is_empty() {
-                writeln!(to, "{:<13}  see: docs/operations/{}", "", clean(runbook))?;
+                writeln!(to, "{:<13}  see: meridian help {}", "", clean(runbook))?;
             }
         }
         let ok = self.diagnoses.len() - self.need_a_human - self.warnings;
@@ -139,7 +139,7 @@ mod tests {
             &Diagnoses::from(found),
             "NEEDS A HUMAN  disk: node 2: 1 MB free\n\
              \x20              do: make room\n\
-             \x20              see: docs/operations/doctor.md#disk\n\
+             \x20              see: meridian help doctor.md#disk\n\
              warning        votes: 2 voters\n\
              \x20              do: promote one\n\
              ok             leader: node 1 leads in term 3\n\

@@ -4,6 +4,7 @@
 //! They silently drop a malformed gate or config. Both are errors here. The top-level `has_updates`, `time`
 //! and `checksum` are not checked, because the server overwrites them.
 
+mod conditions;
 pub(crate) mod project;
 mod references;
 
@@ -250,5 +251,7 @@ static REPLAY_TRIGGER: [Field; 3] =
 
 pub(super) fn check(root: Node<'_>, findings: &mut Findings) {
     RULES.check(&Shape::Record(&PROJECT), root, &Path::Root, findings);
-    references::check(root, findings);
+    let project = project::Project::new(&root.members());
+    references::check(&project, findings);
+    conditions::check(&project, findings);
 }

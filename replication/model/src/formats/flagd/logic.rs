@@ -73,6 +73,10 @@ pub(super) fn check_results(
             "if" => (0..arguments.len())
                 .filter(|index| index % 2 == 1 || index + 1 == arguments.len())
                 .for_each(|index| result(&arguments[index], &path.index(index))),
+            // The default of `{"or": [{"var": "tier"}, "free"]}`.
+            "or" | "and" if matches!(arguments.last(), Some(Text(_))) => {
+                result(&arguments[arguments.len() - 1], &path.index(arguments.len() - 1));
+            }
             "fractional" => {
                 for (index, bucket) in arguments.iter().enumerate() {
                     if let (List(_), [variant, ..]) = (bucket, bucket.arguments()) {
@@ -94,6 +98,12 @@ pub(super) fn check_results(
         Text(name) => Cow::Borrowed(name),
         Bool(value) => value.to_string().into(),
         Integer(value) => value.to_string().into(),
+        // `check_operators` reports an operator beside other members.
+        Object(members) if members.len() > 1 && members.iter().all(|(key, _)| arity(key).is_none()) => {
+            let text =
+                format_args!("this object has no operator: providers return the application's default");
+            return findings.warning(rule::FLAGD_UNKNOWN_OPERATOR, path, text);
+        }
         Null | Float | List(_) | Object(_) => return,
     };
     if !variants.contains(&*name) {

@@ -57,8 +57,12 @@ impl<'a> Project<'a> {
         self.0.get(key).into_iter().flatten().map(|(name, node)| (&**name, *node))
     }
 
+    pub(super) fn get(&self, key: &str, name: &str) -> Option<Node<'a>> {
+        self.0.get(key)?.get(name).copied()
+    }
+
     pub(crate) fn has(&self, key: &str, name: &str) -> bool {
-        self.0.get(key).is_some_and(|part| part.contains_key(name))
+        self.get(key, name).is_some()
     }
 
     /// The types that have an object of this name.

@@ -20,9 +20,8 @@ struct GateCondition {
     passes: bool,
 }
 
-pub(super) fn check(root: Node<'_>, findings: &mut Findings) {
-    let project = Project::new(&root.members());
-    project.links(|_, _, link, path| check_link(&project, &link, path, findings));
+pub(super) fn check(project: &Project<'_>, findings: &mut Findings) {
+    project.links(|_, _, link, path| check_link(project, &link, path, findings));
     project.override_rules(|_, name, path| {
         if !project.has(OVERRIDE_RULES, &name) {
             findings.warning(
@@ -33,7 +32,7 @@ pub(super) fn check(root: Node<'_>, findings: &mut Findings) {
         }
     });
     let gates: Vec<_> = project.part(GATES).collect();
-    let conditions = gate_conditions(&project, &gates, findings);
+    let conditions = gate_conditions(project, &gates, findings);
     let holdouts: Vec<bool> = gates.iter().map(|(_, gate)| has(*gate, "entity", "holdout")).collect();
     // Pairs of a gate and a gate that asks it.
     let mut askers = BTreeSet::new();
@@ -44,7 +43,7 @@ pub(super) fn check(root: Node<'_>, findings: &mut Findings) {
             let path = path.key("rules");
             let mut has_own_rule = false;
             for (index, rule) in findings.until_cancelled(Rule::of_spec(&spec)).enumerate() {
-                let names = check_rule(&project, rule, &path.index(index), findings);
+                let names = check_rule(project, rule, &path.index(index), findings);
                 let asked = || names.iter().filter_map(|name| conditions.get(&**name));
                 has_own_rule |= !asked().any(|asked| asked.passes && holdouts[asked.gate]);
                 if part == GATES {
@@ -59,7 +58,7 @@ pub(super) fn check(root: Node<'_>, findings: &mut Findings) {
         }
     }
     for (name, rule) in findings.until_cancelled(project.part(OVERRIDE_RULES)) {
-        check_rule(&project, Rule::new(rule), &Path::Root.key(OVERRIDE_RULES).key(name), findings);
+        check_rule(project, Rule::new(rule), &Path::Root.key(OVERRIDE_RULES).key(name), findings);
     }
     for gate in endless_gates(gates.len(), &askers) {
         let text = format_args!("its rules lead into a cycle of gates, which SDKs cannot evaluate");

@@ -76,6 +76,8 @@ fn targeting_mistake_is_reported_at_its_place() {
         (json!({"if": [true, "onn", "off"]}), Some((variant, "if[1]"))),
         (json!({"if": [true, "on", {"if": [true, "on", false]}]}), Some((variant, "if[2].if[2]"))),
         (json!({"fractional": [{"var": "id"}, ["on"], ["of", 3]]}), Some((variant, "fractional[2][0]"))),
+        (json!({"or": [{"var": "tier"}, "of"]}), Some((variant, "or[1]"))),
+        (json!({"if": [true, {"iff": [], "x": 1}]}), Some(("flagd/unknown-operator", "if[1]"))),
         (when(json!({"fractional": [[true, 1], [false, 9]]})), None),
         (split(json!({"var": "$flagd.timestamp"})), None),
         (split(json!("50")), Some((argument, "fractional[1][1]"))),

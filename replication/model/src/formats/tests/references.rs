@@ -23,3 +23,16 @@ fn statsig_reference_without_target_is_reported() {
     ];
     check_edits(Format::Statsig, &project, rows);
 }
+
+#[test]
+fn statsig_group_that_experiment_lacks_is_reported() {
+    let rules = r#"[{"name": "r", "id": "r", "groupName": "Blue", "passPercentage": 100, "returnValue": {},
+        "conditions": ["c"], "idType": "userID"}]"#;
+    let asks = r#"{"type": "experiment_group", "field": "d", "operator": "any", "targetValue": ["blue"],
+        "idType": "userID"}"#;
+    let project =
+        edited(&edited(PROJECT, "/dynamic_configs/d/rules", Some(rules)), "/condition_map/e", Some(asks));
+    let misspelt =
+        ("/condition_map/e/targetValue", r#"["Blue", "Blu"]"#, &["warning objects/dangling @"][..]);
+    check_edits(Format::Statsig, &project, &[misspelt]);
+}

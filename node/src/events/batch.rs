@@ -196,6 +196,24 @@ impl<'a> Event<'a> {
     }
 }
 
+/// Replaces `NaN`, `Infinity` and `-Infinity` outside of strings. Python's SDK writes them, and they are not JSON.
+pub fn with_null_for_non_finite(mut rest: &[u8]) -> Vec<u8> {
+    const WORDS: [&[u8]; 3] = [b"NaN", b"Infinity", b"-Infinity"];
+    let (mut json, mut in_string, mut is_escaped) = (Vec::with_capacity(rest.len()), false, false);
+    while let Some((&byte, after)) = rest.split_first() {
+        if !in_string && let Some(after) = WORDS.iter().find_map(|word| rest.strip_prefix(*word)) {
+            json.extend(b"null");
+            rest = after;
+            continue;
+        }
+        in_string ^= byte == b'"' && !is_escaped;
+        is_escaped = byte == b'\\' && !is_escaped;
+        json.push(byte);
+        rest = after;
+    }
+    json
+}
+
 /// Returns the content of a JSON string, or the source text of any other value.
 fn text(value: &RawValue) -> Cow<'_, str> {
     let written = value.get();
@@ -289,6 +307,12 @@ mod tests {
         let (count, first) = malformed.unwrap();
         assert_eq!(count, 3);
         assert!(first.to_string().contains("missing field `eventName`"), "{first}");
+    }
+
+    #[test]
+    fn non_finite_numbers_become_null_outside_of_strings() {
+        let json = with_null_for_non_finite(br#"[NaN,"\" NaN\\",-Infinity,{"Infinity":Infinity},-1]"#);
+        assert_eq!(json, br#"[null,"\" NaN\\",null,{"Infinity":null},-1]"#);
     }
 
     #[test]

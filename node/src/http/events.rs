@@ -114,7 +114,14 @@ impl Receiver {
             // Held here, because the work continues if the client disconnects.
             let _held = (turn, budget);
             let opened = encoding.open(body)?;
-            let batch = Batch::read(&opened)?;
+            let mended;
+            let batch = match Batch::read(&opened) {
+                Err(batch::BatchError::Json(error)) if error.is_syntax() => {
+                    mended = batch::with_null_for_non_finite(&opened);
+                    Batch::read(&mended)?
+                }
+                batch => batch?,
+            };
             let session_id = batch.session_id().or(session_id.as_deref().map(Into::into));
             access.events.received(&at, &batch, session_id.as_deref());
             access.uptake.names.received(&at.to_string(), &batch, session_id.as_deref());

@@ -236,7 +236,7 @@ async fn event_batch_without_sdk_key_is_refused() {
 async fn malformed_event_is_dropped_alone() {
     let cluster = Cluster::serving(&["a"], "1").await;
     let node = &cluster.nodes[0];
-    let batch = br#"{"events":[{"eventName":"a"},{"eventName":null},{"eventName":"b"}]}"#;
+    let batch = br#"{"events":[{"eventName":"a"},{"eventName":null},{"eventName":"b","value":NaN}]}"#;
     assert_eq!(send(node, "identity", batch).await.status, 202);
     let metrics = node.probe("/metrics").await.body;
     assert!(metrics.contains("meridian_events_received_total 2\n"));

@@ -1,4 +1,4 @@
-//! What one caller can hold of a node: request bodies, and streams without a credential.
+//! What one caller can hold of a node: request bodies, unread responses, and streams without a credential.
 
 use std::time::Duration;
 
@@ -7,8 +7,9 @@ use futures::future::select_all;
 use h2::SendStream;
 use h2::client::ResponseFuture;
 use meridian::config::Limits;
-use meridian_proto::admin::{PublishRequest, Role};
+use meridian_proto::admin::{ChangeObjectsRequest, GetReleaseRequest, ObjectChange, PublishRequest, Role};
 use meridian_proto::config::Format;
+use prost::Message as _;
 use tonic::{Code, Status};
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
@@ -17,8 +18,8 @@ use crate::client::*;
 use crate::daemon::until;
 use crate::node::{Node, OPERATOR, bearing, next, publish};
 
-/// Declares a dry run of 4 MiB, and sends nothing of it.
-async fn begin(node: &Node, method: &str, token: &str) -> (ResponseFuture, SendStream<Bytes>) {
+/// Sends the head of a dry run on a connection of its own.
+async fn open(node: &Node, method: &str, token: &str) -> (ResponseFuture, SendStream<Bytes>) {
     let socket = tokio::net::TcpStream::connect(node.address).await.unwrap();
     let (mut client, connection) = h2::client::handshake(socket).await.unwrap();
     tokio::spawn(connection);
@@ -27,7 +28,12 @@ async fn begin(node: &Node, method: &str, token: &str) -> (ResponseFuture, SendS
             .header("content-type", "application/grpc")
             .header("authorization", format!("Bearer {token}"))
             .header("meridian-dry-run", "true");
-    let (response, mut body) = client.send_request(request.body(()).unwrap(), false).unwrap();
+    client.send_request(request.body(()).unwrap(), false).unwrap()
+}
+
+/// Declares a dry run of 4 MiB, and sends nothing of it.
+async fn begin(node: &Node, method: &str, token: &str) -> (ResponseFuture, SendStream<Bytes>) {
+    let (response, mut body) = open(node, method, token).await;
     body.send_data(Bytes::from_static(&[0, 0, 0x40, 0, 0]), false).unwrap();
     (response, body)
 }
@@ -82,6 +88,44 @@ async fn unfinished_dry_runs_hold_only_their_share() {
     node.admin().publish(dry_run("1")).await.expect("small calls have their own lane");
     drop(open);
     until("the share is free", async || node.admin().publish(dry_run(&large)).await.is_ok()).await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unread_responses_hold_only_their_share() {
+    let node = Node::start().await;
+    let [ann, bob] = ["token-of-reader-ann", "token-of-reader-bob"];
+    for token in [ann, bob] {
+        node.add_operator(token, Role::Reader, &["shop"]).await;
+    }
+    node.publish(Format::Json, &format!("\"{}\"", "x".repeat(1_000_000))).await;
+    let PublishRequest { project, environment, .. } = publish(Format::Json, "");
+    let asked = GetReleaseRequest { project, environment, version: 1 };
+    let get = async |token| {
+        let (response, mut body) = open(&node, "GetRelease", token).await;
+        let framed = [&[0, 0, 0, 0, asked.encoded_len() as u8][..], &asked.encode_to_vec()].concat();
+        body.send_data(framed.into(), true).unwrap();
+        let response = response.await.unwrap();
+        assert_eq!(response.headers().get("grpc-status"), None);
+        response
+    };
+    let unread = [get(ann).await, get(ann).await];
+    let mut third = Box::pin(get(ann));
+    tokio::select! {
+        _ = &mut third => panic!("a third response was made"),
+        _ = async { for _ in 0..5 { get(bob).await; } } => drop(unread),
+    }
+    third.await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn message_of_countless_items_is_refused_undecoded() {
+    let node = Node::start().await;
+    let request =
+        ChangeObjectsRequest { changes: vec![ObjectChange::default(); 70_000], ..Default::default() };
+    let refused = node.admin().change_objects(bearing(request, OPERATOR)).await.unwrap_err();
+    assert_refused(&refused, Code::OutOfRange, "more than 65536 items");
     node.stop().await;
 }
 

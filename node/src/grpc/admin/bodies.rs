@@ -1,18 +1,23 @@
-//! Admits the request bodies of operators and edges: first by role, then by a byte budget.
+//! Admits the bodies of the calls of operators and edges: first by role, then by a byte budget.
 //!
 //! A call holds its declared length from the prefix of its message to its response. A call that does not fit
 //! is refused instead of queued, because its unread bytes would stall the other streams of its connection.
+//!
+//! A query then waits for room for its response, and holds that until the client has taken the bytes.
 
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use axum::http::request::Parts;
 use axum::http::{Request, Response};
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use http_body_util::{BodyExt as _, Full};
-use meridian_model::{KeyId, Name, Role};
+use meridian_model::Role;
 use meridian_proto::admin::admin_service_server::SERVICE_NAME;
+use prost::encoding::{DecodeContext, decode_key, skip_field};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::server::NamedService;
@@ -21,8 +26,8 @@ use tower::{Service, ServiceExt as _};
 use super::permission::{self, UPLOADS};
 use crate::auth::{self, Operator};
 use crate::grpc::response::PREFIX_BYTES;
-use crate::grpc::shares::{Share, Shares};
-use crate::grpc::{MAX_UPLOAD_BYTES, edge, status};
+use crate::grpc::shares::{Holder, Share, Shares, holders};
+use crate::grpc::{MAX_RESPONSE_BYTES, MAX_UPLOAD_BYTES, edge, status};
 use crate::reads::access::Access;
 
 /// Bounds calls without a document. Fits the digests of 20,000 documents, or the ids of all keys of a list.
@@ -34,6 +39,18 @@ const MIN_CHARGE_BYTES: usize = 8 << 10;
 /// Fits the requests that an operator needs in an incident, such as a rollback or a revocation.
 const MAX_SMALL_BYTES: usize = 64 << 10;
 
+/// A field of two bytes takes up to a hundred once it is decoded. Fits as many ids as [`MAX_REQUEST_BYTES`].
+const MAX_FIELDS: usize = 1 << 16;
+
+/// The queries whose responses can be as large as a document.
+const DOWNLOADS: [&str; 4] = ["GetRelease", "GetPayload", "GetObjects", "ListReferences"];
+
+/// The room for the response to any other query: about the longest page of a list.
+const PAGE_BYTES: usize = 512 << 10;
+
+/// The default deadline of a call.
+const RESPONSE_ROOM_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Metadata by which a client announces `validate_only`, which comes after the document in the message.
 const DRY_RUN: &str = "meridian-dry-run";
 
@@ -41,21 +58,34 @@ const DRY_RUN: &str = "meridian-dry-run";
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 struct Lane {
     may_change: bool,
-    is_small: bool,
+    content: Content,
 }
 
-#[derive(Clone, PartialEq, Eq, Hash)]
-enum Account {
-    Operator(KeyId),
-    /// A project in the token's scope. The request's project is known only after the body.
-    Project(Name),
-    Node,
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Content {
+    SmallRequests,
+    LargeRequests,
+    Responses,
+}
+
+type Room = Share<(Lane, Holder)>;
+
+/// A part of a response. The connection keeps it after the body has ended, until the client reads it.
+struct Unsent {
+    bytes: Bytes,
+    _room: Arc<Room>,
+}
+
+impl AsRef<[u8]> for Unsent {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 #[derive(Clone)]
 pub(in crate::grpc) struct Bodies {
     access: Arc<Access>,
-    held: Shares<(Lane, Account)>,
+    held: Shares<(Lane, Holder)>,
 }
 
 /// A service with one request message per call, behind [`Bodies`].
@@ -72,12 +102,13 @@ impl Bodies {
         Admitted(self.clone(), service)
     }
 
+    /// Returns the message with its room, and the room for the response of a query.
     async fn read(
         &self,
         service: &str,
         head: &Parts,
         mut body: Body,
-    ) -> Result<(Body, Share<(Lane, Account)>), Status> {
+    ) -> Result<(Body, Room, Option<Room>), Status> {
         let method = head.uri.path().rsplit('/').next().unwrap_or_default();
         let operator = match service {
             SERVICE_NAME => self.authorize(method, head)?,
@@ -95,14 +126,22 @@ impl Bodies {
                 "the message has {length} bytes: send {limit} at most"
             )));
         }
-        let share = self.reserve(operator, head.headers.contains_key(DRY_RUN), length)?;
+        let may_change =
+            operator.token().role.includes(Role::Publisher) && !head.headers.contains_key(DRY_RUN);
+        let room = self.reserve(operator, may_change, length)?;
         let total = PREFIX_BYTES + length;
         bytes.reserve_exact(total.saturating_sub(bytes.len()));
         read_up_to(total + 1, &mut body, &mut bytes).await?;
         if bytes.len() != total {
             return Err(Status::invalid_argument("the call takes one message, and all of it"));
         }
-        Ok((Body::new(Full::from(bytes)), share))
+        if length > MAX_FIELDS && has_too_many_fields(&bytes[PREFIX_BYTES..]) {
+            return Err(Status::out_of_range(format!(
+                "the message has more than {MAX_FIELDS} items: split it"
+            )));
+        }
+        let response_room = self.reserve_response(operator, may_change, method).await?;
+        Ok((Body::new(Full::from(bytes)), room, response_room))
     }
 
     fn authorize<'a>(&self, method: &str, head: &'a Parts) -> Result<&'a Operator, Status> {
@@ -116,36 +155,56 @@ impl Bodies {
         Ok(operator)
     }
 
-    /// An operator gets a quarter of a lane, and a project half of it.
-    fn reserve(
-        &self,
-        operator: &Operator,
-        is_dry_run: bool,
-        bytes: usize,
-    ) -> Result<Share<(Lane, Account)>, Status> {
-        let token = operator.token();
-        let lane = Lane {
-            may_change: token.role.includes(Role::Publisher) && !is_dry_run,
-            is_small: bytes <= MAX_SMALL_BYTES,
-        };
-        // Two of the largest documents for dry runs, and four for publishes.
-        let own_bytes = if lane.may_change { 2 * MAX_UPLOAD_BYTES } else { MAX_UPLOAD_BYTES };
-        let mut limits = vec![
-            ((lane, Account::Operator(operator.id())), own_bytes),
-            ((lane, Account::Node), 4 * own_bytes),
-        ];
-        limits.extend(
-            token.projects.iter().map(|project| ((lane, Account::Project(project.clone())), 2 * own_bytes)),
-        );
+    fn reserve(&self, operator: &Operator, may_change: bool, bytes: usize) -> Result<Room, Status> {
+        let content = if bytes <= MAX_SMALL_BYTES { Content::SmallRequests } else { Content::LargeRequests };
+        let limits = limits(operator, Lane { may_change, content });
         self.held.take(bytes.max(MIN_CHARGE_BYTES), limits).map_err(|(_, full)| {
             let holder = match full {
-                Account::Operator(_) => operator.to_string(),
-                Account::Project(project) => format!("project {project}"),
-                Account::Node => "this node".to_owned(),
+                Holder::Operator(_) => operator.to_string(),
+                Holder::Project(project) => format!("project {project}"),
+                Holder::Node => "this node".to_owned(),
             };
             status::busy(format!("{holder} has too many request bytes under way: send fewer calls at once"))
         })
     }
+
+    /// `None` for a change, because its response is small and an unread query must not delay it.
+    async fn reserve_response(
+        &self,
+        operator: &Operator,
+        may_change: bool,
+        method: &str,
+    ) -> Result<Option<Room>, Status> {
+        let bytes = match method {
+            _ if DOWNLOADS.contains(&method) => MAX_RESPONSE_BYTES,
+            _ if method.starts_with("Get") || method.starts_with("List") => PAGE_BYTES,
+            "ChangeObjects" if !may_change => PAGE_BYTES,
+            _ => return Ok(None),
+        };
+        let room = self.held.wait(bytes, limits(operator, Lane { may_change, content: Content::Responses }));
+        tokio::time::timeout(RESPONSE_ROOM_TIMEOUT, room).await.map(Some).map_err(|_| {
+            status::busy(
+                "too many responses are under way: read the earlier ones, or send fewer calls at once",
+            )
+        })
+    }
+}
+
+/// An operator gets a quarter of a lane, and a project half of it.
+fn limits(operator: &Operator, lane: Lane) -> Vec<((Lane, Holder), usize)> {
+    // Two of the largest documents for dry runs, and four for publishes.
+    let own_bytes = if lane.may_change { 2 * MAX_UPLOAD_BYTES } else { MAX_UPLOAD_BYTES };
+    let limits = holders(operator, [own_bytes, 2 * own_bytes, 4 * own_bytes]);
+    limits.map(|(holder, limit)| ((lane, holder), limit)).collect()
+}
+
+/// Stops at malformed bytes, which the decoder refuses.
+fn has_too_many_fields(mut message: &[u8]) -> bool {
+    let skip = || {
+        let (tag, wire_type) = decode_key(&mut message).ok()?;
+        skip_field(wire_type, tag, &mut message, DecodeContext::default()).ok()
+    };
+    std::iter::from_fn(skip).nth(MAX_FIELDS).is_some()
 }
 
 /// Appends frames until `bytes` has this length or the body ends.
@@ -178,10 +237,14 @@ where
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let (Self(bodies, service), (head, body)) = (self.clone(), request.into_parts());
         Box::pin(async move {
-            match bodies.read(S::NAME, &head, body).await {
-                Ok((body, _share)) => service.oneshot(Request::from_parts(head, body)).await,
-                Err(refused) => Ok(refused.into_http()),
-            }
+            let (body, _room, response_room) = match bodies.read(S::NAME, &head, body).await {
+                Ok(admitted) => admitted,
+                Err(refused) => return Ok(refused.into_http()),
+            };
+            let response = service.oneshot(Request::from_parts(head, body)).await?;
+            let Some(room) = response_room.map(Arc::new) else { return Ok(response) };
+            let hold = move |bytes| Bytes::from_owner(Unsent { bytes, _room: room.clone() });
+            Ok(response.map(|body| Body::new(body.map_frame(move |frame| frame.map_data(&hold)))))
         })
     }
 }

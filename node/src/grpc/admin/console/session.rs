@@ -2,7 +2,7 @@
 
 use axum::http::{Extensions, HeaderMap};
 use meridian_client::{Client, Secret};
-use meridian_model::{KeyId, Role};
+use meridian_model::Role;
 use meridian_proto::admin::admin_service_server::AdminService as _;
 use meridian_proto::admin::*;
 use serde_json::{Value, json};
@@ -12,7 +12,7 @@ use tonic::{Code, Request, Response, Status};
 use super::{Caller, Console, forward};
 use crate::auth;
 use crate::grpc::admin::permission::{AdminRequest, Permission};
-use crate::grpc::shares::Share;
+use crate::grpc::shares::{Holder, Share, holders};
 use crate::grpc::{reason, status};
 use crate::tls::settings::Clients;
 
@@ -22,12 +22,14 @@ const MAX_SESSIONS: usize = 12;
 /// As many as a browser sends at once.
 const MAX_SESSIONS_PER_TOKEN: usize = 6;
 
+/// For the tokens of one project. It leaves room for the aborts of other projects.
+const MAX_SESSIONS_PER_PROJECT: usize = 8;
+
 /// Queries never take room from changes, so that readers cannot keep an abort out.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct Account {
     is_change: bool,
-    /// `None` for the whole node.
-    token: Option<KeyId>,
+    holder: Holder,
 }
 
 /// An authorized request whose body may not have arrived yet.
@@ -62,11 +64,11 @@ impl Console {
             project.map_or(Permission::Somewhere(role), |project| Permission::Project(role, project));
         let (caller, _) = self.0.admin.admit(request.map(|()| permission)).await?;
         self.check_origin(&extensions)?;
-        let account = |token| Account { is_change: role != Role::Reader, token };
-        let limits = vec![
-            (account(Some(caller.operator.id())), MAX_SESSIONS_PER_TOKEN),
-            (account(None), MAX_SESSIONS),
-        ];
+        let limits =
+            holders(&caller.operator, [MAX_SESSIONS_PER_TOKEN, MAX_SESSIONS_PER_PROJECT, MAX_SESSIONS]);
+        let limits = limits
+            .map(|(holder, limit)| (Account { is_change: role != Role::Reader, holder }, limit))
+            .collect();
         let share = self
             .0
             .sessions

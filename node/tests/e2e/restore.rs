@@ -96,6 +96,27 @@ fn publish_after_each_restore_reaches_clients_of_lost_versions() {
 }
 
 #[test]
+fn kill_switch_after_restore_reaches_regions_that_rollout_has_not() {
+    let mut cluster = ManualCluster::seeded(1, r#"{"a":{"enabled":false}}"#);
+    let files = tempfile::tempdir().unwrap();
+    let backup = files.path().join("backup").to_str().unwrap().to_owned();
+    cluster.meridian(&["backup", &backup]).ok();
+    cluster.meridian(&["flag", "enable", "shop/live", "a"]).ok();
+    let node = &mut cluster.nodes[0];
+    node.kill();
+    fs::remove_dir_all(&node.data_dir).unwrap();
+    meridian(&["restore", &backup, "--config", node.config.to_str().unwrap()]).ok();
+    node.start_ready();
+    cluster.meridian(&["rollout", "policy", "set", "default", "--stages", "canary", "--force"]).ok();
+    cluster.publish(r#"{"a":{"enabled":false},"b":1}"#).ok();
+
+    // A client with the lost version 2 has the flag on, although no kept document has.
+    cluster.meridian(&["flag", "disable", "shop/live", "a", "--now", "--reason", "INC-1"]).ok();
+    let served = cluster.meridian(&["get", "shop/live", "--at-least-version", "3"]).ok();
+    assert_eq!(served.trim(), r#"{"a":{"enabled":false}}"#);
+}
+
+#[test]
 fn backup_passes_through_pipe_and_replaces_only_regular_files() {
     let (source, mut empty) = (ManualCluster::seeded(1, "1"), ManualCluster::new(1));
     let files = tempfile::tempdir().unwrap();

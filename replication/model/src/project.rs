@@ -39,6 +39,11 @@ impl Environment {
         self.head < self.version_floor
     }
 
+    /// Like [`Self::is_cut`], but also while the first version above the cut has not passed all its stages.
+    pub fn is_cut_anywhere(&self) -> bool {
+        self.staged.map_or(self.head, |staged| staged.from) < self.version_floor
+    }
+
     /// Makes a new version the head and serves it everywhere. Returns it with its [`Release::time_ms`].
     pub(crate) fn advance(&mut self, time_ms: u64) -> (Version, u64) {
         self.head = self.next_version();

@@ -49,7 +49,7 @@ impl Caller {
             rule: rule::HISTORY_GAP.to_owned(),
             message: format!(
                 "the cluster was restored or recovered, so versions continue at {floor}: clients that hold a lost \
-                 version take this one"
+                 version take this one when their region serves it"
             ),
             severity: finding::Severity::Warning.into(),
         })

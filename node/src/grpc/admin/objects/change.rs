@@ -74,7 +74,7 @@ impl Caller {
         };
         let draft = self.derive(request, directory, bases).await?;
         // After a restore, clients may hold lost versions, which only a new version replaces.
-        if draft.changed.is_empty() && !environment.is_cut() {
+        if draft.changed.is_empty() && !environment.is_cut_anywhere() {
             // Uses up the request id. Otherwise a delayed or repeated attempt could undo a later change.
             if let Some(change) = change
                 && change.decide(Mutation::Settle).await?.outcome != Outcome::Refused(Refusal::Abandoned)

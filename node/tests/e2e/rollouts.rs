@@ -245,6 +245,7 @@ fn bad_input_is_refused_and_leaves_rollout_alone() {
     ] {
         case.run(&format!("rollout {line}")).fails(code, &parts);
     }
+    case.run("rollback ENV --to 2").fails(4, &["is rolling out", "rollout abort"]);
     assert_eq!((case.served(), &case.rollout()["state"]), ([2, 1, 1], &json!("baking")));
 
     case.run("rollout policy set p --stages canary --bake 5m --force").ok();

@@ -17,7 +17,7 @@ use super::review::{Candidate, Review};
 use super::schedule;
 use super::targets;
 use super::validation::{Queue, Valid};
-use crate::grpc::{lookup, status, wire};
+use crate::grpc::{lookup, reason, status, wire};
 
 /// Metadata with a warning of a rollback. A new field would break the struct literals of applications.
 const WARNING: &str = "meridian-warning-bin";
@@ -159,6 +159,7 @@ impl Caller {
         };
         let Review { mut findings, served } = match kept(to_version) {
             Ok(release) => {
+                self.must_not_be_rolling_out(&at, &release)?;
                 let content = self.content(Queue::Publishes, &release).await?;
                 self.review(
                     change,
@@ -208,7 +209,24 @@ impl Caller {
             return false;
         };
         let serves_revert = last.signal.is_some() && environment.head == last.newest + 1;
-        last.is_running() || serves_revert && crate::now_ms().abs_diff(last.changed_at_ms) < REACTION_MS
+        last.is_running()
+            || serves_revert && self.handle().now_ms().abs_diff(last.changed_at_ms) < REACTION_MS
+    }
+
+    /// A rollback to the untested document would take it to all regions, the opposite of what the operator means.
+    fn must_not_be_rolling_out(&self, at: &EnvironmentRef, release: &Release) -> Result<(), Status> {
+        let directory = &self.handle().catalog().view().directory;
+        let is_settled = directory.settled(at).is_some_and(|settled| settled.digest == release.digest);
+        if is_settled || directory.running_rollout(at).is_none_or(|it| !it.digests.contains(&release.digest))
+        {
+            return Ok(());
+        }
+        let text = format!(
+            "version {} has the document that {at} is rolling out: take it back with `meridian rollout abort`, or \
+             publish it in all regions with --now --reason TEXT",
+            release.version
+        );
+        Err(status::because(Code::FailedPrecondition, reason::ROLLOUT_RUNNING, text))
     }
 
     /// The target of a rollback that names no version.

@@ -50,9 +50,23 @@ impl Caller {
         M: Clone + Send + Sync + 'static,
         T: Send + 'static,
     {
-        self.follow_leader(effect, self.deadline, Duration::ZERO, any_request(message, send))
-            .await
-            .map(downcast)
+        self.upload(effect, 0, message, send).await
+    }
+
+    /// Like [`Self::change`]. An attempt gets a further second for each megabyte to send and to check.
+    pub(crate) async fn upload<M, T>(
+        &self,
+        effect: Effect<'_>,
+        bytes: usize,
+        message: M,
+        send: impl Rpc<M, T, Future: Send> + Send + Sync + 'static,
+    ) -> Result<T, Error>
+    where
+        M: Clone + Send + Sync + 'static,
+        T: Send + 'static,
+    {
+        let extra = Duration::from_micros(bytes as u64);
+        self.follow_leader(effect, self.deadline, extra, any_request(message, send)).await.map(downcast)
     }
 
     /// Each attempt gets `extra` time, for a large request.

@@ -103,7 +103,8 @@ impl Client {
         })
     }
 
-    /// Publishes a document, or only checks it if `validate_only` is set.
+    /// Publishes a document, or only checks it if `validate_only` is set. An attempt gets a further second for
+    /// each megabyte.
     pub fn publish(&self, message: PublishRequest) -> Answer<'_, Published> {
         self.publish_with(message, PublishOptions::default())
     }
@@ -124,7 +125,7 @@ impl Client {
                 }
                 async move { stubs.admin().publish(request).await }
             };
-            self.caller.change(effect, message, send).await?.try_into()
+            self.caller.upload(effect, message.document.len(), message, send).await?.try_into()
         })
     }
 

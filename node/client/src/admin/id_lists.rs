@@ -1,7 +1,6 @@
 //! Admin calls for ID lists, and the hashed form in which ids travel.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use bytes::Bytes;
 use meridian_proto::admin::{
@@ -12,7 +11,6 @@ use tonic::Response;
 
 use super::catalog::request_id;
 use crate::Client;
-use crate::call::{any_request, downcast};
 use crate::change::Effect;
 use crate::read::ReadMode;
 use crate::response::Answer;
@@ -112,12 +110,9 @@ impl Client {
     pub fn change_id_list(&self, mut message: ChangeIdListRequest) -> Answer<'_, IdListChanged> {
         Box::pin(async move {
             let id = request_id(&mut message.request_id);
-            let extra = Duration::from_micros((message.added.len() + message.removed.len()) as u64);
+            let bytes = message.added.len() + message.removed.len();
             let send = |stubs: Stubs, request| async move { stubs.admin().change_id_list(request).await };
-            self.caller
-                .follow_leader(Effect::Change(&id), self.caller.deadline, extra, any_request(message, send))
-                .await
-                .map(downcast)
+            self.caller.upload(Effect::Change(&id), bytes, message, send).await
         })
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use meridian_model::objects::Index;
-use meridian_model::rollout::{GuardMode, Rollout, Signal, Step};
+use meridian_model::rollout::{GuardMode, Rollout, Signal, Step, duration_text};
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Format, Mutation, Release, RequestId, Version};
 use meridian_proto::admin::ServiceLevel;
@@ -46,6 +46,13 @@ const STEADY_AFTER: Duration = Duration::from_secs(5);
 /// Shorter holds are not shown, because nodes and edges need a moment to confirm each stage.
 const SHOW_HOLD_AFTER: Duration = Duration::from_secs(2);
 
+/// A stage that the version reaches late is watched for its bake time from then on, but at most this long: a crash
+/// loop in Kubernetes shows within it.
+const MAX_LATE_BAKE: Duration = Duration::from_secs(180);
+
+/// The leader sees even a punctual arrival only in one of its next rounds.
+const ARRIVAL_SLACK: Duration = Duration::from_secs(3);
+
 /// The removed objects of one rollout that `missing-name` watches. Each round sends their ids.
 const MAX_WATCHED_NAMES: usize = 1_000;
 
@@ -59,11 +66,17 @@ pub(crate) struct Controller {
     pub(crate) metrics: Metrics,
 }
 
+type StageKey = (EnvironmentRef, Version, u32);
+
 /// What a leader keeps between rounds.
 #[derive(Default)]
 struct Memory {
+    /// Whether this node also led in the round before, so that it sees each new stage from its beginning.
+    has_led: bool,
     outages: BTreeMap<u64, Outage>,
-    held_since: BTreeMap<(EnvironmentRef, Version, u32), Instant>,
+    held_since: BTreeMap<StageKey, Instant>,
+    /// The earliest end of each stage. `None` until the version has arrived there.
+    watched_until: BTreeMap<StageKey, Option<Instant>>,
     /// The ids that the newest version of each rollout lacks.
     removed: BTreeMap<(EnvironmentRef, Version), Vec<String>>,
     levels: Vec<ServiceLevel>,
@@ -87,14 +100,14 @@ impl Controller {
                 if self.handle.readiness().is_ready() {
                     self.metrics.follow(&directory, &mut audited);
                 }
-                let is_needed =
-                    self.handle.check_leader().is_ok() && directory.running_rollouts().next().is_some();
-                let holds = if is_needed {
+                let leads = self.handle.check_leader().is_ok();
+                let holds = if leads && directory.running_rollouts().next().is_some() {
                     self.round(&directory, &mut memory).await
                 } else {
                     memory = Memory::default();
                     Vec::new()
                 };
+                memory.has_led = leads;
                 self.metrics.set_holds(&holds);
                 *self.uptake.holds.lock() = holds;
             }
@@ -115,13 +128,27 @@ impl Controller {
         memory.mark_outages(&mut survey);
 
         let held_before = std::mem::take(&mut memory.held_since);
+        let watched_before = std::mem::take(&mut memory.watched_until);
         let (mut holds, mut proposals) = (Vec::new(), Vec::new());
         for (at, rollout) in directory.running_rollouts() {
             let (version, stage) = (rollout.version, rollout.stage());
             let evidence =
                 Evidence { at, rollout, ticks: directory.ticks(), survey: &survey, levels: &memory.levels };
             let is_compared = memory.removed.contains_key(&(at.clone(), rollout.newest));
+            let key = (at.clone(), version, stage);
+            let (before, bake) =
+                (watched_before.get(&key).copied(), Duration::from_secs(rollout.policy.bake_s));
+            let until = watched_until(before, memory.has_led, evidence.has_arrived(), bake);
+            memory.watched_until.insert(key.clone(), until);
+            let left = until.map_or(Duration::ZERO, |until| until.saturating_duration_since(Instant::now()));
             let reason = match evidence.judge() {
+                Decision::Propose(Step::Baked { .. }, _) if !left.is_zero() => {
+                    let left = duration_text(left.as_secs() + 1);
+                    format!(
+                        "version {} arrived late in this stage, and bakes for {left} more",
+                        rollout.newest
+                    )
+                }
                 Decision::Propose(Step::Baked { .. }, _) if !is_compared => {
                     format!(
                         "the leader has not compared versions {} and {} yet",
@@ -135,7 +162,6 @@ impl Controller {
                 Decision::Hold(reason) => reason,
                 Decision::Wait => continue,
             };
-            let key = (at.clone(), version, stage);
             let since = held_before.get(&key).copied().unwrap_or_else(Instant::now);
             memory.held_since.insert(key, since);
             if since.elapsed() >= SHOW_HOLD_AFTER {
@@ -205,6 +231,23 @@ impl Controller {
     }
 }
 
+/// The next entry of [`Memory::watched_until`], because the log counts a stage's time also while the version is
+/// not there.
+fn watched_until(
+    before: Option<Option<Instant>>,
+    has_led: bool,
+    has_arrived: Option<bool>,
+    bake: Duration,
+) -> Option<Instant> {
+    match (before, has_arrived) {
+        (Some(Some(until)), _) => Some(until),
+        // A new leader trusts the log, or each election would begin the stage anew.
+        (None, Some(true) | None) if !has_led => Some(Instant::now()),
+        (_, Some(true)) => Some(Instant::now() + bake.min(MAX_LATE_BAKE).saturating_sub(ARRIVAL_SLACK)),
+        (_, Some(false) | None) => None,
+    }
+}
+
 impl Memory {
     /// Adds what earlier rounds have shown about each member.
     fn mark_outages(&mut self, survey: &mut Survey) {
@@ -217,6 +260,27 @@ impl Memory {
                 *silent_ms = millis(now - outage.first);
             }
             node.is_unsteady = self.outages.get(&node.id).is_some_and(|outage| outage.first < outage.last);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn stage_bakes_from_arrival_unless_new_leader_missed_that() {
+        let in_s = |seconds| Some(Instant::now() + Duration::from_secs(seconds));
+        for (before, has_led, has_arrived, bake_s, expected) in [
+            (None, true, None, 30, None),
+            (Some(None), true, Some(true), 30, in_s(27)),
+            (Some(None), true, Some(true), 3_600, in_s(177)),
+            (Some(in_s(5)), true, Some(false), 30, in_s(5)),
+            (None, false, None, 30, in_s(0)),
+            (None, false, Some(false), 30, None),
+        ] {
+            let until = watched_until(before, has_led, has_arrived, Duration::from_secs(bake_s));
+            assert_eq!(until, expected, "{before:?}, {has_led}, {has_arrived:?}, {bake_s}");
         }
     }
 }

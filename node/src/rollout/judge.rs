@@ -78,11 +78,16 @@ impl Evidence<'_> {
 
     fn crash_loop(&self, begun: &[Answer<'_>]) -> Option<String> {
         let old = streams(begun, |version| self.is_baseline(version));
+        let last = streams(begun, |version| version == self.rollout.from);
         streams(begun, |version| is_new(self.rollout, version)).into_iter().find_map(
             |((region, key), new)| {
                 let (early, opened) = (new.ended_early, new.opened);
-                let is_exempt =
+                let had_habit =
                     old.get(&(region, key)).is_some_and(|old| is_habit(short_lived(old), old.opened.into()));
+                // Crashes that a later version has fixed are not a habit.
+                let was_fixed =
+                    last.get(&(region, key)).is_some_and(|it| it.opened > 0 && short_lived(it) == 0);
+                let is_exempt = had_habit && !was_fixed;
                 (is_loop(early.into(), opened.into()) && !is_exempt).then(|| {
                     format!(
                         "clients with key {} in {region} ended {early} of {opened} new streams within {} s",
@@ -184,18 +189,37 @@ impl Evidence<'_> {
     }
 
     fn untested(&self, current: &[Answer<'_>]) -> Option<String> {
+        (self.rollout.has_baked(self.ticks) && self.awaits_stream(current)).then(|| {
+            format!(
+                "no stream got version {}, although this stage had streams in the hour before",
+                self.rollout.newest
+            )
+        })
+    }
+
+    fn awaits_stream(&self, current: &[Answer<'_>]) -> bool {
         let Self { rollout, ticks, .. } = *self;
         let stage_s = rollout.baked_ticks + ticks.saturating_sub(rollout.since_tick);
         let had_streams = current.iter().any(|(node, counts)| {
             let idle_ms = counts.and_then(|it| it.idle_ms).filter(|_| !node.is_drained);
             idle_ms.is_some_and(|idle_ms| idle_ms < EXPECT_STREAMS_MS + stage_s * 1_000)
         });
-        (rollout.has_baked(ticks) && had_streams && !answered(current).any(|it| it.delivered)).then(|| {
-            format!(
-                "no stream got version {}, although this stage had streams in the hour before",
-                rollout.newest
-            )
-        })
+        had_streams && !answered(current).any(|it| it.delivered)
+    }
+
+    /// Whether the version has come to each region of the stage, and to a stream if the stage had any. `None` if
+    /// a region is silent, and may have it.
+    pub(super) fn has_arrived(&self) -> Option<bool> {
+        let Self { at, rollout, survey, .. } = *self;
+        let mut current = survey.of_stage(at, rollout, rollout.stage());
+        if self.awaits_stream(&current) {
+            return Some(false);
+        }
+        current.retain(|(node, _)| !node.is_drained);
+        let serving =
+            current.iter().filter(|(_, counts)| counts.is_some_and(|it| it.serves >= rollout.newest));
+        let serving = BTreeSet::from_iter(serving.map(|(node, _)| &node.region));
+        current.iter().all(|(node, _)| serving.contains(&node.region)).then_some(true)
     }
 }
 

@@ -210,9 +210,16 @@ impl Survey {
             churn::add(&mut streams, counts);
         }
         let rejected = rejections(&answers);
+        let verdict = if rollout.verdicts.iter().any(|verdict| verdict.stage == stage) {
+            "bad"
+        } else if churn::is_loop(streams.ended_early.into(), streams.opened.into()) {
+            // The guard is off, or the key is exempt.
+            "not judged"
+        } else {
+            "good"
+        };
         format!(
-            "{}: {} streams opened, {} ended early; {} reports, {rejected} rejected",
-            if rollout.verdicts.iter().any(|verdict| verdict.stage == stage) { "bad" } else { "good" },
+            "{verdict}: {} streams opened, {} ended early; {} reports, {rejected} rejected",
             streams.opened,
             streams.ended_early,
             sum(&answers, |it| it.applied) + rejected,

@@ -76,8 +76,10 @@ struct Environment {
     streams: BTreeMap<(u64, u64), Arc<Mutex<Client>>>,
     reporters: u32,
     departed: VecDeque<(Instant, u64, Client)>,
-    /// The time of the last end of a stream, and the newest version that an ended stream got.
-    ended: Option<(Instant, Version)>,
+    /// The last end of a stream with an SDK key. An operator's short look does not make a stage wait for streams.
+    ended_at: Option<Instant>,
+    /// The newest version that an ended stream got.
+    ended_with: Version,
 }
 
 #[derive(Clone, Default)]
@@ -167,8 +169,8 @@ impl Clients {
         let state = self.state();
         let Some(environment) = state.environments.get(at) else { return VersionUptake::default() };
         let mut sum = VersionUptake {
-            delivered: environment.ended.is_some_and(|(_, sent)| sent >= version),
-            idle_ms: environment.ended.map(|(at, _)| millis(at.elapsed())),
+            delivered: environment.ended_with >= version,
+            idle_ms: environment.ended_at.map(|at| millis(at.elapsed())),
             streams: state.churn.counts(at),
             ..VersionUptake::default()
         };
@@ -275,8 +277,8 @@ impl Drop for TrackedStream {
         let Some(environment) = state.environments.get_mut(&self.opened.environment) else { return };
         environment.streams.remove(&self.place);
         environment.reporters -= u32::from(client.is_reporter);
-        let newest = environment.ended.map_or(0, |(_, sent)| sent).max(client.sent);
-        environment.ended = Some((Instant::now(), newest));
+        environment.ended_with = environment.ended_with.max(client.sent);
+        environment.ended_at = self.is_judged.then(Instant::now).or(environment.ended_at);
         state.active -= usize::from(environment.streams.is_empty());
 
         let (id, due) = (self.place.0, OVERDUE + Duration::from_millis(self.report_within_ms.into()));

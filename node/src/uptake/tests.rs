@@ -70,6 +70,15 @@ async fn early_end_counts_only_if_sdk_client_leaves_its_first_version() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn ended_stream_of_operator_leaves_environment_without_streams() {
+    let node = Node::default();
+    drop(node.open_as(SHOP, Holder::Operator(KeyHash::of("ann")), ClientId::default()));
+    assert_eq!(node.count(2).idle_ms, None);
+    drop(node.open(SHOP, 0));
+    assert_eq!(node.count(2).idle_ms, Some(0));
+}
+
+#[tokio::test(start_paused = true)]
 async fn early_end_beside_other_environment_or_after_reconnect_is_interruption() {
     let node = Node::default();
     drop(node.open(SHOP, 0));

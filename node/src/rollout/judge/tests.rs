@@ -103,6 +103,8 @@ fn crash_loop_needs_five_and_half_of_region_without_habit() {
         (&[(0, 42, 9, 9), (1, 41, 5, 49)], "advance"),
         (&[(0, 42, 9, 9), (1, 41, 5, 50)], "revert"),
         (&[(0, 42, 9, 9), (1, 41, 4, 4)], "revert"),
+        (&[(0, 42, 9, 9), (1, 40, 6, 6), (1, 41, 1, 1)], "advance"),
+        (&[(0, 42, 9, 9), (1, 40, 6, 6), (1, 41, 0, 1)], "revert"),
     ] {
         let mut case = Case::new();
         for &(node, version, early, opened) in streams {
@@ -193,7 +195,7 @@ fn dry_run_records_one_verdict_and_advances() {
     case.streams(0, 42, 5, 5);
     case.counts(0).delivered = true;
     case.policy().guards = Guards::all(GuardMode::Off);
-    case.expect("advance");
+    case.expect("advance not judged: 5 streams");
     case.policy().guards = Guards::all(GuardMode::Watch);
     case.expect("Verdict(CrashLoop)");
     case.rollout.verdicts.push(Verdict {
@@ -243,6 +245,22 @@ fn stage_that_had_streams_is_held_until_one_gets_version() {
         (case.counts(0).idle_ms, case.counts(1).delivered) = (Some(idle_ms), delivered);
         case.expect(expected);
     }
+}
+
+#[test]
+fn version_has_arrived_with_its_first_node_and_expected_stream() {
+    let has_arrived = |change: fn(&mut Case)| {
+        let mut case = Case::new();
+        change(&mut case);
+        let Case { rollout, survey, levels } = &case;
+        Evidence { at: &crate::uptake::parse(SHOP).unwrap(), rollout, ticks: 1, survey, levels }.has_arrived()
+    };
+    assert_eq!(has_arrived(|case| case.counts(0).serves = 41), Some(true));
+    assert_eq!(
+        has_arrived(|case| case.survey.nodes[..2].iter_mut().for_each(|it| it.silent_ms = Some(0))),
+        None
+    );
+    assert_eq!(has_arrived(|case| case.counts(0).idle_ms = Some(0)), Some(false));
 }
 
 /// The probability that the rule ever fires if each stream ends early with probability `p`, independently.

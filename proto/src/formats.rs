@@ -37,6 +37,20 @@ pub fn without_byte_order_mark(file: &[u8]) -> &[u8] {
     file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file)
 }
 
+/// The id of an object as the message of a release has it, where `meridian apply` looks for it. An id that is not
+/// a plain word stands as a JSON string, with all but letters, digits and ASCII escaped.
+pub fn quoted_id(id: &str) -> String {
+    if id.bytes().all(|byte| byte.is_ascii_graphic() && !b",\"".contains(&byte)) {
+        return id.to_owned();
+    }
+    let escaped = |c: char| match c {
+        '"' | '\\' => format!("\\{c}"),
+        _ if c == ' ' || c.is_ascii_graphic() || c.is_alphanumeric() => c.to_string(),
+        _ => c.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")).collect(),
+    };
+    format!("\"{}\"", String::from_iter(id.chars().map(escaped)))
+}
+
 /// How a document is validated and rendered.
 ///
 /// To add a format, add it here, to [`Self::ALL`], and to `Format` in `config.proto` and `command.proto`. The

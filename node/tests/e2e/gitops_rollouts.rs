@@ -31,6 +31,23 @@ fn gitops_reverted_document_needs_again() {
 }
 
 #[test]
+fn gitops_document_needs_again_after_second_abort_and_after_replacement() {
+    let at = Staged::new("twice", "json", r#"{"v":1}"#);
+    at.write("fix.json", r#"{"v":3}"#);
+    at.write("ENV.json", r#"{"v":2}"#);
+    at.run("apply DIR").ok();
+    at.run("rollout abort ENV --reason wrong").ok();
+    at.run("publish ENV DIR/fix.json --format json").ok();
+    at.run("rollout abort ENV --reason worse").ok();
+    at.run("apply DIR").fails(5, &["taken back in version 3", "wrong", "--again"]);
+
+    at.run("apply DIR --again").ok();
+    at.run("publish ENV DIR/fix.json --format json --replace --again").ok();
+    at.finish_rollout();
+    at.run("apply DIR").fails(5, &["replaced by version 8", "--again"]);
+}
+
+#[test]
 fn gitops_switch_by_hand_stays_until_file_has_it() {
     let project = |switches: [bool; 3]| {
         let names = ["checkout", "new_search", "staff_tools"];
@@ -103,7 +120,8 @@ fn gitops_recognizes_each_kind_of_change() {
         (&*format!("disable ENV {long} --message {message}"), &*long),
     ] {
         at.run(&format!("object {change}")).ok();
-        at.run("apply DIR").fails(4, &[&format!("entry/{name} was changed by hand")]);
+        let said = at.run("apply DIR").fails(4, &[&format!("entry/{name} was changed by hand")]);
+        assert!(name == long || said.contains("by hand (version"), "{said}");
         at.run(&format!("apply DIR --over a --over {name}")).ok();
     }
 }

@@ -89,8 +89,9 @@ pub(crate) async fn drift(client: &Client, args: Configs, output: Output) -> Res
         };
         let undone =
             by_hand::undone_by(client, &file.environment, &history, file.format.into(), &document).await?;
+        let reverted = state.reverted(&file.environment.to_string(), &digest, &history);
         let mut found = Drifted::new(&file.environment, &digest, file.format, history);
-        found.reverted = state.reverted(&file.environment.to_string(), &digest);
+        found.reverted = reverted;
         found.changed_by_hand = undone.unwrap_or_default();
         drifted.push(found);
     }

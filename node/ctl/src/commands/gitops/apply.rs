@@ -95,7 +95,7 @@ fn is_applied(state: &ClusterState, change: &PlannedRelease) -> bool {
 /// Looks at the cluster, because rollouts begin and end while a saved plan waits for its approval.
 fn must_suit_rollouts(state: &ClusterState, plan: &Plan) -> Result<(), CommandError> {
     let reverted = plan.changes.iter().filter(|_| !plan.overrides.again).filter_map(|change| {
-        let why = state.reverted(&change.name(), &change.digest)?;
+        let why = state.reverted(&change.name(), &change.digest, &[]).or(change.reverted.clone())?;
         Some(format!("the document for {} was {why}", change.name()))
     });
     let hint = "change the file, or publish it once more with `--again`";

@@ -8,6 +8,7 @@ use std::fmt;
 
 use meridian_client::Client;
 use meridian_client::proto::config::{Format, Release};
+use meridian_client::proto::formats::quoted_id;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -136,10 +137,9 @@ fn undone(changes: &[&Release], before: &Objects, now: &Objects, file: &Objects)
     let ids: BTreeSet<_> =
         before.keys().chain(now.keys()).filter(|id| now.get(*id) != file.get(*id)).collect();
     let undone = ids.into_iter().filter_map(|id| {
-        // A message quotes an unusual id.
         let naming = |verb: &str| {
-            let texts = [format!("{id} {verb}"), format!("{} {verb}", Value::from(id.as_str()))];
-            changes.iter().find(|change| texts.iter().any(|text| change.message.contains(text)))
+            let text = format!("{} {verb}", quoted_id(id));
+            changes.iter().find(|change| change.message.contains(&text))
         };
         let [before, now, file] = [before, now, file].map(|objects| objects.get(id));
         // An object that was switched on and off again equals its base.

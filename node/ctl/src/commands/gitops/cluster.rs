@@ -9,6 +9,7 @@ use meridian_client::proto::admin::{
     CreateEnvironmentRequest, CreateProjectRequest, Environment, EnvironmentRollout, ListRolloutsRequest,
     Quota, Rollout, RolloutPolicy,
 };
+use meridian_client::proto::config::Release;
 use meridian_client::{Client, Error};
 
 use crate::commands::rollout::status::is_running;
@@ -130,14 +131,22 @@ impl ClusterState {
     }
 
     /// Says how and why a document was taken away. The cluster allows a superseded one, but a pipeline would
-    /// undo an emergency publish with it.
-    pub(super) fn reverted(&self, name: &str, digest: &String) -> Option<String> {
+    /// undo an emergency publish with it. `history` begins with the newest release, and has what the cluster has
+    /// forgotten since a later revert.
+    pub(super) fn reverted(&self, name: &str, digest: &String, history: &[Release]) -> Option<String> {
         let found = self.rollouts.get(name)?;
         if found.reverted_digests.contains(digest) {
             return Some(format!("reverted: {}", found.reverted_reason));
         }
-        let last = self.last_rollout(name).filter(|last| last.state() == State::Superseded)?;
-        last.digests.contains(digest).then(|| format!("superseded by {}: {}", last.operator, last.reason))
+        // Without rollouts, a rollback by hand is drift.
+        let last = self.last_rollout(name)?;
+        if last.state() == State::Superseded && last.digests.contains(digest) {
+            return Some(format!("superseded by {}: {}", last.operator, last.reason));
+        }
+        let place = history.iter().position(|release| release.digest == *digest)?;
+        let skips = |later: &&Release| (1..history[place].version).contains(&later.rollback_of);
+        let Release { version, author, message, .. } = history[..place].iter().rfind(skips)?;
+        Some(format!("taken back in version {version} by {author}: {message}"))
     }
 
     pub(super) fn must_be_cluster(&self, planned: &str) -> Result<(), CommandError> {

@@ -130,10 +130,10 @@ async fn plan_release(
         }
         false => 0,
     };
-    let (mut before, mut changed_by_hand) = (Bytes::new(), None);
+    let (mut before, mut history, mut changed_by_hand) = (Bytes::new(), Vec::new(), None);
     if head.version > 0 {
         before = history::release(client, &environment, head.version).await.map_err(about)?.document;
-        let history = history::releases(client, &environment, MAX_HISTORY).await.map_err(about)?;
+        history = history::releases(client, &environment, MAX_HISTORY).await.map_err(about)?;
         // A lagging node may lack a kill switch.
         if history.first().map(|newest| newest.version) != Some(head.version) {
             let message = format!("{environment} changed while the plan was made");
@@ -157,7 +157,7 @@ async fn plan_release(
         needs: needs.into_iter().map(str::to_owned).collect(),
         stages: policy.as_ref().map(policies::describe),
         waits_for: state.running(&environment.to_string()),
-        reverted: state.reverted(&environment.to_string(), &digest),
+        reverted: state.reverted(&environment.to_string(), &digest, &history),
         changed_by_hand,
         digest,
         document,

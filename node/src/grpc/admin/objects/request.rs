@@ -6,6 +6,7 @@ use meridian_model::bounds::MAX_TEXT_BYTES;
 use meridian_model::{EnvironmentRef, Format, Version};
 use meridian_proto::admin::object_change::Change;
 use meridian_proto::admin::{ChangeObjectsRequest, ObjectChange};
+use meridian_proto::formats::quoted_id;
 use tonic::Status;
 
 use crate::grpc::admin::change::text;
@@ -105,7 +106,7 @@ impl Request {
         changes.sort_by_key(|(change, _)| !matches!(change, Change::Enabled(_)));
         let mut room_bytes = MAX_TEXT_BYTES - self.message.len() - "and 10000 more: ".len();
         let parts = changes.iter().map_while(|(change, changed)| {
-            let id = quoted(&changed.id);
+            let id = quoted_id(&changed.id);
             let part = match change {
                 Change::Enabled(true) => format!("{id} on"),
                 Change::Enabled(false) => format!("{id} off"),
@@ -125,16 +126,4 @@ impl Request {
         let separator = if parts.is_empty() || self.message.is_empty() { "" } else { ": " };
         format!("{}{separator}{}", parts.join(", "), self.message)
     }
-}
-
-/// An id that is not a plain word stands as a JSON string, with all but letters, digits and ASCII escaped.
-fn quoted(id: &str) -> String {
-    if id.bytes().all(|byte| byte.is_ascii_graphic() && !b",\"".contains(&byte)) {
-        return id.to_owned();
-    }
-    let escaped = |c: char| match c {
-        _ if c == ' ' || c.is_ascii_graphic() || c.is_alphanumeric() => c.to_string(),
-        _ => c.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")).collect(),
-    };
-    serde_json::Value::from(id).to_string().chars().map(escaped).collect()
 }

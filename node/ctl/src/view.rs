@@ -60,10 +60,7 @@ pub(crate) fn write_view(
 ) -> io::Result<()> {
     match format {
         OutputFormat::Text => view.text(now_ms, to),
-        OutputFormat::Json => {
-            serde_json::to_writer(&mut *to, view)?;
-            to.write_all(b"\n")
-        }
+        OutputFormat::Json => writeln!(to, "{}", crate::text::clean_json(&serde_json::to_string(view)?)),
     }
 }
 

@@ -393,6 +393,7 @@ fn leader(to: ForwardToLeader<TypeConfig>) -> Option<Leader> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use std::net::TcpListener;
+    use std::sync::atomic::Ordering;
 
     use super::*;
     use crate::options::Options;
@@ -433,6 +434,30 @@ mod tests {
         handle.stop().await;
         let when_stopped = handle.staleness().unwrap();
         assert!(handle.staleness().unwrap() >= when_stopped);
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn panic_of_openraft_keeps_view_and_restarts_raft() {
+        let (handle, _dir) = start();
+        let create = async |number: u8| {
+            let mutation = Mutation::CreateProject { project: format!("p{number}").parse().unwrap() };
+            let (id, timeout) = (RequestId([number; 16]), Duration::from_secs(5));
+            while handle.propose(id, String::new(), String::new(), mutation.clone(), timeout).await.is_err() {
+                let projects = handle.catalog().view().directory.projects().count();
+                assert!(projects >= number.into(), "the view went back");
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        let test = async {
+            create(0).await;
+            let engine = handle.state.raft.engine().unwrap();
+            assert!(engine.with_raft_state::<_, ()>(|_| panic!("a bug of openraft")).await.is_err());
+            drop(engine);
+            create(1).await;
+        };
+        tokio::time::timeout(Duration::from_secs(60), test).await.unwrap();
+        assert_eq!(handle.state.supervision.restarts.load(Ordering::Relaxed), 1);
+        handle.stop().await;
     }
 
     #[tokio::test]

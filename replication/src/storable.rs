@@ -14,7 +14,7 @@ use crate::types::{LeaderId, LogId, Membership, StoredMembership};
 const MAX_COMMAND_BYTES: usize = MAX_ENTRY_BYTES - (1 << 10);
 
 /// Bounds the part of a command that can end up in rows. A row holds texts of two commands at most, such as
-/// the label of a key and the prefix of its successor.
+/// the label of a key and the prefix of its successor. The row of rollouts holds more, and truncates them.
 const MAX_FIELD_BYTES: usize = MAX_ROW_BYTES / 3;
 
 #[derive(Clone, Copy)]

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use meridian_model::credential::Role;
-use meridian_model::{Document, EnvironmentRef, Format, KeyHash, RequestId, wire};
+use meridian_model::rollout::{Policy, Signal, Step};
+use meridian_model::{Document, EnvironmentRef, Format, KeyHash, RequestId, bounds, wire};
 use openraft::raft::AppendEntriesRequest;
 use openraft::storage::{IOFlushed, RaftLogStorage as _};
 use proptest::prelude::*;
@@ -94,7 +95,7 @@ fn proposal() -> impl Strategy<Value = Option<EntryPayload>> {
 
 /// Takes entries through a message, the log, a replay and a snapshot.
 #[tokio::main(flavor = "current_thread")]
-async fn store(proposals: Vec<Option<EntryPayload>>) {
+async fn store(proposals: Vec<Option<EntryPayload>>) -> meridian_model::State {
     let temp = tempfile::tempdir().unwrap();
     let open = || Disk::open(DataDir::open(temp.path(), "test", 1).unwrap()).unwrap();
     let mut log = open().log;
@@ -122,6 +123,7 @@ async fn store(proposals: Vec<Option<EntryPayload>>) {
     store.write_snapshot(&store.capture(&applied), &store.lock_snapshots().await).unwrap();
     store.close().await;
     assert_eq!(open().applied.state.tally(), applied.state.tally());
+    applied.state
 }
 
 proptest! {
@@ -138,4 +140,41 @@ fn largest_command_is_stored_and_a_larger_one_is_refused() {
     let sized = |bytes| checked(String::new(), publish(bytes, String::new()));
     assert!(sized(MAX_COMMAND_BYTES).is_none());
     store(vec![Some(sized(MAX_COMMAND_BYTES - 200).unwrap())]);
+}
+
+/// The row of an environment holds three rollouts, each with the texts of many commands.
+#[test]
+fn largest_rollouts_are_stored() {
+    let text = || "x".repeat(MAX_FIELD_BYTES / 3);
+    let region = |number| format!("r{number:063}").parse().unwrap();
+    let regions = Vec::from_iter((0..bounds::MAX_REGION_POINTERS).map(region));
+    let stages = regions.chunks(regions.len() / bounds::MAX_STAGES).map(<[_]>::to_vec).collect();
+    let policy = Some(Policy { stages, bake_s: 1, ..Policy::default() });
+    let mut mutations = vec![
+        Mutation::RaiseStateVersion { version: 3 },
+        Mutation::SetRolloutPolicy { name: "default".parse().unwrap(), policy },
+        publish(1, text()),
+    ];
+    let last_stage = bounds::MAX_STAGES as u32 + 1;
+    for (version, end) in
+        [(2, Step::Abort), (4, Step::Advance { stage: last_stage }), (5, Step::Pause { stage: last_stage })]
+    {
+        let mut next = publish(1, text());
+        if let Mutation::Publish { document, .. } = &mut next {
+            *document = Document::seal(Format::Json, version.to_string().into());
+        }
+        let advances = (1..last_stage).map(|stage| Step::Advance { stage });
+        let steps = advances.chain(Signal::ALL.map(Step::Verdict)).chain([end]);
+        mutations.push(next);
+        mutations.extend(steps.map(|step| Mutation::StepRollout {
+            environment: shop(),
+            version,
+            step,
+            reason: text(),
+        }));
+    }
+    let state =
+        store(mutations.into_iter().map(|mutation| Some(checked(text(), mutation).unwrap())).collect());
+    let stages = [2, 4, 5].map(|version| state.directory().rollout_of(&shop(), version).unwrap().stage());
+    assert_eq!(stages, [last_stage; 3]);
 }

@@ -186,6 +186,7 @@ fn statsig_rules_report_expected_findings() {
         ("/condition_map/c/field", "null", &["warning statsig/missing-key @"]),
         ("/condition_map/c/operator", "-", &["warning statsig/missing-key @"]),
         ("/condition_map/c/targetValue", "\"a\"", &["warning statsig/wrong-type @"]),
+        ("/condition_map/c/targetValue", "null", &[]),
         ("/condition_map/c/targetValue", "{\"gold\": true}", &[]),
         ("/condition_map/c/targetValue", "{\"Gold\": true}", &["warning statsig/unknown-value @"]),
         ("/condition_map/c/additionalValues", "{\"a\": 1}", &["error statsig/wrong-type @.a"]),

@@ -41,16 +41,18 @@ pub(super) fn check(project: &Project<'_>, findings: &mut Findings) {
         let [of_type, operator, field] =
             ["type", "operator", "field"].map(|key| member(key).and_then(Node::string).unwrap_or_default());
         let has_field = WITH_FIELD.contains(&&*of_type);
-        for (key, is_needed) in
-            [("field", has_field), ("operator", has_field || WITH_OPERATOR.contains(&&*of_type))]
-        {
+        let compares = has_field || WITH_OPERATOR.contains(&&*of_type);
+        for (key, is_needed) in [("field", has_field), ("operator", compares)] {
             if is_needed && member(key).is_none() {
                 let text = format_args!("the type {of_type} needs \"{key}\": SDKs treat all users alike");
                 findings.warning(rule::STATSIG_MISSING_KEY, &path.key(key), text);
             }
         }
-        let (target, path) = (member("targetValue").unwrap_or(Node::of("null")), path.key("targetValue"));
-        check_target(&operator, target, &path, findings);
+        // Statsig's exports have `null` for an empty list, and an unused operator beside a gate.
+        let (Some(target), path) = (member("targetValue"), path.key("targetValue")) else { continue };
+        if compares {
+            check_target(&operator, target, &path, findings);
+        }
         if of_type == "experiment_group"
             && let Some(experiment) = project.get("dynamic_configs", &field)
         {

@@ -6,7 +6,7 @@ use super::*;
 fn statsig_reference_without_target_is_reported() {
     let holdout = r#"{"type": "feature_gate", "entity": "holdout", "salt": "", "enabled": true,
         "defaultValue": false, "idType": "userID", "rules": []}"#;
-    let asks = r#"{"type": "pass_gate", "targetValue": "h", "idType": "userID"}"#;
+    let asks = r#"{"type": "pass_gate", "operator": "any", "targetValue": "h", "idType": "userID"}"#;
     let project = edited(&edited(PROJECT, "/feature_gates/h", Some(holdout)), "/condition_map/c", Some(asks));
     let group = r#"{"type": "experiment_group", "field": "gone", "idType": "userID"}"#;
     let parameter = r#"{"ref_type": "layer", "param_type": "string", "layer_name": "d", "param_name": "p"}"#;

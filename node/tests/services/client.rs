@@ -43,13 +43,13 @@ pub(crate) trait GrpcServer {
     }
 
     /// Creates a project with the environment `live` and one key.
-    async fn add_tenant(&self, project: &str, secret: &str) -> SdkKey {
+    async fn add_tenant(&self, project: &str, secret: &str) {
         self.add_project(project).await;
         let project = || project.to_owned();
         let request =
             CreateEnvironmentRequest { project: project(), environment: live(), ..Default::default() };
         self.admin().create_environment(operator(request)).await.unwrap();
-        self.add_key(CreateKeyRequest { project: project(), ..new_key(secret, None) }).await
+        self.add_key(CreateKeyRequest { project: project(), ..new_key(secret, None) }).await;
     }
 
     async fn add_key(&self, request: CreateKeyRequest) -> SdkKey {

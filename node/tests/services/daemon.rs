@@ -8,7 +8,10 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use meridian::config::{self, Config, Listen, Sources};
 use meridian::server::{self, Listeners, Stop};
-use meridian_proto::admin::{ClusterStatusRequest, ClusterStatusResponse};
+use meridian_client::{Accept, Client, Options, PublishOptions};
+use meridian_proto::admin::{
+    ClusterStatusRequest, ClusterStatusResponse, CreateEnvironmentRequest, CreateProjectRequest,
+};
 use meridian_proto::config::{Format, Release};
 use sha2::{Digest as _, Sha256};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -16,7 +19,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use crate::client::*;
-use crate::node::{KEY, OPERATOR, PATIENCE, operator};
+use crate::node::{KEY, OPERATOR, PATIENCE, operator, publish};
 
 pub(crate) struct Daemon {
     config: Config,
@@ -127,8 +130,22 @@ impl Cluster {
         &self.nodes[self.leader().await]
     }
 
+    /// Retries through elections, which a busy machine causes at any moment.
+    fn client(&self) -> Client {
+        let running = self.nodes.iter().filter(|node| node.running.is_some());
+        let mut options =
+            Options::new(running.map(|node| format!("http://{}", node.listen.grpc).parse().unwrap()));
+        (options.token, options.deadline) = (Some(OPERATOR.into()), PATIENCE);
+        Client::new(options).unwrap()
+    }
+
     async fn set_up(&self) {
-        let key = self.leader_node().await.add_tenant("shop", KEY).await;
+        self.leader().await;
+        let client = self.client();
+        client.create_project(CreateProjectRequest { project: shop(), ..Default::default() }).await.unwrap();
+        let request = CreateEnvironmentRequest { project: shop(), environment: live(), ..Default::default() };
+        client.create_environment(request).await.unwrap();
+        let key = client.create_key(new_key(KEY, None)).await.unwrap();
         for node in &self.nodes {
             let request = meridian_proto::admin::ListKeysRequest::default();
             until("the key is everywhere", async || {
@@ -140,7 +157,8 @@ impl Cluster {
     }
 
     pub(crate) async fn publish(&self, format: Format, document: &str) -> Release {
-        self.leader_node().await.publish(format, document).await
+        let options = PublishOptions::accepting(&[Accept::Format, Accept::Emptied]);
+        self.client().publish_with(publish(format, document), options).await.unwrap().release
     }
 
     pub(crate) async fn stop(mut self) {

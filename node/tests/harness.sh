@@ -26,13 +26,19 @@ until_ok() {
     fail "not within a minute: $*"
 }
 
+# uv takes a tenth of pip's time. pip stays for machines without uv, and for mirrors that only pip's configuration names.
+install_in_venv() {
+    { uv venv --quiet --clear --python python3 "$1" && uv pip install --quiet --python "$@"; } 2>/dev/null ||
+        { python3 -m venv --clear "$1" && "$1/bin/pip" install --quiet "${@:2}"; }
+}
+
 # install_packages pip|npm DIRECTORY PACKAGE…: installs once, and prints the reason if that fails.
 install_packages() {
     local tool=$1 directory=$2 output
     shift 2
     [ "$(cat "$directory/installed" 2>/dev/null)" = "$*" ] && return
     case $tool in
-        pip) output=$(python3 -m venv --clear "$directory" 2>&1 && "$directory/bin/pip" install --quiet "$@" 2>&1) ;;
+        pip) output=$(install_in_venv "$directory" "$@" 2>&1) ;;
         npm) output=$(npm install --prefix "$directory" --no-audit --no-fund --loglevel error "$@" 2>&1) ;;
     esac || { echo "cannot install $*: $output"; return 1; }
     echo "$*" >"$directory/installed"

@@ -5,6 +5,7 @@ from pathlib import Path
 import helm_python as helm
 import kubernetes_validate
 import yaml
+from cloudcoil.models.prometheus_operator.v1 import PodMonitor
 
 CHART = Path(__file__).parent / "chart"
 KUBERNETES = ["1.27", "1.37"]
@@ -64,8 +65,12 @@ def selects(selector, labels):
 def check_schemas(manifests):
     pods = pod_labels(manifests, "StatefulSet", "Deployment")
     for manifest in manifests:
-        for version in KUBERNETES if manifest["kind"] != "PodMonitor" else []:
-            kubernetes_validate.validate(manifest, version, strict=True)
+        if manifest["kind"] == "PodMonitor":
+            # The model is generated from the operator's schema, and drops the fields that it does not know.
+            assert PodMonitor.model_validate(manifest).model_dump(by_alias=True, exclude_unset=True) == manifest, manifest
+        else:
+            for version in KUBERNETES:
+                kubernetes_validate.validate(manifest, version, strict=True)
         if selector := manifest.get("spec", {}).get("selector"):
             assert any(selects(selector, labels) for labels in pods), f"selects no pod: {manifest}"
     for labels in pods:
@@ -126,5 +131,4 @@ if __name__ == "__main__":
     check_access(everything)
     check_refusals()
     assert "each other's keys" in notes({"regions": [{"name": "a", "nodes": [7, 9]}]}) and "Warning" not in notes(EVERYTHING)
-    print("SKIPPED the schema of the PodMonitor: it comes with the Prometheus Operator, not with Kubernetes")
     print(f"{len(default + everything + plaintext)} manifests of the chart are valid")

@@ -112,6 +112,7 @@ pods=$packaging/chart/templates/regions.yaml
 breaks "no variables from Secrets" packaging "$pods" '$.Values.envFrom' '(list (dict "prefix" "NONE"))'
 breaks "no service account" packaging "$pods" 'include "meridian.serviceAccount" $' '"default"'
 breaks "a pod with the key of another node" packaging "$pods" '$node := $set.ids' '$node := append $set.ids 8'
+breaks "a pod monitor with an unknown field" packaging "${pods%/*}/podmonitor.yaml" 'serverName: {' 'servername: {'
 breaks "a scrape job without TLS" packaging "$packaging/prometheus.yml" 'scheme: https' 'scheme: http'
 breaks "alerts that the labels of targets split" prometheus meridian "''" "'s/max by .cluster_id. /max without (instance, pod) /'"
 breaks "links to runbooks that do not open" prometheus meridian "''" "'s|/runbooks/|/docs/|'"

@@ -19,6 +19,7 @@ SOURCE, WORK = Path(__file__).resolve().parents[1], Path(sys.argv[1])
 EXAMPLE = WORK / "examples/aws-three-regions"
 DESTRUCTIVE = {"delete", "replace"}
 APPLY = "apply -auto-approve -refresh=false"
+DESTROY = f"{APPLY} -destroy"
 BOOT = [
     "aws_iam_role_policy.node",
     "aws_route_table_association.nodes",
@@ -44,8 +45,9 @@ def run(command: str) -> str:
 
 def terraform(command: str, variables: dict[str, Any], refused: bool = False) -> dict[str, str]:
     """Returns the planned action for each resource that changes, or the details of each error by its summary."""
-    (EXAMPLE / "test.auto.tfvars.json").write_text(json.dumps(variables))
-    arguments = ["terraform", *command.split(), "-json", "-input=false", "-parallelism=200"]
+    file = WORK / f"{os.getpid()}.tfvars.json"
+    file.write_text(json.dumps(variables))
+    arguments = ["terraform", *command.split(), f"-var-file={file}", "-json", "-input=false", "-parallelism=200"]
     done = subprocess.run(arguments, cwd=EXAMPLE, stdout=subprocess.PIPE, text=True, check=False)
     messages = [json.loads(line) for line in done.stdout.splitlines()]
     errors = {it["@message"]: it["diagnostic"]["detail"] for it in messages if it["@level"] == "error" and "diagnostic" in it}
@@ -88,21 +90,30 @@ def use_current_modules() -> None:
 def plans(plain: dict[str, Any], optional: dict[str, Any]) -> None:
     use_current_modules()
     terraform(APPLY, optional)
-    state, disks = instances(), set(stand_in.volumes())
+    state = instances()
     expect_none("with every option on, every resource has the tags", {name for name, it in state if is_untagged(it)})
     expect_none("resources wait for what they need", {(name, need) for name, it in state for need in not_awaited(name, it)})
-    expect_none("a second plan changes nothing", terraform("plan", optional))
+    # The provider sleeps for half a minute after it changes a load balancer, so the two futures of a rehearsal run side by side.
+    with stand_in.in_a_copy(end_rehearsal, optional):
+        keep_rehearsal(plain | {"may_be_destroyed": False})
 
-    kept = plain | {"may_be_destroyed": False}
+
+def end_rehearsal(variables: dict[str, Any]) -> None:
+    expect_none("with every option on, a second plan changes nothing", terraform("plan", variables))
+    terraform(DESTROY, variables)
+    expect_none("destroy leaves no resource and no disk", instances() + stand_in.volumes())
+
+
+def keep_rehearsal(kept: dict[str, Any]) -> None:
+    disks = set(stand_in.volumes())
     lost = [it for it in destroyed(terraform(APPLY, kept)) if ".voter[" in it] + list(disks ^ set(stand_in.volumes()))
     expect_none("switching may_be_destroyed and the options off keeps the voters and their disks", lost)
-    expect_none("a second plan changes nothing", terraform("plan", kept))
+    expect_none("with every option off again, a second plan changes nothing", terraform("plan", kept))
 
     wrong = json.loads(json.dumps(kept | {"cluster_id": "other"}).replace("secret:acme-join", "secret:missing"))
     errors = str(terraform("plan -refresh=false -target=module.eu_west_1", wrong, refused=True))
     unsaid = [text for text in ["keeps_machine", "secret:missing"] if text not in errors]
     expect_none("a missing secret, and a plan that replaces voters, are refused", unsaid)
-    print("SKIPPED the upgrade and destroy in AWS: they do not fit into five minutes (just terraform-upgrade)")
 
 
 def upgrade(plain: dict[str, Any], optional: dict[str, Any]) -> None:
@@ -121,7 +132,7 @@ def upgrade(plain: dict[str, Any], optional: dict[str, Any]) -> None:
     # The steps of the runbook.
     run("terraform state rm " + " ".join(it for it in run("terraform state list").split() if ".keeps_" in it))
     terraform(APPLY, optional)
-    terraform("destroy -auto-approve -refresh=false", optional)
+    terraform(DESTROY, optional)
     expect_none("destroy leaves no disk", stand_in.volumes())
 
 

@@ -1,12 +1,17 @@
 # mypy: ignore-errors
 """Runs moto on loopback, with what an operator creates before the first apply, and with the parts of AWS that moto lacks."""
 
+import contextlib
 import functools
 import logging
+import multiprocessing
 import os
+import threading
 from typing import Any
 
 import boto3
+from moto import backends
+from moto.acmpca.models import CertificateAuthority
 from moto.autoscaling.models import FakeAutoScalingGroup, FakeScalingPolicy, LifecycleHook
 from moto.autoscaling.responses import AutoScalingResponse
 from moto.core import responses
@@ -14,6 +19,7 @@ from moto.ec2.models import ec2_backends
 from moto.ec2.models.launch_templates import LaunchTemplate
 from moto.ec2.models.security_groups import SecurityGroupRule
 from moto.ec2.responses.security_groups import SecurityGroups
+from moto.moto_server.werkzeug_app import DomainDispatcherApplication
 from moto.route53 import models as route53
 from moto.route53.responses import Route53
 from moto.server import ThreadedMotoServer
@@ -25,10 +31,9 @@ def start() -> dict[str, Any]:
     """Returns the variables that name what it has created."""
     logging.getLogger("werkzeug").setLevel(logging.ERROR)
     fill_gaps()
-    server = ThreadedMotoServer("127.0.0.1", 0, verbose=False)
-    server.start()
+    save_work()
+    serve()
     os.environ.update(
-        AWS_ENDPOINT_URL=f"http://127.0.0.1:{server.get_host_and_port()[1]}",
         AWS_ACCESS_KEY_ID="test",
         AWS_SECRET_ACCESS_KEY="test",
         AWS_EC2_METADATA_DISABLED="true",
@@ -40,6 +45,31 @@ def start() -> dict[str, Any]:
     )
     zone = boto3.client("route53", REGIONS[0]).create_hosted_zone(Name="example.com", CallerReference="test")["HostedZone"]["Id"]
     return {"zone_id": zone.split("/")[-1], "regions": {region: prepare(region) for region in REGIONS}}
+
+
+def serve():
+    server = ThreadedMotoServer("127.0.0.1", 0, verbose=False)
+    server.start()
+    os.environ["AWS_ENDPOINT_URL"] = f"http://127.0.0.1:{server.get_host_and_port()[1]}"
+
+
+@contextlib.contextmanager
+def in_a_copy(function, *arguments):
+    """Runs the function in the time that the block leaves, on a forked copy of the cloud and of Terraform's state in S3.
+
+    No request may be in flight, because the copy would inherit its locks.
+    """
+
+    def run():
+        os.nice(10)
+        serve()
+        function(*arguments)
+
+    copy = multiprocessing.get_context("fork").Process(target=run, daemon=True)
+    copy.start()
+    yield
+    copy.join()
+    assert copy.exitcode == 0, f"{function.__name__} failed"
 
 
 def prepare(region):
@@ -73,13 +103,28 @@ def after(owner, method):
     return decorate
 
 
+def save_work():
+    """Halves the processor time of moto, which computes these anew for every request."""
+    responses.method_names_from_class = functools.cache(responses.method_names_from_class)
+    modules = list(backends.list_of_moto_modules())
+    backends.list_of_moto_modules = lambda: modules
+    CertificateAuthority.key = property(functools.cache(CertificateAuthority.key.fget))
+    # One request at a time, because concurrent ones each load the model of their service.
+    lock, dispatch = threading.Lock(), DomainDispatcherApplication.__call__
+
+    def in_turn(*arguments):
+        with lock:
+            return dispatch(*arguments)
+
+    DomainDispatcherApplication.__call__ = in_turn
+
+
 def fill_gaps():
     """Makes moto return what it was given. Otherwise every plan would show changes that AWS does not cause."""
     # Groups launch nothing here: days.py boots the machines.
     FakeAutoScalingGroup.replace_autoscaling_group_instances = lambda *_: None
     route53.create_route53_zone_id = lambda **_: "Z0123456789ABCDEFGHIJ"
     AutoScalingResponse.start_instance_refresh = lambda _: responses.ActionResult({"InstanceRefreshId": "1"})
-    responses.method_names_from_class = functools.cache(responses.method_names_from_class)
     route53.HealthCheck.health_check_config = property(lambda check: check.given)
     LaunchTemplate.tags = property(LaunchTemplate.get_tags, lambda *_: None)
     SecurityGroupRule.description = None

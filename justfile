@@ -122,7 +122,7 @@ packaging-install PACKAGE="target/packaging/meridian.deb":
 backup-s3 BINARY="target/release/meridian":
     node/tests/backup/s3.sh {{BINARY}}
 
-# Form, tests and policy of the Terraform modules, against the real daemon and a stand-in for AWS. Needs Terraform and PyPI.
+# Check the Terraform modules against real nodes and a stand-in for AWS; four minutes. Needs Terraform, PyPI and root.
 terraform-check BINARY="target/release/meridian" *PARTS:
     terraform/check.sh {{BINARY}} {{PARTS}}
 
@@ -138,7 +138,7 @@ terraform-mutants BINARY="target/release/meridian":
 # Build and operate a local cluster of three regions with Terraform. Needs Terraform and root.
 terraform-local:
     cargo build --release -p meridian -p meridian-client --bins --example keep_reading
-    terraform/examples/local/run.sh target/release/meridian target/release/examples/keep_reading
+    terraform/check.sh target/release/meridian local
 
 # Regenerate the modules' READMEs, their copy of the unit, and their list of the daemon's settings.
 terraform-readme BINARY="target/release/meridian":

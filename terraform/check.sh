@@ -6,24 +6,26 @@
 #   modules    the modules' own tests, with a mocked provider
 #   refusals   the messages of refused plans
 #   policy     checkov
-#   plans      the three-region example with the real provider against moto: a rehearsal with all options, kept without them
+#   plans      the three-region example with the real provider against moto: a rehearsal with all options, destroyed or kept
+#   local      the local example with real nodes, through changes, faults and destroy
 #   days       machines that boot from the rendered files, and live through the days of a region
 #
 # These take minutes more, and run only when named:
 #
-#   upgrade    the released modules against moto, their upgrade, and destroy
+#   upgrade    the released modules against moto, their upgrade, and destroy of a kept cluster
 #   mutants    plants faults in the modules, the packaging and the alert rules, which the tests have to notice
 #
 # AWS_PROVIDER_DIR names a directory with another version of the provider. KEEP_READING names that example of the client.
 # shellcheck source=node/tests/harness.sh
 source "$(dirname "$0")/../node/tests/harness.sh"
 shift
-[ $# -gt 0 ] || set -- form modules refusals policy plans days
+[ $# -gt 0 ] || set -- form modules refusals policy plans local days
 reader=$(realpath -m "${KEEP_READING:-$(dirname "$binary")/examples/keep_reading}")
 cd "$here"
 require terraform jq
-# Collecting garbage less often saves much of Terraform's time.
-export CHECKPOINT_DISABLE=1 TF_IN_AUTOMATION=1 TF_CLI_ARGS=-no-color AWS_EC2_METADATA_DISABLED=true GOGC=400
+export CHECKPOINT_DISABLE=1 TF_IN_AUTOMATION=1 TF_CLI_ARGS=-no-color AWS_EC2_METADATA_DISABLED=true
+# Terraform and the provider otherwise spend much of their time on garbage, on idle threads, and on logs that Terraform discards.
+export GOGC=400 GOMAXPROCS=1 TF_LOG_SDK=off TF_LOG_PROVIDER_AWS=off
 
 # Prints the directory of the AWS provider, from a mirror on this machine or from the registry.
 find_provider() {
@@ -35,6 +37,14 @@ find_provider() {
     terraform -chdir="$work" init -input=false ${mirror:+"-plugin-dir=$mirror"} >"$work/init.log" 2>&1 || return 0
     realpath "$work"/.terraform/providers/*/hashicorp/aws/*/*/
 }
+
+# Runs a command in namespaces of its own, whose processes all end with the part.
+isolated=(setpriv --pdeathsig KILL unshare --net --pid --mount-proc --kill-child)
+
+# Runs one cluster at a time, because idle nodes compute too: two clusters at once take longer than one after the other.
+wait_for_turn() { exec 8>"$work/cluster.lock" && flock 8; }
+
+needs_reader() { [ -x "$reader" ] || skip "$part: there is no $reader: build the example keep_reading of meridian-client"; }
 
 needs_provider() { [ -n "$provider" ] || skip "$part: there is neither a registry nor a mirror for the AWS provider"; }
 
@@ -93,21 +103,32 @@ check_policy() {
 }
 
 check_plans() {
-    local venv=$target/moto-venv isolated=(unshare --map-root-user --net --pid --mount-proc --kill-child)
+    local venv=$target/moto-venv isolated=("${isolated[@]}" --map-root-user)
     needs_provider
     "${isolated[@]}" ip link set lo up || skip "plans: this machine gives no network namespaces"
     reason=$(install_packages pip "$venv" 'moto[server,s3]>=5,<6') || skip "plans: $reason"
-    "${isolated[@]}" "$venv/bin/python" -B tests/plans.py "$work/$part" "$part"
+    "${isolated[@]}" "$venv/bin/python" tests/plans.py "$work/$part" "$part"
 }
 
 check_upgrade() { check_plans; }
 
+check_local() {
+    needs_reader
+    require curl ip nsenter nft openssl
+    "${isolated[@]}" ip link set lo up || skip "local: namespaces need root"
+    wait_for_turn
+    "${isolated[@]}" tests/local.sh "$work/local" "$binary" "$reader"
+}
+
 check_days() {
+    needs_reader
     share_provider
-    tests/days/run.sh "$binary" "$reader"
+    wait_for_turn
+    setpriv --pdeathsig TERM tests/days/run.sh "$binary" "$reader"
 }
 
 check_mutants() {
+    needs_reader
     share_provider
     AWS_PROVIDER_DIR=$provider CARGO_TARGET_DIR=$target tests/mutants.sh "$binary" "$reader"
 }
@@ -122,6 +143,8 @@ declare -A running
 for part; do
     (
         export TF_DATA_DIR=$work/$part.data
+        # These only compute, so they take the time in which the provider sleeps and the clusters wait.
+        [[ $part != @(modules|refusals|policy) ]] || renice 19 "$BASHPID" >/dev/null
         "check_$part"
         echo "passed after $SECONDS s"
     ) >"$work/$part.out" 2>&1 &

@@ -1,32 +1,19 @@
 #!/usr/bin/env bash
-# Does to a real cluster what operators do with Terraform, while an application reads from it. Fails if a read fails.
-# Usage: run.sh path/to/meridian path/to/keep_reading. Needs root, Terraform and jq, else says SKIPPED.
+# Changes the local example with Terraform as operators do, while an application reads from it. Fails if a read fails.
+# Usage: local.sh DIRECTORY MERIDIAN KEEP_READING. check.sh starts it in namespaces that end with it.
 set -euo pipefail
 
-skip() { echo "SKIPPED the local cluster: $1"; exit 0; }
-[ "$(id -u)" = 0 ] || skip "network namespaces need root"
-for tool in terraform jq curl ip nsenter nft openssl; do command -v "$tool" >/dev/null || skip "there is no $tool"; done
-probe=meridian-probe-$$
-ip netns add "$probe" 2>/dev/null || skip "this machine gives no network namespaces"
-ip netns delete "$probe"
-
-TF_VAR_meridian=$(realpath "${1:?say which meridian binary}")
-reader_binary=$(realpath "${2:?say which keep_reading binary}")
-export TF_VAR_meridian CHECKPOINT_DISABLE=1 TF_IN_AUTOMATION=1
-# No provider is needed, and the variable may name a file that is not there.
-unset TF_CLI_CONFIG_FILE
-cd "$(dirname "$0")"
-work=$(mktemp -d)
-export TF_DATA_DIR=$work/terraform TF_CLI_ARGS="-no-color"
-state=(-state="$work/terraform.tfstate")
-
-reader=
-cleanup() {
-    [ -z "$reader" ] || kill "$reader" 2>/dev/null || true
-    [ ! -s "$work/terraform.tfstate" ] || terraform destroy "${state[@]}" -input=false -auto-approve >"$work/log" 2>&1 || cat "$work/log"
-    rm -rf "$work"
-}
-trap cleanup EXIT
+[ $$ = 1 ] || { echo "this script mounts over /run: start it with \`terraform/check.sh MERIDIAN local\`" >&2; exit 2; }
+work=$1 reader_binary=$3
+# Slower heartbeats and shorter drains, because the other checks share the processors.
+base_settings='raft={profile="wan"},drain={window_ms=500}'
+export TF_VAR_meridian=$2 TF_VAR_settings="{$base_settings}"
+# Hides the names of this machine's network namespaces, so that a cluster of the same name can run beside this one.
+mount -t tmpfs tmpfs /run
+mkdir -p "$work/examples/local"
+cp --recursive modules roll.sh "$work"
+cp examples/local/main.tf "$work/examples/local"
+cd "$work/examples/local"
 
 # Says how long a step took; if it failed, all that it said.
 step() {
@@ -45,10 +32,10 @@ fails() {
     return 1
 }
 
-apply() { terraform apply "${state[@]}" -input=false -auto-approve "$@"; }
+apply() { terraform apply -input=false -auto-approve "$@"; }
 meridian() { .cluster/meridian "$@"; }
 healthy() { meridian status --wait healthy --timeout 60s; }
-addresses() { terraform output "${state[@]}" -json nodes | jq -r '.[] | "\(.region)=https://\(.address):7400"'; }
+addresses() { terraform output -json nodes | jq -r '.[] | "\(.region)=https://\(.address):7400"'; }
 
 version=0
 publish() {
@@ -68,11 +55,11 @@ reached_everybody() {
 }
 
 region_of_leader() { meridian status --output json | jq -r '.nodes[] | select(.is_leader).region'; }
-uplink() { ip -n "$(terraform output "${state[@]}" -json regions | jq -r --arg region "$1" '.[$region]')" link set uplink "$2"; }
+uplink() { ip -n "$(terraform output -json regions | jq -r --arg region "$1" '.[$region]')" link set uplink "$2"; }
 
 step "init" terraform init -input=false
 step "apply: five voters in three regions, and a learner that joined by itself" apply
-step "a second plan changes nothing" terraform plan "${state[@]}" -input=false -detailed-exitcode
+step "a second plan changes nothing" terraform plan -input=false -detailed-exitcode
 step "project" meridian project create shop
 step "environment" meridian env create shop/live
 step "publish" publish
@@ -112,20 +99,20 @@ step "two have left the cluster" members 6
 running() { meridian status --output json | jq -c '[.nodes[] | select(.healthy) | .pid] | sort'; }
 before=$(running)
 step "a setting that a node refuses: none is stopped" \
-    fails "events.sink_url" apply "${keep[@]}" -var 'settings={events={sink_url="nowhere"}}'
+    fails "events.sink_url" apply "${keep[@]}" -var "settings={$base_settings,events={sink_url=\"nowhere\"}}"
 [ "$(running)" = "$before" ] || { echo "FAILED: other processes than before" >&2; exit 1; }
 
 # A later version, which has another byte at its end; and one that cannot even start.
 new=$work/new broken=$work/broken
 { cat "$TF_VAR_meridian"; echo; } >"$new"
 printf '#!/bin/sh\n[ "$1" != serve ] || { echo "out of order" >&2; exit 1; }\nexec %q "$@"\n' "$new" >"$broken"
-chmod 755 "$work" "$new" "$broken"
+chmod 755 "$work/.." "$work" "$new" "$broken"
 step "a version that does not start: the first node is down, and the roll ends" \
     fails "out of order" apply "${keep[@]}" -var "meridian=$broken"
 [ "$(jq --argjson before "$before" '$before - . | length' <<<"$(running)")" = 1 ] || { meridian status; echo "FAILED: more than one node was touched" >&2; exit 1; }
 step "publish" publish
 step "a version that starts, with another setting: node after node, and the learners from one to two" \
-    apply "${keep[@]}" -var learners=2 -var "meridian=$new" -var 'settings={limits={streams=40000}}'
+    apply "${keep[@]}" -var learners=2 -var "meridian=$new" -var "settings={$base_settings,limits={streams=40000}}"
 run_it() {
     local pid
     for pid in $(meridian status --output json | jq '.nodes[].pid'); do [ "/proc/$pid/exe" -ef "$new" ] || return 1; done
@@ -137,13 +124,12 @@ step "the application reads on" reads "$(($(answered) + 100))"
 
 kill "$reader"
 wait "$reader" || true
-reader=
 last=$(grep answered "$work/reader" | tail -n 1)
 echo "the application: ${last##*region }"
 grep --quiet ' 0 failed, 0 backwards' <<<"$last" || { echo "FAILED: reads" >&2; grep -v answered "$work/reader" >&2; exit 1; }
 
 pids=$(meridian status --output json | jq '.nodes[].pid')
-step "destroy" terraform destroy "${state[@]}" -input=false -auto-approve "${keep[@]}"
+step "destroy" terraform destroy -input=false -auto-approve "${keep[@]}"
 left=$(ip netns list | grep '^local-' || true)$(ls -d .cluster 2>/dev/null || true)$(for pid in $pids; do readlink "/proc/$pid/exe" || true; done)
 [ -z "$left" ] || { echo "FAILED: destroy left this behind: $left" >&2; exit 1; }
 echo "OK: nothing is left behind"

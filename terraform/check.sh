@@ -128,13 +128,14 @@ check_days() {
 }
 
 check_mutants() {
-    needs_reader
     share_provider
     AWS_PROVIDER_DIR=$provider CARGO_TARGET_DIR=$target tests/mutants.sh "$binary" "$reader"
 }
 
 for part; do declare -F "check_$part" >/dev/null || fail "there is no part $part: the head of $0 lists them"; done
-provider=${AWS_PROVIDER_DIR:-$(find_provider)}
+provider=${AWS_PROVIDER_DIR:-}
+# Finding the provider can download it, so parts that do not need it do not look for it.
+for part; do [[ $part = @(form|policy|local) ]] || { provider=${provider:-$(find_provider)} && break; }; done
 # With an override, Terraform does not hash the provider's 700 MB for every command.
 export TF_CLI_CONFIG_FILE=$work/terraformrc
 printf 'provider_installation {\n  dev_overrides { "hashicorp/aws" = "%s" }\n}\n' "${provider:-$work}" >"$TF_CLI_CONFIG_FILE"

@@ -18,7 +18,7 @@ use crate::network::identity::LocalIdentity;
 use crate::network::peer::Peers;
 use crate::{Handle, Options};
 
-#[path = "../../../tests/support/certificates.rs"]
+#[path = "../../../tests/cluster/certificates.rs"]
 mod certificates;
 
 use certificates::{Authority, VALID, Years, trust};

@@ -1,5 +1,5 @@
 //! A learner that joins a cluster with much state, and what that costs the others.
-#![allow(clippy::unwrap_used, clippy::print_stderr)]
+#![allow(clippy::print_stderr)]
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -7,8 +7,6 @@ use std::time::{Duration, Instant};
 use meridian_model::{Document, EnvironmentRef, Format, Mutation};
 
 use crate::support::{Cluster, TOKEN, eventually, fresh_id, publish, until};
-
-mod support;
 
 const DOCUMENT_BYTES: usize = 100_000;
 

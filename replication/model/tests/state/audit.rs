@@ -1,9 +1,6 @@
 //! The audit record of each command, and its stored form.
-#![allow(clippy::unwrap_used)]
 
-mod fixture;
-
-use fixture::*;
+use crate::fixture::*;
 use meridian_model::audit::Record;
 use meridian_model::{Mutation, QuotaOverride, QuotaTarget, RequestId, Role, State, wire};
 

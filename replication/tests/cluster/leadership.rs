@@ -1,5 +1,4 @@
 //! Leadership transfers: by an operator, by placement, and after a drain or a stop.
-#![allow(clippy::unwrap_used)]
 
 use std::time::{Duration, Instant};
 
@@ -7,8 +6,6 @@ use meridian_model::{Mutation, Outcome};
 use meridian_replication::{ServiceState, TransferError};
 
 use crate::support::{Cluster, DEADLINE, TOKEN, eventually, region_of, until};
-
-mod support;
 
 async fn prefer(cluster: &Cluster, regions: &[&str]) {
     let regions = regions.iter().map(|region| region.parse().unwrap()).collect();

@@ -1,5 +1,4 @@
-//! Replication, restarts and snapshots in clusters of real members.
-#![allow(clippy::unwrap_used, dead_code, unreachable_pub)]
+//! A cluster of real members, and waiting with a deadline.
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;

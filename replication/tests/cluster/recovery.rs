@@ -1,7 +1,5 @@
 //! Recovery after the loss of most voters, and restore from a backup.
-#![allow(clippy::print_stdout, clippy::unwrap_used)]
-
-mod support;
+#![allow(clippy::print_stdout)]
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -9,12 +7,12 @@ use std::io::Write as _;
 use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
 
+use crate::support::{Cluster, eventually};
 use meridian_model::EnvironmentRef;
 use meridian_replication::offline::recovery::{
     IneligibleError, Inspection, Restore, Stopped, Verdict, judge, restore, verify,
 };
 use meridian_replication::{Founder, ReadError, Readiness};
-use support::{Cluster, eventually};
 use tempfile::TempDir;
 
 async fn with_shop(size: u64) -> (Cluster, EnvironmentRef) {

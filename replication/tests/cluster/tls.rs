@@ -1,14 +1,8 @@
 //! Clusters with mutual TLS: founding, refusals and certificate rotation.
-#![allow(clippy::unwrap_used)]
 
-mod support;
-
-#[path = "support/certificates.rs"]
-mod certificates;
-
-use certificates::{Authority, VALID, Years, trust};
+use crate::certificates::{Authority, VALID, Years, trust};
+use crate::support::{Cluster, TOKEN, eventually, web};
 use meridian_replication::{PeerTls, peer_name};
-use support::{Cluster, TOKEN, eventually, web};
 
 fn tls(authority: &Authority, node_id: u64, years: Years) -> PeerTls {
     let identity = authority.sign(&peer_name("test", node_id), years);

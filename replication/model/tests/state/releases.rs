@@ -1,10 +1,6 @@
-//! The default target of a rollback, changes of format, gaps in the history, and rollouts.
-#![allow(clippy::unwrap_used)]
+//! The default target of a rollback, changes of format, and gaps in the history.
 
-mod fixture;
-mod rollouts;
-
-use fixture::{Cluster, rollback, shop};
+use crate::fixture::{Cluster, rollback, shop};
 use meridian_model::bounds::MAX_RELEASES;
 use meridian_model::{Document, Format, Mutation, Outcome, Refusal, State};
 

@@ -1,5 +1,4 @@
 //! Proptest strategies for commands of every kind.
-#![allow(dead_code, unreachable_pub)]
 
 use meridian_model::id_list::{IdHashes, IdListChange, IdListRef};
 use meridian_model::{

@@ -1,5 +1,4 @@
 //! Freshness proofs and barriers, with and without a leader.
-#![allow(clippy::unwrap_used)]
 
 use std::time::Duration;
 
@@ -7,8 +6,6 @@ use meridian_model::{Document, Format, Mutation, Outcome, Refusal};
 use meridian_replication::BarrierError;
 
 use crate::support::{Cluster, DEADLINE, eventually, fresh_id, publish, until};
-
-mod support;
 
 /// Longer than two proofs take on a busy machine.
 const FRESH: Duration = Duration::from_secs(2);

@@ -1,8 +1,4 @@
 //! Properties of `State::apply` for any sequence of commands (invariants I1, I2, I3 and I11).
-#![allow(clippy::unwrap_used)]
-
-mod commands;
-mod fixture;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -13,8 +9,8 @@ use meridian_model::wire;
 use meridian_model::{Digest, EnvironmentRef, Outcome, QuotaOverride, QuotaTarget, Version, audit};
 use proptest::prelude::*;
 
-use self::commands::{REGIONS, command, commands};
-use self::fixture::*;
+use crate::commands::{REGIONS, command, commands};
+use crate::fixture::*;
 
 fn run(commands: &[Command]) -> (State, Vec<Applied>) {
     let mut state = State::default();

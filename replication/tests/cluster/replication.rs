@@ -1,5 +1,4 @@
 //! Replication, restarts and snapshots in clusters of real members.
-#![allow(clippy::unwrap_used)]
 
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
@@ -9,8 +8,6 @@ use meridian_replication::{Options, ProposeError, StartError, start};
 use tempfile::TempDir;
 
 use crate::support::{Cluster, DEADLINE, eventually, large_document, publish, web};
-
-mod support;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cluster_agrees_after_leader_stops() {

@@ -1,14 +1,11 @@
 //! Data directories that nodes of earlier versions left, each file compressed. A node of today goes on from them.
-#![allow(clippy::unwrap_used)]
-
-mod support;
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
+use crate::support::Cluster;
 use meridian_model::EnvironmentRef;
 use meridian_proto::formats;
-use support::Cluster;
 
 fn shop() -> EnvironmentRef {
     EnvironmentRef::parse("shop", "live").unwrap()

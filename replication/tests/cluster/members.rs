@@ -1,5 +1,4 @@
 //! Joining, promotion, removal, and their refusals.
-#![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,8 +14,6 @@ use crate::support::{
     Cluster, DEADLINE, TOKEN, eventually, free_address, fresh_id, large_document, publish, until,
 };
 use MembershipChange::{Add, Demote, Promote, Remove, Replace};
-
-mod support;
 
 impl Cluster {
     /// Retries a change until a leader decides it, as a client would.

@@ -1,9 +1,6 @@
 //! Rotation, expiry and revocation of keys and tokens.
-#![allow(clippy::unwrap_used)]
 
-mod fixture;
-
-use fixture::*;
+use crate::fixture::*;
 use meridian_model::bounds::{
     EXPIRED_KEPT_MS, EXPIRY_HOLD_MS, MAX_EXPIRED_PER_TICK, MAX_KEYS_PER_ENVIRONMENT,
     MAX_PROJECTS_PER_OPERATOR,

@@ -1,8 +1,5 @@
 //! Replays logs of released versions. This build must reach the same state and encode the same commands,
 //! because both versions share a cluster during an upgrade or a downgrade.
-#![allow(clippy::unwrap_used)]
-
-mod commands;
 
 use std::path::Path;
 
@@ -11,6 +8,8 @@ use meridian_model::{RequestId, wire};
 use meridian_proto::formats;
 use proptest::strategy::{Strategy as _, ValueTree as _};
 use proptest::test_runner::TestRunner;
+
+use crate::commands;
 
 /// Commands per file. A file has the state's digest (16 bytes), its row count, and then the length-prefixed
 /// commands. Numbers are big-endian `u64`.

@@ -1,0 +1,11 @@
+//! What each command does to the state.
+#![allow(clippy::unwrap_used, unreachable_pub)]
+
+mod audit;
+mod commands;
+mod credentials;
+mod fixture;
+mod properties;
+mod released;
+mod releases;
+mod rollouts;

@@ -1,52 +1,24 @@
-//! A kernel timer that ticks each millisecond, and the number of requests due at each tick.
-//!
-//! Tokio's timers are off by up to a millisecond, which is longer than a local node takes to respond.
+//! A timer that ticks each millisecond, and the number of requests due at each tick.
 
-use std::io;
-use std::os::fd::OwnedFd;
+#[cfg(any(test, not(target_os = "linux")))]
+mod portable;
+#[cfg(target_os = "linux")]
+mod timerfd;
+
 use std::time::{Duration, Instant};
 
-use rustix::time::{
-    Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
-};
-use tokio::io::Interest;
-use tokio::io::unix::AsyncFd;
+#[cfg(not(target_os = "linux"))]
+pub(crate) use portable::Ticker;
+#[cfg(target_os = "linux")]
+pub(crate) use timerfd::Ticker;
 
 pub(crate) const TICK: Duration = Duration::from_millis(1);
 
-pub(crate) struct Ticker {
-    timer: AsyncFd<OwnedFd>,
-    next: Instant,
-}
-
-impl Ticker {
-    pub(crate) fn start() -> io::Result<Self> {
-        let timer =
-            timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?;
-        let tick = Timespec { tv_sec: 0, tv_nsec: TICK.subsec_nanos().into() };
-        let next = Instant::now() + TICK;
-        timerfd_settime(
-            &timer,
-            TimerfdTimerFlags::empty(),
-            &Itimerspec { it_interval: tick, it_value: tick },
-        )?;
-        #[expect(
-            deprecated,
-            reason = "its replacement is unsafe code; an owned descriptor keeps what that asks for"
-        )]
-        let timer = AsyncFd::new(timer)?;
-        Ok(Self { timer, next })
-    }
-
-    /// Waits for the next tick and returns the times of all ticks since the last call. Cancel safe.
-    pub(crate) async fn ticks(&mut self) -> io::Result<impl Iterator<Item = Instant> + use<>> {
-        let mut count = [0; 8];
-        self.timer.async_io(Interest::READABLE, |timer| Ok(rustix::io::read(timer, &mut count)?)).await?;
-        let count = u32::try_from(u64::from_ne_bytes(count)).unwrap_or(u32::MAX);
-        let first = self.next;
-        self.next += TICK * count;
-        Ok((0..count).map(move |number| first + TICK * number))
-    }
+/// Returns the times of `count` ticks from `next` on, and moves `next` behind them.
+fn take_ticks(next: &mut Instant, count: u32) -> impl Iterator<Item = Instant> + use<> {
+    let first = *next;
+    *next += TICK * count;
+    (0..count).map(move |number| first + TICK * number)
 }
 
 /// Spreads a rate over ticks in whole requests.
@@ -75,19 +47,29 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    #[tokio::test]
-    async fn ticker_with_late_caller_loses_no_tick() {
-        let mut ticker = Ticker::start().unwrap();
+    async fn assert_late_caller_loses_no_tick(mut next_ticks: impl AsyncFnMut() -> Vec<Instant>) {
         let began = Instant::now();
         let mut ticks = Vec::new();
         while ticks.len() < 50 {
             // Late on purpose.
             tokio::time::sleep(Duration::from_millis(7)).await;
-            ticks.extend(ticker.ticks().await.unwrap());
+            ticks.extend(next_ticks().await);
         }
         assert!(ticks.windows(2).all(|pair| pair[1] - pair[0] == TICK), "{ticks:?}");
         let last = *ticks.last().unwrap();
         assert!(last <= Instant::now() + TICK && last >= began + TICK * 50 - TICK, "{:?}", last - began);
+    }
+
+    #[tokio::test]
+    async fn ticker_with_late_caller_loses_no_tick() {
+        let mut ticker = Ticker::start().unwrap();
+        assert_late_caller_loses_no_tick(async || ticker.ticks().await.unwrap().collect()).await;
+    }
+
+    #[tokio::test]
+    async fn portable_ticker_with_late_caller_loses_no_tick() {
+        let mut ticker = portable::Ticker::start().unwrap();
+        assert_late_caller_loses_no_tick(async || ticker.ticks().await.unwrap().collect()).await;
     }
 
     #[test]

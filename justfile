@@ -6,8 +6,8 @@ set shell := ["bash", "-euo", "pipefail", "-c"]
 default:
     @just --list --unsorted
 
-# Check formatting, lints, tests, dependency rules and scripts. Every change must pass this.
-verify: && deny scripts
+# Check formatting, lints, tests, dependency rules, scripts and workflows. Every change must pass this.
+verify: && deny scripts workflows
     cargo fmt --all --check
     cargo clippy --workspace --all-targets --locked -- -D warnings
     cargo test --workspace --locked
@@ -48,6 +48,16 @@ scripts:
     git ls-files '*.py' ':!node/tests' ':!node/packaging' | xargs mypy --strict --cache-dir target/mypy
     git ls-files .ci/run '*.sh' | xargs shellcheck --severity=warning
 
+# Lint the workflows of this repository and of the manual. Needs actionlint.
+workflows:
+    #!/usr/bin/env bash
+    set -euo pipefail
+    if ! command -v actionlint >/dev/null; then
+        echo "SKIPPED workflows: actionlint is not installed (conda-forge has it)"
+        exit 0
+    fi
+    SHELLCHECK_OPTS=--severity=warning actionlint .github/workflows/*.yml docs/*/github-*.yaml
+
 # Count the lines of Rust: all but generated code, and the code of the product crates.
 lines:
     @.ci/lines.py
@@ -56,19 +66,10 @@ lines:
 flaky TIMES="10":
     .ci/suite.py --times {{TIMES}}
 
-# Run all long checks before a release, and list their outcomes at the end. Half a day.
-proof:
-    #!/usr/bin/env bash
-    set -uo pipefail
-    outcomes=()
-    for recipe in chaos-full chaos-common-mode chaos-rollouts chaos-upgrade power-loss region-loss one-way rolling-restart bench-failover bench-overload bench \
-        soak "fuzz 600" "sim-soak --seeds 2000" "deb packaging-install" terraform-upgrade terraform-mutants; do
-        echo "== just $recipe"
-        # shellcheck disable=SC2086 # a recipe and its arguments
-        just $recipe && outcomes+=("passed   $recipe") || outcomes+=("FAILED   $recipe")
-    done
-    printf '%s\n' "${outcomes[@]}"
-    [[ "${outcomes[*]}" != *FAILED* ]]
+# Run all long checks before a release, which takes half a day, or only the named recipes. Ends with a table.
+[positional-arguments]
+proof *RECIPES:
+    @.ci/proof.sh "$@"
 
 # Three regions on this machine, with a sample project. Ctrl-C stops them.
 dev *ARGS:
@@ -90,8 +91,7 @@ console-screenshots BINARY="target/release/meridian" DIRECTORY="target/console":
 # Record this release's disk formats, wire formats and interface. Later builds must stay compatible.
 release-formats:
     cargo test -p meridian-proto --test released -- --ignored
-    cargo test -p meridian-model --test released -- --ignored
-    cargo test -p meridian-replication --test released -- --ignored
+    cargo test -p meridian-model --test state released:: -- --ignored
     cargo test -p meridian --test e2e released:: -- --ignored
 
 # Write docs/reference from the program.
@@ -113,6 +113,10 @@ packaging BINARY="target/release/meridian":
 # The Debian package, fully optimised. Needs cargo-deb.
 deb:
     node/packaging/deb.sh
+
+# Check on Linux that the command compiles for macOS. Needs micromamba.
+macos-check:
+    node/packaging/macos.sh
 
 # Installs that package in a clean Debian and runs it there under systemd. Needs root, debootstrap and systemd-nspawn.
 packaging-install PACKAGE="target/packaging/meridian.deb":
@@ -278,7 +282,7 @@ chaos-rollouts *ARGS:
 chaos-common-mode *ARGS:
     for name in common-mode expired-certificates full-disks; do just scenario "$name" {{ARGS}}; done
 
-# Upgrade from the last tag or REVISION, downgrade, and upgrade again, under load.
+# Upgrade from the previous release or REVISION, downgrade, and upgrade again, under load.
 chaos-upgrade REVISION="" *ARGS:
     cargo build --release -p meridian -p meridian-chaos
     previous=$(chaos/previous.sh {{REVISION}}) && \
@@ -286,7 +290,7 @@ chaos-upgrade REVISION="" *ARGS:
 
 # Measure a learner's interrupted join with 512 MB of documents, and its effect on publishes.
 learner-join:
-    cargo test --release -p meridian-replication --test snapshots -- --ignored --nocapture
+    cargo test --release -p meridian-replication --test cluster snapshots:: -- --ignored --nocapture
 
 # Lose the leader in four ways. Two minutes.
 chaos-short BINARY="target/release/meridian" CHAOS="target/release/meridian-chaos":

@@ -7,8 +7,20 @@ if ! said=$({ python3 -m venv target/tools && target/tools/bin/pip install --qui
     echo "SKIPPED installing ${tools[*]}: ${said##*$'\n'}"
 fi
 
+conda=$(command -v micromamba conda | head -n 1) || true
+if [ -z "$conda" ]; then
+    echo "SKIPPED installing actionlint: that takes micromamba or conda"
+elif said=$("$conda" create --yes --quiet --prefix "$PWD/target/actionlint" --override-channels --channel conda-forge 'actionlint=1.7' 2>&1); then
+    mkdir -p target/tools/bin
+    ln --symbolic --force "$PWD/target/actionlint/bin/actionlint" target/tools/bin/
+else
+    echo "SKIPPED installing actionlint: ${said##*$'\n'}"
+fi
+
 # One call, because apt-get and dpkg lock what they change.
-packages=(chromium curl e2fsprogs iproute2 jq libfaketime man-db nftables nginx prometheus python3 strace systemd-container)
+packages=(curl e2fsprogs iproute2 jq libfaketime man-db nftables nginx prometheus python3 strace systemd-container)
+# GitHub's runners have a browser, and Ubuntu has no package of this name.
+command -v chromium >/dev/null || packages+=(chromium)
 if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then
     echo "SKIPPED installing ${packages[*]}: that takes root and apt-get"
     exit 0

@@ -68,11 +68,9 @@ conclude() {
 
 # Ends what still runs, and says what took how long, and what was not tested.
 summary() {
-    local pid
+    local pid remarks
     for pid in $(jobs -p); do pkill --parent "$pid" || true; done
-    printf '\n== %s s in all\n' "$SECONDS"
-    printf '%s\n' "${table[@]}"
-    grep --no-filename --extended-regexp '^(SKIPPED|FLAKY|FAILED) ' "$kept"/* | sort --unique || true
-    echo "$passed passed, $failed failed"
+    remarks=$(grep --no-filename --extended-regexp '^(SKIPPED|FLAKY|FAILED) ' "$kept"/* | sort --unique || true)
+    printf '%s\n' "" "== $SECONDS s in all" "${table[@]}" "$remarks" "$passed passed, $failed failed" | tee "$kept/summary"
 }
 trap summary EXIT

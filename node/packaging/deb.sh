@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Makes the Debian package of the fully optimised program, with the manual and the completions that the program writes itself.
+# Makes the Debian package of the fully optimised programs, with the manual and the completions that `meridian` writes itself.
 # Prints where it is. Needs cargo-deb.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-cargo build --profile dist --locked --package meridian
+cargo build --profile dist --locked --package meridian --package meridian-chaos
 binary=target/dist/meridian
 made=target/packaging
 rm -rf "$made/man" "$made/completions"

@@ -1,0 +1,47 @@
+# Runs .ci/run, which every change must pass.
+name: ci
+on:
+  pull_request:
+  push:
+    branches: [main]
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ci-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  run:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      # Installs the compiler of rust-toolchain.toml first, because its version is part of the cache's key.
+      - run: rustup toolchain install
+      - uses: Swatinem/rust-cache@v2
+        with:
+          save-if: ${{ github.ref == 'refs/heads/main' }}
+      - uses: hashicorp/setup-terraform@v3
+        with:
+          terraform_version: 1.11.4
+          terraform_wrapper: false
+      # Without root, the steps that need namespaces or loop devices print SKIPPED.
+      - name: .ci/run
+        run: sudo env "PATH=$PATH" "HOME=$HOME" CI=true .ci/run
+      - name: Give root's files to the runner, which saves the cache
+        if: always()
+        run: sudo chown --recursive "$(id --user)" target "$HOME/.cargo"
+      - name: Summary
+        if: always()
+        run: |
+          { echo '```'; cat target/ci/summary; echo '```'; } >>"$GITHUB_STEP_SUMMARY"
+      - uses: actions/upload-artifact@v7
+        if: failure()
+        with:
+          name: chaos
+          path: target/chaos
+          if-no-files-found: ignore

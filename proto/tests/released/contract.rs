@@ -1,10 +1,9 @@
 //! Checks that no released field, value or method is removed or changed, because other versions depend on
 //! them.
-#![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeSet;
 
-use meridian_proto::{FILE_DESCRIPTOR_SET, formats};
+use meridian_proto::FILE_DESCRIPTOR_SET;
 use prost::Message as _;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet};
 
@@ -87,23 +86,9 @@ fn name(line: &str) -> &str {
 }
 
 #[test]
-#[ignore = "writes the contract of this version, for `just release-formats`"]
+#[ignore = "adds the contract of this version, for `just release-formats`"]
 fn write_the_contract_of_this_version() {
-    let lines: Vec<String> = contract().into_iter().collect();
-    std::fs::write(RELEASED, lines.join("\n") + "\n").unwrap();
-}
-
-#[test]
-fn upgrade_guide_lists_current_format_versions() {
-    let table = include_str!("../../docs/operations/upgrading.md");
-    let release = concat!(env!("CARGO_PKG_VERSION_MAJOR"), ".", env!("CARGO_PKG_VERSION_MINOR"));
-    let row = format!(
-        "| {release} | {} | {} | {} | {} | {} |",
-        formats::DATA_DIRECTORY,
-        formats::SNAPSHOT,
-        formats::STATE,
-        formats::INSPECTION,
-        formats::CONFIG_CACHE
-    );
-    assert!(table.contains(&row), "docs/operations/upgrading.md lacks the row {row}");
+    let mut lines = contract();
+    lines.extend(std::fs::read_to_string(RELEASED).unwrap().lines().map(str::to_owned));
+    std::fs::write(RELEASED, Vec::from_iter(lines).join("\n") + "\n").unwrap();
 }

@@ -22,6 +22,9 @@ use meridian_client::{
 };
 use serde_json::{Value, json};
 
+#[path = "released/since_0_1_1.rs"]
+mod since_0_1_1;
+
 /// Every struct with public fields, made and taken apart by all of them.
 #[test]
 fn structs_have_the_fields_that_they_had() {

@@ -1,5 +1,12 @@
 //! Compatibility: this build still offers every line of `released/interface.txt`.
 
+mod changes;
+mod data;
+mod metadata;
+mod record;
+mod scenario;
+mod workbench;
+
 use std::collections::BTreeSet;
 use std::fs;
 
@@ -17,7 +24,7 @@ const JUSTFILE: &str = include_str!("../../../justfile");
 const CONFIGS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/ctl/examples/gitops");
 
 /// The commands whose JSON fields are recorded. `{id}` is the id of the last key or operator created.
-const COMMANDS: [&str; 53] = [
+const COMMANDS: [&str; 55] = [
     "token",
     "init {dir}/made --cluster-id acme --node 1=r1/a@127.0.0.1",
     "cert dev --dir {dir}/certificates --cluster-id acme --node 1=localhost",
@@ -54,6 +61,8 @@ const COMMANDS: [&str; 53] = [
     "watch shop/live --count 1",
     "member list",
     "member promote 4 --force --dry-run",
+    "member demote 3 --force --dry-run",
+    "member remove 4 --force --dry-run",
     "drain 4",
     "undrain 4",
     "leader transfer",
@@ -98,10 +107,13 @@ fn released_interface_is_still_offered() {
 }
 
 #[test]
-#[ignore = "writes the interface of this version, for `just release-formats`"]
+#[ignore = "adds the interface of this version, for `just release-formats`"]
 fn write_the_interface_of_this_version() {
-    let lines: Vec<String> = Interface::now().lines.into_iter().collect();
-    fs::write(RELEASED, lines.join("\n") + "\n").unwrap();
+    let mut lines = Interface::now().lines;
+    // Only the recipes of 0.1.0 are promised.
+    lines.retain(|line| !line.starts_with("recipe "));
+    lines.extend(fs::read_to_string(RELEASED).unwrap().lines().map(str::to_owned));
+    fs::write(RELEASED, Vec::from_iter(lines).join("\n") + "\n").unwrap();
 }
 
 /// Whether the line adds a required argument or key to a released command or table.
@@ -124,7 +136,7 @@ fn is_in(line: &str, place: &str) -> bool {
     line.strip_prefix(place).is_some_and(|rest| rest.starts_with(['.', '[', ' ']))
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Interface {
     lines: BTreeSet<String>,
     /// JSON paths of nulls, arrays and objects. The fields below an empty one cannot be checked.
@@ -139,8 +151,15 @@ impl Interface {
         let recipes = justfile.lines().filter(|line| line.starts_with(char::is_alphabetic));
         let recipes = recipes.filter(|line| !line.contains(":="));
         seen.lines.extend(recipes.map(|line| format!("recipe {}", line.split([' ', ':']).next().unwrap())));
-        seen.record_cluster();
-        seen.record_tls();
+        // Side by side, because both mostly wait.
+        let mut changes = seen.clone();
+        std::thread::scope(|scope| {
+            scope.spawn(|| changes.record_changes());
+            seen.record_cluster();
+            seen.record_tls();
+        });
+        seen.lines.extend(changes.lines);
+        seen.places.extend(changes.places);
         seen
     }
 
@@ -190,6 +209,10 @@ impl Interface {
                     self.fields(&format!("{place}[]"), ".", item);
                 }
                 for (name, member) in value.as_object().into_iter().flatten() {
+                    // The members of a document are the user's.
+                    if name == "document" && member.is_object() {
+                        continue;
+                    }
                     // Setting keys and node ids are data, not field names.
                     let is_data = name.contains('.') || name.parse::<u64>().is_ok();
                     let name = if is_data { "*" } else { name };

@@ -51,6 +51,11 @@ fn released_logs_replay_to_same_state() {
 #[test]
 #[ignore = "writes the log of this version, for `just release-formats`"]
 fn write_the_log_of_this_version() {
+    let path = file(formats::STATE);
+    // An earlier release recorded this state version, and a new log would hide a change of its rules.
+    if Path::new(&path).exists() {
+        return;
+    }
     let mut runner = TestRunner::deterministic();
     let (mut log, mut state) = (Vec::new(), State::default());
     let strategy =
@@ -68,7 +73,5 @@ fn write_the_log_of_this_version() {
     }
     let Tally { digest, rows } = replay(&log);
     let bytes = [&digest[..], &rows.to_be_bytes(), &log].concat();
-    let path = file(formats::STATE);
-    std::fs::create_dir_all(Path::new(&path).parent().unwrap()).unwrap();
     std::fs::write(path, zstd::encode_all(&bytes[..], 19).unwrap()).unwrap();
 }

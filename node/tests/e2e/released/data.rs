@@ -1,0 +1,168 @@
+//! This build opens what each release stored, shows users the same content, and goes on from it.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use super::record::{
+    Answer, Ask, PROJECTS, Question, Record, Setup, key, remove_fields, start_edge, wait_for_edge,
+};
+use super::workbench::Workbench;
+use crate::support::Node;
+
+/// A restore begins a new file for each ID list.
+const CHANGED_BY_RESTORE: &[&str] = &["creationTime", "fileID", "size"];
+
+#[test]
+fn data_directories_of_each_release_open_whole() {
+    for record in Record::all() {
+        let mut bench = workbench(&record);
+        record.unpack("node", &bench.node().data_dir);
+        bench.run("audit verify --data-dir {data}").ok();
+
+        // The node is down, so these answers come from the edge's own disk.
+        let setup = record.setup();
+        let edge = start_edge(&bench, &setup.edge_token, Some(&record));
+        for recorded in record.answers() {
+            let is_for_edge = matches!(recorded.question.ask, Ask::Edge(_));
+            // An edge denies a key only after its upstream has confirmed that.
+            if is_for_edge && recorded.status == 200 {
+                check(recorded, &bench, &edge, &[]);
+            }
+        }
+
+        advertise_recorded_addresses(bench.node(), &setup);
+        bench.node().start_ready();
+        wait_for_edge(&edge);
+        // A node sets aside a snapshot that it cannot read, and might then find everything in the log.
+        for file in fs::read_dir(record.directory.join("node/group-1/snapshots")).unwrap() {
+            let snapshot = bench.node().data_dir.join("group-1/snapshots").join(file.unwrap().file_name());
+            assert!(snapshot.exists(), "the node has dropped {}", snapshot.display());
+        }
+        record.answers().into_iter().for_each(|recorded| check(recorded, &bench, &edge, &[]));
+        go_on(&bench, &edge);
+        assert!(bench.node().stop().success());
+        bench.run("audit verify --data-dir {data}").ok();
+    }
+}
+
+#[test]
+fn backup_of_each_release_restores_whole() {
+    for record in Record::all() {
+        let mut bench = workbench(&record);
+        bench.run("backup verify {dir}/backup").ok();
+        bench.run("restore {dir}/backup --config {config}").ok();
+        bench.node().start_ready();
+        let edge = start_edge(&bench, &record.setup().edge_token, None);
+        wait_for_edge(&edge);
+        for mut recorded in record.answers() {
+            recorded.values.iter_mut().for_each(pause_rollouts);
+            check(recorded, &bench, &edge, CHANGED_BY_RESTORE);
+        }
+        go_on(&bench, &edge);
+        bench.run("audit verify").ok();
+    }
+}
+
+/// Changes a recorded `rollout status` as a restore changes the running rollouts.
+fn pause_rollouts(answer: &mut Value) {
+    let rollouts = answer.get_mut("rollouts").and_then(Value::as_array_mut).into_iter().flatten();
+    for rollout in rollouts.filter(|rollout| rollout["state"] == "baking") {
+        rollout["state"] = json!("paused");
+        rollout["operator"] = json!("restore");
+        remove_fields(rollout, &["reason"]);
+    }
+}
+
+fn workbench(record: &Record) -> Workbench {
+    let bench = Workbench::new();
+    for name in ["backup", "bundle"] {
+        fs::copy(record.directory.join(name), bench.path(name)).unwrap();
+    }
+    bench
+}
+
+/// The node still listens on free ports. A node whose advertised address has changed calls its old port, which may
+/// now belong to another program.
+fn advertise_recorded_addresses(node: &Node, setup: &Setup) {
+    let config = fs::read_to_string(&node.config).unwrap();
+    let (settings, founder) = config.split_once("[[founders]]").unwrap();
+    let founder = founder.replace(&node.listen.grpc.to_string(), &setup.grpc_address);
+    let founder = founder.replace(&node.listen.peer.to_string(), &setup.peer_address);
+    fs::write(&node.config, format!("{settings}[[founders]]{founder}")).unwrap();
+}
+
+/// Asks the question again, and compares all but the `ignored` fields.
+fn check(mut recorded: Answer, bench: &Workbench, edge: &Node, ignored: &[&str]) {
+    let today = Answer::to(recorded.question, bench, edge);
+    let ask = &today.question.ask;
+    assert_eq!(today.status, recorded.status, "{ask:?}");
+    // The audit log may have grown.
+    assert!(today.values.len() >= recorded.values.len(), "{ask:?}: {:#?}", today.values);
+    for (then, now) in recorded.values.iter_mut().zip(&today.values) {
+        remove_fields(then, ignored);
+        match ask {
+            Ask::Command(_) => assert_contains(now, then, &format!("{ask:?} ")),
+            // A payload with more members would show a bound key what it must not read.
+            Ask::Node(_) | Ask::Edge(_) => {
+                let mut now = now.clone();
+                remove_fields(&mut now, ignored);
+                assert_eq!(&now, then, "{ask:?}");
+            }
+        }
+    }
+}
+
+/// Objects may have gained fields. Everything else is equal.
+fn assert_contains(now: &Value, then: &Value, path: &str) {
+    match (now, then) {
+        (Value::Object(now), Value::Object(then)) => {
+            for (name, field) in then {
+                let found = now.get(name).unwrap_or_else(|| panic!("{path}.{name} is gone"));
+                assert_contains(found, field, &format!("{path}.{name}"));
+            }
+        }
+        (Value::Array(now), Value::Array(then)) if now.len() == then.len() => {
+            for (index, (found, item)) in now.iter().zip(then).enumerate() {
+                assert_contains(found, item, &format!("{path}[{index}]"));
+            }
+        }
+        _ => assert_eq!(now, then, "{path}"),
+    }
+}
+
+/// Checks that the release's emergency changes still protect, and that the cluster takes new changes.
+fn go_on(bench: &Workbench, edge: &Node) {
+    for project in PROJECTS {
+        let run = |line: &str| bench.run(&line.replace("{project}", project));
+        let document = |environment: &str, version: u64| {
+            let line = ["get", &format!("{project}/{environment}"), "--version", &version.to_string()];
+            bench.cluster.meridian(&line).ok()
+        };
+
+        bench.write(&format!("{project}/{project}/git.json"), document("git", 1));
+        let applied = run("apply {dir}/{project}");
+        assert!(
+            applied.code == 4 && applied.stderr.contains("cart"),
+            "the switch must stop it: {applied:#?}"
+        );
+
+        bench.write("aborted", document("flagd", 4));
+        run("publish {project}/flagd {dir}/aborted --format flagd").fails(5, &["reverted-before"]);
+
+        run("rollout abort {project}/live --reason upgraded").ok();
+        wait_for_edge(edge);
+        let path = format!("/v1/projects/{project}/environments/live/config");
+        for question in Question::in_both_regions(&key(project, "all"), &path) {
+            let served = Answer::to(question, bench, edge);
+            let gates = &served.values[0]["feature_gates"];
+            assert_eq!(gates["checkout"]["enabled"], false, "the kill switch must survive the abort");
+            assert_eq!(gates["banner"]["rules"][0]["passPercentage"], 10);
+        }
+
+        bench.write("ids", "eve\n");
+        run("list add {project}/live beta {dir}/ids").ok();
+        run("flag enable {project}/live checkout").ok();
+        assert_eq!(run("rollout status {project}/live").json()["rollouts"][0]["policy"], json!(project));
+    }
+}

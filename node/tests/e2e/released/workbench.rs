@@ -1,0 +1,75 @@
+//! One node in region `r1`, a directory for files, and commands written as lines.
+
+use std::fs;
+use std::path::PathBuf;
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::support::{CommandOutput, ManualCluster, Node, OPERATOR_TOKEN, gates, meridian_with};
+
+pub(super) struct Workbench {
+    pub(super) cluster: ManualCluster,
+    directory: TempDir,
+}
+
+impl Workbench {
+    /// The node is not started.
+    pub(super) fn new() -> Self {
+        Self { cluster: ManualCluster::new(1), directory: TempDir::new().unwrap() }
+    }
+
+    pub(super) fn node(&mut self) -> &mut Node {
+        &mut self.cluster.nodes[0]
+    }
+
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
+    pub(super) fn write(&self, name: &str, content: impl ToString) {
+        let path = self.path(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, content.to_string()).unwrap();
+    }
+
+    /// Runs a line of words as the first operator, with JSON output.
+    pub(super) fn run(&self, line: &str) -> CommandOutput {
+        self.run_as(OPERATOR_TOKEN, line)
+    }
+
+    /// `{dir}` is the directory, `{config}` the node's configuration, and `{data}` its data directory.
+    pub(super) fn run_as(&self, token: &str, line: &str) -> CommandOutput {
+        let node = &self.cluster.nodes[0];
+        let paths =
+            [("{dir}", self.directory.path()), ("{config}", &node.config), ("{data}", &node.data_dir)];
+        let expand = |word: &str| {
+            paths
+                .iter()
+                .fold(word.to_owned(), |word, (name, path)| word.replace(name, path.to_str().unwrap()))
+        };
+        let words = Vec::from_iter(line.split(' ').map(expand));
+        let words = Vec::from_iter(words.iter().map(String::as_str).chain(super::COMMON_FLAGS));
+        meridian_with(&[("MERIDIAN_ENDPOINTS", &self.cluster.endpoints()), ("MERIDIAN_TOKEN", token)], &words)
+    }
+}
+
+/// A Statsig project. The target `web` has `checkout`, which needs the segment `staff`, which reads the ID list
+/// `beta`. The gates `banner` and `search` are for `ios`. Only `banner` differs between the projects.
+pub(super) fn statsig_project(banner_percent: u32) -> Value {
+    let names = ["banner", "checkout", "search", "staff"].map(|name| (name, true));
+    let mut project: Value = serde_json::from_str(&gates(&names)).unwrap();
+    project["condition_map"]["is_staff"] =
+        json!({"type": "pass_gate", "targetValue": "staff", "idType": "userID"});
+    project["condition_map"]["in_beta"] =
+        json!({"type": "unit_id", "operator": "in_segment_list", "targetValue": "beta", "idType": "userID"});
+    let gates = &mut project["feature_gates"];
+    gates["banner"]["rules"][0]["passPercentage"] = json!(banner_percent);
+    gates["checkout"]["rules"][0]["conditions"] = json!(["is_staff"]);
+    gates["staff"]["rules"][0]["conditions"] = json!(["in_beta"]);
+    gates["staff"]["entity"] = json!("segment");
+    for (gate, target) in [("banner", "ios"), ("checkout", "web"), ("search", "ios")] {
+        gates[gate]["targetAppIDs"] = json!([target]);
+    }
+    project
+}

@@ -7,13 +7,14 @@ use std::io::Write as _;
 use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
 
-use crate::support::{Cluster, eventually};
 use meridian_model::EnvironmentRef;
 use meridian_replication::offline::recovery::{
     IneligibleError, Inspection, Restore, Stopped, Verdict, judge, restore, verify,
 };
 use meridian_replication::{Founder, ReadError, Readiness};
 use tempfile::TempDir;
+
+use crate::support::{Cluster, eventually};
 
 async fn with_shop(size: u64) -> (Cluster, EnvironmentRef) {
     let cluster = Cluster::started(size).await;

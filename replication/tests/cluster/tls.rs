@@ -1,8 +1,9 @@
 //! Clusters with mutual TLS: founding, refusals and certificate rotation.
 
+use meridian_replication::{PeerTls, peer_name};
+
 use crate::certificates::{Authority, VALID, Years, trust};
 use crate::support::{Cluster, TOKEN, eventually, web};
-use meridian_replication::{PeerTls, peer_name};
 
 fn tls(authority: &Authority, node_id: u64, years: Years) -> PeerTls {
     let identity = authority.sign(&peer_name("test", node_id), years);

@@ -1,8 +1,9 @@
 //! The audit record of each command, and its stored form.
 
-use crate::fixture::*;
 use meridian_model::audit::Record;
 use meridian_model::{Mutation, QuotaOverride, QuotaTarget, RequestId, Role, State, wire};
+
+use crate::fixture::*;
 
 fn newest(state: &State) -> Record {
     let link = state.directory().audit(0).next_back().unwrap().1;

@@ -1,6 +1,5 @@
 //! Rotation, expiry and revocation of keys and tokens.
 
-use crate::fixture::*;
 use meridian_model::bounds::{
     EXPIRED_KEPT_MS, EXPIRY_HOLD_MS, MAX_EXPIRED_PER_TICK, MAX_KEYS_PER_ENVIRONMENT,
     MAX_PROJECTS_PER_OPERATOR,
@@ -8,6 +7,8 @@ use meridian_model::bounds::{
 use meridian_model::{
     EnvironmentRef, KeyHash, KeyId, Mutation, Name, Outcome, QuotaOverride, QuotaTarget, Refusal, Role, State,
 };
+
+use crate::fixture::*;
 
 const DAY_MS: u64 = 86_400_000;
 

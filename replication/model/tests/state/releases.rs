@@ -1,8 +1,9 @@
 //! The default target of a rollback, changes of format, and gaps in the history.
 
-use crate::fixture::{Cluster, rollback, shop};
 use meridian_model::bounds::MAX_RELEASES;
 use meridian_model::{Document, Format, Mutation, Outcome, Refusal, State};
+
+use crate::fixture::{Cluster, rollback, shop};
 
 impl Cluster {
     fn publish(&mut self, format: Format, text: &str, keep_format: bool) -> Outcome {

@@ -27,7 +27,7 @@ impl Cluster {
     }
 
     /// Jumps to `from_ms`, and ticks each second for `for_ms`. The state then passes through a snapshot.
-    fn run(&mut self, from_ms: u64, for_ms: u64) {
+    fn tick_through(&mut self, from_ms: u64, for_ms: u64) {
         (from_ms..=from_ms + for_ms).step_by(1_000).for_each(|now_ms| drop(self.tick(now_ms)));
         self.state = State::from_rows(self.state.rows()).unwrap().expect_tally(self.state.tally()).unwrap();
     }
@@ -169,7 +169,7 @@ fn reinstate(n: u8, valid_for_ms: Option<u64>) -> Mutation {
 fn clock_jump_holds_expiry_until_time_has_passed_evenly() {
     let mut cluster = Cluster::with_expiring();
     for from_ms in [400 * DAY_MS, 0, 800 * DAY_MS, 400 * DAY_MS] {
-        cluster.run(from_ms, EXPIRY_HOLD_MS - 1_000);
+        cluster.tick_through(from_ms, EXPIRY_HOLD_MS - 1_000);
         assert_eq!(cluster.state.directory().clock_ms(), Some(cluster.now_ms));
         assert_eq!((cluster.keys(), cluster.expired()), (vec![id(1)], vec![]));
     }
@@ -182,8 +182,8 @@ fn clock_jump_holds_expiry_until_time_has_passed_evenly() {
 fn credentials_expired_by_wrong_clock_are_reinstated_unchanged() {
     let mut cluster = Cluster::with_expiring();
     let before = cluster.state.directory().clone();
-    cluster.run(400 * DAY_MS, EXPIRY_HOLD_MS);
-    cluster.run(1_000, EXPIRY_HOLD_MS);
+    cluster.tick_through(400 * DAY_MS, EXPIRY_HOLD_MS);
+    cluster.tick_through(1_000, EXPIRY_HOLD_MS);
     cluster.done(reinstate(1, None));
     cluster.done(reinstate(2, None));
     let after = cluster.state.directory();
@@ -197,7 +197,7 @@ fn credentials_expired_by_wrong_clock_are_reinstated_unchanged() {
 #[test]
 fn credential_past_its_lifetime_needs_a_new_one() {
     let mut cluster = Cluster::with_expiring();
-    cluster.run(DAY_MS, EXPIRY_HOLD_MS);
+    cluster.tick_through(DAY_MS, EXPIRY_HOLD_MS);
     let over = Outcome::Refused(Refusal::LifetimeOver(id(2).to_string()));
     assert_eq!(cluster.apply(reinstate(2, None)).outcome, over);
     cluster.done(reinstate(2, Some(50)));
@@ -212,12 +212,12 @@ fn expired_credential_is_gone_after_revocation_reuse_or_a_week() {
         (1, |cluster| cluster.done(Mutation::RevokeKey { id: id(1) })),
         (2, |cluster| cluster.done(Mutation::RevokeOperator { id: id(2) })),
         (2, |cluster| cluster.done(new_key(2, None))),
-        (1, |cluster| cluster.run(cluster.now_ms, 1_000)),
+        (1, |cluster| cluster.tick_through(cluster.now_ms, 1_000)),
     ];
     for (n, end) in ends {
         let mut cluster = Cluster::with_expiring();
-        cluster.run(DAY_MS, EXPIRY_HOLD_MS);
-        cluster.run(DAY_MS + EXPIRED_KEPT_MS - 1_000, EXPIRY_HOLD_MS);
+        cluster.tick_through(DAY_MS, EXPIRY_HOLD_MS);
+        cluster.tick_through(DAY_MS + EXPIRED_KEPT_MS - 1_000, EXPIRY_HOLD_MS);
         assert_eq!(cluster.expired(), [id(1), id(2)]);
         end(&mut cluster);
         let gone = Outcome::Refused(Refusal::NotExpired(id(n).to_string()));

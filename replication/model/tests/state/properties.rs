@@ -9,7 +9,7 @@ use meridian_model::wire;
 use meridian_model::{Digest, EnvironmentRef, Outcome, QuotaOverride, QuotaTarget, Version, audit};
 use proptest::prelude::*;
 
-use crate::commands::{REGIONS, command, commands};
+use crate::commands::{self, REGIONS, command, commands};
 use crate::fixture::*;
 
 fn run(commands: &[Command]) -> (State, Vec<Applied>) {

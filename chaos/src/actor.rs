@@ -30,10 +30,12 @@ impl Actor<'_> {
         history.record(read.into());
     }
 
-    /// Publishes JSON, including the client's retries. Returns the acknowledged version, or 0.
+    /// Publishes, by default as JSON, including the client's retries. Returns the acknowledged version, or 0.
     pub async fn publish(self, sender: &Client, mut request: PublishRequest, intended_us: u64) -> u64 {
         let Self { history, client, environment, .. } = self;
-        request.set_format(config::Format::Json);
+        if request.format() == config::Format::Unspecified {
+            request.set_format(config::Format::Json);
+        }
         let (expect_version, digest) = (request.expect_version, document::digest(&request.document));
         let (sent_us, result, ended_us) = (history.now_us(), sender.publish(request).await, history.now_us());
         let outcome = PublishOutcome::of(result.as_ref());

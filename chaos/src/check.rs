@@ -11,6 +11,7 @@ use crate::recording::Recording;
 use crate::verdict::Check;
 
 mod acknowledged;
+pub(crate) mod applications;
 mod bounded_staleness;
 #[cfg(test)]
 pub(crate) mod cases;
@@ -34,6 +35,17 @@ pub(crate) struct Finding {
     pub(crate) undecided: Vec<String>,
 }
 
+/// What every report says of a promise.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Status {
+    Kept,
+    Broken,
+    NotTested,
+    /// The check found no violation, but is incomplete.
+    Undecided,
+}
+
 /// Runs all checks. If events are missing, skips the checks in which a gap could look like a violation.
 pub(crate) fn recording(recording: &Recording) -> Vec<Finding> {
     let mut findings = vec![linearizability::check(recording)];
@@ -41,7 +53,7 @@ pub(crate) fn recording(recording: &Recording) -> Vec<Finding> {
     findings.extend([provenance::check(recording), visibility::check(recording)]);
     if !recording.is_whole() {
         findings =
-            findings.iter().map(|finding| Finding::new(finding.check.promise, 0, Vec::new())).collect();
+            findings.iter().map(|finding| Finding::new(&finding.check.promise, 0, Vec::new())).collect();
     }
     findings.extend([
         monotonic_reads::check(recording),
@@ -51,6 +63,7 @@ pub(crate) fn recording(recording: &Recording) -> Vec<Finding> {
         watch_gaps::check(recording),
         recovery::check(recording),
     ]);
+    findings.extend(applications::check(recording));
     findings
 }
 
@@ -61,8 +74,34 @@ pub fn broken(history: &Recording) -> Vec<String> {
 }
 
 impl Finding {
-    fn new(promise: &'static str, judged: usize, violations: Vec<String>) -> Self {
+    pub(crate) fn new(promise: impl Into<String>, judged: usize, violations: Vec<String>) -> Self {
         Self { check: Check::new(promise, violations), judged, undecided: Vec::new() }
+    }
+
+    pub(crate) fn status(&self) -> Status {
+        match (self.check.kept, self.judged, self.undecided.is_empty()) {
+            (false, _, _) => Status::Broken,
+            (true, 0, _) => Status::NotTested,
+            (true, _, false) => Status::Undecided,
+            (true, _, true) => Status::Kept,
+        }
+    }
+
+    /// Returns the first violations, and the number of the others.
+    pub(crate) fn details(&self) -> Vec<String> {
+        let more = self.check.violations - self.check.examples.len();
+        self.check.examples.iter().cloned().chain((more > 0).then(|| format!("and {more} more"))).collect()
+    }
+}
+
+impl Status {
+    pub(crate) fn word(self) -> &'static str {
+        match self {
+            Self::Kept => "kept",
+            Self::Broken => "BROKEN",
+            Self::NotTested => "not tested",
+            Self::Undecided => "undecided",
+        }
     }
 }
 
@@ -86,13 +125,13 @@ mod tests {
         let reads = vec![read(1, 2, 20..30), read(1, 1, 40..50)];
         let whole = Case { publishes: vec![acknowledged(1, 0..10)], reads, ..Case::default() }.recording();
         let gaps = Recording { end: Some(End { at_us: 9, dropped: 1 }), ..whole.clone() };
-        let broken = |history: &Recording| -> Vec<&str> {
+        let broken = |history: &Recording| -> Vec<String> {
             let broken = recording(history).into_iter().filter(|finding| !finding.check.kept);
             broken.map(|finding| finding.check.promise).collect()
         };
-        let [provenance, monotonic_reads] = broken(&whole)[..] else { panic!("{:?}", broken(&whole)) };
+        let [provenance, monotonic_reads] = &broken(&whole)[..] else { panic!("{:?}", broken(&whole)) };
         assert!(provenance.starts_with("everything that is served"));
-        assert_eq!(broken(&gaps), [monotonic_reads]);
-        assert_eq!(broken(&Recording { end: None, ..whole.clone() }), [monotonic_reads]);
+        assert_eq!(broken(&gaps), [monotonic_reads.as_str()]);
+        assert_eq!(broken(&Recording { end: None, ..whole.clone() }), [monotonic_reads.as_str()]);
     }
 }

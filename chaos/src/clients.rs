@@ -11,7 +11,7 @@ use meridian_client::proto::admin::{CreateEnvironmentRequest, CreateProjectReque
 use meridian_client::{Client, Options};
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 use crate::actor::{Actor, Record};
@@ -21,10 +21,12 @@ use crate::recording::{Demand, Event, Recorder};
 use crate::scenario::Scenario;
 
 mod attempts;
+mod documents;
 mod publishes;
 mod reads;
 mod watches;
 
+pub(crate) use documents::Served;
 use publishes::Publisher;
 
 pub(crate) const PROJECT: &str = "chaos";
@@ -53,8 +55,12 @@ pub(crate) fn environment_name(number: u32) -> String {
 pub(crate) struct Clients {
     regions: Vec<Runtime>,
     tasks: Vec<JoinHandle<()>>,
+    /// The publishers of the scenario's documents.
+    counters: JoinSet<()>,
     stop: watch::Sender<bool>,
     environments: u32,
+    /// One for each feed of the scenario.
+    pub(crate) served: Vec<Served>,
 }
 
 /// The clients of one region, and what they share.
@@ -118,14 +124,26 @@ impl Clients {
         let environments =
             MIN_ENVIRONMENTS.max(u32::try_from(publishes / MAX_PUBLISHES_PER_ENVIRONMENT + 1)?);
         let (stop, stopped) = watch::channel(false);
-        let mut clients = Self { regions: Vec::new(), tasks: Vec::new(), stop, environments };
+        let mut clients = Self {
+            regions: Vec::new(),
+            tasks: Vec::new(),
+            counters: JoinSet::new(),
+            stop,
+            environments: environments + u32::try_from(scenario.feeds.len())?,
+            served: Vec::new(),
+        };
 
         let newest = (0..environments).map(|_| AtomicU64::new(0)).collect();
         let recorder = recorder.clone();
         let shared = Group { region: 0, regions, recorder, environments, newest, stop: stopped };
 
-        let client = Client::new(cluster.options(&names[0])?)?;
-        prepare(client, &shared, seed).await?;
+        let operator = cluster.options(&names[0])?;
+        prepare(Client::new(operator.clone())?, &shared, seed).await?;
+        for (environment, feed) in (environments..).zip(&scenario.feeds) {
+            let served =
+                documents::serve(&shared, &operator, environment, feed, duration, &mut clients.counters);
+            clients.served.push(served.await?);
+        }
         for (region, name) in (0..).zip(names) {
             let runtime = cluster.network.host(cluster.client_hosts[usize::from(region)]).runtime()?;
             let handle = runtime.handle().clone();
@@ -160,6 +178,9 @@ impl Clients {
         self.stop.send_replace(true);
         for task in std::mem::take(&mut self.tasks) {
             task.await.context("a client panicked")?;
+        }
+        while let Some(ended) = self.counters.join_next().await {
+            ended.context("the publisher of a document panicked")?;
         }
         Ok(self.environments)
     }

@@ -67,8 +67,8 @@ pub(crate) struct ClusterOptions<'a> {
 }
 
 impl Cluster {
-    /// Creates the network and the disks, and waits for all nodes to be healthy.
-    pub(crate) async fn start(parts: ClusterOptions<'_>) -> anyhow::Result<Self> {
+    /// Creates the network and the disks. An error is the machine's, because no node runs yet.
+    pub(crate) fn create(parts: ClusterOptions<'_>) -> anyhow::Result<Self> {
         let ClusterOptions { scenario, binary, report, files, seed, with_disks } = parts;
         let regions = &scenario.regions;
         let region_of: Vec<usize> = regions
@@ -110,18 +110,17 @@ impl Cluster {
             Some(certificates) => ("https", certificates.settings()),
             None => ("http", "insecure = true\n".to_owned()),
         };
-        let mut started = Vec::with_capacity(nodes);
+        let mut created = Vec::with_capacity(nodes);
         for (index, name) in names[..nodes].iter().enumerate() {
             let profile = scenario.profile.as_deref();
             let text = security.clone()
                 + &founders[index].config(&founders, &files.join(name), &operator_token, profile);
-            let mut node =
-                Node::new(founders[index].id, network.host(host_of(index)), scheme, binary, report, &text)?;
-            node.start()?;
-            started.push(node);
+            let text = scenario.settings.apply(&text)?;
+            let host = network.host(host_of(index));
+            created.push(Node::new(founders[index].id, host, scheme, binary, report, &text)?);
         }
         let mut cluster = Self {
-            nodes: started,
+            nodes: created,
             regions: regions.iter().map(|region| region.name.clone()).collect(),
             region_of,
             disks,
@@ -139,8 +138,13 @@ impl Cluster {
             let options = Options { deadline: STATUS_DEADLINE, ..cluster.operator_options([node]) };
             cluster.clients.push(Client::new(options)?);
         }
-        cluster.until_healthy().await?;
         Ok(cluster)
+    }
+
+    /// Starts all nodes, and waits for them to be healthy.
+    pub(crate) async fn start(&mut self) -> anyhow::Result<()> {
+        self.nodes.iter_mut().try_for_each(Node::start)?;
+        self.until_healthy().await
     }
 
     /// Returns the options for a client in a region.

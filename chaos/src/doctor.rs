@@ -46,7 +46,7 @@ pub async fn run(args: Args) -> anyhow::Result<u8> {
     let facilities = match (args.isolation.files(), isolation::skip_reason()) {
         (Some(files), _) => Facilities::find(Facility::ALL, files).await,
         (None, Some(why)) => Facilities::none(&why),
-        (None, None) => return isolation::enter(&std::env::temp_dir()).await,
+        (None, None) => return isolation::enter(&std::env::temp_dir(), Facility::ALL).await,
     };
     let rows = facilities.iter().map(|(facility, found)| Row {
         facility,

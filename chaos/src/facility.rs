@@ -10,9 +10,10 @@ use serde::Serialize;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::{Instant, sleep};
 
-use crate::cgroup::{Cgroup, Share};
+use crate::cgroup::{Cgroup, Controller, Hierarchy, Share};
 use crate::disk::{Disk, control};
 use crate::network::{Network, Quality};
+use crate::output::note;
 use crate::tool;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -44,10 +45,24 @@ impl Facility {
         match self {
             Self::Network => "namespaces, tun, router",
             Self::Disk => "loop devices, power cuts",
-            Self::Cpu => "cpu control group (v1)",
-            Self::Memory => "memory control group (v1)",
+            Self::Cpu => "cpu control group",
+            Self::Memory => "memory control group",
             Self::Clock => "libfaketime",
             Self::Trace => "strace injection",
+        }
+    }
+
+    /// Does what cannot be done inside the namespaces. After a failure, the probe reports the way out.
+    pub(crate) fn prepare(self) {
+        let controller = match self {
+            Self::Cpu => Controller::Cpu,
+            Self::Memory => Controller::Memory,
+            Self::Network | Self::Disk | Self::Clock | Self::Trace => return,
+        };
+        if let Ok(hierarchy) = Hierarchy::of_this_process(controller)
+            && let Err(error) = hierarchy.prepare()
+        {
+            note(&format!("cannot prepare the {}: {error:#}", self.name()));
         }
     }
 }
@@ -107,9 +122,11 @@ async fn network(files: &Path) -> anyhow::Result<String> {
 }
 
 async fn disk(files: &Path) -> anyhow::Result<String> {
+    ensure!(tool::exists("mkfs.ext4"), "mkfs.ext4 is not on PATH: run `apt-get install e2fsprogs`");
     let mount_point = files.join("tried");
     std::fs::create_dir_all(&mount_point)?;
-    let disk = Disk::create(&files.join("tried.img"), &mount_point)?;
+    let disk = Disk::create(&files.join("tried.img"), &mount_point)
+        .context("a run needs loop devices, which a container has with --privileged")?;
     Ok(control::run(disk).await?.to_string())
 }
 
@@ -126,9 +143,10 @@ async fn cpu(files: &Path) -> anyhow::Result<String> {
     }
     busy.kill().await?;
     let throttled = group.throttled()?;
+    let version = group.version();
     group.remove()?;
     ensure!(throttled > 0, "a busy process was not held back");
-    Ok(format!("a process with {PERCENT} % of a processor had to wait"))
+    Ok(format!("a process with {PERCENT} % of a processor had to wait ({version})"))
 }
 
 /// Checks that a process is killed at its memory limit.
@@ -143,16 +161,17 @@ async fn memory(files: &Path) -> anyhow::Result<String> {
     greedy.stdin.take().context("it has an input")?.write_all(b"\n").await?;
     let ended = greedy.wait().await?;
     let killed = group.killed()?;
+    let version = group.version();
     group.remove()?;
     ensure!(killed > 0, "a process with 16 MB took 64 MB and ended with {ended}");
-    Ok("a process that took more than it may was killed".to_owned())
+    Ok(format!("a process that took more than it may was killed ({version})"))
 }
 
 pub(crate) fn faketime() -> anyhow::Result<PathBuf> {
     let directories = ["/usr/lib/x86_64-linux-gnu", "/usr/lib/aarch64-linux-gnu", "/usr/lib64", "/usr/lib"];
     let library = directories.iter().map(|dir| Path::new(dir).join("faketime/libfaketimeMT.so.1"));
     let library = library.into_iter().find(|path| path.exists());
-    library.context("libfaketime is not installed (Debian: libfaketime)")
+    library.context("libfaketime is not installed: run `apt-get install libfaketime`")
 }
 
 /// Checks that libfaketime shifts the output of `date`.
@@ -170,7 +189,7 @@ fn clock() -> anyhow::Result<String> {
 
 /// Checks that strace can make a sync fail.
 fn trace(files: &Path) -> anyhow::Result<String> {
-    ensure!(tool::exists("strace"), "strace is not installed (Debian: strace)");
+    ensure!(tool::exists("strace"), "strace is not installed: run `apt-get install strace`");
     let output = Command::new("strace")
         .args(["-f", "-o", "/dev/null", "-e", "trace=fsync", "-e", "inject=fsync:error=EIO"])
         .args(["dd", "if=/dev/zero", "bs=1", "count=1", "conv=fsync"])

@@ -17,6 +17,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
+use crate::facility::Facility;
 use crate::{cgroup, tool};
 
 /// Time to flush the recording.
@@ -25,6 +26,8 @@ const GRACE_PERIOD: Duration = Duration::from_secs(10);
 /// The arguments of `unshare`, whose child dies with it.
 const NAMESPACES: [&str; 9] =
     ["--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc", "--propagation", "private", "--"];
+
+const PRIVILEGED: &str = "start the container with --privileged";
 
 const TOOLS: [&str; 5] = ["unshare", "nsenter", "ip", "mount", "umount"];
 
@@ -46,21 +49,24 @@ impl Isolation {
 /// Returns the reason why this machine cannot isolate a run.
 pub(crate) fn skip_reason() -> Option<String> {
     if !rustix::process::geteuid().is_root() {
-        return Some("namespaces need root".to_owned());
+        return Some("namespaces need root: run the command with sudo".to_owned());
     }
     if let Some(missing) = TOOLS.into_iter().find(|tool| !tool::exists(tool)) {
-        return Some(format!("{missing} is not installed (Debian: iproute2, util-linux)"));
+        return Some(format!("{missing} is not on PATH: run `apt-get install iproute2 util-linux mount`"));
     }
     if let Err(error) = File::options().read(true).write(true).open("/dev/net/tun") {
-        return Some(format!("there are no TUN devices (/dev/net/tun): {error}"));
+        return Some(format!(
+            "there are no TUN devices (/dev/net/tun: {error}): run `modprobe tun`, or {PRIVILEGED}"
+        ));
     }
     tool::run("unshare", |unshare| unshare.args(NAMESPACES).arg("true"))
         .err()
-        .map(|error| format!("{error:#}"))
+        .map(|error| format!("this machine refuses namespaces ({error:#}): {PRIVILEGED}"))
 }
 
 /// Runs the inner program with a scratch directory below `parent`. Returns its exit code.
-pub(crate) async fn enter(parent: &Path) -> anyhow::Result<u8> {
+pub(crate) async fn enter(parent: &Path, needed: impl IntoIterator<Item = Facility>) -> anyhow::Result<u8> {
+    needed.into_iter().for_each(Facility::prepare);
     let files = tempfile::Builder::new().prefix("meridian-chaos-").tempdir_in(parent);
     let files = files.with_context(|| format!("cannot make a directory in {}", parent.display()))?;
     let mut interrupted = signal(SignalKind::interrupt())?;

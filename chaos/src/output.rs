@@ -27,3 +27,9 @@ impl Output {
 pub(crate) fn note(line: &str) {
     let _ = writeln!(std::io::stderr(), "{line}");
 }
+
+/// Replaces the characters that would steer a terminal, and those that XML forbids.
+pub(crate) fn printable(text: &str) -> String {
+    let is_unprintable = |c: char| c.is_control() && !"\n\t".contains(c) || "\u{fffe}\u{ffff}".contains(c);
+    text.replace("\r\n", "\n").replace(is_unprintable, "\u{fffd}")
+}

@@ -12,11 +12,14 @@
 //! - After the load and all faults, each node's releases are recorded as [`Held`]. An environment must get
 //!   fewer than the 1,000 releases that nodes keep.
 //! - A [`Fault`] is recorded when it is healed or skipped.
+//! - The [`Observation`]s of an application are recorded in order, as are the publishes to its environment.
 
+mod application;
 mod event;
 mod load;
 mod recorder;
 
+pub use application::{Application, ApplicationExit, Ending, Observation, Seen};
 pub use event::{
     Attempts, Bounds, Breakdown, Change, Delivery, Demand, End, Event, Fault, FaultOutcome, Held,
     HeldRelease, PlaneRequirements, Publish, PublishOutcome, Read, ReadOutcome, Requirements, Run, WatchLink,

@@ -1,26 +1,35 @@
-//! The verdict of a run, as `report.html` and `report.json`. It depends only on the recording, so
+//! The verdict of a run, as HTML, JSON, JUnit and Markdown. It depends only on the recording, so
 //! `meridian-chaos check DIR` can apply a corrected check to an old run.
 
-use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
-use anyhow::Context as _;
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use crate::availability::attempts::{self, Attempts};
 use crate::availability::episodes::{self, Class};
-use crate::availability::{self, Answer, Plane, Requests, percent};
-use crate::check::{self, Finding, watch_gaps};
+use crate::availability::{self, Answer, Plane, Requests};
+use crate::check::applications::{self, Experience};
+use crate::check::{self, Finding, Status, watch_gaps};
 use crate::output::Output;
 use crate::percentiles::Percentiles;
 use crate::recording::{Fault, PlaneRequirements, Recording};
-use crate::verdict::{self, Check, Verdict};
+use crate::verdict::{Check, Verdict};
 
 mod coverage;
+mod directory;
 mod html;
+mod junit;
+mod markdown;
+mod text;
 mod timeline;
+mod unjudged;
 
-/// Check a recorded run again and rewrite its report
+use coverage::Requirement;
+pub(crate) use directory::Directory;
+use directory::Files;
+pub(crate) use unjudged::{Cause, Unjudged};
+
+/// Check a recorded run again and rewrite its reports
 #[derive(Clone, Debug, clap::Args)]
 pub struct Args {
     /// Directory of history.jsonl
@@ -48,7 +57,10 @@ pub(crate) struct Report {
     pub(crate) publishes: Plane,
     pub(crate) attempts: Option<Attempts>,
     pub(crate) watch_gaps: Percentiles,
+    pub(crate) applications: Vec<Experience>,
+    #[serde(serialize_with = "with_status")]
     pub(crate) findings: Vec<Finding>,
+    pub(crate) requirements: Vec<Requirement>,
     /// Reasons why the run is inconclusive.
     pub(crate) shortfalls: Vec<String>,
     pub(crate) classes: Vec<Class>,
@@ -61,15 +73,23 @@ pub fn run(args: &Args) -> anyhow::Result<Verdict> {
     Ok(report.verdict)
 }
 
-/// Checks the recording in a directory and writes the report beside it.
+/// Checks the recording in a directory and writes the reports beside it.
 pub(crate) fn write(dir: &Path) -> anyhow::Result<Report> {
     let recording = Recording::load(dir)?;
     let (report, page) = Report::of(&recording);
-    for (name, content) in [("report.json", serde_json::to_string_pretty(&report)?), ("report.html", page)] {
-        let file = dir.join(name);
-        std::fs::write(&file, content).with_context(|| format!("cannot write {}", file.display()))?;
-    }
+    let json = serde_json::to_string_pretty(&report)?;
+    Files { json, html: page, junit: junit::of(&report), markdown: markdown::of(&report) }.write(dir)?;
     Ok(report)
+}
+
+fn with_status<S: Serializer>(findings: &[Finding], serializer: S) -> Result<S::Ok, S::Error> {
+    #[derive(Serialize)]
+    struct Row<'a> {
+        #[serde(flatten)]
+        finding: &'a Finding,
+        status: Status,
+    }
+    serializer.collect_seq(findings.iter().map(|finding| Row { finding, status: finding.status() }))
 }
 
 impl Report {
@@ -84,7 +104,7 @@ impl Report {
         let classes = episodes::classes(recording, &episodes, &reads.valid, &publishes.valid);
 
         let mut findings = check::recording(recording);
-        let mut shortfalls = coverage::shortfalls(recording);
+        let mut requirements = coverage::requirements(recording);
         let bounds = &run.requires.write_gap;
         if !bounds.is_empty() {
             let bounded = classes.iter().filter_map(|class| Some((class, bounds.get(&class.name)?)));
@@ -96,21 +116,20 @@ impl Report {
         let attempts = attempts::of(recording);
         if let Some(attempts) = &attempts {
             let check = Check::new("clients send few requests twice", attempts.excesses());
-            findings.push(Finding { check, judged: reads.valid.len(), undecided: Vec::new() });
+            let judged = if attempts.has_ratio() { reads.valid.len() } else { 0 };
+            findings.push(Finding { check, judged, undecided: Vec::new() });
         }
-        let mut judge = |requests: &Requests, required, promise, name| {
+        let mut judge = |requests: &Requests, required: &PlaneRequirements, promise: &str, name: &str| {
             let plane = Plane::of(requests, &episodes, required, run.seed);
-            let missed = match plane.answer(name, required) {
-                Answer::NotAsked => return plane,
-                Answer::Reached => None,
-                Answer::Missed(why) => Some(why),
-                Answer::Open(why) => {
-                    shortfalls.push(why);
-                    return plane;
-                }
+            let (judged, missed, shortfall) = match plane.answer(name, required) {
+                Answer::NotAsked | Answer::Reached => (requests.valid.len(), None, None),
+                Answer::Missed(why) => (requests.valid.len(), Some(why), None),
+                Answer::Open(why) => (0, None, Some(why)),
             };
-            let check = Check::new(promise, missed);
-            findings.push(Finding { check, judged: requests.valid.len(), undecided: Vec::new() });
+            requirements.push(Requirement::new(format!("the run has enough {name}"), shortfall));
+            if required.availability.is_some() {
+                findings.push(Finding::new(promise, judged, missed.into_iter().collect()));
+            }
             plane
         };
         let requires = &run.requires;
@@ -123,7 +142,11 @@ impl Report {
         });
         let control =
             judge(&publishes, &requires.control, "publishes are as available as required", "publishes");
-        shortfalls.extend(findings.iter().flat_map(|finding| finding.undecided.iter().cloned()));
+        for finding in findings.iter().filter(|finding| !finding.undecided.is_empty()) {
+            let name = format!("the run decides whether {}", finding.check.promise);
+            requirements.push(Requirement::new(name, Some(finding.undecided.join("; "))));
+        }
+        let shortfalls: Vec<String> = requirements.iter().filter_map(|it| it.shortfall.clone()).collect();
         let checks: Vec<Check> = findings.iter().map(|finding| finding.check.clone()).collect();
 
         let report = Self {
@@ -139,7 +162,9 @@ impl Report {
             publishes: control,
             attempts,
             watch_gaps: watch_gaps::figures(recording),
+            applications: applications::experiences(recording),
             findings,
+            requirements,
             shortfalls,
             classes,
             faults: recording.faults.clone(),
@@ -149,34 +174,33 @@ impl Report {
         (report, page)
     }
 
-    pub(crate) fn text(&self) -> String {
-        let mut text =
-            format!("{}: {:.0} s, seed {}, {}\n", self.scenario, self.duration_s, self.seed, self.build);
+    /// Explains the verdict.
+    fn sentence(&self) -> String {
+        let count = |status| self.findings.iter().filter(|finding| finding.status() == status).count();
+        let tested = self.findings.len() - count(Status::NotTested);
+        let untested = match count(Status::NotTested) {
+            0 => String::new(),
+            1 => " 1 more was not tested.".to_owned(),
+            untested => format!(" {untested} more were not tested."),
+        };
+        match self.verdict {
+            Verdict::Pass => {
+                format!("All {tested} promises were kept, and the run covered its requirements.{untested}")
+            }
+            Verdict::Fail => {
+                format!("{} of {tested} promises did not hold.{untested}", count(Status::Broken))
+            }
+            Verdict::Inconclusive => {
+                "No promise was seen broken, but the run did not cover its requirements. This is not a pass."
+                    .to_owned()
+            }
+        }
+    }
+
+    /// Returns the kinds of requests that the run has, by name.
+    fn planes(&self) -> impl Iterator<Item = (&'static str, &Plane)> {
         let linearizable = self.linearizable_reads.iter().map(|plane| ("linearizable reads", plane));
-        let planes = [("reads", &self.reads)].into_iter().chain(linearizable);
-        for (name, plane) in planes.chain([("publishes", &self.publishes)]) {
-            let Some(availability) = plane.availability else { continue };
-            let _ = writeln!(
-                text,
-                "  {name}: {} of {} good, {} bad; at least {} with 95 % confidence; ms: p50 {:.1}, p99 {:.1}, max {:.1}",
-                percent(availability),
-                plane.valid,
-                plane.bad,
-                percent(plane.proved),
-                plane.latency.p50_ms,
-                plane.latency.p99_ms,
-                plane.latency.max_ms,
-            );
-        }
-        for class in &self.classes {
-            let _ = writeln!(
-                text,
-                "  {} x {}: {} bad reads, {} bad publishes; at most {:.0} ms without an acknowledged publish",
-                class.installed, class.name, class.reads.bad, class.publishes.bad, class.write_gap.max_ms,
-            );
-        }
-        let checks: Vec<Check> = self.findings.iter().map(|finding| finding.check.clone()).collect();
-        text + &verdict::text(self.verdict, &checks, &self.shortfalls)
+        [("reads", &self.reads)].into_iter().chain(linearizable).chain([("publishes", &self.publishes)])
     }
 }
 

@@ -3,45 +3,42 @@
 //! Each node has its own network namespace and disk. Client results and faults go into one recording, from
 //! which the verdict is computed.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context as _, bail, ensure};
-use meridian_client::proto::admin::ListReleasesRequest;
-use meridian_client::{Client, Error};
-use tokio::time::{Instant, sleep, sleep_until};
+use anyhow::{Context as _, bail};
+use tokio::time::{Instant, sleep_until};
 
-use crate::check::durability::Releases;
-use crate::clients::{Clients, PROJECT, environment_name};
+use crate::application::{Applications, Launch};
+use crate::clients::Clients;
 use crate::cluster::{Cluster, ClusterOptions, Node};
-use crate::document;
 use crate::facility::{Facilities, Facility};
 use crate::fault::{Builds, Injector};
 use crate::isolation::{self, Isolation};
 use crate::output::{Output, note};
-use crate::recording::{self, Breakdown, Held, HeldRelease, Run};
-use crate::report;
+use crate::recording::{self, Breakdown, Run};
+use crate::report::{self, Cause, Directory, Unjudged};
 use crate::scenario::{Planned, Scenario};
-use crate::{Verdict, tool};
+use crate::usage::UsageError;
+use crate::{Verdict, daemon, tool};
 
-/// Bounds the wait for all nodes to converge after the load.
-const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(20);
+mod holdings;
 
-/// The whole history that a node keeps of an environment, in one page.
-const MAX_RELEASES: u32 = 1_000;
+const DEFAULT_SCENARIO: &str = "smoke";
 
 /// Inject a scenario's faults into a cluster under load (needs root and TUN devices)
 #[derive(Clone, Debug, clap::Args)]
 pub struct Args {
-    /// The daemon under test
-    #[arg(long, value_name = "FILE", default_value = "target/release/meridian")]
-    binary: PathBuf,
+    /// The daemon under test [default: target/release/meridian, else the one beside this program or on PATH]
+    #[arg(long, value_name = "FILE")]
+    binary: Option<PathBuf>,
 
     /// Repeat the random choices of an earlier run; timing still varies [default: random]
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
 
-    /// Keep the recording, the report and the logs here [default: target/chaos/NAME]
+    /// Keep the recording, the reports and the logs here [default: target/chaos/NAME]
     #[arg(long, value_name = "DIR")]
     report: Option<PathBuf>,
 
@@ -49,8 +46,8 @@ pub struct Args {
     #[arg(long, value_enum, default_value_t)]
     output: Output,
 
-    /// A name in chaos/scenarios, or a file
-    #[arg(long, value_name = "NAME", default_value = "smoke")]
+    /// A name from `meridian-chaos list`, or a file that ends in .toml
+    #[arg(long, value_name = "NAME", default_value = DEFAULT_SCENARIO)]
     scenario: String,
 
     /// For how long: 90s, 10m, 1h [default: one round of the scenario]
@@ -61,71 +58,130 @@ pub struct Args {
     #[arg(long, value_name = "FILE")]
     previous: Option<PathBuf>,
 
+    /// The interpreter of the scenario `sdks`; applications get it as $CHAOS_PYTHON
+    #[arg(long, value_name = "FILE", default_value = "python3")]
+    python: PathBuf,
+
     #[command(flatten)]
     isolation: Isolation,
 }
 
 impl Args {
-    fn skip(&self, dir: &Path, why: &str) -> anyhow::Result<u8> {
-        let report = serde_json::json!({ "scenario": self.scenario, "verdict": "skipped", "why": why });
-        std::fs::write(dir.join("report.json"), report.to_string()).context("cannot write the report")?;
-        self.output.print(&report, &format!("SKIPPED: run: {why}"))?;
-        Ok(Verdict::Inconclusive.exit_code())
-    }
-
-    fn builds(&self) -> anyhow::Result<Builds> {
-        let find =
-            |path: &Path| path.canonicalize().with_context(|| format!("no daemon at {}", path.display()));
-        let tested = find(&self.binary)?;
-        let Some(previous) = &self.previous else { return Ok(Builds { tested, previous: None }) };
-        let previous = find(previous)?;
-        let bytes =
-            |path: &Path| std::fs::read(path).with_context(|| format!("cannot read {}", path.display()));
-        ensure!(bytes(&tested)? != bytes(&previous)?, "--previous names the build that is under test");
-        Ok(Builds { tested, previous: Some(previous) })
+    fn builds(&self) -> Result<Builds, UsageError> {
+        daemon::builds(self.binary.as_deref(), self.previous.as_deref()).map_err(UsageError::of)
     }
 }
 
-/// Returns the exit code. An error makes the run inconclusive.
+/// Returns the exit code. After an error, the reports have the error in place of a verdict.
 pub async fn run(args: Args) -> anyhow::Result<u8> {
-    let scenario = Scenario::load(&args.scenario)?;
-    let dir = args.report.clone().unwrap_or_else(|| Path::new("target/chaos").join(&scenario.name));
-    std::fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
-    let dir = dir.canonicalize()?;
-    if scenario.needs_previous() && args.previous.is_none() {
-        return args.skip(&dir, "the scenario needs an earlier build: name it with --previous");
-    }
-    let Some(files) = args.isolation.files() else {
-        return match isolation::skip_reason() {
-            Some(why) => args.skip(&dir, &why),
-            None => isolation::enter(&dir).await,
-        };
+    let name = Scenario::name_of(&args.scenario);
+    let dir = report_dir(args.report.clone(), &name);
+    let leave = |error: &anyhow::Error| {
+        let cause = if error.is::<UsageError>() { Cause::Refused } else { Cause::Inconclusive };
+        // If this fails too, the reports still say that the run is unfinished.
+        let _ = Unjudged { scenario: &name, verdict: cause, why: &format!("{error:#}") }.write(&dir);
     };
-    tokio::select! {
-        ended = execute(&args, &scenario, &dir, files) => ended,
-        () = isolation::asked_to_end() => {
-            bail!("the run was interrupted; what it saw until then is in {}", dir.display())
+    if let Some(files) = args.isolation.files() {
+        return run_isolated(&args, &dir, files).await.inspect_err(leave);
+    }
+    let scenario = match Scenario::load(&args.scenario) {
+        // A misspelt name gets no directory.
+        Err(error) if args.report.is_none() && !dir.exists() => return Err(error.into()),
+        loaded => loaded,
+    };
+    let directory = Directory::open(&dir, &name)?;
+    let ended = async { prepare_and_isolate(&args, &scenario?, &dir.canonicalize()?).await };
+    let ended = ended.await.inspect_err(leave);
+    directory.close();
+    ended
+}
+
+/// Replaces the reports that a `run` with these words would replace, although the words are wrong.
+pub fn refuse(words: &[String], why: &str) -> anyhow::Result<()> {
+    let value = |flag: &str| {
+        let apart = words.windows(2).find_map(|pair| (pair[0] == flag).then_some(&*pair[1]));
+        apart.or_else(|| words.iter().find_map(|word| word.strip_prefix(flag)?.strip_prefix('=')))
+    };
+    let name = Scenario::name_of(value("--scenario").unwrap_or(DEFAULT_SCENARIO));
+    let dir = report_dir(value("--report").map(PathBuf::from), &name);
+    if !Directory::has_reports(&dir) {
+        return Ok(());
+    }
+    let directory = Directory::open(&dir, &name)?;
+    Unjudged { scenario: &name, verdict: Cause::Refused, why }.write(&dir)?;
+    directory.close();
+    Ok(())
+}
+
+fn report_dir(asked: Option<PathBuf>, scenario: &str) -> PathBuf {
+    asked.unwrap_or_else(|| Path::new("target/chaos").join(scenario))
+}
+
+/// Finds the user's mistakes first, because that needs no root.
+async fn prepare_and_isolate(args: &Args, scenario: &Scenario, dir: &Path) -> anyhow::Result<u8> {
+    let skip = |why: &str| {
+        let report = Unjudged { scenario: &args.scenario, verdict: Cause::Skipped, why };
+        report.write(dir)?;
+        args.output.print(&report, &format!("SKIPPED: run: {why}"))?;
+        Ok(Verdict::Inconclusive.exit_code())
+    };
+    if scenario.needs_previous() && args.previous.is_none() {
+        return skip("the scenario needs an earlier build: name it with --previous");
+    }
+    let builds = args.builds()?;
+    for binary in [&builds.tested].into_iter().chain(&builds.previous) {
+        daemon::check_settings(binary, scenario).await?;
+    }
+    let launch = Launch::new(&scenario.dir, &args.python)?;
+    scenario.applications.iter().try_for_each(|application| launch.find(application))?;
+    for application in &scenario.applications {
+        if let Err(error) = launch.precheck(application).await {
+            return skip(&format!("{error:#}"));
         }
     }
+    match isolation::skip_reason() {
+        Some(why) => skip(&why),
+        None => isolation::enter(dir, needs(&scenario.plan(scenario.duration(args.duration)))).await,
+    }
 }
 
-async fn execute(args: &Args, scenario: &Scenario, dir: &Path, files: &Path) -> anyhow::Result<u8> {
+fn needs(plan: &[Planned]) -> BTreeSet<Facility> {
+    let faults = plan.iter().flat_map(|fault| [fault].into_iter().chain(&fault.meanwhile));
+    faults.filter_map(|fault| fault.class.needs()).chain([Facility::Disk]).collect()
+}
+
+async fn run_isolated(args: &Args, dir: &Path, files: &Path) -> anyhow::Result<u8> {
+    let scenario = Scenario::load(&args.scenario)?;
+    let dir = dir.canonicalize()?;
+    tokio::select! {
+        recorded = record(args, &scenario, &dir, files) => recorded?,
+        () = isolation::asked_to_end() => {
+            bail!("the run was interrupted; `meridian-chaos check {}` judges what it saw", dir.display())
+        }
+    }
+    let judged = report::write(&dir)?;
+    args.output.print(&judged, &judged.text())?;
+    note(&format!("see {}, and junit.xml and summary.md beside it", dir.join("report.html").display()));
+    Ok(judged.verdict.exit_code())
+}
+
+/// Runs the scenario, and writes its history.
+async fn record(args: &Args, scenario: &Scenario, dir: &Path, files: &Path) -> anyhow::Result<()> {
     let builds = args.builds()?;
     // A short seed is easier to type.
     let seed = args.seed.unwrap_or_else(|| uuid::Uuid::new_v4().as_u64_pair().0 >> 40);
     let duration = scenario.duration(args.duration);
     let plan = scenario.plan(duration);
     note(&format!(
-        "{}: {}\n{} s, {} faults, seed {seed}, report in {}",
+        "{}: {}\n{} s, {} faults, seed {seed}, daemon {}, report in {}",
         scenario.name,
         scenario.about,
         duration.as_secs(),
         plan.len(),
+        builds.tested.display(),
         dir.display()
     ));
-    let faults = plan.iter().flat_map(|fault| [fault].into_iter().chain(&fault.meanwhile));
-    let needed = faults.filter_map(|fault| fault.class.needs()).chain([Facility::Disk]);
-    let facilities = Facilities::find(needed.collect::<std::collections::BTreeSet<_>>(), files).await;
+    let facilities = Facilities::find(needs(&plan), files).await;
     for (facility, found) in facilities.iter() {
         if let Err(why) = found {
             note(&format!("SKIPPED: all that needs {}: {why}", facility.name()));
@@ -134,11 +190,23 @@ async fn execute(args: &Args, scenario: &Scenario, dir: &Path, files: &Path) -> 
     let with_disks = facilities.skip_reason(Facility::Disk).is_none();
     let first = builds.previous.as_ref().filter(|_| scenario.from_previous).unwrap_or(&builds.tested);
     let parts = ClusterOptions { scenario, binary: first, report: dir, files, seed, with_disks };
-    let mut cluster = Cluster::start(parts).await.context("the cluster did not come up")?;
+    let mut cluster = Cluster::create(parts).context("this machine cannot make the hosts of the cluster")?;
+    let started = cluster.start().await.context("the cluster did not come up");
+
+    let (recorder, writing) =
+        recording::start(dir, first_line(scenario, &builds, seed, duration, &plan).await?)?;
+    let break_down =
+        |error| recorder.record(Breakdown { at_us: recorder.now_us(), why: format!("{error:#}") });
+    if let Err(error) = started {
+        break_down(error);
+        return writing.end().await.map(drop);
+    }
     note(&format!("{} nodes are healthy", cluster.nodes.len()));
 
-    let (recorder, writing) = recording::start(dir, first_line(scenario, &builds, seed, duration, &plan)?)?;
     let clients = Clients::start(&cluster, scenario, duration, seed, &recorder).await?;
+    let launch = Launch::new(&scenario.dir, &args.python)?;
+    let mut applications =
+        Applications::start(scenario, &launch, &cluster, &clients.served, &recorder, dir).await?;
     let began = Instant::now();
     let mut injector =
         Injector { cluster: &mut cluster, facilities: &facilities, builds: &builds, recorder: &recorder };
@@ -149,14 +217,14 @@ async fn execute(args: &Args, scenario: &Scenario, dir: &Path, files: &Path) -> 
     }
     let environments = clients.stop().await?;
     match result {
-        Ok(()) => holdings(&cluster, environments).await?.into_iter().for_each(|held| recorder.record(held)),
-        Err(error) => recorder.record(Breakdown { at_us: recorder.now_us(), why: format!("{error:#}") }),
+        Ok(()) => {
+            holdings::of(&cluster, environments).await?.into_iter().for_each(|held| recorder.record(held));
+            applications.catch_up().await;
+        }
+        Err(error) => break_down(error),
     }
-    writing.end().await?;
-    let judged = report::write(dir)?;
-    args.output.print(&judged, &judged.text())?;
-    note(&format!("see {}", dir.join("report.html").display()));
-    Ok(judged.verdict.exit_code())
+    applications.stop().await?;
+    writing.end().await.map(drop)
 }
 
 /// Injects each fault at its time, or as soon as the previous one is healed.
@@ -169,16 +237,16 @@ async fn inject_plan(plan: &[Planned], began: Instant, injector: &mut Injector<'
     Ok(())
 }
 
-fn first_line(
+async fn first_line(
     scenario: &Scenario,
     builds: &Builds,
     seed: u64,
     duration: Duration,
     plan: &[Planned],
 ) -> anyhow::Result<Run> {
-    let mut build = version(&builds.tested)?;
+    let mut build = daemon::version(&builds.tested).await;
     if let Some(previous) = &builds.previous {
-        build = format!("{build}, and before it {}", version(previous)?);
+        build = format!("{build}, and before it {}", daemon::version(previous).await);
     }
     // The recipes build the daemon from this checkout.
     if let Ok(commit) = tool::run("git", |git| git.args(["describe", "--always", "--dirty"])) {
@@ -194,55 +262,6 @@ fn first_line(
         regions: scenario.regions.iter().map(|region| region.name.clone()).collect(),
         requires: scenario.requirements(plan),
     })
-}
-
-/// The release of a daemon, and the commit that it is built from.
-fn version(binary: &Path) -> anyhow::Result<String> {
-    let version = tool::run(&binary.to_string_lossy(), |daemon| daemon.arg("--version"))?;
-    Ok(version.lines().take(2).collect::<Vec<_>>().join(", "))
-}
-
-/// Returns each node's releases, once all nodes agree or the timeout has passed.
-async fn holdings(cluster: &Cluster, environments: u32) -> anyhow::Result<Vec<Held>> {
-    let deadline = Instant::now() + AGREEMENT_TIMEOUT;
-    loop {
-        let mut held = Vec::new();
-        let mut agree = true;
-        for environment in 0..environments {
-            let mut first = None;
-            for (node, client) in cluster.clients() {
-                let releases = releases(client, environment).await;
-                let releases = releases.with_context(|| format!("cannot read the history of {node}"))?;
-                agree &= *first.get_or_insert_with(|| releases.clone()) == releases;
-                let releases = releases.into_iter().map(|(version, digest)| HeldRelease { version, digest });
-                held.push(Held { node: node.to_owned(), environment, releases: releases.collect() });
-            }
-        }
-        if agree || Instant::now() > deadline {
-            return Ok(held);
-        }
-        sleep(Duration::from_millis(200)).await;
-    }
-}
-
-/// Returns no releases if the node does not know the environment.
-async fn releases(client: &Client, environment: u32) -> anyhow::Result<Releases> {
-    let environment = environment_name(environment);
-    let message = ListReleasesRequest {
-        project: PROJECT.to_owned(),
-        environment: environment.clone(),
-        limit: MAX_RELEASES,
-        before_version: 0,
-    };
-    let page = match client.releases(message).await {
-        Ok(page) => page,
-        Err(Error::NotFound { .. }) => return Ok(Releases::new()),
-        Err(error) => return Err(error.into()),
-    };
-    ensure!(page.next_before_version == 0, "{environment} holds more releases than were sent");
-    let digest =
-        |text: &str| document::parse_digest(text).with_context(|| format!("{text:?} is not a digest"));
-    page.releases.into_iter().map(|release| Ok((release.version, digest(&release.digest)?))).collect()
 }
 
 /// Parses a duration such as `90s` or `10m`.

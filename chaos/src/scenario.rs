@@ -1,15 +1,30 @@
-//! Parses and validates the files in `chaos/scenarios`: regions, links, load, faults and requirements.
+//! Parses and validates a scenario: regions, links, load, faults, applications and requirements.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context as _;
 use serde::Deserialize;
+use tempfile::TempDir;
 
 use crate::fault::{Class, Expectation, Target};
 use crate::network::Quality;
 use crate::recording::Requirements;
+
+mod application;
+mod document;
+mod load;
+mod settings;
+
+pub(crate) use application::{Application, CommandLine};
+use document::DocumentFile;
+pub(crate) use document::{COUNTER, Document};
+pub(crate) use load::Feed;
+use settings::Settings;
+
+/// Each keeps up to 2 MiB of output, and may have an environment of its own.
+const MAX_APPLICATIONS: usize = 32;
 
 /// All nodes share one machine.
 const MAX_NODES: usize = 9;
@@ -26,10 +41,28 @@ pub(crate) struct Scenario {
     /// The file's name, without its ending.
     #[serde(skip)]
     pub(crate) name: String,
+    /// The directory of the file, to which its paths are relative.
+    #[serde(skip)]
+    pub(crate) dir: PathBuf,
+    /// Keeps the files of a shipped scenario.
+    #[serde(skip)]
+    _unpacked: Option<Arc<TempDir>>,
+    /// The documents to publish.
+    #[serde(skip)]
+    pub(crate) feeds: Vec<Feed>,
+    /// The index in `feeds` of each application.
+    #[serde(skip)]
+    pub(crate) feed_of: Vec<usize>,
     /// A description in one sentence.
     pub(crate) about: String,
     /// `raft.profile` of all nodes.
     pub(crate) profile: Option<String>,
+    /// Further settings of all nodes.
+    #[serde(default)]
+    pub(crate) settings: Settings,
+    document: Option<DocumentFile>,
+    #[serde(default)]
+    pub(crate) applications: Vec<Application>,
     /// The nodes begin as the build before the one under test.
     #[serde(default)]
     pub(crate) from_previous: bool,
@@ -106,24 +139,19 @@ pub(crate) struct ScenarioError {
 }
 
 impl Scenario {
-    /// Reads `chaos/scenarios/NAME.toml`, or the file itself if the name ends with `.toml`.
-    pub(crate) fn load(name: &str) -> anyhow::Result<Self> {
-        let path = match Path::new(name).extension() {
-            Some(ending) if ending == "toml" => PathBuf::from(name),
-            _ => Path::new("chaos/scenarios").join(format!("{name}.toml")),
-        };
-        let text =
-            std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
-        let mut scenario =
-            Self::parse(&text).with_context(|| format!("{} is not a valid scenario", path.display()))?;
-        scenario.name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-        Ok(scenario)
-    }
-
-    fn parse(text: &str) -> anyhow::Result<Self> {
+    pub(crate) fn parse(text: &str) -> anyhow::Result<Self> {
         // The parser's own errors show line and column.
-        let scenario: Self = toml::from_str(text)?;
+        let mut scenario: Self = toml::from_str(text)?;
+        let mut numbers = BTreeMap::<String, u32>::new();
+        for application in scenario.applications.iter_mut().filter(|application| application.name.is_empty())
+        {
+            let number = numbers.entry(application.region.clone()).or_default();
+            *number += 1;
+            application.name = format!("{}-{number}", application.region);
+        }
         scenario.check()?;
+        scenario.check_settings()?;
+        scenario.check_applications()?;
         Ok(scenario)
     }
 
@@ -133,9 +161,6 @@ impl Scenario {
         };
         let mut regions = BTreeSet::new();
         for (index, region) in self.regions.iter().enumerate() {
-            let is_name = |name: &str| {
-                name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') && !name.is_empty()
-            };
             if !is_name(&region.name) {
                 return refuse(format!("regions[{index}].name"), "write letters, digits and hyphens");
             }
@@ -176,6 +201,55 @@ impl Scenario {
             return refuse("round_s".to_owned(), "the last fault ends after the round");
         }
         Ok(())
+    }
+
+    fn check_settings(&self) -> Result<(), ScenarioError> {
+        if let Some((key, reason)) = self.settings.first_owned() {
+            let problem = format!("remove it, because {reason}");
+            return Err(ScenarioError { field_path: format!("settings.{key}"), problem });
+        }
+        if self.profile.is_some() && self.settings.has("raft.profile") {
+            let problem = "remove it, or `settings.raft.profile`, because both set the same".to_owned();
+            return Err(ScenarioError { field_path: "profile".to_owned(), problem });
+        }
+        Ok(())
+    }
+
+    fn check_applications(&self) -> Result<(), ScenarioError> {
+        let mut names = BTreeSet::new();
+        for (index, application) in self.applications.iter().enumerate() {
+            let refuse = |field: &str, problem: &str| {
+                let field_path = format!("applications[{index}]{field}");
+                Err(ScenarioError { field_path, problem: problem.to_owned() })
+            };
+            if index == MAX_APPLICATIONS {
+                return refuse("", &format!("a scenario has at most {MAX_APPLICATIONS} applications"));
+            }
+            if self.region_index(&application.region).is_none() {
+                let regions: Vec<&str> = self.regions.iter().map(|region| &*region.name).collect();
+                return refuse(".region", &format!("write one of {}", regions.join(", ")));
+            }
+            if !is_name(&application.name) {
+                return refuse(".name", "write letters, digits and hyphens");
+            }
+            if !names.insert(&application.name) {
+                return refuse(".name", "another application has this name");
+            }
+            if application.command.is_empty() {
+                return refuse(".command", "write the command that starts it");
+            }
+            if application.precheck.as_ref().is_some_and(CommandLine::is_empty) {
+                return refuse(".precheck", "write a command, or remove it");
+            }
+            if application.max_wait_ms.is_some() && !application.observes {
+                return refuse(".max_wait_ms", "it needs `observes = true`");
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn region_index(&self, name: &str) -> Option<usize> {
+        self.regions.iter().position(|region| region.name == name)
     }
 
     pub(crate) fn nodes(&self) -> usize {
@@ -230,6 +304,10 @@ impl Scenario {
     }
 }
 
+fn is_name(name: &str) -> bool {
+    name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') && !name.is_empty()
+}
+
 /// Validates a sequence of faults, optionally nested in `amid`. Returns the end time of the last one.
 fn check_faults(faults: &[Planned], field_path: &str, amid: Option<&Planned>) -> Result<u64, ScenarioError> {
     let mut free_from = 0;
@@ -272,102 +350,4 @@ fn check_faults(faults: &[Planned], field_path: &str, amid: Option<&Planned>) ->
 }
 
 #[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use super::*;
-
-    const VALID: &str = r#"
-about = "two regions"
-round_s = 30
-regions = [{ name = "east", nodes = 2 }, { name = "west", nodes = 1 }]
-links = [{ between = ["west", "east"], delay_ms = 40, loss_percent = 0.5 }]
-load = { reads_per_s = 10, publishes_per_s = 1, watches = 1 }
-faults = [
-    { at_s = 5, for_s = 5, class = "kill", target = "leader" },
-    { at_s = 15, for_s = 10, class = "pause", target = "follower" },
-]
-"#;
-
-    const FIRST: &str = r#"class = "kill", target = "leader""#;
-
-    /// Replaces [`FIRST`] with a fault that encloses another.
-    fn amid(class: &str, other: &str) -> String {
-        format!(r#"class = "{class}", target = "leader", meanwhile = [{{ {other} }}]"#)
-    }
-
-    #[test]
-    fn nested_faults_are_required() {
-        let other = amid("kill", r#"at_s = 1, for_s = 2, class = "kill", target = "follower""#);
-        let scenario = Scenario::parse(&VALID.replace(FIRST, &other)).unwrap();
-        let requires = scenario.requirements(&scenario.plan(Duration::from_secs(30)));
-        assert_eq!(requires.faults["kill"], 2);
-    }
-
-    #[test]
-    fn plan_repeats_rounds_and_omits_unfinished_faults() {
-        let scenario = Scenario::parse(VALID).unwrap();
-        let starts = |seconds| {
-            let plan = scenario.plan(Duration::from_secs(seconds));
-            plan.iter().map(|fault| fault.at_s).collect::<Vec<_>>()
-        };
-        assert_eq!(starts(30), [5, 15]);
-        assert_eq!(starts(24), [5]);
-        assert_eq!(starts(70), [5, 15, 35, 45, 65]);
-        let requires = scenario.requirements(&scenario.plan(Duration::from_secs(70)));
-        assert_eq!(requires.faults, BTreeMap::from([("kill".to_owned(), 3), ("pause".to_owned(), 2)]));
-    }
-
-    #[test]
-    fn links_are_symmetric() {
-        let scenario = Scenario::parse(VALID).unwrap();
-        assert_eq!(scenario.quality(0, 1), scenario.quality(1, 0));
-        assert_eq!(scenario.quality(0, 1).delay, Duration::from_millis(40));
-        assert_eq!(scenario.quality(0, 0), Quality::default());
-    }
-
-    #[test]
-    fn invalid_scenario_error_names_field() {
-        for (from, to, reported) in [
-            ("about", "abuot", "line 2, column 1"),
-            ("\"kill\"", "\"kil\"", "line 8"),
-            ("nodes = 2", "nodes = 0", "regions[0].nodes: a region has"),
-            ("nodes = 2", "nodes = 1", "regions: a scenario needs"),
-            ("\"west\", nodes", "\"east\", nodes", "regions[1].name: another region"),
-            ("\"west\", \"east\"", "\"west\", \"moon\"", "links[0].between: name two"),
-            ("watches = 1", "watches = 901", "load.watches: a region has"),
-            ("at_s = 15", "at_s = 9", "faults[1].at_s: the fault before"),
-            (
-                FIRST,
-                &amid("kill", "at_s = 1, for_s = 1, class = \"pause\", target = \"leader\""),
-                "meanwhile[0].target: it has",
-            ),
-            (
-                FIRST,
-                &amid("kill", "at_s = 1, for_s = 9, class = \"pause\", target = \"follower\""),
-                "faults[0].for_s: the faults",
-            ),
-            (
-                FIRST,
-                &amid("flapping", "at_s = 1, for_s = 1, class = \"kill\", target = \"follower\""),
-                "meanwhile: nothing else",
-            ),
-            ("\"follower\"", "\"all\"", "faults[1].target: pause takes no such"),
-            ("round_s = 30", "round_s = 20", "round_s: the last fault"),
-            ("reads_per_s = 10", "reads_per_s = 0", "load: without reads"),
-        ] {
-            let error = Scenario::parse(&VALID.replace(from, to)).unwrap_err().to_string();
-            assert!(error.contains(reported), "{error:?} lacks {reported:?}");
-        }
-    }
-
-    #[test]
-    fn bundled_scenarios_are_valid() {
-        let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/scenarios")).unwrap();
-        let mut count = 0;
-        for file in files {
-            Scenario::load(file.unwrap().path().to_str().unwrap()).unwrap();
-            count += 1;
-        }
-        assert!(count >= 3);
-    }
-}
+mod tests;

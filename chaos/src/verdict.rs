@@ -1,15 +1,18 @@
 //! The result of each check, and the verdict of a run.
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 
 use serde::Serialize;
+
+use crate::output::printable;
 
 /// Further violations are only counted.
 const MAX_EXAMPLES: usize = 20;
 
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Check {
-    pub(crate) promise: &'static str,
+    pub(crate) promise: String,
+    /// No violation was found. That is also true of a promise that was not tested.
     pub(crate) kept: bool,
     pub(crate) violations: usize,
     /// Descriptions of the first violations.
@@ -27,7 +30,7 @@ pub enum Verdict {
 
 impl Check {
     pub(crate) fn new(
-        promise: &'static str,
+        promise: impl Into<String>,
         violations: impl IntoIterator<Item = impl fmt::Display>,
     ) -> Self {
         let mut examples = Vec::new();
@@ -35,10 +38,10 @@ impl Check {
         for violation in violations {
             count += 1;
             if examples.len() < MAX_EXAMPLES {
-                examples.push(violation.to_string());
+                examples.push(printable(&violation.to_string()));
             }
         }
-        Self { promise, kept: count == 0, violations: count, examples }
+        Self { promise: promise.into(), kept: count == 0, violations: count, examples }
     }
 }
 
@@ -70,25 +73,6 @@ impl fmt::Display for Verdict {
     }
 }
 
-pub(crate) fn text(verdict: Verdict, checks: &[Check], shortfalls: &[String]) -> String {
-    let mut text = String::new();
-    for check in checks {
-        let answer = if check.kept { "kept  " } else { "BROKEN" };
-        let _ = writeln!(text, "  {answer}  {}", check.promise);
-        for violation in &check.examples {
-            let _ = writeln!(text, "            {}", violation.replace('\n', "\n            "));
-        }
-        if check.violations > check.examples.len() {
-            let _ = writeln!(text, "            and {} more", check.violations - check.examples.len());
-        }
-    }
-    for shortfall in shortfalls {
-        let _ = writeln!(text, "  SHORT   {shortfall}");
-    }
-    let _ = write!(text, "{verdict}");
-    text
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -105,11 +89,6 @@ mod tests {
             (vec![kept, broken], &short[..], Verdict::Fail),
         ] {
             assert_eq!(Verdict::of(&checks, shortfalls), verdict);
-            assert!(text(verdict, &checks, shortfalls).contains(match verdict {
-                Verdict::Pass => "PASS",
-                Verdict::Fail => "because",
-                Verdict::Inconclusive => "1 of 2 kills",
-            }));
         }
     }
 }

@@ -65,6 +65,11 @@ impl Sum {
 }
 
 impl Attempts {
+    /// Whether the run has enough reads for a ratio.
+    pub(crate) fn has_ratio(&self) -> bool {
+        self.steady.or(self.in_faults).is_some()
+    }
+
     pub(crate) fn excesses(&self) -> impl Iterator<Item = String> {
         let bounds = [
             (self.steady, MAX_STEADY_RATIO, "while there was no fault"),

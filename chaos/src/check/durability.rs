@@ -77,12 +77,16 @@ pub(super) fn check(recording: &Recording) -> [Finding; 4] {
     let judged = recording.publishes.len();
     let mut findings = promises(&violations).map(|check| Finding { check, judged, undecided: Vec::new() });
     findings[0].undecided = undecided;
+    if nodes.is_empty() {
+        // Only the last promise rests on acknowledgements alone.
+        findings[..3].iter_mut().for_each(|finding| finding.judged = 0);
+    }
     findings
 }
 
 /// Groups violations by guarantee.
 pub(crate) fn promises(violations: &[(u32, Violation)]) -> [Check; 4] {
-    let of = |promise, is: fn(&Violation) -> bool| {
+    let of = |promise: &str, is: fn(&Violation) -> bool| {
         let reported = violations.iter().filter(|(_, violation)| is(violation));
         Check::new(
             promise,

@@ -9,7 +9,7 @@ use meridian_client::Tls;
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 
-use super::config::Founder;
+use super::config::{Founder, host_name};
 
 /// Outlasts any run.
 pub(crate) const LONG_LIFETIME: Duration = Duration::from_hours(24 * 365);
@@ -30,8 +30,9 @@ impl Certificates {
             (CertifiedIssuer::self_signed(params, KeyPair::generate()?)?, KeyPair::generate()?);
         fs::write(dir.join("ca.pem"), authority.pem())?;
         fs::write(dir.join("key.pem"), key.serialize_pem())?;
-        let names =
-            nodes.iter().flat_map(|node| [format!("node-{}.chaos.meridian", node.id), node.ip.to_string()]);
+        let names = nodes.iter().flat_map(|node| {
+            [format!("node-{}.chaos.meridian", node.id), node.ip.to_string(), host_name(&node.region)]
+        });
         let certificates = Self { authority, key, names: names.collect(), dir: dir.to_owned() };
         certificates.issue(LONG_LIFETIME)?;
         Ok(certificates)
@@ -55,6 +56,10 @@ impl Certificates {
         format!(
             "limits.stream_age_ms = 10000\ntls = {{ {files} }}\npeer_tls = {{ {files}, ca_file = \"{dir}/ca.pem\" }}\n"
         )
+    }
+
+    pub(crate) fn authority_file(&self) -> PathBuf {
+        self.dir.join("ca.pem")
     }
 
     pub(super) fn trust(&self) -> Tls {

@@ -11,6 +11,11 @@ const PEER_PORT: u16 = 7401;
 pub(crate) const HTTP_PORT: u16 = 7402;
 pub(crate) const ADMIN_PORT: u16 = 7403;
 
+/// Returns the name by which applications find all nodes of a region.
+pub(crate) fn host_name(region: &str) -> String {
+    format!("{region}.chaos.test")
+}
+
 pub(crate) struct Founder {
     pub(crate) id: u64,
     pub(crate) region: String,

@@ -9,11 +9,12 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use meridian_client::{Client, Endpoint};
 use rustix::process::{Pid, Signal, kill_process};
-use tokio::process::{Child, Command};
+use tokio::process::Child;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::config::GRPC_PORT;
 use crate::network::Host;
+use crate::tool;
 
 /// Debug builds on a busy machine take seconds.
 const HEALTHY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -110,21 +111,14 @@ impl Node {
         let log = OpenOptions::new().create(true).append(true).open(&self.log);
         let log = log.with_context(|| format!("cannot write {}", self.log.display()))?;
         let mut words = self.launcher.iter().map(OsString::as_os_str).chain([self.binary.as_os_str()]);
-        let mut command = Command::new(words.next().expect("the daemon is one of them"));
+        let mut command = tool::without_own_variables(words.next().expect("the daemon is one of them"));
         command.args(words).arg("serve").arg("--config").arg(&self.config).arg("--until-stdin-closes");
-        // The caller's variables would override the configuration.
-        for (name, _) in
-            std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"MERIDIAN_"))
-        {
-            command.env_remove(name);
-        }
         let child = command
             .envs(self.environment.iter().map(|(name, value)| (name, value)))
             .stdin(Stdio::piped())
             .stdout(log.try_clone()?)
             .stderr(log)
             .process_group(0)
-            .kill_on_drop(true)
             .spawn()
             .with_context(|| format!("cannot start {}", self.binary.display()))?;
         self.child = Some(child);

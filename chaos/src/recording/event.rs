@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use meridian_client::{Config, Error, Published};
 use serde::{Deserialize, Serialize};
 
+use super::{Application, ApplicationExit, Observation};
 use crate::document::{self, Digest};
 
 /// The time allowed after a total outage for nodes to start and elect a leader, and for clients to reconnect.
@@ -23,6 +24,9 @@ pub enum Event {
     Fault(Fault),
     Held(Held),
     Breakdown(Breakdown),
+    Application(Application),
+    Observation(Observation),
+    ApplicationExit(ApplicationExit),
     /// The last line.
     End(End),
 }
@@ -269,7 +273,7 @@ pub struct HeldRelease {
     pub digest: Digest,
 }
 
-/// A node crashed or did not recover, which ends the run.
+/// A node did not start, crashed or did not recover, which ends the run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Breakdown {
     pub at_us: u64,
@@ -361,3 +365,4 @@ macro_rules! into_event {
     };
 }
 into_event!(Read, Publish, Delivery, WatchLink, Attempts, Fault, Held, Breakdown);
+into_event!(Application, Observation, ApplicationExit);

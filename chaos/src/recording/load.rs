@@ -6,7 +6,10 @@ use std::path::Path;
 
 use anyhow::{Context as _, bail, ensure};
 
-use super::{Attempts, Breakdown, Delivery, End, Event, FILE, Fault, Held, Publish, Read, Run, WatchLink};
+use super::{
+    Application, ApplicationExit, Attempts, Breakdown, Delivery, End, Event, FILE, Fault, Held, Observation,
+    Publish, Read, Run, WatchLink,
+};
 
 /// The events of a run by kind, each kind in recorded order.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -20,6 +23,9 @@ pub struct Recording {
     pub faults: Vec<Fault>,
     pub held: Vec<Held>,
     pub breakdowns: Vec<Breakdown>,
+    pub applications: Vec<Application>,
+    pub observations: Vec<Observation>,
+    pub application_exits: Vec<ApplicationExit>,
     /// `None` if the run was aborted.
     pub end: Option<End>,
 }
@@ -58,6 +64,9 @@ impl Recording {
             Event::Fault(fault) => self.faults.push(fault),
             Event::Held(held) => self.held.push(held),
             Event::Breakdown(breakdown) => self.breakdowns.push(breakdown),
+            Event::Application(application) => self.applications.push(application),
+            Event::Observation(observation) => self.observations.push(observation),
+            Event::ApplicationExit(exit) => self.application_exits.push(exit),
             Event::End(end) => self.end = Some(end),
         }
     }

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde::Serialize;
+
 use crate::recording::{FaultOutcome, Recording};
 
 /// Longer than a busy machine takes to wake a task.
@@ -9,37 +11,56 @@ const LATE_US: u64 = 50_000;
 
 const MAX_LATE_PERCENT: usize = 1;
 
-pub(super) fn shortfalls(recording: &Recording) -> Vec<String> {
-    let mut shortfalls = Vec::new();
-    match recording.end {
-        None => shortfalls.push("the run broke off: its history has no end".to_owned()),
-        Some(end) if end.dropped > 0 => {
-            shortfalls
-                .push(format!("{} events are missing in the history: the disk was too slow", end.dropped));
-        }
-        Some(_) => {}
+/// Something that a run must cover to pass.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Requirement {
+    pub(crate) name: String,
+    /// `None` if the run covered it.
+    pub(crate) shortfall: Option<String>,
+}
+
+impl Requirement {
+    pub(super) fn new(name: impl Into<String>, shortfall: Option<String>) -> Self {
+        Self { name: name.into(), shortfall }
     }
-    shortfalls.extend(missing_faults(recording));
+}
+
+pub(super) fn requirements(recording: &Recording) -> Vec<Requirement> {
+    let gaps = match recording.end {
+        None => Some("the run broke off: its history has no end".to_owned()),
+        Some(end) if end.dropped > 0 => {
+            Some(format!("{} events are missing in the history: the disk was too slow", end.dropped))
+        }
+        Some(_) => None,
+    };
+    let mut requirements = vec![Requirement::new("the history is whole", gaps)];
+    requirements.extend(faults(recording));
     let (deliveries, least) = (recording.deliveries.len(), recording.run.requires.min_deliveries);
-    if (deliveries as u64) < least {
-        shortfalls.push(format!("watches were given {deliveries} releases, of at least {least}"));
+    if least > 0 {
+        let few = format!("watches were given {deliveries} releases, of at least {least}");
+        requirements.push(Requirement::new(
+            "watches get enough releases",
+            ((deliveries as u64) < least).then_some(few),
+        ));
     }
 
     let reads = recording.reads.iter().map(|read| read.sent_us - read.intended_us);
     let publishes = recording.publishes.iter().map(|publish| publish.sent_us - publish.intended_us);
     let requests = recording.reads.len() + recording.publishes.len();
     let late = reads.chain(publishes).filter(|late_us| *late_us > LATE_US).count();
-    if late * 100 > requests * MAX_LATE_PERCENT {
+    if requests > 0 {
         let ms = LATE_US / 1_000;
-        shortfalls.push(format!(
+        let busy = format!(
             "{late} of {requests} requests were sent more than {ms} ms late: the machine is too busy"
-        ));
+        );
+        let is_busy = late * 100 > requests * MAX_LATE_PERCENT;
+        requirements.push(Requirement::new("requests are sent on time", is_busy.then_some(busy)));
     }
-    shortfalls
+    requirements
 }
 
-/// Describes each class with too few proved faults.
-fn missing_faults(recording: &Recording) -> Vec<String> {
+/// Requires enough proved faults of each class.
+fn faults(recording: &Recording) -> Vec<Requirement> {
     #[derive(Default)]
     struct Kind<'a> {
         wanted: u32,
@@ -62,19 +83,21 @@ fn missing_faults(recording: &Recording) -> Vec<String> {
             FaultOutcome::Skipped { .. } | FaultOutcome::Indeterminate { .. } => {}
         }
     }
-    let missing = kinds.into_iter().filter_map(|(class, kind)| {
+    let requirements = kinds.into_iter().map(|(class, kind)| {
+        let name = format!("the faults of the kind {class} are proved");
         let wanted = kind.wanted.max(kind.required);
         if kind.installed >= wanted && kind.whys.is_empty() {
-            return None;
+            return Requirement::new(name, None);
         }
         let whys: Vec<&str> = kind.whys.into_iter().collect();
         let because = if whys.is_empty() { String::new() } else { format!(": {}", whys.join("; ")) };
-        Some(format!(
+        let few = format!(
             "{} of {wanted} faults of the kind {class} were proved to be there{because}",
             kind.installed
-        ))
+        );
+        Requirement::new(name, Some(few))
     });
-    missing.collect()
+    requirements.collect()
 }
 
 #[cfg(test)]
@@ -86,7 +109,8 @@ mod tests {
     #[test]
     fn shortfalls_name_each_coverage_gap() {
         let reported = |recording: &Recording, expected: &[&str]| {
-            let shortfalls = shortfalls(recording);
+            let shortfalls: Vec<_> =
+                requirements(recording).into_iter().filter_map(|it| it.shortfall).collect();
             assert_eq!(shortfalls.len(), expected.len(), "{shortfalls:?}");
             for (shortfall, expected) in shortfalls.iter().zip(expected) {
                 assert!(shortfall.contains(expected), "{shortfall}");

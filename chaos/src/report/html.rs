@@ -4,17 +4,20 @@ use std::fmt::Write as _;
 use std::time::{Duration, UNIX_EPOCH};
 
 use super::Report;
+use super::text::{APPLICATION_COLUMNS, application_cells};
 use crate::availability::attempts::Attempts;
 use crate::availability::{Plane, percent};
+use crate::check::Status;
+use crate::output::printable;
 use crate::percentiles::Percentiles;
 use crate::recording::FaultOutcome;
-use crate::verdict::Verdict;
 
 /// Faults that are listed; `report.json` has them all.
 const MAX_LISTED_FAULTS: usize = 500;
 
 pub(super) fn page(report: &Report, timeline: &str) -> String {
-    let (class, sentence) = answer(report);
+    let class = report.verdict.to_string().to_lowercase();
+    let sentence = report.sentence();
     format!(
         r#"<!doctype html>
 <html lang="en">
@@ -35,7 +38,7 @@ pub(super) fn page(report: &Report, timeline: &str) -> String {
 {facts}
 <section class="planes">
 {reads}{linearizable}{publishes}{watches}</section>
-<section>
+{applications}<section>
 <h2>Course of the run</h2>
 <div class="wide">{timeline}</div>
 {legend}
@@ -59,6 +62,7 @@ pub(super) fn page(report: &Report, timeline: &str) -> String {
             .unwrap_or_default(),
         publishes = plane("Publishes", "control plane", &report.publishes, ""),
         watches = watches(&report.watch_gaps),
+        applications = applications(report),
         classes = classes(report),
         findings = findings(report),
         faults = faults(report),
@@ -67,7 +71,7 @@ pub(super) fn page(report: &Report, timeline: &str) -> String {
 
 /// Text between tags or in an attribute.
 pub(super) fn escape(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
+    printable(text).replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
 fn legend() -> String {
@@ -81,27 +85,6 @@ fn legend() -> String {
     ];
     let items = items.map(|(class, name)| format!("<span><i class=\"{class}\"></i>{name}</span>\n"));
     format!("<p class=\"legend\">{}</p>", items.concat())
-}
-
-fn answer(report: &Report) -> (&'static str, String) {
-    let broken = report.findings.iter().filter(|finding| !finding.check.kept).count();
-    let tested = report.findings.iter().filter(|finding| finding.judged > 0).count();
-    let untested = match report.findings.len() - tested {
-        0 => String::new(),
-        untested => format!(" {untested} could not be tested."),
-    };
-    match report.verdict {
-        Verdict::Pass => (
-            "pass",
-            format!("All {tested} promises were kept, and the run covered its requirements.{untested}"),
-        ),
-        Verdict::Fail => ("fail", format!("{broken} of {tested} promises did not hold.{untested}")),
-        Verdict::Inconclusive => (
-            "inconclusive",
-            "No promise was seen broken, but the run did not cover its requirements. This is not a pass."
-                .to_owned(),
-        ),
-    }
 }
 
 /// Lists the reasons against a pass.
@@ -173,10 +156,35 @@ fn attempts(report: &Report) -> String {
     let Some(Attempts { answered, steady, in_faults }) = report.attempts else { return String::new() };
     let rates = [(steady, ""), (in_faults, " during faults")];
     let rates = rates.into_iter().filter_map(|(rate, when)| Some(format!("{:.2}{when}", rate?)));
+    let rates = rates.collect::<Vec<_>>().join(", ");
+    // A short run has too few reads for a ratio.
+    let rates =
+        if rates.is_empty() { rates } else { format!("<p>Requests sent for each read: {rates}</p>\n") };
+    format!("{rates}<p>Requests answered: {}</p>\n", percent(answered))
+}
+
+fn applications(report: &Report) -> String {
+    if report.applications.is_empty() {
+        return String::new();
+    }
+    let head = APPLICATION_COLUMNS.map(|column| format!("<th>{column}</th>")).concat();
+    let mut rows = String::new();
+    for application in &report.applications {
+        let cells = application_cells(application).map(|cell| format!("<td>{}</td>", escape(&cell))).concat();
+        let (log, name) = (escape(&application.log), escape(&application.name));
+        let _ = writeln!(rows, "<tr><th scope=\"row\"><a href=\"./{log}\">{name}</a></th>{cells}</tr>");
+    }
     format!(
-        "<p>Requests sent for each read: {}; {} of them answered</p>\n",
-        rates.collect::<Vec<_>>().join(", "),
-        percent(answered)
+        r#"<section>
+<h2>Applications</h2>
+<div class="wide"><table>
+<thead><tr><th></th>{head}</tr></thead>
+<tbody>
+{rows}</tbody>
+</table></div>
+<p class="note">A wait runs from the acknowledgement of a publish until the application evaluates it, also during faults. Older: a value from before one that the application had already.</p>
+</section>
+"#
     )
 }
 
@@ -233,26 +241,22 @@ fn classes(report: &Report) -> String {
 fn findings(report: &Report) -> String {
     let mut items = String::new();
     for finding in &report.findings {
-        let (class, word) = match (finding.check.kept, finding.judged, finding.undecided.is_empty()) {
-            (false, _, _) => ("broken", "broken"),
-            (true, 0, _) => ("open", "not tested"),
-            (true, _, false) => ("open", "undecided"),
-            (true, _, true) => ("kept", "kept"),
+        let class = match finding.status() {
+            Status::Kept => "kept",
+            Status::Broken => "broken",
+            Status::NotTested | Status::Undecided => "open",
         };
+        let word = finding.status().word().to_lowercase();
         let _ = write!(
             items,
             "<li class=\"{class}\"><b>{word}</b> <span>{} <small>{} looked at</small></span>",
-            escape(finding.check.promise),
+            escape(&finding.check.promise),
             count(finding.judged as u64)
         );
-        let more = finding.check.violations - finding.check.examples.len();
-        let more = (more > 0).then(|| format!("and {more} more"));
         let examples: String = finding
-            .check
-            .examples
+            .details()
             .iter()
             .chain(&finding.undecided)
-            .chain(&more)
             .map(|text| format!("<li>{}</li>", escape(text)))
             .collect();
         if !examples.is_empty() {
@@ -312,7 +316,7 @@ fn recovery(figures: &Percentiles, not_recovered: usize) -> String {
     }
 }
 
-fn time(ms: f64) -> String {
+pub(super) fn time(ms: f64) -> String {
     match ms {
         0.0 => "0".to_owned(),
         ms if ms < 10.0 => format!("{ms:.1} ms"),
@@ -322,7 +326,7 @@ fn time(ms: f64) -> String {
 }
 
 /// Adds thousands separators.
-fn count(number: u64) -> String {
+pub(super) fn count(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::new();
     for (index, digit) in digits.char_indices() {

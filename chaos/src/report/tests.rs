@@ -180,5 +180,48 @@ fn report_names_each_defect() {
         let json = std::fs::read_to_string(dir.path().join("report.json")).unwrap();
         let json: serde_json::Value = serde_json::from_str(&json).unwrap();
         assert_eq!(json["verdict"], verdict.to_string().to_lowercase());
+
+        let junit = std::fs::read_to_string(dir.path().join("junit.xml")).unwrap();
+        assert_eq!(junit.matches("<testcase ").count(), report.findings.len() + report.requirements.len());
+        assert_eq!(junit.contains("<failure "), verdict == Verdict::Fail, "{junit}");
+        assert_eq!(junit.contains("<error "), verdict == Verdict::Inconclusive, "{junit}");
+        let summary = std::fs::read_to_string(dir.path().join("summary.md")).unwrap();
+        assert!(summary.starts_with(&format!("## {verdict}: made-up")) && !summary.contains(" <test>"));
     }
+}
+
+#[test]
+fn untested_promise_is_called_so_everywhere_and_passes() {
+    const PROMISE: &str = "a watch that loses its node has another one in time";
+    let mut recording = Recording::default();
+    events(Defect::Nothing).into_iter().for_each(|event| recording.add(event));
+    // Too few reads for a ratio.
+    let counted =
+        |at_us, reads| recording::Attempts { region: 0, at_us, reads, attempts: reads, answered: reads };
+    recording.attempts = vec![counted(1, 0), counted(2, 10)];
+    let (report, page) = Report::of(&recording);
+    assert_eq!(report.verdict, Verdict::Pass);
+    for promise in [PROMISE, "clients send few requests twice"] {
+        assert!(report.text().contains(&format!("not tested  {promise}")));
+        assert!(page.contains(&format!("<b>not tested</b> <span>{promise}")));
+        assert!(markdown::of(&report).contains(&format!("| not tested | {promise} |")));
+        assert!(junit::of(&report).contains(&format!("name=\"{promise}\"><skipped message=\"not tested\"")));
+        let json = serde_json::to_value(&report).unwrap();
+        let finding =
+            json["findings"].as_array().unwrap().iter().find(|it| it["promise"] == promise).unwrap();
+        assert_eq!((&finding["status"], &finding["kept"]), (&"not-tested".into(), &true.into()));
+    }
+    assert!(page.contains("Requests answered: 100 %") && !page.contains("for each read"));
+}
+
+#[test]
+fn output_of_a_node_stays_text() {
+    let mut recording = Recording::default();
+    let why = "<b>&\"\u{1b}[31m\0\n```\n# title".to_owned();
+    recording.breakdowns.push(recording::Breakdown { at_us: 0, why });
+    let (report, page) = Report::of(&recording);
+    for markup in [page, junit::of(&report)] {
+        assert!(markup.contains("&lt;b&gt;&amp;&quot;\u{fffd}[31m\u{fffd}\n"), "{markup}");
+    }
+    assert!(markdown::of(&report).contains("\n    ```\n    # title\n"));
 }

@@ -1,0 +1,79 @@
+//! The report as Markdown, for the summary of a CI job. The reasons against a pass come first.
+
+use std::fmt::Write as _;
+
+use super::Report;
+use super::html::{count, time};
+use super::text::{APPLICATION_COLUMNS, application_cells};
+use crate::availability::percent;
+use crate::check::Status;
+use crate::output::printable;
+
+pub(super) fn of(report: &Report) -> String {
+    let mut text = format!(
+        "## {}: {}\n\n{}\n\n{:.0} s, seed {}, {}\n\n",
+        report.verdict,
+        escape(&report.scenario),
+        report.sentence(),
+        report.duration_s,
+        report.seed,
+        escape(&report.build)
+    );
+    for finding in report.findings.iter().filter(|finding| finding.status() == Status::Broken) {
+        let details = block(&finding.details().join("\n"));
+        let _ = writeln!(text, "**Broken:** {}\n\n{details}", escape(&finding.check.promise));
+    }
+    if !report.shortfalls.is_empty() {
+        let _ = writeln!(text, "**Missing:**\n\n{}", block(&report.shortfalls.join("\n")));
+    }
+
+    let applications = report.applications.iter().map(|application| {
+        [application.name.clone()]
+            .into_iter()
+            .chain(application_cells(application))
+            .map(|it| escape(&it))
+            .collect()
+    });
+    text += &table(&[&["application"], &APPLICATION_COLUMNS[..]].concat(), applications);
+    let planes = report.planes().filter_map(|(name, plane)| {
+        let shares = [plane.availability?, plane.proved].map(percent);
+        let times = [plane.latency.p50_ms, plane.latency.p99_ms].map(time);
+        Some([[name.to_owned(), count(plane.valid)], shares, times].concat())
+    });
+    text += &table(&["requests", "sent", "good", "proved", "median", "99th percentile"], planes);
+    let promises = report.findings.iter().map(|finding| {
+        vec![finding.status().word().to_owned(), escape(&finding.check.promise), count(finding.judged as u64)]
+    });
+    text += &table(&["result", "promise", "looked at"], promises);
+    let classes = report.classes.iter().map(|class| {
+        let counts = [class.installed as u64, class.reads.bad, class.publishes.bad].map(count);
+        [escape(&class.name)].into_iter().chain(counts).chain([time(class.write_gap.max_ms)]).collect()
+    });
+    text + &table(&["fault", "times", "reads failed", "publishes failed", "no publish done for"], classes)
+}
+
+/// Text within a line. No such text begins a line, so lists and headings need no care.
+pub(super) fn escape(text: &str) -> String {
+    let mut escaped = String::new();
+    for character in printable(text).replace('\n', " ").chars() {
+        if "\\`*_[]<>|&~$#!".contains(character) {
+            escaped.push('\\');
+        }
+        escaped.push(character);
+    }
+    escaped
+}
+
+/// An indented code block, which no content can end.
+pub(super) fn block(text: &str) -> String {
+    printable(text).lines().map(|line| format!("    {line}\n")).collect()
+}
+
+/// Returns nothing without rows.
+fn table(head: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
+    let rows: String = rows.map(|cells| format!("| {} |\n", cells.join(" | "))).collect();
+    if rows.is_empty() {
+        return rows;
+    }
+    format!("| {} |\n|{}\n{rows}\n", head.join(" | "), "---|".repeat(head.len()))
+}

@@ -1,0 +1,92 @@
+//! Finds a scenario's file, and reads it with the documents that it names.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::Context as _;
+
+use super::{Document, DocumentFile, Scenario};
+use crate::shipped::Shipped;
+use crate::usage::UsageError;
+
+/// A document that the run publishes in an environment of its own.
+#[derive(Clone, Debug)]
+pub(crate) struct Feed {
+    pub(crate) document: Document,
+    /// Without a counter, the document is published once and unchanged.
+    pub(crate) has_counter: bool,
+}
+
+impl Scenario {
+    /// Reads the file if `asked` ends with `.toml`, and otherwise the shipped scenario of that name. The file
+    /// of a checkout goes first, so that a change to it needs no build.
+    pub(crate) fn load(asked: &str) -> Result<Self, UsageError> {
+        let path = path_of(asked);
+        if path == Path::new(asked) || path.exists() {
+            return Self::read(&path).map_err(UsageError::of);
+        }
+        Self::unpack(Shipped::named(asked)?).map_err(UsageError::of)
+    }
+
+    pub(crate) fn name_of(asked: &str) -> String {
+        path_of(asked).file_stem().unwrap_or_default().to_string_lossy().into_owned()
+    }
+
+    fn unpack(shipped: &Shipped) -> anyhow::Result<Self> {
+        let dir =
+            tempfile::tempdir().context("cannot make a temporary directory: set TMPDIR to a writable one")?;
+        let scenario = Self::read(&shipped.write(dir.path())?)?;
+        Ok(Self { _unpacked: Some(Arc::new(dir)), ..scenario })
+    }
+
+    fn read(path: &Path) -> anyhow::Result<Self> {
+        let text = std::fs::read_to_string(path).with_context(|| {
+            format!(
+                "cannot read {} (name a TOML file in UTF-8, or a scenario of `meridian-chaos list`)",
+                path.display()
+            )
+        })?;
+        let invalid = || format!("{} is not a valid scenario", path.display());
+        let mut scenario = Self::parse(text.trim_start_matches('\u{feff}')).with_context(invalid)?;
+        scenario.name = Self::name_of(&path.to_string_lossy());
+        scenario.dir = std::path::absolute(path)?.parent().context("a file has a directory")?.to_owned();
+        scenario.read_documents().with_context(invalid)?;
+        Ok(scenario)
+    }
+
+    /// Applications share a feed if they have the same document, and agree on the counter.
+    fn read_documents(&mut self) -> anyhow::Result<()> {
+        #[derive(Clone, Copy, PartialEq)]
+        struct Wanted<'a> {
+            file: Option<&'a DocumentFile>,
+            has_counter: bool,
+        }
+        let mut wanted = Vec::new();
+        for application in &self.applications {
+            let file = application.document.as_ref().or(self.document.as_ref());
+            let own = Wanted { file, has_counter: application.observes };
+            if !wanted.contains(&own) {
+                wanted.push(own);
+            }
+            self.feed_of.extend(wanted.iter().position(|other| *other == own));
+        }
+        if self.document.is_some() && wanted.iter().all(|other| other.file != self.document.as_ref()) {
+            wanted.push(Wanted { file: self.document.as_ref(), has_counter: false });
+        }
+        for Wanted { file, has_counter } in wanted {
+            let document = file.map_or_else(|| Ok(Document::empty()), |file| file.read(&self.dir))?;
+            if has_counter {
+                document.with_counter(1)?;
+            }
+            self.feeds.push(Feed { document, has_counter });
+        }
+        Ok(())
+    }
+}
+
+fn path_of(asked: &str) -> PathBuf {
+    match Path::new(asked).extension() {
+        Some(ending) if ending == "toml" => PathBuf::from(asked),
+        _ => Path::new("chaos/scenarios").join(format!("{asked}.toml")),
+    }
+}

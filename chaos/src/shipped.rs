@@ -1,0 +1,152 @@
+//! The scenarios that are compiled in, and the commands `list` and `copy`.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use serde::Serialize;
+
+use crate::output::{Output, note};
+use crate::scenario::Scenario;
+use crate::usage::UsageError;
+
+pub(crate) struct Shipped {
+    pub(crate) name: &'static str,
+    pub(crate) text: &'static str,
+    /// The path and the text of each file that the scenario names.
+    files: &'static [(&'static str, &'static str)],
+}
+
+macro_rules! shipped {
+    ($name:literal $(, $file:literal)*) => {
+        Shipped {
+            name: $name,
+            text: include_str!(concat!("../scenarios/", $name, ".toml")),
+            files: &[$(($file, include_str!(concat!("../scenarios/", $file)))),*],
+        }
+    };
+}
+
+const ALL: &[Shipped] = &[
+    shipped!("ci"),
+    shipped!("common-mode"),
+    shipped!("crash-loop"),
+    shipped!("expired-certificates"),
+    shipped!("failover-default"),
+    shipped!("failover-lan"),
+    shipped!("failover-wan"),
+    shipped!("full"),
+    shipped!("full-disks"),
+    shipped!("leaders"),
+    shipped!("one-way"),
+    shipped!("overlap"),
+    shipped!("power-loss"),
+    shipped!("region-loss"),
+    shipped!("rolling-restart"),
+    shipped!("rollouts"),
+    shipped!(
+        "sdks",
+        "sdks/application.py",
+        "sdks/flags.flagd.json",
+        "sdks/gates.statsig.json",
+        "sdks/precheck.sh",
+        "sdks/requirements.txt"
+    ),
+    shipped!("smoke"),
+    shipped!("upgrade"),
+    shipped!("watches"),
+];
+
+/// List the scenarios that this program brings
+#[derive(Clone, Debug, clap::Args)]
+#[non_exhaustive]
+pub struct ListArgs {
+    /// Format of the result
+    #[arg(long, value_enum, default_value_t)]
+    output: Output,
+}
+
+/// Write a scenario and its files into a directory, as the start of your own
+#[derive(Clone, Debug, clap::Args)]
+#[non_exhaustive]
+pub struct CopyArgs {
+    /// A name from `meridian-chaos list`
+    #[arg(value_name = "NAME")]
+    scenario: String,
+
+    /// Where the files go; none is overwritten
+    #[arg(value_name = "DIR", default_value = ".")]
+    dir: PathBuf,
+}
+
+#[derive(Serialize)]
+struct Row {
+    name: &'static str,
+    round_s: u64,
+    about: String,
+}
+
+pub fn list(args: &ListArgs) -> anyhow::Result<()> {
+    let mut rows = Vec::new();
+    for &Shipped { name, text, .. } in ALL {
+        let Scenario { round_s, about, .. } = Scenario::parse(text)?;
+        rows.push(Row { name, round_s, about });
+    }
+    let lines = rows.iter().map(|Row { name, round_s, about }| format!("{name:<22}{round_s:>4} s  {about}"));
+    args.output.print(&rows, &lines.collect::<Vec<_>>().join("\n"))
+}
+
+pub fn copy(args: &CopyArgs) -> anyhow::Result<()> {
+    let file = Shipped::named(&args.scenario)?.write(&args.dir)?;
+    note(&format!("wrote {0}; run it with `sudo meridian-chaos run --scenario {0}`", file.display()));
+    Ok(())
+}
+
+impl Shipped {
+    pub(crate) fn named(name: &str) -> Result<&'static Self, UsageError> {
+        ALL.iter().find(|shipped| shipped.name == name).ok_or_else(|| {
+            let names: Vec<&str> = ALL.iter().map(|shipped| shipped.name).collect();
+            UsageError(format!(
+                "there is no scenario {name:?}: name a file that ends in .toml, or one of {}",
+                names.join(", ")
+            ))
+        })
+    }
+
+    /// Writes all files or, if one exists, none. Returns the path of the scenario's own.
+    pub(crate) fn write(&self, dir: &Path) -> anyhow::Result<PathBuf> {
+        let own = dir.join(format!("{}.toml", self.name));
+        let others = self.files.iter().map(|(path, text)| (dir.join(path), *text));
+        let files: Vec<_> = others.chain([(own.clone(), self.text)]).collect();
+        if let Some((path, _)) = files.iter().find(|(path, _)| path.exists()) {
+            return Err(UsageError(format!("{} exists: name another directory", path.display())).into());
+        }
+        for (path, text) in files {
+            let written =
+                fs::create_dir_all(path.parent().unwrap_or(dir)).and_then(|()| fs::write(&path, text));
+            written.with_context(|| format!("cannot write {}", path.display()))?;
+        }
+        Ok(own)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    fn count_files(dir: &Path) -> usize {
+        let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+        paths.map(|path| if path.is_dir() { count_files(&path) } else { 1 }).sum()
+    }
+
+    #[test]
+    fn every_file_of_the_directory_is_shipped_and_valid() {
+        let dir = tempfile::tempdir().unwrap();
+        for shipped in ALL {
+            Scenario::load(shipped.write(dir.path()).unwrap().to_str().unwrap()).unwrap();
+        }
+        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios");
+        assert_eq!(count_files(dir.path()), count_files(&source), "add the new file to `ALL`");
+    }
+}

@@ -56,6 +56,12 @@ struct Running {
 }
 
 impl Applications {
+    /// Returns how long [`Self::start`] may hold the faults back, while the load runs.
+    pub(crate) fn longest_start(scenario: &Scenario) -> Duration {
+        let has_observer = scenario.applications.iter().any(|application| application.observes);
+        if has_observer { START_TIMEOUT } else { Duration::ZERO }
+    }
+
     /// Starts all applications. Returns when those that observe have their first value.
     pub(crate) async fn start(
         scenario: &Scenario,

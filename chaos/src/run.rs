@@ -203,7 +203,8 @@ async fn record(args: &Args, scenario: &Scenario, dir: &Path, files: &Path) -> a
     }
     note(&format!("{} nodes are healthy", cluster.nodes.len()));
 
-    let clients = Clients::start(&cluster, scenario, duration, seed, &recorder).await?;
+    let longest = duration + Applications::longest_start(scenario);
+    let clients = Clients::start(&cluster, scenario, longest, seed, &recorder).await?;
     let launch = Launch::new(&scenario.dir, &args.python)?;
     let mut applications =
         Applications::start(scenario, &launch, &cluster, &clients.served, &recorder, dir).await?;
@@ -216,15 +217,20 @@ async fn record(args: &Args, scenario: &Scenario, dir: &Path, files: &Path) -> a
         result = cluster.check_alive().and_then(|()| cluster.nodes.iter().try_for_each(Node::check_no_panic));
     }
     let environments = clients.stop().await?;
+    let is_sound = result.is_ok();
     match result {
         Ok(()) => {
-            holdings::of(&cluster, environments).await?.into_iter().for_each(|held| recorder.record(held));
-            applications.catch_up().await;
+            holdings::of(&cluster, environments).await?.into_iter().for_each(|held| recorder.record(held))
         }
         Err(error) => break_down(error),
     }
+    // The time that applications take to end does not count, because the watches have stopped.
+    let end_us = recorder.now_us();
+    if is_sound {
+        applications.catch_up().await;
+    }
     applications.stop().await?;
-    writing.end().await.map(drop)
+    writing.end_at(end_us).await.map(drop)
 }
 
 /// Injects each fault at its time, or as soon as the previous one is healed.

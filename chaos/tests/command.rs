@@ -148,7 +148,7 @@ fn unusable_application_or_document_is_refused_before_the_run() {
 #[test]
 fn unknown_setting_is_refused_in_the_words_of_the_daemon() {
     let Some(daemon) = daemon() else { return };
-    Home::new().run(&daemon, "settings.limits.straems = 5").expect(64, "limits.streams");
+    Home::new().run(&daemon, "settings.limits.straems = 5").expect(64, "limits.straems (from ./calm.toml)");
 }
 
 #[test]
@@ -214,6 +214,11 @@ applications = [
         [r#"{"colour": "teal"}"#, "10.77.0.3", "10.77.0.4"].iter().all(|part| read.contains(part)),
         "{read}"
     );
+    // Otherwise the checks would expect deliveries from watches that have stopped.
+    let history = home.read("out/history.jsonl");
+    let mut events = history.lines().rev().map(|line| serde_json::from_str::<Value>(line).unwrap());
+    let [end, last] = ["end", "application_exit"].map(|kind| events.next().unwrap()[kind]["at_us"].as_u64());
+    assert!(end.unwrap() < last.unwrap());
     // A process that is left would still have the scenario's directory as its own.
     let directories =
         fs::read_dir("/proc").unwrap().filter_map(|it| fs::read_link(it.ok()?.path().join("cwd")).ok());

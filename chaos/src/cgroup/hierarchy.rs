@@ -102,8 +102,11 @@ impl Hierarchy {
         let leaf = self.top.join(LEAF);
         if !leaf.exists() {
             self.make_group(&leaf)?;
+            note(&format!(
+                "moving the processes of this container into the control group {}",
+                leaf.display()
+            ));
         }
-        note(&format!("moving the processes of this container into the control group {}", leaf.display()));
         let mut enabled = Ok(());
         for _ in 0..MAX_MOVES {
             for pid in read(&self.top.join("cgroup.procs"))?.lines() {

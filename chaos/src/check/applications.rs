@@ -59,6 +59,7 @@ struct Life<'a> {
     observations: Vec<&'a Observation>,
     /// The publish at index *n* has the counter *n* + 1.
     publishes: Vec<&'a Publish>,
+    is_whole: bool,
 }
 
 struct Wait {
@@ -94,6 +95,7 @@ impl<'a> Life<'a> {
         let is_usable = |it: &&Observation| it.application == application.id && recording.is_whole();
         Self {
             application,
+            is_whole: recording.is_whole(),
             exit: recording.application_exits.iter().find(|exit| exit.application == application.id),
             observations: recording.observations.iter().filter(is_usable).collect(),
             publishes: recording
@@ -151,10 +153,12 @@ impl<'a> Life<'a> {
         let mut timely =
             Finding::new(format!("the application {name} sees each change in time"), judged, late.collect());
 
-        if self.observations.is_empty() {
+        if !self.is_whole {
+            right.undecided.push(format!("a history with gaps cannot judge the application {name}"));
+        } else if self.observations.is_empty() {
             right.undecided.push(format!(
-                "the history has no usable observation of the application {name}: make it print and flush lines \
-                 such as {{\"{COUNTER}\": 1}}, or remove `observes`"
+                "the application {name} reported no observation: make it print and flush lines such as \
+                 {{\"{COUNTER}\": 1}}, or remove `observes`"
             ));
         } else if judged == 0 {
             timely.undecided.push(format!("the application {name} saw no change: let it run longer"));

@@ -52,7 +52,9 @@ pub(super) async fn serve(
     match client.publish(PublishRequest { validate_only: true, ..first.clone() }).await {
         Ok(_) => {}
         Err(error @ (Error::Refused { .. } | Error::Invalid { .. })) => {
-            return Err(refusal(&feed.document, &error).into());
+            let refusal =
+                format!("the nodes refuse {name} in the format {format}; correct one of the two: {error}");
+            return Err(UsageError(refusal).into());
         }
         Err(error) => return Err(error).with_context(|| format!("cannot check {name}")),
     }
@@ -113,15 +115,4 @@ fn request(feed: &Feed, environment: u32, counter: u64) -> anyhow::Result<Publis
         document: if *has_counter { document.with_counter(counter)? } else { document.bytes.clone() },
         ..Default::default()
     })
-}
-
-fn refusal(document: &Document, error: &Error) -> UsageError {
-    let mut text = format!(
-        "the nodes refuse {} in the format {}; correct one of the two: {error}",
-        document.name, document.format
-    );
-    if let Error::Refused { findings, .. } = error {
-        text.extend(findings.iter().map(|finding| format!("\n  {}: {}", finding.path, finding.message)));
-    }
-    UsageError(text)
 }

@@ -69,10 +69,16 @@ impl Recorder {
 impl Writing {
     /// Flushes the queue and writes the last line, after all clients have stopped. Returns the dropped count.
     pub async fn end(self) -> anyhow::Result<u64> {
+        let at_us = self.recorder.now_us();
+        self.end_at(at_us).await
+    }
+
+    /// `at_us` is the time until which the checks expect the clients to work.
+    pub(crate) async fn end_at(self, at_us: u64) -> anyhow::Result<u64> {
         let Self { recorder, task } = self;
         let dropped = recorder.dropped.load(Ordering::Relaxed);
         // If the task has ended early, awaiting it returns the error.
-        let _ = recorder.events.send(Event::End(End { at_us: recorder.now_us(), dropped })).await;
+        let _ = recorder.events.send(Event::End(End { at_us, dropped })).await;
         task.await.context("the writer of the history panicked")?.context("cannot write the history")?;
         Ok(dropped)
     }

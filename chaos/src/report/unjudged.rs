@@ -27,7 +27,7 @@ pub(crate) enum Cause {
 
 impl Unjudged<'_> {
     pub(crate) fn write(&self, dir: &Path) -> anyhow::Result<()> {
-        const SENTENCE: &str = "No promise was tested. This is not a pass.";
+        const SENTENCE: &str = "No promise was judged. This is not a pass.";
         let word = match self.verdict {
             Cause::Skipped => "SKIPPED",
             Cause::Refused => "REFUSED",

@@ -278,6 +278,10 @@ chaos-full *ARGS:
 chaos-rollouts *ARGS:
     @just scenario rollouts {{ARGS}}
 
+# Statsig's and flagd's Python SDKs under faults. Two minutes. Needs PyPI.
+chaos-sdks BINARY="target/release/meridian" CHAOS="target/release/meridian-chaos":
+    chaos/sdks.sh {{BINARY}} {{CHAOS}}
+
 # Faults that all nodes share, including ten minutes of full disks. A quarter of an hour.
 chaos-common-mode *ARGS:
     for name in common-mode expired-certificates full-disks; do just scenario "$name" {{ARGS}}; done

@@ -32,10 +32,15 @@ jobs:
           save-if: ${{ github.ref == 'refs/heads/main' }}
       - run: cargo build --release --locked --package meridian --package meridian-chaos
       - run: sudo apt-get update && sudo apt-get install --yes e2fsprogs iproute2 libfaketime strace
+      - if: matrix.scenario == 'sdks'
+        run: python3 -m venv venv && venv/bin/pip install --requirement chaos/scenarios/sdks/requirements.txt
       - name: Run the scenario
         run: |
-          options=()
-          if [ "$SCENARIO" = full ]; then options=(--duration 60m); fi
+          case $SCENARIO in
+              full) options=(--duration 60m) ;;
+              sdks) options=(--python venv/bin/python) ;;
+              *) options=() ;;
+          esac
           sudo target/release/meridian-chaos run --scenario "$SCENARIO" --report report "${options[@]}"
       - name: Summary
         if: always()

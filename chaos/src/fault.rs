@@ -142,7 +142,9 @@ impl Injector<'_> {
             FaultOutcome::Skipped { why } => format!("SKIPPED: {why}"),
             FaultOutcome::Indeterminate { why } => format!("NOT PROVED: {why}"),
         };
-        note(&format!("{began_s:>5} s  {} of {target}  {reported}", fault.kind()));
+        // The kind of an outage already ends in "of all".
+        let what = if fault.is_outage { fault.kind() } else { format!("{} of {target}", fault.kind()) };
+        note(&format!("{began_s:>5} s  {what}  {reported}"));
         self.recorder.record(fault);
         healed.map(|()| outcome)
     }

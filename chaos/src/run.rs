@@ -51,7 +51,7 @@ pub struct Args {
     scenario: String,
 
     /// For how long: 90s, 10m, 1h [default: one round of the scenario]
-    #[arg(long, value_name = "TIME", value_parser = seconds)]
+    #[arg(long, value_name = "TIME", value_parser = seconds, overrides_with = "duration")]
     duration: Option<u64>,
 
     /// The previous build of the daemon, for upgrade scenarios

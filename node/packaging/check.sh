@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Validates the unit, completions, man pages, Dockerfile, chart and Compose file, and starts clusters from the last two.
+# Validates the unit, completions, man pages, release notes, Dockerfile, chart and Compose file, and starts clusters from the last two.
 # Parts that lack PyPI or root print SKIPPED.
 # Usage: check.sh path/to/meridian
 # shellcheck source=node/tests/harness.sh
@@ -20,6 +20,9 @@ if command -v man >/dev/null 2>&1; then
 else
     echo "SKIPPED showing the manual: there is no man"
 fi
+
+echo "== release notes"
+"$here/notes.sh" >/dev/null
 
 echo "== systemd unit"
 if command -v systemd-analyze >/dev/null 2>&1; then
@@ -49,6 +52,10 @@ reason=$(install_packages pip "$venv" "${tools[@]}") || skip "Dockerfile, chart 
 echo "== Dockerfile"
 "$venv/bin/hadolint" "$here/Dockerfile"
 echo "SKIPPED building the image: that takes a Docker engine and the images that it begins with"
+
+echo "== the manual's job for GitLab"
+sed -n '/^```yaml$/,/^```$/{/^```/!p}' "$here/../../docs/chaos.md" >"$work/gitlab-ci.yml"
+"$venv/bin/check-jsonschema" --builtin-schema vendor.gitlab-ci "$work/gitlab-ci.yml"
 
 echo "== chart and Compose file"
 "$venv/bin/check-jsonschema" --builtin-schema vendor.compose-spec "$here/compose.yaml"

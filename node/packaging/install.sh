@@ -27,6 +27,7 @@ debootstrap --variant=minbase --include=systemd-sysv,dbus,sudo bookworm "$root" 
 cp "$package" "$root/meridian.deb"
 chroot "$root" dpkg --install /meridian.deb
 chroot "$root" meridian --version
+chroot "$root" meridian-chaos list
 
 echo "== under systemd"
 install "$here/install_inside.sh" "$root/inside.sh"

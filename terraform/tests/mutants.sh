@@ -9,7 +9,7 @@ work=$(mktemp -d)
 packaging=$work/node/packaging
 trap 'rm -rf "$work"' EXIT
 cd "$(dirname "$0")/../.."
-git ls-files terraform node/packaging node/tests/{harness.sh,prometheus} docs | xargs cp --parents --target-directory "$work"
+git ls-files Cargo.toml terraform node/packaging node/tests/{harness.sh,prometheus} docs | xargs cp --parents --target-directory "$work"
 cd "$work/terraform/modules"
 
 # Passes the alert rules through sed, so that a fault in them needs no compiler.

@@ -11,14 +11,17 @@ use arc_swap::ArcSwap;
 use meridian_model::{Command, Mutation, wire};
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, Fatal, RaftError};
-use openraft::raft::ClientWriteResponse;
+use openraft::raft::{ClientWriteResponse, VoteRequest, VoteResponse};
 use openraft::{Config, Instant as _, RaftMetrics, ServerState};
 
+pub(crate) use self::start_hold::StartHold;
 use crate::clock::Clock;
 use crate::error::Leader;
 use crate::state::machine::StateMachine;
 use crate::storable::{self, Proposal};
 use crate::types::{EncodedCommand, Member, StoredMembership, TypeConfig};
+
+mod start_hold;
 
 pub(crate) type Engine = openraft::Raft<TypeConfig, StateMachine>;
 
@@ -32,8 +35,15 @@ pub(crate) struct Raft {
     stopping: Arc<AtomicBool>,
 }
 
+/// The round of an election.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Ballot {
+    PreVote,
+    Vote,
+}
+
 enum Phase {
-    Running(Engine),
+    Running { engine: Engine, hold: StartHold },
     Suspended { cause: String, metrics: Box<RaftMetrics<TypeConfig>> },
 }
 
@@ -53,13 +63,32 @@ impl Raft {
     /// Fails like a stopped openraft while Raft is suspended.
     pub(crate) fn engine(&self) -> Result<Engine, Fatal<TypeConfig>> {
         match &**self.phase.load() {
-            Phase::Running(engine) => Ok(engine.clone()),
+            Phase::Running { engine, .. } => Ok(engine.clone()),
             Phase::Suspended { .. } => Err(Fatal::Stopped),
         }
     }
 
-    pub(crate) fn resume(&self, engine: Engine) {
-        self.phase.store(Arc::new(Phase::Running(engine)));
+    pub(crate) fn resume(&self, engine: Engine, hold: StartHold) {
+        self.phase.store(Arc::new(Phase::Running { engine, hold }));
+    }
+
+    pub(crate) async fn vote(
+        &self,
+        request: VoteRequest<TypeConfig>,
+        ballot: Ballot,
+    ) -> Result<VoteResponse<TypeConfig>, RaftError<TypeConfig>> {
+        let phase = self.phase.load_full();
+        let Phase::Running { engine, hold } = &*phase else {
+            return Err(Fatal::Stopped.into());
+        };
+        if hold.refuses(&request) {
+            let vote = engine.metrics().borrow_watched().vote;
+            return Ok(VoteResponse::new(vote, None, false));
+        }
+        match ballot {
+            Ballot::PreVote => engine.pre_vote(request).await,
+            Ballot::Vote => engine.vote(request).await,
+        }
     }
 
     /// Makes the node read-only, or updates the cause. The supervisor stops the instance and starts the next.
@@ -75,7 +104,7 @@ impl Raft {
     /// Returns the cause while Raft is suspended.
     pub(crate) fn read_only(&self) -> Option<String> {
         match &**self.phase.load() {
-            Phase::Running(_) => None,
+            Phase::Running { .. } => None,
             Phase::Suspended { cause, .. } => Some(cause.clone()),
         }
     }
@@ -103,7 +132,7 @@ impl Raft {
     /// `read` holds a lock that Raft's core needs, so it must be short and must not query Raft again.
     pub(crate) fn with_metrics<T>(&self, read: impl FnOnce(&RaftMetrics<TypeConfig>) -> T) -> T {
         match &**self.phase.load() {
-            Phase::Running(engine) => read(&engine.metrics().borrow_watched()),
+            Phase::Running { engine, .. } => read(&engine.metrics().borrow_watched()),
             Phase::Suspended { metrics, .. } => read(metrics),
         }
     }

@@ -26,7 +26,7 @@ use crate::network::{
     heartbeat, read_index, snapshot,
 };
 use crate::platform::TcpListener;
-use crate::raft::Engine;
+use crate::raft::{Ballot, Engine};
 use crate::trace::Step;
 use crate::types::TypeConfig;
 use crate::wire::{MalformedError, Wire as _};
@@ -182,15 +182,15 @@ impl PeerService for Service {
     async fn vote(&self, request: Request<proto::VoteRequest>) -> RpcResult<proto::VoteResponse> {
         self.check_voting_caller(&request)?;
         let vote = VoteRequest::from_message(request.into_inner()).map_err(malformed)?;
-        let engine = self.initialized_engine()?;
-        let answer = engine.vote(vote).await.map_err(stopped)?;
+        self.initialized_engine()?;
+        let answer = self.state.raft.vote(vote, Ballot::Vote).await.map_err(stopped)?;
         Ok(Response::new(answer.into_message()))
     }
 
     async fn pre_vote(&self, request: Request<proto::VoteRequest>) -> RpcResult<proto::VoteResponse> {
         self.check_voting_caller(&request)?;
         let vote = VoteRequest::from_message(request.into_inner()).map_err(malformed)?;
-        let answer = self.engine()?.pre_vote(vote).await.map_err(stopped)?;
+        let answer = self.state.raft.vote(vote, Ballot::PreVote).await.map_err(stopped)?;
         Ok(Response::new(answer.into_message()))
     }
 

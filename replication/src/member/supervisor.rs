@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use openraft::Config;
 use openraft::async_runtime::watch::WatchReceiver as _;
+use openraft::storage::RaftLogReader as _;
 use tokio::time::{Instant, sleep};
 
 use super::MemberState;
@@ -16,7 +17,7 @@ use crate::error::StartError;
 use crate::network::peer::Peers;
 use crate::options::Timing;
 use crate::platform::{block_in_place, offload};
-use crate::raft::{Engine, Raft};
+use crate::raft::{Engine, Raft, StartHold};
 use crate::state::machine::StateMachine;
 use crate::state::{compaction, disk};
 use crate::storage::log::LogStore;
@@ -56,27 +57,31 @@ impl Default for Supervision {
     }
 }
 
+/// Starts Raft, at the start of the process and after each suspension.
 pub(super) async fn start(
     raft: &Raft,
     peers: &Peers,
-    log: LogStore,
+    mut log: LogStore,
     machine: StateMachine,
 ) -> Result<Engine, StartError> {
+    let vote = log.read_vote().await.map_err(|error| StartError::Storage(error.to_string()))?;
+    let hold = StartHold::new(raft.id, vote, raft.config());
     let started = async {
-        let engine = Engine::new(raft.id, raft.config().clone(), peers.clone(), log, machine).await?;
+        let engine =
+            Engine::new(raft.id, Arc::new(hold.configure(raft.config())), peers.clone(), log, machine)
+                .await?;
         // The metrics lack the membership until the core runs.
         engine.with_raft_state(|_| ()).await.map(|()| engine)
     };
     let engine = started.await.map_err(|error| StartError::Storage(error.to_string()))?;
-    raft.resume(engine.clone());
+    tokio::spawn(hold.release(engine.clone()));
+    raft.resume(engine.clone(), hold);
     Ok(engine)
 }
 
 /// Never returns. `engine` is `None` if the member has started read-only.
 pub(super) async fn run(state: &MemberState, mut engine: Option<Engine>) {
     let MemberState { raft, store, .. } = state;
-    // A new instance has forgotten the lease that the old one granted to the leader.
-    let lease = Duration::from_millis(raft.config().election_timeout_max);
     let (mut pause, mut old_log) = (MIN_PAUSE, None);
     loop {
         if let Some(engine) = engine.take() {
@@ -95,7 +100,7 @@ pub(super) async fn run(state: &MemberState, mut engine: Option<Engine>) {
                 let _ = log.sync().await;
             }
         }
-        sleep(pause.max(lease)).await;
+        sleep(pause).await;
         pause = (pause * 2).min(MAX_PAUSE);
         while let Err(error) = block_in_place(|| files::probe(&store.dirs.log)) {
             raft.suspend(error.with_cause());

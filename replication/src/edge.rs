@@ -216,7 +216,7 @@ impl EdgeReplica {
 
     /// Proves freshness periodically. Never returns.
     pub async fn keep_proving(&self) {
-        self.0.prover.run(|| Ok::<(), ()>(())).await;
+        self.0.prover.run(|| std::future::ready(Ok::<(), ()>(()))).await;
     }
 }
 

@@ -207,10 +207,10 @@ impl Handle {
             return Ok(Some(document));
         }
         let (store, release) = (self.state.store.clone(), release.clone());
-        let before = self.check_store();
+        let before = self.state.check_store();
         let read = offload(move || store.document(&release)).await.map_err(|_| ReadError::Stopping)?;
         if !matches!(read, Ok(Some(_))) {
-            before.and(self.check_store())?;
+            before.and(self.state.check_store())?;
         }
         read.map_err(|error| self.read_error(&error))
     }
@@ -222,7 +222,7 @@ impl Handle {
             return Err(ReadError::Empty);
         }
         let fresh_as_of_ms = self.catalog().view().fresh_as_of_ms();
-        self.check_store()?;
+        self.state.check_store()?;
         let engine = self.state.raft.engine().map_err(|_| ReadError::Busy)?;
         let snapshot = compaction::snapshot(&engine, &self.state.store).await;
         let snapshot = snapshot.map_err(|error| self.read_error(&error))?;
@@ -235,15 +235,6 @@ impl Handle {
             file,
             path,
         })
-    }
-
-    /// Fails while the store may lack a part of the view.
-    pub(crate) fn check_store(&self) -> Result<(), ReadError> {
-        let applied = self.state.raft.with_metrics(|metrics| metrics.last_applied.map_or(0, |id| id.index));
-        let is_behind = applied < self.state.supervision.restarted_at.load(Ordering::Acquire);
-        let cause =
-            self.state.raft.read_only().or_else(|| is_behind.then(|| "its log is catching up".to_owned()));
-        cause.map_or(Ok(()), |cause| Err(ReadError::ReadOnly(cause)))
     }
 
     /// Damage also restarts Raft, because only a start switches to the older snapshot.

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use self::daemon::Daemon;
 use self::supervisor::Supervision;
 use crate::error::signal::FatalSignal;
-use crate::error::{FatalError, StartError};
+use crate::error::{FatalError, ReadError, StartError};
 use crate::membership::join::{self, LocalNode};
 use crate::membership::{
     Coordinator, bootstrap, failover, leadership, placement, promotion, repair, ticks, undrain,
@@ -111,8 +111,14 @@ impl MemberState {
 
     /// Durably records that this node has once held everything committed. From then on it serves even if it
     /// starts without peers.
-    pub(crate) fn mark_complete(&self) -> Result<(), FatalError> {
+    async fn mark_complete(&self) -> Result<(), FatalError> {
         if self.complete.load(Ordering::Acquire) {
+            return Ok(());
+        }
+        // The log comes first, because a start replays only up to the commit index on disk. The supervisor
+        // handles a log that fails, and the next proof tries again.
+        let (Ok(()), Ok(log)) = (self.check_store(), self.store.log()) else { return Ok(()) };
+        if log.sync().await.is_err() {
             return Ok(());
         }
         block_in_place(|| match self.data_dir.lock().as_ref() {
@@ -122,6 +128,14 @@ impl MemberState {
         .map_err(|error| FatalError::Storage(error.to_string()))?;
         self.complete.store(true, Ordering::Release);
         Ok(())
+    }
+
+    /// Fails while the store may lack a part of the view.
+    pub(crate) fn check_store(&self) -> Result<(), ReadError> {
+        let applied = self.raft.with_metrics(|metrics| metrics.last_applied.map_or(0, |id| id.index));
+        let is_behind = applied < self.supervision.restarted_at.load(Ordering::Acquire);
+        let cause = self.raft.read_only().or_else(|| is_behind.then(|| "its log is catching up".to_owned()));
+        cause.map_or(Ok(()), |cause| Err(ReadError::ReadOnly(cause)))
     }
 
     pub(crate) fn readiness(&self) -> Readiness {

@@ -11,7 +11,7 @@
 //! is set aside.
 
 use std::collections::HashSet;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{File, OpenOptions};
 use std::io::{BufRead as _, BufReader, BufWriter, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -86,7 +86,7 @@ impl EdgeLog {
                 tracing::error!(%damaged, "setting the copy on disk aside: this edge is ready once it has another one");
                 let aside = log.path.with_extension("damaged");
                 // If this fails, the next copy replaces the file.
-                let _ = fs::rename(&log.path, &aside);
+                let _ = files::rename(&log.path, &aside);
                 Ok((log, None))
             }
             Err(error) if error.is_disk_fault() => {
@@ -128,8 +128,15 @@ impl EdgeLog {
         let Some((view, whole)) = last else { return Ok(None) };
         // If the file cannot be continued, the next write begins a new one.
         let file = self.lock.as_ref().and_then(|_| OpenOptions::new().append(true).open(&self.path).ok());
-        (self.file, self.bytes) = (file.filter(|file| file.set_len(whole).is_ok()), whole);
+        (self.file, self.bytes) = (file.filter(|file| self.cut_and_sync(file, whole).is_ok()), whole);
         Ok(Some(view))
+    }
+
+    /// Syncs what readers are about to see, because the previous process may have died before its own sync.
+    fn cut_and_sync(&self, file: &File, bytes: u64) -> Result<(), Error> {
+        files::truncate(file, &self.path, bytes).map_err(Error::io("truncate", &self.path))?;
+        files::sync_data(file, &self.path).map_err(Error::io("sync", &self.path))?;
+        files::sync_parent(&self.path)
     }
 
     /// Reads a record and its size. Returns `None` at the end of the file or at a torn write.
@@ -195,7 +202,7 @@ impl EdgeLog {
         let bytes = self
             .append(&file, &temporary, None, view)
             .or_else(|error| files::remove_file(&temporary).and(Err(error)))?;
-        fs::rename(&temporary, &self.path).map_err(Error::io("rename", &temporary))?;
+        files::rename(&temporary, &self.path).map_err(Error::io("rename", &temporary))?;
         files::sync_parent(&self.path)?;
         (self.file, self.bytes, self.copy_bytes) = (Some(file), bytes, bytes);
         Ok(())
@@ -220,7 +227,7 @@ impl EdgeLog {
         }
         write(packer.finish(view))?;
         writer.flush().map_err(Error::io("write", path))?;
-        file.sync_data().map_err(Error::io("sync", path))?;
+        files::sync_data(file, path).map_err(Error::io("sync", path))?;
         Ok(bytes)
     }
 }

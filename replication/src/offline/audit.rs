@@ -85,7 +85,7 @@ impl Handle {
         let permit = self.state.verifying.clone().try_acquire_owned().map_err(|_| ReadError::Busy)?;
         let store = self.state.store.clone();
         let lock = store.lock_snapshots().await;
-        self.check_store()?;
+        self.state.check_store()?;
         let snapshot = store.newest_snapshot();
         let directory = self.state.catalog.view().directory.clone();
         // The commit index of the view may not be in the file yet.

@@ -14,8 +14,8 @@
 //! - If the leader pauses after the check, its response stays true for `t0`.
 //! - If a new leader replaces the log, see [`crate::network::read_index`].
 //!
-//! The proof assumes that clocks run at similar rates, that the monotonic clock advances while a process is
-//! stopped (SIGSTOP) or starved, and that a voter's restart takes longer than an election timeout. A machine
+//! The proof assumes that clocks run at similar rates, and that the monotonic clock advances while a process is
+//! stopped (SIGSTOP) or starved. A voter that restarts refuses votes for one lease. A machine
 //! whose monotonic clock freezes (suspend to RAM, a paused virtual machine) may understate its staleness by
 //! the length of the pause. That lasts until its next proof, or on a leader until it learns of its successor.
 //! Readers that cannot accept this use [`crate::Handle::barrier`].
@@ -83,7 +83,7 @@ impl Prover {
     }
 
     /// Proves freshness periodically, and calls `on_proof` after each proof until it fails.
-    pub(crate) async fn run<E>(&self, on_proof: impl Fn() -> Result<(), E>) -> E {
+    pub(crate) async fn run<E, F: Future<Output = Result<(), E>>>(&self, on_proof: impl Fn() -> F) -> E {
         let mut interval = ticker(PROOF_INTERVAL);
         loop {
             interval.tick().await;
@@ -94,7 +94,7 @@ impl Prover {
             self.leader_clock.note(asked_at.into(), asked_at.elapsed(), proof.leader_clock_ms);
             if timeout(CATCH_UP_TIMEOUT, self.catalog.reached(proof.revision)).await.is_ok() {
                 self.freshness.prove(asked_at, proof.staleness);
-                if let Err(error) = on_proof() {
+                if let Err(error) = on_proof().await {
                     return error;
                 }
             }

@@ -46,17 +46,18 @@ pub(crate) fn restore(data_dir: &mut DataDir, store: &Store) -> Result<AppliedSt
         (loaded, log.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
     });
     let ((mut applied, mut documents), log) = (loaded?.unwrap_or_default(), log?);
+    data_dir.sync_names()?;
     let stats = log.usage().stats();
     if applied.next_index() < stats.first_index {
         let imported = legacy_catalog::import(&dirs.legacy_catalog, &snapshots, stats)?;
         let lost = || Error::SnapshotLost { path: data_dir.path().to_owned(), node_id: data_dir.node_id() };
         (applied, documents) = load(imported.ok_or_else(lost)?)?;
     }
+    if let Some(snapshot) = documents.snapshot() {
+        log.align_with_snapshot(snapshot.meta().last)?;
+    }
     if stats.last_index.is_some() {
         data_dir.mark_initialized()?;
-    }
-    if let Some(snapshot) = documents.snapshot() {
-        log.allow_purge(snapshot.index());
     }
 
     // Before Raft starts, so that a replay builds no views, wakes no watchers and counts no arrivals.
@@ -92,3 +93,6 @@ fn replay(entry: Entry, applied: &mut AppliedState, documents: &mut DocumentInde
 fn load(file: SnapshotFile) -> Result<(AppliedState, DocumentIndex), Error> {
     Ok((AppliedState::load(&file)?, DocumentIndex::of(file)))
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,4 +1,7 @@
 //! File operations that are durable on return, or that tolerate a missing file.
+//!
+//! Every rename, sync and truncation of this crate passes here, so that it has a crash point.
+#![expect(clippy::disallowed_methods, reason = "the bans lead here")]
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -6,6 +9,7 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use super::Error;
+use crate::failpoint::{DiskOperation, crash_point};
 
 /// Suffix of temporary files. The owner of a directory removes them when it opens the directory.
 pub(crate) const TEMPORARY: &str = ".tmp";
@@ -20,11 +24,30 @@ pub(crate) fn replace(path: &Path, bytes: &[u8]) -> Result<(), Error> {
     let write = || -> io::Result<()> {
         let mut file = File::create(&temporary)?;
         file.write_all(bytes)?;
-        file.sync_all()?;
-        fs::rename(&temporary, path)
+        sync(&file, &temporary)?;
+        rename(&temporary, path)
     };
     write().map_err(Error::io("write", path))?;
     sync_parent(path)
+}
+
+/// The new name is durable only after [`sync_parent`].
+pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    crash_point(DiskOperation::Rename { from, to }, || fs::rename(from, to))
+}
+
+pub(crate) fn sync(file: &File, path: &Path) -> io::Result<()> {
+    crash_point(DiskOperation::Sync(path), || file.sync_all())
+}
+
+/// Like [`sync`], but leaves out the file's times.
+pub(crate) fn sync_data(file: &File, path: &Path) -> io::Result<()> {
+    crash_point(DiskOperation::Sync(path), || file.sync_data())
+}
+
+/// The new length is durable only after [`sync`].
+pub(crate) fn truncate(file: &File, path: &Path, bytes: u64) -> io::Result<()> {
+    crash_point(DiskOperation::Truncate(path), || file.set_len(bytes))
 }
 
 /// `<path>.tmp`, in the same directory so that the rename stays within one file system.
@@ -36,7 +59,8 @@ pub(crate) fn temporary_beside(path: &Path) -> PathBuf {
 
 /// Makes names created, renamed or removed in `dir` durable.
 pub(crate) fn sync_dir(dir: &Path) -> Result<(), Error> {
-    File::open(dir).and_then(|dir| dir.sync_all()).map_err(Error::io("sync directory", dir))
+    crash_point(DiskOperation::SyncDirectory(dir), || File::open(dir)?.sync_all())
+        .map_err(Error::io("sync directory", dir))
 }
 
 /// [`sync_dir`] of the directory that holds `path`.
@@ -81,7 +105,7 @@ pub(crate) fn names(dir: &Path) -> Result<Vec<String>, Error> {
 
 /// Removes a file that may be gone already.
 pub(crate) fn remove_file(path: &Path) -> Result<(), Error> {
-    match fs::remove_file(path) {
+    match crash_point(DiskOperation::Remove(path), || fs::remove_file(path)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::io("remove", path)(error)),
         _ => Ok(()),
     }
@@ -89,7 +113,7 @@ pub(crate) fn remove_file(path: &Path) -> Result<(), Error> {
 
 /// Removes a directory and all in it; it may be gone already.
 pub(crate) fn remove_dir(path: &Path) -> Result<(), Error> {
-    match fs::remove_dir_all(path) {
+    match crash_point(DiskOperation::Remove(path), || fs::remove_dir_all(path)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::io("remove", path)(error)),
         _ => Ok(()),
     }
@@ -110,6 +134,7 @@ pub(crate) fn require_free_space(dir: &Path, needed: u64) -> Result<u64, Error> 
 pub(crate) fn probe(dir: &Path) -> Result<(), Error> {
     require_free_space(dir, WORKING_SPACE_BYTES)?;
     let path = temporary_beside(&dir.join("probe"));
-    let written = File::create(&path).and_then(|mut file| file.write_all(&[1; 4096]).and(file.sync_data()));
+    let written =
+        File::create(&path).and_then(|mut file| file.write_all(&[1; 4096]).and(sync_data(&file, &path)));
     written.map_err(Error::io("write in", dir)).and(remove_file(&path))
 }

@@ -178,6 +178,16 @@ impl DataDir {
         if self.identity.initialized && !has_log(&path)? { Err(Error::LogLost { path }) } else { Ok(()) }
     }
 
+    /// Makes all names durable, because the previous process may have died between a rename and its sync. A power
+    /// cut could otherwise take away a snapshot for which this process has purged the log.
+    pub(crate) fn sync_names(&self) -> Result<(), Error> {
+        let dirs = self.dirs();
+        files::sync_dir(&dirs.snapshots)?;
+        files::sync_dir(&dirs.log)?;
+        files::sync_parent(&dirs.log)?;
+        files::sync_dir(&self.path)
+    }
+
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }

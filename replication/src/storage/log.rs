@@ -9,6 +9,7 @@
 //! Callers wait for [`FlushTimes::room`], because `append` blocks its thread when too many writes wait for the
 //! disk. A file that is cut between two records looks like a complete one.
 
+mod align;
 mod codec;
 mod completion;
 mod flushes;
@@ -52,7 +53,7 @@ pub(crate) use self::scan::{LogFiles, scan};
 #[cfg(feature = "simulation")]
 pub use self::simulated::{DiskFault, DurableLog, Written};
 #[cfg(feature = "simulation")]
-pub(crate) use self::simulated::{durable, set_fault};
+pub(crate) use self::simulated::{durable, durable_end, lose_unsynced, set_fault, unsynced_vote};
 pub(crate) use self::usage::{LogStats, LogUsage};
 
 /// Largest encoded command. A larger one stops Raft here, so refuse it before it is proposed.
@@ -328,7 +329,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         })
     }
 
-    /// Not synced: an entry that comes back after a crash was never agreed on, and no later write gets past it.
+    /// Not synced: an entry that comes back after a crash was never agreed on, and no later write to the log gets
+    /// past it. A snapshot can, so a start calls [`LogStore::align_with_snapshot`].
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         // raft-log names the first entry to go, and rejects one past the end.
         let from = next_index(last);
@@ -346,14 +348,16 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             let why = format!("refusing to purge the log up to {upto}: no snapshot covers entry {keep_from}");
             return Err(io::Error::new(ErrorKind::InvalidInput, why));
         }
-        self.write(|Engine { log, unsynced, .. }| {
-            drop_contradicted(log, upto)?;
-            let written = log.purge(Stored(upto))?;
-            // Only a synced flush lets raft-log delete the files.
-            unsynced.sync(log)?;
-            Ok(Some(written))
-        })
+        self.write(|engine| purge(engine, upto).map(Some))
     }
+}
+
+fn purge(Engine { log, unsynced, .. }: &mut Engine, upto: LogId) -> io::Result<Segment> {
+    drop_contradicted(log, upto)?;
+    let written = log.purge(Stored(upto))?;
+    // Only a synced flush lets raft-log delete the files.
+    unsynced.sync(log)?;
+    Ok(written)
 }
 
 /// Truncates uncommitted entries of a later term than the snapshot that replaces them. raft-log would keep

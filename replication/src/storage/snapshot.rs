@@ -8,7 +8,7 @@
 mod format;
 mod incoming;
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
@@ -106,7 +106,7 @@ impl SnapshotDir {
             }
             let mut file = writer.finish()?;
             file.flush().map_err(Error::io("write", path))?;
-            file.get_ref().sync_all().map_err(Error::io("sync", path))?;
+            files::sync(file.get_ref(), path).map_err(Error::io("sync", path))?;
             SnapshotFile::open(path)?.rename_into_place()
         };
         write().or_else(|error| files::remove_file(path).and(Err(error)))
@@ -126,7 +126,7 @@ impl SnapshotDir {
                     }
                     let mut aside = path.as_os_str().to_owned();
                     aside.push(DAMAGED_SUFFIX);
-                    fs::rename(&path, &aside).map_err(Error::io("rename", &path))?;
+                    files::rename(&path, aside.as_ref()).map_err(Error::io("rename", &path))?;
                     files::sync_dir(&self.dir)?;
                 }
                 verified => return verified.map(Some),
@@ -192,7 +192,7 @@ impl SnapshotFile {
     /// Gives a synced file its final name, durably.
     fn rename_into_place(self) -> Result<Self, Error> {
         let path = self.path.with_file_name(self.name());
-        fs::rename(&self.path, &path).map_err(Error::io("rename", &self.path))?;
+        files::rename(&self.path, &path).map_err(Error::io("rename", &self.path))?;
         files::sync_parent(&path)?;
         Ok(Self { path: path.into(), ..self })
     }

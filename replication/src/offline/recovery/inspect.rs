@@ -120,11 +120,6 @@ impl Stopped {
         let mut disk = disk?;
         wait(async move {
             let vote = disk.log.read_vote().await.map_err(Error::log("read"))?;
-            // A crash during the installation of a snapshot leaves the log behind it. A start closes that gap too.
-            let log_end = disk.log.usage().stats().last_index;
-            if let Some(applied) = disk.applied.last.filter(|id| Some(id.index) > log_end) {
-                disk.log.purge(applied).await.map_err(Error::log("purge"))?;
-            }
             let last = disk.log.get_log_state().await.map_err(Error::log("read"))?.last_log_id;
             let committed = disk.applied.last;
             let tail = Tail::read(&disk, last)?;

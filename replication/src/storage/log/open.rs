@@ -110,14 +110,14 @@ fn shorten(path: &Path, bytes: u64) -> io::Result<()> {
     if file.metadata()?.len() < bytes {
         return Err(io::Error::new(ErrorKind::InvalidData, "records that were durable are missing"));
     }
-    file.set_len(bytes)?;
-    file.sync_all()
+    files::truncate(&file, path, bytes)?;
+    files::sync(&file, path)
 }
 
 /// Makes the next read show the disk, because an earlier process may have left unsynced or lost pages.
 fn sync_and_evict(path: &Path) -> io::Result<()> {
     let file = File::open(path)?;
-    file.sync_data()?;
+    files::sync_data(&file, path)?;
     #[cfg(target_os = "linux")]
     rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed)?;
     Ok(())

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::codec::{CACHED_ENTRY_OVERHEAD_BYTES, Framed as _, Stored, Types, payload_bytes};
 use super::group_commit::Synced;
-use crate::failpoint::planted;
+use crate::failpoint::{DiskOperation, crash_point, planted};
 use crate::types::{EntryPayload, LogId, Vote};
 
 /// How long a sync takes: mostly the first, now and then the second.
@@ -141,8 +141,11 @@ impl Disk {
             return Err(io::Error::other("the simulated sync failed"));
         }
         let synced = self.volatile.len().saturating_sub(self.written - written);
-        self.volatile.drain(..synced).for_each(|record| self.durable.take(record));
-        Ok(())
+        let has_vote = self.volatile[..synced].iter().any(|record| matches!(record, Record::Vote(_)));
+        crash_point(if has_vote { DiskOperation::SyncVote } else { DiskOperation::SyncLog }, || {
+            self.volatile.drain(..synced).for_each(|record| self.durable.take(record));
+            Ok(())
+        })
     }
 }
 
@@ -193,7 +196,7 @@ impl RaftLog<Types> {
     ) -> io::Result<Segment> {
         for (position, (at, _)) in entries.iter().enumerate() {
             let expected = Types::next_log_index(self.state.last()) + position as u64;
-            if at.0.index != expected {
+            if at.0.index != expected || Some(at) <= self.state.last() {
                 return Err(io::Error::other(format!("entry {} where {expected} is next", at.0)));
             }
         }
@@ -204,11 +207,17 @@ impl RaftLog<Types> {
         if self.state.committed().is_some_and(|committed| from <= committed.0.index) {
             return Err(io::Error::other(format!("entry {from} is committed, and cannot be taken away")));
         }
-        self.write([Record::Truncate(from)])
+        self.write_at_crash_point(DiskOperation::TruncateLog, Record::Truncate(from))
     }
 
     pub(super) fn purge(&mut self, upto: Stored<LogId>) -> io::Result<Segment> {
-        self.write([Record::Purge(upto)])
+        self.write_at_crash_point(DiskOperation::PurgeLog, Record::Purge(upto))
+    }
+
+    fn write_at_crash_point(&mut self, operation: DiskOperation<'_>, record: Record) -> io::Result<Segment> {
+        let start = self.state.end_offset;
+        crash_point(operation, || self.write([record]).map(drop))?;
+        Ok(Segment::new(start, self.state.end_offset - start))
     }
 
     fn write(&mut self, records: impl IntoIterator<Item = Record>) -> io::Result<Segment> {
@@ -248,6 +257,25 @@ impl RaftLog<Types> {
 
 pub(crate) fn set_fault(dir: &Path, fault: Option<DiskFault>) {
     DISKS.lock().entry(dir.to_owned()).or_default().lock().fault = fault;
+}
+
+/// Drops all unsynced records, so that none survives the crash by chance.
+pub(crate) fn lose_unsynced(dir: &Path) {
+    DISKS.lock().entry(dir.to_owned()).or_default().lock().volatile.clear();
+}
+
+/// The newest vote that waits for its sync.
+pub(crate) fn unsynced_vote(dir: &Path) -> Option<Vote> {
+    let disk = DISKS.lock().get(dir)?.clone();
+    disk.lock().volatile.iter().rev().find_map(|record| match record {
+        Record::Vote(vote) => Some(vote.0),
+        Record::Commit(_) | Record::Append(..) | Record::Truncate(_) | Record::Purge(_) => None,
+    })
+}
+
+/// The last durable entry.
+pub(crate) fn durable_end(dir: &Path) -> Option<LogId> {
+    DISKS.lock().get(dir)?.lock().durable.last().map(|last| last.0)
 }
 
 /// The durable part of the log in `dir`.

@@ -54,7 +54,7 @@ impl Incoming {
         }
         let mut offset = file.metadata().map_err(Error::io("measure", &path))?.len();
         if offset > size_bytes {
-            file.set_len(0).map_err(Error::io("empty", &path))?;
+            files::truncate(&file, &path, 0).map_err(Error::io("empty", &path))?;
             offset = 0;
         }
         files::require_free_space(&snapshots.dir, size_bytes - offset + files::WORKING_SPACE_BYTES)?;
@@ -91,7 +91,7 @@ impl Incoming {
                 format!("{} of {} bytes have arrived", self.offset, self.size_bytes),
             ));
         }
-        if let Err(error) = self.file.sync_all() {
+        if let Err(error) = files::sync(&self.file, &self.path) {
             // A second sync could succeed although the kernel has dropped the pages.
             files::remove_file(&self.path)?;
             return Err(Error::io("sync", &self.path)(error));

@@ -1,5 +1,7 @@
 #![allow(clippy::unwrap_used)]
 
+use std::fs;
+
 use sha2::{Digest as _, Sha256};
 
 use super::format::{MAX_DOCUMENT_BYTES, MAX_ROW_BYTES};
@@ -135,7 +137,7 @@ fn a_file_of_another_cluster_or_under_a_wrong_name_is_refused() {
     assert!(told.contains("cluster \"prod\", not \"staging\""), "{told}");
 
     let moved = temp.path().join(file.name().replacen("1-1-", "2-1-", 1));
-    fs::rename(file.path(), &moved).unwrap();
+    files::rename(file.path(), &moved).unwrap();
     assert!(matches!(open(&temp).verify(&moved), Err(Error::Damaged { .. })));
 }
 

@@ -79,7 +79,7 @@ async fn torn_tail_is_cut_and_earlier_entries_stay() {
         let newest = chunks(dir.path()).pop().unwrap();
         let length = fs::metadata(&newest).unwrap().len();
         let file = fs::OpenOptions::new().write(true).open(&newest).unwrap();
-        file.set_len(length.saturating_sub(cut)).unwrap();
+        crate::storage::files::truncate(&file, &newest, length.saturating_sub(cut)).unwrap();
 
         let mut store = open(dir.path());
         let mut kept = all(&store).await;

@@ -3,6 +3,7 @@
 use futures::FutureExt as _;
 
 use super::*;
+use crate::storage::files;
 
 #[tokio::test]
 async fn writes_are_reported_in_order() {
@@ -120,12 +121,12 @@ async fn log_refuses_writes_after_a_failed_one() {
     let mut store = open(&path);
     append(&mut store, entries(1, 0..=0, 10)).await.unwrap();
     // The open file takes what is written to it; the next chunk can't be created.
-    fs::rename(&path, dir.path().join("moved")).unwrap();
+    files::rename(&path, &dir.path().join("moved")).unwrap();
     let (sender, durable) = TypeConfig::oneshot();
     store.append(entries(1, 1..=20, 1000), IOFlushed::signal(sender)).await.unwrap_err();
     durable.await.unwrap().unwrap_err();
 
-    fs::rename(dir.path().join("moved"), &path).unwrap();
+    files::rename(&dir.path().join("moved"), &path).unwrap();
     let error = append(&mut store, entries(1, 21..=21, 10)).await.unwrap_err();
     assert!(error.to_string().contains("stopped after a failed write"), "{error}");
     store.save_vote(&vote(9, 1, true)).await.unwrap_err();

@@ -119,6 +119,9 @@ pub(crate) async fn run(workload: Workload, region: usize) -> turmoil::Result {
     };
     if region == 0 {
         prepare(&client).await;
+    }
+    // A scene decides by itself which node leads.
+    if region == 0 && workload.plan.scene.is_none() {
         tokio::spawn(flood::run(workload.clone(), client.clone()));
         tokio::spawn(operator::run(workload.clone(), client.clone()));
         if workload.plan.has_rollouts() {

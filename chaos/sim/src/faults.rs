@@ -1,15 +1,16 @@
 //! Injects and heals faults.
 
+use std::io;
 use std::ops::Range;
 use std::time::Duration;
 
 use meridian_chaos::random::Random;
-use meridian_replication::simulation::{DiskFault, set_disk_fault};
+use meridian_replication::simulation::{DiskFault, compact, set_disk_fault};
 use turmoil::Sim;
 
-use crate::machine;
-use crate::nodes::address;
+use crate::nodes::{address, id};
 use crate::plan::Plan;
+use crate::{disk, machine};
 
 /// Nodes are identified by their index.
 #[derive(Clone, Debug)]
@@ -34,6 +35,17 @@ pub(crate) enum Fault {
     AllClocks,
     /// The disks of these nodes have a fault until the next heal.
     Disks { nodes: Range<usize>, fault: DiskFault },
+    /// These nodes write a snapshot and purge their logs, so that a node which lags needs a snapshot.
+    Compact { nodes: Range<usize> },
+}
+
+/// What happens to a node's files. In both cases its log keeps a random part of the unsynced records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Crash {
+    /// The files stay as they are.
+    Kill,
+    /// The files lose their unsynced changes.
+    PowerCut,
 }
 
 impl Fault {
@@ -70,13 +82,15 @@ pub(crate) struct Faults {
 }
 
 impl Faults {
-    pub(crate) fn inject(&mut self, sim: &mut Sim<'_>, plan: &Plan, fault: &Fault) {
+    pub(crate) fn inject(&mut self, sim: &mut Sim<'_>, plan: &Plan, fault: &Fault) -> io::Result<()> {
         let now = sim.elapsed();
         match fault {
-            Fault::Crash { node, down_ms } => self.crash(sim, *node, now + Duration::from_millis(*down_ms)),
+            Fault::Crash { node, down_ms } => {
+                self.crash(sim, plan, *node, Crash::PowerCut, now + Duration::from_millis(*down_ms))?;
+            }
             Fault::PowerCut { down_ms } => {
                 for node in 0..plan.nodes() {
-                    self.crash(sim, node, now + Duration::from_millis(*down_ms));
+                    self.crash(sim, plan, node, Crash::PowerCut, now + Duration::from_millis(*down_ms))?;
                 }
             }
             Fault::Partition { nodes } => {
@@ -98,21 +112,35 @@ impl Faults {
             Fault::Disks { nodes, fault } => {
                 nodes.clone().for_each(|node| set_disk_fault(node as u64 + 1, Some(*fault)))
             }
+            Fault::Compact { nodes } => nodes.clone().map(id).for_each(compact),
             Fault::Heal => self.heal(sim, plan),
             Fault::Clock { node, ahead_ms } => machine::set_wall_clock(*node, *ahead_ms),
             Fault::AllClocks => {
                 (0..plan.nodes()).for_each(|node| machine::set_wall_clock(node, 400 * 86_400_000));
             }
         }
+        Ok(())
     }
 
-    fn crash(&mut self, sim: &mut Sim<'_>, node: usize, until: Duration) {
+    pub(crate) fn crash(
+        &mut self,
+        sim: &mut Sim<'_>,
+        plan: &Plan,
+        node: usize,
+        crash: Crash,
+        until: Duration,
+    ) -> io::Result<()> {
         if self.down.iter().any(|(_, down)| *down == node) {
-            return;
+            return Ok(());
         }
         machine::make_host(node, sim.elapsed());
         sim.crash(address(node));
         self.down.push((until, node));
+        disk::end_process(node);
+        match crash {
+            Crash::Kill => Ok(()),
+            Crash::PowerCut => disk::cut_power(node, &[plan.data_dir(node), plan.snapshot_dir(node)]),
+        }
     }
 
     /// Restarts the nodes that are due.
@@ -123,6 +151,13 @@ impl Faults {
             machine::make_host(node, now);
             sim.bounce(address(node));
         }
+    }
+
+    pub(crate) fn restart_all(&mut self, sim: &mut Sim<'_>) {
+        for (until, _) in &mut self.down {
+            *until = Duration::ZERO;
+        }
+        self.restart(sim);
     }
 
     /// Repairs links and disks. Crashed nodes keep their restart time.
@@ -144,10 +179,7 @@ impl Faults {
     /// Ends all faults.
     pub(crate) fn end(&mut self, sim: &mut Sim<'_>, plan: &Plan) {
         self.heal(sim, plan);
-        for (until, _) in &mut self.down {
-            *until = Duration::ZERO;
-        }
-        self.restart(sim);
+        self.restart_all(sim);
         (0..plan.nodes()).for_each(|node| machine::set_wall_clock(node, 0));
     }
 }

@@ -6,6 +6,8 @@ use std::time::Duration;
 use meridian_replication::simulation::{self, Seen};
 
 use crate::history::History;
+use crate::nodes;
+use crate::plan::Plan;
 
 mod committed;
 mod equal_states;
@@ -31,7 +33,7 @@ pub(crate) struct Invariants {
 
 impl Invariants {
     /// Fails with the first violated invariant.
-    pub(crate) fn check(&mut self, now: Duration, history: &History) -> anyhow::Result<()> {
+    pub(crate) fn check(&mut self, now: Duration, plan: &Plan, history: &History) -> anyhow::Result<()> {
         let nodes = simulation::nodes();
         self.states.check(&nodes)?;
         self.keys.check(&nodes)?;
@@ -44,7 +46,9 @@ impl Invariants {
         if now >= self.logs_due {
             self.logs_due = now + LOGS_INTERVAL;
             let logs = simulation::logs();
-            self.committed.check(&nodes, &logs)?;
+            let snapshot = |node| Some((nodes::id(node), nodes::newest_snapshot(plan, node)?.index));
+            let snapshots = (0..plan.nodes()).filter_map(snapshot).collect();
+            self.committed.check(&nodes, &logs, &snapshots)?;
             self.logs.check(&logs)?;
             self.votes.check(&logs)?;
         }

@@ -68,11 +68,19 @@ fn monotonic_ns() -> u64 {
     u64::try_from(now.as_nanos()).unwrap_or(u64::MAX)
 }
 
+/// The host whose code is running.
+pub(crate) fn host() -> usize {
+    host_at(monotonic_ns())
+}
+
+fn host_at(monotonic_ns: u64) -> usize {
+    usize::try_from(monotonic_ns / ERA_NS).unwrap_or(usize::MAX).min(HOSTS - 1)
+}
+
 fn wall_ns() -> u64 {
     let now = monotonic_ns();
-    let host = usize::try_from(now / ERA_NS).unwrap_or(usize::MAX).min(HOSTS - 1);
     let since_epoch = EPOCH_S * 1_000_000_000 + now % ERA_NS;
-    since_epoch.saturating_add_signed(OFFSETS[host].load(Ordering::Relaxed))
+    since_epoch.saturating_add_signed(OFFSETS[host_at(now)].load(Ordering::Relaxed))
 }
 
 /// POSIX `clock_gettime`.

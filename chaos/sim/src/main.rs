@@ -6,6 +6,8 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 
 mod applications;
+mod crashes;
+mod disk;
 mod faults;
 mod history;
 mod invariants;
@@ -19,7 +21,10 @@ mod trace;
 
 /// Runs clusters of real nodes on a simulated network, deterministically by seed
 #[derive(Debug, Parser)]
-#[command(name = "meridian-sim", after_help = "Exit codes: 0 every promise was kept; 1 one was broken.")]
+#[command(
+    name = "meridian-sim",
+    after_help = "Exit codes: 0 every promise was kept; 1 one was broken, or a crash point was not reached."
+)]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -31,15 +36,16 @@ enum Command {
     Run(Args),
     /// Run many seeds, each in its own process
     Soak(soak::Args),
+    /// Crash nodes before and after each rename, sync and truncation, in each role
+    Crashes(crashes::Args),
     /// Enable each planted bug, and check that the simulation detects it
     Mutants(mutants::Args),
 }
 
 #[derive(Clone, Debug, clap::Args)]
 struct Args {
-    /// Determines the cluster, the network, the faults and the workload
-    #[arg(long)]
-    seed: u64,
+    #[command(flatten)]
+    run: run::Run,
 
     /// Write all events to this file, one per line
     #[arg(long, value_name = "FILE")]
@@ -54,6 +60,7 @@ fn main() -> ExitCode {
     let ended = match Cli::parse().command {
         Command::Run(args) => run::run(args),
         Command::Soak(args) => soak::run(&args),
+        Command::Crashes(args) => crashes::run(&args),
         Command::Mutants(args) => mutants::run(&args),
     };
     match ended {

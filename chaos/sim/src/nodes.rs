@@ -10,6 +10,7 @@ use meridian::server::{self, Listeners};
 use sha2::{Digest as _, Sha256};
 use turmoil::net::TcpListener;
 
+use crate::disk;
 use crate::plan::Plan;
 
 pub(crate) const TOKEN: &str = "simulated-operator";
@@ -21,6 +22,26 @@ const PEER: u16 = 7401;
 const HTTP: u16 = 7402;
 const ADMIN: u16 = 7403;
 
+pub(crate) struct Snapshot {
+    pub(crate) index: u64,
+    pub(crate) path: PathBuf,
+}
+
+/// The node id of a node's index.
+pub(crate) fn id(node: usize) -> u64 {
+    node as u64 + 1
+}
+
+/// A node's newest snapshot, by the names of its files.
+pub(crate) fn newest_snapshot(plan: &Plan, node: usize) -> Option<Snapshot> {
+    let snapshot = |path: PathBuf| {
+        let name = path.file_name()?.to_str()?.strip_suffix(".snapshot")?;
+        Some(Snapshot { index: name.split('-').next()?.parse().ok()?, path })
+    };
+    let files = std::fs::read_dir(plan.snapshot_dir(node)).ok()?.flatten();
+    files.filter_map(|file| snapshot(file.path())).max_by_key(|snapshot| snapshot.index)
+}
+
 pub(crate) fn address(host: usize) -> IpAddr {
     Ipv4Addr::new(10, 0, 0, u8::try_from(host + 1).expect("hosts are few")).into()
 }
@@ -31,14 +52,15 @@ pub(crate) fn endpoint(plan: &Plan, node: usize) -> String {
 }
 
 /// Writes the configuration of a node, as an operator would.
-pub(crate) fn configure(plan: &Plan, node: usize, directory: &Path) -> anyhow::Result<PathBuf> {
+pub(crate) fn configure(plan: &Plan, node: usize) -> anyhow::Result<PathBuf> {
+    let directory = &plan.directory;
     let mut text = format!(
         "cluster_id = \"simulated\"\nnode_id = {}\nregion = \"{}\"\nzone = \"a\"\ndata_dir = \"{}\"\ninsecure = true\n\
          \n[listen]\ngrpc = \"0.0.0.0:{GRPC}\"\npeer = \"0.0.0.0:{PEER}\"\nhttp = \"0.0.0.0:{HTTP}\"\n\
          admin = \"0.0.0.0:{ADMIN}\"\n\n[auth]\noperator_token_sha256 = [\"{}\"]\n\n[raft]\nprofile = \"{}\"\n",
         node + 1,
         plan.region_of(node),
-        directory.join(format!("node-{}", node + 1)).display(),
+        plan.data_dir(node).display(),
         hex::encode(Sha256::digest(TOKEN)),
         plan.profile,
     );
@@ -69,7 +91,7 @@ fn save(directory: &Path, node: usize, text: &str) -> anyhow::Result<PathBuf> {
 }
 
 /// Runs a node until its host crashes. Any other end is an error.
-pub(crate) async fn run(file: PathBuf) -> turmoil::Result {
+pub(crate) async fn run(node: usize, file: PathBuf) -> turmoil::Result {
     let loaded = config::load(Sources { file, environment: Vec::new(), flags: Vec::new() })?;
     let bind = async |port| TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await;
     let listeners = Listeners {
@@ -79,6 +101,11 @@ pub(crate) async fn run(file: PathBuf) -> turmoil::Result {
         admin: bind(ADMIN).await?,
         sdk_grpc: None,
     };
-    server::run(loaded.config, listeners, std::future::pending()).await?;
+    let ended = server::run(loaded.config, listeners, std::future::pending()).await;
+    if disk::crashed_at(node).is_some() {
+        // The host stops after this step.
+        std::future::pending::<()>().await;
+    }
+    ended?;
     Err("the node stopped by itself".into())
 }

@@ -1,10 +1,12 @@
 //! Derives a run's cluster, network and fault schedule from its seed.
 
 use std::ops::Range;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use meridian_chaos::random::Random;
 
+use crate::crashes::scenes::Scene;
 use crate::faults::Fault;
 
 /// The length of the fault phase.
@@ -19,6 +21,10 @@ const REGIONS: [&str; 3] = ["us-east", "eu-west", "ap-south"];
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) seed: u64,
+    /// Takes the place of the random faults.
+    pub(crate) scene: Option<Scene>,
+    /// Holds the nodes' configurations and data.
+    pub(crate) directory: PathBuf,
     /// Each node's region, as an index.
     homes: Vec<usize>,
     /// The number of founders. The other nodes join as voters.
@@ -34,7 +40,7 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    pub(crate) fn draw(seed: u64) -> Self {
+    pub(crate) fn draw(seed: u64, directory: &Path) -> Self {
         let mut random = Random(seed);
         let (homes, founders) = match random.below(4) {
             0 => (vec![0, 1, 2, 0, 1], 3),
@@ -54,7 +60,39 @@ impl Plan {
             faults.push((at, Fault::draw(&mut random, homes.len())));
             at += Duration::from_millis(random.within(100..3_000));
         }
-        Self { seed, homes, founders, profile, latency_ms, faults, heal_at }
+        // Only some runs compact, because snapshots hide from the checks which entry a log held.
+        let mut at = WARM_UP;
+        while seed.is_multiple_of(3) && at < heal_at {
+            faults.push((at, Fault::Compact { nodes: 0..homes.len() }));
+            at += Duration::from_millis(random.within(200..2_000));
+        }
+        faults.sort_by_key(|(at, _)| *at);
+        let directory = directory.to_owned();
+        Self { seed, scene: None, directory, homes, founders, profile, latency_ms, faults, heal_at }
+    }
+
+    /// The last node stays a learner, because the number of voters must be odd.
+    pub(crate) fn for_scene(seed: u64, scene: Scene, directory: &Path) -> Self {
+        let homes = if scene == Scene::Minority { vec![0, 0, 1, 1, 2, 2] } else { vec![0, 1, 2, 0] };
+        Self {
+            seed,
+            scene: Some(scene),
+            directory: directory.to_owned(),
+            founders: homes.len() - 1,
+            homes,
+            profile: "lan",
+            latency_ms: 1..4,
+            faults: Vec::new(),
+            heal_at: Duration::ZERO,
+        }
+    }
+
+    pub(crate) fn data_dir(&self, node: usize) -> PathBuf {
+        self.directory.join(format!("node-{}", node + 1))
+    }
+
+    pub(crate) fn snapshot_dir(&self, node: usize) -> PathBuf {
+        self.data_dir(node).join("group-1/snapshots")
     }
 
     /// The other runs begin their faults in state version 1, which has its own rules for expiry.

@@ -1,27 +1,28 @@
 //! One run: faults under load, then recovery.
 
-use std::panic;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use std::{fmt, panic};
 
 use anyhow::{Context as _, anyhow};
-use meridian::observability::telemetry::with_causes;
+use clap::ValueEnum as _;
 use meridian_chaos::actor::Record as _;
 use meridian_chaos::check;
 use meridian_chaos::recording::{Breakdown, End, Event, Recording};
 use meridian_replication::failpoint;
 use turmoil::Sim;
 
+pub(crate) use self::cluster::Cluster;
 use crate::applications::{self, Workload};
-use crate::faults::Faults;
+use crate::crashes::scenes::Scene;
 use crate::history::History;
-use crate::invariants::Invariants;
 use crate::plan::Plan;
 use crate::trace::Trace;
-use crate::{Args, machine, nodes};
+use crate::{Args, crashes, disk, machine, nodes};
 
+mod cluster;
 mod recovery;
 
 /// Hosts take turns in steps of this length.
@@ -36,6 +37,27 @@ const TCP_SEGMENTS: usize = 65_536;
 /// Set by the panic hook, because a panic in a tokio task ends only that task.
 static PANICKED: AtomicBool = AtomicBool::new(false);
 
+/// What decides a run.
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub(crate) struct Run {
+    /// Determines the cluster, the network, the faults and the workload
+    #[arg(long)]
+    pub(crate) seed: u64,
+
+    /// Lead nodes to the crash points of this scene, instead of drawing faults
+    #[arg(long)]
+    pub(crate) scene: Option<Scene>,
+}
+
+/// The arguments that repeat the run.
+impl fmt::Display for Run {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "--seed {}", self.seed)?;
+        let scene = self.scene.and_then(|scene| scene.to_possible_value());
+        scene.map_or(Ok(()), |scene| write!(f, " --scene {}", scene.get_name()))
+    }
+}
+
 /// Whether all checks passed.
 pub(crate) fn run(args: Args) -> anyhow::Result<bool> {
     if let Some(filter) = &args.log {
@@ -49,23 +71,28 @@ pub(crate) fn run(args: Args) -> anyhow::Result<bool> {
     }));
     // Created before the seed takes over, because parallel runs would otherwise collide and draw again.
     let directory = tempfile::Builder::new().prefix("meridian-sim-").tempdir()?;
-    machine::begin(args.seed);
+    machine::begin(args.run.seed);
+    disk::install();
     // A new thread has no random state from before the seed.
     let run = std::thread::spawn(move || simulate(&args, directory.path()));
     run.join().map_err(|_| anyhow!("the simulation panicked"))?
 }
 
 fn simulate(args: &Args, directory: &Path) -> anyhow::Result<bool> {
-    let plan = Arc::new(Plan::draw(args.seed));
+    let Run { seed, scene } = args.run;
+    let plan = Arc::new(match scene {
+        Some(scene) => Plan::for_scene(seed, scene, directory),
+        None => Plan::draw(seed, directory),
+    });
     let trace = Trace::new(args.trace.as_deref()).context("cannot write the trace")?;
     let history = History::new(Recording::default(), trace);
     let workload = Workload::new(plan.clone(), history.clone());
     failpoint::LOSE_UPTAKE.store(plan.loses_uptake(), Ordering::Relaxed);
     let mut sim = network(&plan);
     for node in 0..plan.nodes() {
-        let file = nodes::configure(&plan, node, directory)?;
+        let file = nodes::configure(&plan, node)?;
         machine::make_host(node, Duration::ZERO);
-        sim.host(nodes::address(node), move || nodes::run(file.clone()));
+        sim.host(nodes::address(node), move || nodes::run(node, file.clone()));
     }
     for region in 0..plan.regions().len() {
         let host = plan.host_of_applications(region);
@@ -74,9 +101,9 @@ fn simulate(args: &Args, directory: &Path) -> anyhow::Result<bool> {
         sim.host(nodes::address(host), move || applications::run(workload.clone(), region));
     }
 
-    let mut invariants = Invariants::default();
-    let broken = run_phases(&mut sim, &plan, &workload, &mut invariants).err();
-    let at_us = u64::try_from(sim.elapsed().as_micros())?;
+    let mut cluster = Cluster::new(sim, plan.clone(), history.clone());
+    let broken = run_phases(&mut cluster, &workload).err();
+    let at_us = u64::try_from(cluster.now().as_micros())?;
     // The directory's random name must not reach the trace.
     let directory = format!("{}/", directory.display());
     let mut broken: Vec<String> =
@@ -98,15 +125,16 @@ fn simulate(args: &Args, directory: &Path) -> anyhow::Result<bool> {
             recording.reads.len(),
             recording.publishes.len(),
             recording.deliveries.len(),
-            invariants.baked_stages()
+            cluster.invariants.baked_stages()
         )
     });
-    let (seed, digest, elapsed) = (args.seed, history.digest(), sim.elapsed().as_secs_f64());
-    println!("seed {seed}: {} nodes, {elapsed:.1} s, {counts}, trace {digest}", plan.nodes());
+    let (digest, elapsed) = (history.digest(), cluster.now().as_secs_f64());
+    let scene_name = scene.map(|scene| format!(" of {scene:?}")).unwrap_or_default();
+    println!("seed {seed}{scene_name}: {} nodes, {elapsed:.1} s, {counts}, trace {digest}", plan.nodes());
     for why in &broken {
         println!("BROKEN {why}");
     }
-    Ok(broken.is_empty())
+    Ok(broken.is_empty() && scene.is_none_or(crashes::report))
 }
 
 fn network(plan: &Plan) -> Sim<'static> {
@@ -122,39 +150,31 @@ fn network(plan: &Plan) -> Sim<'static> {
 }
 
 /// Runs the faults and the recovery. Fails with the first violation.
-fn run_phases(
-    sim: &mut Sim<'_>,
-    plan: &Arc<Plan>,
-    workload: &Workload,
-    invariants: &mut Invariants,
-) -> anyhow::Result<()> {
-    let mut faults = Faults::default();
-    let mut planned = plan.faults.iter().peekable();
-    while sim.elapsed() < plan.heal_at {
-        while let Some((_, fault)) = planned.next_if(|(at, _)| *at <= sim.elapsed()) {
-            workload.history.note(sim.elapsed(), &format!("{fault:?}"));
-            faults.inject(sim, plan, fault);
-        }
-        faults.restart(sim);
-        step(sim, workload, invariants)?;
+fn run_phases(cluster: &mut Cluster<'_>, workload: &Workload) -> anyhow::Result<()> {
+    let plan = &workload.plan;
+    if let Some(scene) = plan.scene {
+        scene.play(cluster)?;
     }
-    faults.end(sim, plan);
+    let mut planned = plan.faults.iter().peekable();
+    while cluster.now() < plan.heal_at {
+        while let Some((_, fault)) = planned.next_if(|(at, _)| *at <= cluster.now()) {
+            cluster.inject(fault)?;
+        }
+        cluster.step()?;
+    }
+    cluster.end_faults();
     workload.heal();
-    workload.history.note(sim.elapsed(), "everything is healed");
-    let recovery = recovery::begin(sim, workload);
+    workload.history.note(cluster.now(), "everything is healed");
+    let deadline = cluster.now() + RECOVERY_TIMEOUT;
+    let recovery = recovery::begin(&mut cluster.sim, workload);
     while let Some(missing) = recovery.get() {
-        if sim.elapsed() > plan.heal_at + RECOVERY_TIMEOUT {
-            let nodes = invariants.last();
+        if cluster.now() > deadline {
+            let nodes = cluster.summary();
             return Err(anyhow!(
                 "{RECOVERY_TIMEOUT:?} after everything was healed there is not yet {missing}; {nodes}"
             ));
         }
-        step(sim, workload, invariants)?;
+        cluster.step()?;
     }
     Ok(())
-}
-
-fn step(sim: &mut Sim<'_>, workload: &Workload, invariants: &mut Invariants) -> anyhow::Result<()> {
-    sim.step().map_err(|error| anyhow!("a host ended: {}", with_causes(&*error)))?;
-    invariants.check(sim.elapsed(), &workload.history)
 }

@@ -8,6 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::Context as _;
 
+use crate::run::Run;
 use crate::trace::Divergence;
 
 /// Regression seeds.
@@ -46,9 +47,8 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<bool> {
     let seeds: Vec<u64> = kept.into_iter().chain(first..first + args.seeds).collect();
     let (failed, done) = (AtomicUsize::new(0), AtomicUsize::new(0));
     in_parallel(&seeds, |seed| {
-        if !passes(&program, *seed, args.times)? {
+        if passed_output(&program, Run { seed: *seed, scene: None }, args.times)?.is_none() {
             failed.fetch_add(1, Ordering::Relaxed);
-            println!("repeat it: just sim --seed {seed}");
         }
         let done = done.fetch_add(1, Ordering::Relaxed) + 1;
         if done.is_multiple_of(PROGRESS_EVERY) {
@@ -65,13 +65,21 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<bool> {
     Ok(failed == 0)
 }
 
-fn passes(program: &Path, seed: u64, times: u64) -> anyhow::Result<bool> {
+/// The command that performs a run in its own process.
+pub(crate) fn command(program: &Path, run: Run) -> Command {
+    let mut command = Command::new(program);
+    command.arg("run").args(run.to_string().split(' ')).stdin(Stdio::null());
+    command
+}
+
+/// The output of a run that passes each time. Otherwise prints the failure, and the command that repeats it.
+pub(crate) fn passed_output(program: &Path, run: Run, times: u64) -> anyhow::Result<Option<String>> {
+    let repeat = format!("repeat it: just sim {run}");
     let mut first = None;
     let traces = tempfile::Builder::new().prefix("meridian-sim-traces-").tempdir()?;
     let [first_trace, trace] = ["first", "later"].map(|name| traces.path().join(name));
     for _ in 0..times {
-        let mut run = Command::new(program);
-        run.args(["run", "--seed", &seed.to_string()]).stdin(Stdio::null());
+        let mut run = command(program, run);
         if times > 1 {
             run.arg("--trace").arg(if first.is_none() { &first_trace } else { &trace });
         }
@@ -83,14 +91,15 @@ fn passes(program: &Path, seed: u64, times: u64) -> anyhow::Result<bool> {
             if let Some(divergence) = Divergence::of([&first_trace, &trace])? {
                 println!("{divergence}\nboth traces are in {}", traces.keep().display());
             }
-            return Ok(false);
+            println!("{repeat}");
+            return Ok(None);
         }
         if !status.success() {
-            print!("{output}{}", String::from_utf8_lossy(&stderr));
-            return Ok(false);
+            println!("{output}{}{repeat}", String::from_utf8_lossy(&stderr));
+            return Ok(None);
         }
     }
-    Ok(true)
+    Ok(first)
 }
 
 /// Processes the pieces with one thread per CPU. Returns the first error.

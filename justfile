@@ -249,6 +249,9 @@ sim *ARGS: (simulate "run" ARGS)
 # Run many seeds and list the ones that violate an invariant.
 sim-soak *ARGS: (simulate "soak" ARGS)
 
+# Crash nodes before and after each rename, sync and truncation.
+sim-crashes *ARGS: (simulate "crashes" ARGS)
+
 # Plants bugs, and fails if the simulation does not notice one.
 sim-mutants *ARGS: (simulate "mutants" ARGS)
 

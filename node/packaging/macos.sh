@@ -24,7 +24,8 @@ while [ $# -gt 0 ]; do
     esac
     shift
 done
-exec zig cc -target aarch64-macos "${arguments[@]}"
+# From macOS 10.15 on, mimalloc includes a header that only Apple's SDK has.
+exec zig cc -target aarch64-macos -DMAC_OS_X_VERSION_MIN_REQUIRED=101400 "${arguments[@]}"
 SCRIPT
 chmod +x "$tools/cc"
 

@@ -166,6 +166,11 @@ impl DataDir {
         let data_dir = DataDir { path: path.to_owned(), identity, _lock: lock };
         let dirs = data_dir.dirs();
         data_dir.require_log()?;
+        if !dirs.log.exists() {
+            // The previous process may have died before it synced the name of the identity file. Directories
+            // that outlive that file in a power cut would make every start refuse this one as foreign.
+            files::sync_dir(path)?;
+        }
         for dir in [&dirs.log, &dirs.snapshots] {
             files::create_dir(dir)?;
         }

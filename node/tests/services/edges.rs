@@ -207,9 +207,7 @@ async fn each_edge_costs_one_stream() {
         assert_eq!(next(reader).await.unwrap().release.unwrap().version, 2);
     }
     drop(readers);
-    for edge in edges {
-        edge.stop().await;
-    }
+    futures::future::join_all(edges.into_iter().map(Edge::stop)).await;
     cluster.stop().await;
 }
 

@@ -185,10 +185,12 @@ impl Report {
         };
         match self.verdict {
             Verdict::Pass => {
-                format!("All {tested} promises were kept, and the run covered its requirements.{untested}")
+                format!(
+                    "All {tested} tested promises were kept, and the run covered its requirements.{untested}"
+                )
             }
             Verdict::Fail => {
-                format!("{} of {tested} promises did not hold.{untested}", count(Status::Broken))
+                format!("{} of {tested} tested promises did not hold.{untested}", count(Status::Broken))
             }
             Verdict::Inconclusive => {
                 "No promise was seen broken, but the run did not cover its requirements. This is not a pass."

@@ -19,7 +19,7 @@ use crate::isolation::{self, Isolation};
 use crate::output::{Output, note};
 use crate::recording::{self, Breakdown, Run};
 use crate::report::{self, Cause, Directory, Unjudged};
-use crate::scenario::{Planned, Scenario};
+use crate::scenario::{Planned, Scenario, with_nested};
 use crate::usage::UsageError;
 use crate::{Verdict, daemon, tool};
 
@@ -146,8 +146,7 @@ async fn prepare_and_isolate(args: &Args, scenario: &Scenario, dir: &Path) -> an
 }
 
 fn needs(plan: &[Planned]) -> BTreeSet<Facility> {
-    let faults = plan.iter().flat_map(|fault| [fault].into_iter().chain(&fault.meanwhile));
-    faults.filter_map(|fault| fault.class.needs()).chain([Facility::Disk]).collect()
+    with_nested(plan).filter_map(|fault| fault.class.needs()).chain([Facility::Disk]).collect()
 }
 
 async fn run_isolated(args: &Args, dir: &Path, files: &Path) -> anyhow::Result<u8> {

@@ -140,6 +140,9 @@ pub(crate) struct ScenarioError {
 
 impl Scenario {
     pub(crate) fn parse(text: &str) -> anyhow::Result<Self> {
+        if let Some(key) = misplaced_key(text) {
+            anyhow::bail!("move `{key}` above `[requires]`, because TOML puts later keys into that table");
+        }
         // The parser's own errors show line and column.
         let mut scenario: Self = toml::from_str(text)?;
         let mut numbers = BTreeMap::<String, u32>::new();
@@ -290,18 +293,31 @@ impl Scenario {
         self.from_previous || self.faults.iter().any(|fault| fault.class.needs_previous())
     }
 
-    /// Returns the file's requirements, plus each planned fault.
+    /// Returns the file's requirements, plus each planned fault. A class that the plan lacks is required once,
+    /// because a run that is too short for it has not tested the scenario.
     pub(crate) fn requirements(&self, plan: &[Planned]) -> Requirements {
         let mut requires = self.requires.clone();
         let mut planned = BTreeMap::<String, u32>::new();
-        for fault in plan.iter().flat_map(|fault| [fault].into_iter().chain(&fault.meanwhile)) {
+        for fault in with_nested(plan) {
             *planned.entry(fault.class.to_string()).or_default() += 1;
         }
-        for (class, count) in planned {
+        for class in with_nested(&self.faults).map(|fault| fault.class.to_string()) {
+            let count = planned.get(&class).copied().unwrap_or(1);
             requires.faults.entry(class).or_insert(count);
         }
         requires
     }
+}
+
+pub(crate) fn with_nested(faults: &[Planned]) -> impl Iterator<Item = &Planned> {
+    faults.iter().flat_map(|fault| [fault].into_iter().chain(&fault.meanwhile))
+}
+
+/// Finds a key that a user has appended to a copied scenario, whose last table is `[requires]`.
+fn misplaced_key(text: &str) -> Option<&'static str> {
+    let table: toml::Table = text.parse().ok()?;
+    let requires = table.get("requires")?;
+    ["settings", "document", "applications"].into_iter().find(|key| requires.get(key).is_some())
 }
 
 fn is_name(name: &str) -> bool {

@@ -270,7 +270,7 @@ fn exit_problem(exit: &ApplicationExit) -> Option<String> {
         return Some(format!("it ended with {how}"));
     }
     Some(format!(
-        "it ended with {how} at {}, before the run: make it run until the file $CHAOS_END_FILE exists",
+        "it ended with {how} at {}, before the run ended: mend what its log shows, or make it run until the file $CHAOS_END_FILE exists",
         seconds(exit.at_us)
     ))
 }

@@ -11,6 +11,9 @@ const LATE_US: u64 = 50_000;
 
 const MAX_LATE_PERCENT: usize = 1;
 
+const TOO_SHORT: &str =
+    "the run ended before the others; give a longer --duration, or lower `requires.faults`";
+
 /// Something that a run must cover to pass.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Requirement {
@@ -90,9 +93,9 @@ fn faults(recording: &Recording) -> Vec<Requirement> {
             return Requirement::new(name, None);
         }
         let whys: Vec<&str> = kind.whys.into_iter().collect();
-        let because = if whys.is_empty() { String::new() } else { format!(": {}", whys.join("; ")) };
+        let because = if whys.is_empty() { TOO_SHORT.to_owned() } else { whys.join("; ") };
         let few = format!(
-            "{} of {wanted} faults of the kind {class} were proved to be there{because}",
+            "{} of {wanted} faults of the kind {class} were proved to be there: {because}",
             kind.installed
         );
         Requirement::new(name, Some(few))

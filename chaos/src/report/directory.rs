@@ -54,7 +54,11 @@ impl Directory {
             anyhow::Ok(Self { path: path.to_owned(), made, found })
         };
         open().with_context(|| {
-            format!("cannot write to {} (name another directory with --report)", path.display())
+            let stale = if Self::has_reports(path) { ", whose reports are of an earlier run" } else { "" };
+            format!(
+                "cannot write to {}{stale} (use sudo, or name another directory with --report)",
+                path.display()
+            )
         })
     }
 

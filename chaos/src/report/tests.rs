@@ -159,7 +159,7 @@ fn record(dir: &Path, defect: Defect) {
 #[test]
 fn report_names_each_defect() {
     for (defect, verdict, reported) in [
-        (Defect::Nothing, Verdict::Pass, "All 15 promises were kept"),
+        (Defect::Nothing, Verdict::Pass, "All 15 tested promises were kept"),
         (Defect::Stale, Verdict::Fail, "Broken: publishes and linearizable reads have one order"),
         (Defect::Forgotten, Verdict::Fail, "Broken: no acknowledged publish is lost, on any node"),
         (Defect::Outage, Verdict::Fail, "Broken: reads are as available as required"),

@@ -25,7 +25,14 @@ impl Scenario {
         if path == Path::new(asked) || path.exists() {
             return Self::read(&path).map_err(UsageError::of);
         }
-        Self::unpack(Shipped::named(asked)?).map_err(UsageError::of)
+        let file = format!("{asked}.toml");
+        match Shipped::named(asked) {
+            Ok(shipped) => Self::unpack(shipped).map_err(UsageError::of),
+            Err(_) if Path::new(&file).exists() => {
+                Err(UsageError(format!("there is no shipped scenario {asked:?}: write {file} for your file")))
+            }
+            Err(error) => Err(error),
+        }
     }
 
     pub(crate) fn name_of(asked: &str) -> String {

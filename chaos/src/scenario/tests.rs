@@ -43,6 +43,23 @@ fn plan_repeats_rounds_and_omits_unfinished_faults() {
 }
 
 #[test]
+fn class_that_does_not_fit_into_the_run_is_required_unless_waived() {
+    let mut scenario = Scenario::parse(VALID).unwrap();
+    let plan = scenario.plan(Duration::from_secs(24));
+    assert_eq!(scenario.requirements(&plan).faults["pause"], 1);
+    scenario.requires.faults.insert("pause".to_owned(), 0);
+    assert_eq!(scenario.requirements(&plan).faults["pause"], 0);
+}
+
+#[test]
+fn key_of_the_scenario_below_requires_is_sent_above_it() {
+    let text =
+        format!("{}\n[requires]\nsettings.limits.streams = 5", VALID.split("[requires]").next().unwrap());
+    let said = format!("{:#}", Scenario::parse(&text).unwrap_err());
+    assert!(said.contains("move `settings` above `[requires]`"), "{said}");
+}
+
+#[test]
 fn links_are_symmetric() {
     let scenario = Scenario::parse(VALID).unwrap();
     assert_eq!(scenario.quality(0, 1), scenario.quality(1, 0));

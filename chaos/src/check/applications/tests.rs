@@ -100,7 +100,7 @@ fn missing_evidence_leaves_the_run_undecided() {
 fn only_a_timely_exit_with_0_is_kept() {
     assert_eq!(exit_problem(&exit(Ending::Code(0), false)), None);
     for (ending, is_early, said) in [
-        (Ending::Code(0), true, "exit code 0 at 9.000 s, before the run: make it"),
+        (Ending::Code(0), true, "exit code 0 at 9.000 s, before the run ended: "),
         (Ending::Code(3), false, "exit code 3"),
         (Ending::Code(127), true, "did not find a program"),
         (Ending::Signal(15), false, "make it exit with 0"),

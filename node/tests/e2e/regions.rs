@@ -31,16 +31,17 @@ fn drain_moves_clients_to_other_regions() {
             reads
         });
         let drained = cluster.meridian(&["drain", "--region", "a", "--timeout", GENEROUS]);
-        assert!(drained.stdout.contains("node 1 drained: safe to stop"), "{drained:#?}");
         over.store(true, Ordering::Relaxed);
+        assert!(drained.stdout.contains("node 1 drained: safe to stop"), "{drained:#?}");
         assert!(reader.join().unwrap() > 0);
     });
 
-    let node = cluster.node("a");
-    assert_eq!((&node["service"], &node["is_leader"]), (&"drained".into(), &false.into()), "{node}");
+    // A busy machine can cause an election. A drained node may win it, and then hands the leadership over.
+    let node = eventually("node 1 is drained and does not lead", SOON, || {
+        Some(cluster.node("a")).filter(|node| node["service"] == "drained" && node["is_leader"] == false)
+    });
     assert_eq!((&node["streams"], &node["role"]), (&0.into(), &"voter".into()), "{node}");
-    // A drained node does not count as a problem.
-    cluster.meridian(&["status", "--check"]).ok();
+    until("a drained node is not a problem", || cluster.meridian(&["status", "--check"]).code == 0);
     let read = cluster.meridian(&["get", "demo/production", "--output", "json"]).json();
     assert_ne!(read["region"], "a");
 

@@ -4,11 +4,16 @@
 //! |---|---|---|
 //! | [`config`] | native fetch and watch | SDKs, proxies |
 //! | [`admin`] | projects, environments, keys, publishing, status | operators |
-//! | [`relay`] | a copy of the state, kept up to date | edges |
-//! | [`raft`] | peer RPC, log entries, stored rows | other nodes, the disk |
+//! | [`admin_v2`] | writes with their options, history, pins, the queue | operators |
 //! | [`statsig`] | Statsig's forward proxy, vendored | unmodified Statsig SDKs |
 //! | [`flagd`] | flagd's source of flags, vendored | unmodified flagd providers, flagd |
 //! | [`formats`] | document formats, versions of stored formats | the disk |
+//!
+//! The types of `config` and `admin` never change. Those of `admin_v2` are `#[non_exhaustive]` and gain fields: begin
+//! with `default()`, and assign fields.
+//!
+//! The messages between nodes and on disk, in `raft` and `relay`, are promised only as bytes: old and new nodes talk, and old
+//! data opens. Their Rust types gain fields in any release.
 
 #![forbid(unsafe_code)]
 
@@ -16,8 +21,11 @@ pub mod codec;
 pub mod formats;
 
 pub use meridian::admin::v1 as admin;
+pub use meridian::admin::v2 as admin_v2;
 pub use meridian::config::v1 as config;
+#[doc(hidden)]
 pub use meridian::raft::v1 as raft;
+#[doc(hidden)]
 pub use meridian::relay::v1 as relay;
 
 /// Includes code that `tests/generated.rs` generates from the `.proto` files.
@@ -38,6 +46,12 @@ mod meridian {
     pub mod admin {
         pub mod v1 {
             generated!("meridian.admin.v1");
+        }
+        pub mod v2 {
+            generated!("meridian.admin.v2");
+
+            /// The revision of this contract, for the field `needs` of a request.
+            pub const REVISION: u32 = 1;
         }
     }
     pub mod raft {

@@ -8,9 +8,10 @@ use std::path::Path;
 use prost::Message as _;
 
 /// The contracts of the product.
-const CONTRACTS: [&str; 8] = [
+const CONTRACTS: [&str; 9] = [
     "meridian/config/v1/config.proto",
     "meridian/admin/v1/admin.proto",
+    "meridian/admin/v2/admin.proto",
     "meridian/raft/v1/command.proto",
     "meridian/raft/v1/row.proto",
     "meridian/raft/v1/peer.proto",
@@ -23,6 +24,9 @@ const CONTRACTS: [&str; 8] = [
 const PRINTED_AS_JSON: [&str; 9] =
     ["Answers", "Certificate", "Drill", "Event", "EventCount", "Placement", "RoundTrip", "SdkKey", "Vitals"];
 
+/// The code of the package whose messages and service may gain fields and methods.
+const GROWING: &str = "meridian.admin.v2.rs";
+
 /// Where the product's code is.
 const PRODUCT: &str = "src/generated";
 
@@ -30,19 +34,31 @@ const PRODUCT: &str = "src/generated";
 fn generate(product: &Path) {
     let descriptors = protox::compile(CONTRACTS, ["."]).unwrap();
     std::fs::write(product.join("descriptors.bin"), descriptors.encode_to_vec()).unwrap();
-    let builder = PRINTED_AS_JSON.iter().fold(tonic_prost_build::configure(), |builder, message| {
+    let builder = PRINTED_AS_JSON.iter().fold(common_settings(), |builder, message| {
         builder.type_attribute(format!(".meridian.admin.v1.{message}"), "#[derive(serde::Serialize)]")
     });
     builder
         .field_attribute(".meridian.admin.v1.Vitals.clock_ms", "#[serde(skip)]")
         .type_attribute(".meridian.admin.v1.Quota", "#[derive(serde::Serialize, serde::Deserialize)]")
         .type_attribute(".meridian.admin.v1.Quota", "#[serde(deny_unknown_fields)]")
-        // Documents and log entries are large: as `Bytes` they are slices of the received buffer.
-        .bytes(".meridian")
-        .codec_path("crate::codec::Prost")
         .out_dir(product)
+        .compile_fds(descriptors.clone())
+        .unwrap();
+
+    // A pass of its own, because default stubs would remove the stream types of the released services.
+    let growing = tempfile::tempdir().unwrap();
+    common_settings()
+        .generate_default_stubs(true)
+        .type_attribute(".meridian.admin.v2", "#[non_exhaustive]")
+        .out_dir(growing.path())
         .compile_fds(descriptors)
         .unwrap();
+    std::fs::copy(growing.path().join(GROWING), product.join(GROWING)).unwrap();
+}
+
+fn common_settings() -> tonic_prost_build::Builder {
+    // Documents and log entries are large: as `Bytes` they are slices of the received buffer.
+    tonic_prost_build::configure().bytes(".meridian").codec_path("crate::codec::Prost")
 }
 
 fn files(directory: &Path) -> BTreeMap<String, Vec<u8>> {

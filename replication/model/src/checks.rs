@@ -3,10 +3,14 @@
 //! All findings are warnings here, and the leader decides which of them refuse. Layout and the order of keys
 //! do not count. Each object and condition is compared once, however many rules share it.
 
+mod payloads;
+
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use serde_json::Value;
+
+pub use payloads::payloads;
 
 use crate::formats::json::Node;
 use crate::formats::path::Quoted;
@@ -25,44 +29,19 @@ pub struct Comparison {
 }
 
 pub fn size(old_bytes: u64, new_bytes: u64, limits: &Limits) -> Option<Finding> {
-    let growth = new_bytes.saturating_sub(old_bytes);
-    let percent = growth * 100 / old_bytes.max(1);
-    (growth >= limits.growth_bytes.max(1) && percent >= limits.growth_percent).then(|| {
+    growth_percent(old_bytes, new_bytes, limits).map(|percent| {
         let text = format!("the document grows by {percent} %, from {old_bytes} to {new_bytes} bytes");
         warning(rule::CHANGE_SIZE, text)
     })
 }
 
 pub fn objects(old: &Index, new: &Index, limits: &Limits) -> Comparison {
-    let conditions = condition_edits(old, new);
-    let (mut kept, mut removed, mut changed, mut blank) = (0, Vec::new(), Vec::new(), Vec::new());
-    for before in old.objects().iter().filter(|object| is_counted(object)) {
-        let Some(after) = new.get(&before.id) else {
-            removed.push(before.id.to_string());
-            continue;
-        };
-        kept += 1;
-        if before.digest == after.digest {
-            continue;
-        }
-        let of_conditions =
-            new.conditions_of(after).into_iter().filter_map(|key| conditions.get(&*key).copied());
-        let edit = of_conditions.fold(Edit::between(old.source(before), new.source(after)), Edit::max);
-        changed.extend((edit >= Edit::Changed).then(|| before.id.to_string()));
-        blank.extend((edit == Edit::Blanked).then(|| before.id.to_string()));
+    let before = old.objects().iter().filter(|object| is_counted(object));
+    let tally = Tally::new(before, |id| new.get(id).is_some(), &edits(old, new));
+    Comparison {
+        findings: tally.findings(limits).chain(references(old, new)).collect(),
+        removed: tally.removed.into_iter().map(str::to_owned).collect(),
     }
-    let (all, blanked) = (kept + removed.len() as u64, "have a field that becomes empty or null");
-    let shares = [
-        (rule::CHANGE_REMOVED, &removed, all, limits.removed_percent, limits.removed_objects, "are gone"),
-        (rule::CHANGE_CHANGED, &changed, kept, limits.changed_percent, limits.changed_objects, "change"),
-        (rule::CHANGE_BLANK, &blank, kept, 0, limits.blank_objects, blanked),
-    ];
-    let findings = shares.into_iter().filter_map(|(rule, ids, of, percent, most, what)| {
-        let count = ids.len() as u64;
-        (count > most && count * 100 > of.saturating_mul(percent))
-            .then(|| warning(rule, format!("{count} of {of} objects {what}: {}", examples(ids))))
-    });
-    Comparison { findings: findings.chain(references(old, new)).collect(), removed }
 }
 
 /// `ids` are the removed objects that SDKs have asked for.
@@ -75,6 +54,74 @@ pub fn in_use(ids: &[String]) -> Option<Finding> {
 
 pub fn unchecked(cause: &TooManyObjects) -> Finding {
     warning(rule::CHANGE_UNCHECKED, format!("the objects are not compared: {cause}"))
+}
+
+/// `None` if the growth is within the limits.
+fn growth_percent(old_bytes: u64, new_bytes: u64, limits: &Limits) -> Option<u64> {
+    let growth = new_bytes.saturating_sub(old_bytes);
+    let percent = growth * 100 / old_bytes.max(1);
+    (growth >= limits.growth_bytes.max(1) && percent >= limits.growth_percent).then_some(percent)
+}
+
+/// What becomes of the objects of a document or of a payload.
+#[derive(Default)]
+struct Tally<'a> {
+    kept: u64,
+    removed: Vec<&'a str>,
+    changed: Vec<&'a str>,
+    blank: Vec<&'a str>,
+}
+
+impl<'a> Tally<'a> {
+    fn new(
+        before: impl Iterator<Item = &'a Object>,
+        is_kept: impl Fn(&str) -> bool,
+        edits: &Edits<'_>,
+    ) -> Self {
+        let mut tally = Self::default();
+        for id in before.map(|object| &*object.id) {
+            if !is_kept(id) {
+                tally.removed.push(id);
+                continue;
+            }
+            let edit = edits.get(id).copied().unwrap_or(Edit::Same);
+            tally.kept += 1;
+            tally.changed.extend((edit >= Edit::Changed).then_some(id));
+            tally.blank.extend((edit == Edit::Blanked).then_some(id));
+        }
+        tally
+    }
+
+    fn findings(&self, limits: &Limits) -> impl Iterator<Item = Finding> {
+        let Self { kept, removed, changed, blank } = self;
+        let all = kept + removed.len() as u64;
+        let blanked = "have a field that becomes empty or null";
+        let shares = [
+            (rule::CHANGE_REMOVED, removed, all, limits.removed_percent, limits.removed_objects, "are gone"),
+            (rule::CHANGE_CHANGED, changed, *kept, limits.changed_percent, limits.changed_objects, "change"),
+            (rule::CHANGE_BLANK, blank, *kept, 0, limits.blank_objects, blanked),
+        ];
+        shares.into_iter().filter_map(|(rule, ids, of, percent, most, what)| {
+            let count = ids.len() as u64;
+            (count > most && count * 100 > of.saturating_mul(percent))
+                .then(|| warning(rule, format!("{count} of {of} objects {what}: {}", examples(ids))))
+        })
+    }
+}
+
+/// By id, for the objects that both documents have with different digests.
+type Edits<'a> = HashMap<&'a str, Edit>;
+
+fn edits<'a>(old: &'a Index, new: &Index) -> Edits<'a> {
+    let conditions = condition_edits(old, new);
+    let edits = old.objects().iter().filter(|object| is_counted(object)).filter_map(|before| {
+        let after = new.get(&before.id).filter(|after| after.digest != before.digest)?;
+        let of_conditions =
+            new.conditions_of(after).into_iter().filter_map(|key| conditions.get(&*key).copied());
+        let edit = of_conditions.fold(Edit::between(old.source(before), new.source(after)), Edit::max);
+        Some((&*before.id, edit))
+    });
+    edits.collect()
 }
 
 fn references(old: &Index, new: &Index) -> Option<Finding> {
@@ -147,8 +194,9 @@ fn condition_edits<'a>(old: &'a Index, new: &'a Index) -> BTreeMap<Cow<'a, str>,
         .collect()
 }
 
-fn examples(ids: &[String]) -> String {
-    let shown = Vec::from_iter(ids.iter().take(MAX_EXAMPLES).map(|id| Quoted(id).to_string())).join(", ");
+fn examples(ids: &[impl AsRef<str>]) -> String {
+    let shown =
+        Vec::from_iter(ids.iter().take(MAX_EXAMPLES).map(|id| Quoted(id.as_ref()).to_string())).join(", ");
     match ids.len().saturating_sub(MAX_EXAMPLES) {
         0 => shown,
         more => format!("{shown} and {more} more"),

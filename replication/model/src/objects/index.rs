@@ -197,6 +197,11 @@ impl Index {
             .collect()
     }
 
+    /// The text of an entry of `condition_map`.
+    pub(crate) fn condition(&self, key: &str) -> Option<&str> {
+        Some(self.slice(&self.conditions.get(key)?.span))
+    }
+
     /// The items of the lists of conditions in an object's text, in its order.
     pub(super) fn condition_places<'t>(&self, of_type: Type, json: &'t str) -> Vec<Node<'t>> {
         let members = if self.format == Format::Statsig { Node::of(json).members() } else { Vec::new() };

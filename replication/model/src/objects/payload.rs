@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 pub use review::{empty_targets, may_name_targets, pulled_in, reached};
 
 use super::text::{Layout, rewrite};
-use super::{Index, REST, Type};
+use super::{Index, Object, REST, Type};
 use crate::credential::Targets;
 use crate::document::Format;
 use crate::formats::json::Node;
@@ -19,14 +19,19 @@ use crate::formats::json::Node;
 /// The objects of a payload.
 pub struct Selection<'a> {
     index: &'a Index,
-    targets: &'a Targets,
+    targets: &'a [String],
     /// Includes [`REST`], and the ends of references that lead to nothing.
     ids: BTreeSet<&'a str>,
 }
 
 impl<'a> Selection<'a> {
     pub fn new(index: &'a Index, targets: &'a Targets) -> Self {
-        let members = targets.names().iter().flat_map(|name| members(index, name));
+        Self::of_names(index, targets.names())
+    }
+
+    /// Without a name, it selects what every payload has.
+    pub(crate) fn of_names(index: &'a Index, targets: &'a [String]) -> Self {
+        let members = targets.iter().flat_map(|name| members(index, name));
         let mut unvisited: Vec<&str> = members.chain([REST]).collect();
         let mut ids = BTreeSet::new();
         while let Some(id) = unvisited.pop() {
@@ -63,6 +68,11 @@ impl<'a> Selection<'a> {
         let lists =
             ends.filter_map(|found| Type::split(&found.to)).filter(|(of_type, _)| *of_type == Type::List);
         lists.map(|(_, name)| name.to_owned()).collect()
+    }
+
+    /// Its objects but `rest`, sorted by id.
+    pub(crate) fn objects(&self) -> impl Iterator<Item = &'a Object> {
+        self.ids.iter().filter(|id| **id != REST).filter_map(|id| self.index.get(id))
     }
 
     fn has(&self, of_type: Type, name: &str) -> bool {

@@ -56,6 +56,11 @@ fn canonical_at(node: Node<'_>, depth: usize) -> String {
     }
 }
 
+/// The length of JSON without whitespace.
+pub(crate) fn compact_bytes(json: &str) -> usize {
+    Layout::default().write(json).len()
+}
+
 pub(crate) fn quoted(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }

@@ -57,9 +57,9 @@ pub(super) fn payload<'a>(selection: &Selection<'_>, root: Node<'a>) -> String {
             OVERRIDE_RULES => filter(part, |name, _| override_rules.contains(name)),
             "experiment_to_layer" => filter(part, |name, _| selection.has(Type::Config, name)),
             "id_lists" => filter(part, |name, _| id_lists.contains(name)),
-            "sdk_keys_to_app_ids" | "hashed_sdk_keys_to_app_ids" => {
-                filter(part, |_, app| app.string().is_some_and(|app| targets.contains(&app)))
-            }
+            "sdk_keys_to_app_ids" | "hashed_sdk_keys_to_app_ids" => filter(part, |_, app| {
+                app.string().is_some_and(|app| targets.iter().any(|target| *target == app))
+            }),
             "hashed_sdk_keys_to_entities" => keep_listed(part, &names),
             "session_replay_info" => map_values(part, |key, value| match key {
                 "session_recording_exposure_triggers" => by_name(value),
@@ -68,7 +68,7 @@ pub(super) fn payload<'a>(selection: &Selection<'_>, root: Node<'a>) -> String {
             _ => filtered.remove(key).unwrap_or_else(|| part.text().to_owned()),
         }))
     };
-    match targets.names() {
+    match targets {
         [target] => rewrite(root, select, &[("app_id".to_owned(), quoted(target))]),
         _ => rewrite(root, select, &[]),
     }

@@ -3,7 +3,7 @@
 //! SDKs fail silently: a Statsig SDK drops a whole project for one malformed condition, and a flagd provider
 //! wipes its flags on `{}`. Such documents are refused here, with findings that give place and reason.
 //! A mistake that affects only one rule is a warning, so that it cannot block an urgent change of another flag.
-//! Unknown keys are accepted wherever SDKs ignore them, because a later version of the format may add them.
+//! An unknown key that SDKs ignore is a warning too, because a later version of the format may add it.
 //!
 //! A check is pure and never panics. Its time and memory grow in proportion to the document's length. A large
 //! project takes a core for a noticeable time, so call it where blocking is allowed.
@@ -16,6 +16,7 @@ pub(crate) mod json;
 mod not_json;
 pub(crate) mod path;
 mod shape;
+pub(crate) mod slips;
 pub(crate) mod statsig;
 
 use std::fmt;
@@ -79,7 +80,7 @@ pub(crate) fn check_parts(
         findings.error(rule::DOCUMENT_TOO_LARGE, &Path::Root, text);
     } else if let Some(root) = json::parse(document, &mut findings) {
         match format {
-            Format::Json => {}
+            Format::Json => slips::check_switches(root, &mut findings),
             _ if let Some(kind) = other_format(format, root) => {
                 findings.error(rule::DOCUMENT_OTHER_FORMAT, &Path::Root, format_args!("this is {kind}"));
             }
@@ -138,9 +139,11 @@ pub mod rule {
         HISTORY_GAP = "history/gap";
         JSON_DUPLICATE_KEY = "json/duplicate-key";
         JSON_INVALID = "json/invalid";
+        JSON_NOT_A_SWITCH = "json/not-a-switch";
         JSON_NOT_UTF8 = "json/not-utf8";
         OBJECTS_CONFLICT = "objects/conflict";
         OBJECTS_DANGLING = "objects/dangling";
+        OBJECTS_LOOKALIKE = "objects/lookalike";
         OBJECTS_OPENS = "objects/opens";
         ROLLOUT_NO_POLICY = "rollout/no-policy";
         ROLLOUT_SCHEDULE = "rollout/schedule";
@@ -151,10 +154,12 @@ pub mod rule {
         STATSIG_OUT_OF_RANGE = "statsig/out-of-range";
         STATSIG_UNKNOWN_CONDITION = "statsig/unknown-condition";
         STATSIG_UNKNOWN_ID_LIST = "statsig/unknown-id-list";
+        STATSIG_UNKNOWN_KEY = "statsig/unknown-key";
         STATSIG_UNKNOWN_VALUE = "statsig/unknown-value";
         STATSIG_WRONG_TYPE = "statsig/wrong-type";
         TARGET_EMPTY = "target/empty";
         TARGET_PULLED_IN = "target/pulled-in";
+        TARGET_UNCLEAR = "target/unclear";
     }
 }
 

@@ -7,14 +7,16 @@
 mod evaluators;
 pub(crate) mod expression;
 mod logic;
+pub(crate) mod target;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use super::json::{Kind, Node};
+use super::json::{Kind, Members, Node, find};
 use super::path::{Path, Quoted};
-use super::shape::{Field, OBJECT, Rules, SCALAR, STRING, Shape, optional, required};
-use super::{Findings, rule};
+use super::shape::{ANY, Field, OBJECT, Rules, SCALAR, STRING, Shape, optional, required};
+use super::{Findings, rule, slips};
+use crate::document::Format;
 use evaluators::Evaluators;
 use expression::Expression;
 
@@ -25,6 +27,8 @@ const RULES: Rules = Rules {
     wrong_type: rule::FLAGD_WRONG_TYPE,
     out_of_range: rule::FLAGD_OUT_OF_RANGE,
     unknown_value: rule::FLAGD_UNKNOWN_VALUE,
+    unknown_key: rule::FLAGD_UNKNOWN_KEY,
+    readers: "providers",
 };
 
 static FLAG_SET: [Field; 3] = [
@@ -33,12 +37,18 @@ static FLAG_SET: [Field; 3] = [
     optional("metadata", Shape::Map(&SCALAR)),
 ];
 
-static FLAG: [Field; 5] = [
-    required("state", Shape::OneOf(&["ENABLED", "DISABLED"])),
+const STATES: [&str; 2] = ["ENABLED", "DISABLED"];
+
+static FLAG: [Field; 9] = [
+    required("state", Shape::OneOf(&STATES)),
     required("variants", Shape::Map(&VARIANT)),
     optional("defaultVariant", STRING),
     optional("targeting", OBJECT),
     optional("metadata", Shape::Map(&SCALAR)),
+    optional("description", ANY),
+    optional("key", ANY),
+    optional("selector", ANY),
+    optional("source", ANY),
 ];
 
 /// What a flag has besides when `flags` is a list.
@@ -47,32 +57,42 @@ static LISTED_FLAG: [Field; 1] = [required("key", STRING)];
 /// Null is not a value of any type that an application can request.
 const VARIANT: Shape = Shape::Of(&[Kind::Bool, Kind::Number, Kind::String, Kind::Array, Kind::Object]);
 
-/// Any other member of a flag may be a misspelling of these.
-const FLAG_MEMBERS: [&str; 9] = [
-    "state",
-    "variants",
-    "defaultVariant",
-    "targeting",
-    "metadata",
-    "source",
-    "selector",
-    "key",
-    "description",
-];
+/// The members of a flag that make no sense at the top level.
+pub(super) const FLAG_PARTS: [&str; 4] = ["state", "variants", "defaultVariant", "targeting"];
+
+pub(super) fn top_level_names() -> Vec<&'static str> {
+    FLAG_SET.iter().map(|field| field.name).collect()
+}
+
+/// Whether these are the members of a flag, valid or not.
+pub(super) fn is_flag(members: &Members<'_>) -> bool {
+    members.iter().any(|(key, value)| match &**key {
+        "variants" | "defaultVariant" => true,
+        "state" => value.string().is_some_and(|state| STATES.iter().any(|it| state.eq_ignore_ascii_case(it))),
+        _ => false,
+    })
+}
+
+/// Whether a member of a flag is another flag, which is indented too far.
+pub(crate) fn is_nested_flag(key: &str, value: Node<'_>) -> bool {
+    FLAG.iter().all(|field| field.name != key) && slips::holds_objects(Format::Flagd, value)
+}
 
 pub(super) fn check(root: Node<'_>, findings: &mut Findings) {
-    RULES.check(&Shape::Record(&FLAG_SET), root, &Path::Root, findings);
-    if root.member("metadata").is_some_and(|metadata| metadata.kind() == Kind::Null) {
+    RULES.check(&Shape::Open(&FLAG_SET), root, &Path::Root, findings);
+    let members = root.members();
+    slips::check_strays(Format::Flagd, &RULES, &members, findings);
+    if find(&members, "metadata").is_some_and(|metadata| metadata.kind() == Kind::Null) {
         let text = format_args!("must be an object, is null: leave it out");
         findings.error(RULES.wrong_type, &Path::Root.key("metadata"), text);
     }
-    check_metadata(root, &Path::Root, findings);
+    check_metadata(&members, &Path::Root, findings);
     let mut evaluators = Evaluators::of(root);
     for (name, (rule, _)) in findings.until_cancelled(&evaluators.by_name) {
         logic::check(rule, &Path::Root.key("$evaluators").key(name), &evaluators, findings);
     }
 
-    let Some(flags) = root.member(FLAGS) else { return };
+    let Some(flags) = find(&members, FLAGS) else { return };
     let path = &Path::Root.key(FLAGS);
     if flags.is_empty() {
         findings.warning(
@@ -102,7 +122,7 @@ fn check_list(flags: Node<'_>, path: &Path<'_>, evaluators: &mut Evaluators<'_>,
         let path = &path.index(index);
         check_flag(flag, path, evaluators, findings);
         if flag.kind() == Kind::Object {
-            RULES.check(&Shape::Record(&LISTED_FLAG), flag, path, findings);
+            RULES.check(&Shape::Open(&LISTED_FLAG), flag, path, findings);
         }
         let Some(key) = flag.member("key").and_then(Node::string) else { continue };
         check_name(&key, &path.key("key"), findings);
@@ -116,11 +136,7 @@ fn check_list(flags: Node<'_>, path: &Path<'_>, evaluators: &mut Evaluators<'_>,
 
 fn check_flag(flag: Node<'_>, path: &Path<'_>, evaluators: &mut Evaluators<'_>, findings: &mut Findings) {
     RULES.check(&Shape::Record(&FLAG), flag, path, findings);
-    for (member, _) in flag.members().iter().filter(|(member, _)| !FLAG_MEMBERS.contains(&&**member)) {
-        let text = format_args!("{} is not a member of a flag: providers do not get it", Quoted(member));
-        findings.warning(rule::FLAGD_UNKNOWN_KEY, &path.key(member), text);
-    }
-    check_metadata(flag, path, findings);
+    check_metadata(&flag.members(), path, findings);
     let variants = check_variants(flag, path, findings);
     if let Some(targeting) = flag.member("targeting").map(Expression::of) {
         let path = &path.key("targeting");
@@ -139,8 +155,9 @@ fn check_name(name: &str, path: &Path<'_>, findings: &mut Findings) {
     }
 }
 
-fn check_metadata(of: Node<'_>, path: &Path<'_>, findings: &mut Findings) {
-    if of.member("metadata").is_some_and(|metadata| metadata.member("").is_some()) {
+fn check_metadata(of: &Members<'_>, path: &Path<'_>, findings: &mut Findings) {
+    target::check(of, path, findings);
+    if find(of, "metadata").is_some_and(|metadata| metadata.member("").is_some()) {
         let text = format_args!("a key of metadata is empty: the whole set is rejected for it");
         findings.error(rule::FLAGD_EMPTY_KEY, &path.key("metadata").key(""), text);
     }

@@ -175,7 +175,7 @@ impl<'a> Node<'a> {
 
     /// The members of an object, in document order. Empty for other types.
     pub(crate) fn members(self) -> Vec<(Cow<'a, str>, Self)> {
-        self.read::<Members<'a>>(Kind::Object).map_or_else(Vec::new, |Members(members)| members)
+        self.read::<InOrder<'a>>(Kind::Object).map_or_else(Vec::new, |InOrder(members)| members)
     }
 
     /// The member of an object with this key.
@@ -211,33 +211,36 @@ impl<'a> Node<'a> {
     }
 }
 
-/// The member with this key, among those that [`Node::members`] has read.
-pub(crate) fn find<'a>(members: &[(Cow<'a, str>, Node<'a>)], key: &str) -> Option<Node<'a>> {
+/// What [`Node::members`] has read.
+pub(crate) type Members<'a> = [(Cow<'a, str>, Node<'a>)];
+
+/// The member with this key.
+pub(crate) fn find<'a>(members: &Members<'a>, key: &str) -> Option<Node<'a>> {
     members.iter().find(|(name, _)| name == key).map(|(_, node)| *node)
 }
 
-struct Members<'a>(Vec<(Cow<'a, str>, Node<'a>)>);
+struct InOrder<'a>(Vec<(Cow<'a, str>, Node<'a>)>);
 
-impl<'de: 'a, 'a> Deserialize<'de> for Members<'a> {
+impl<'de: 'a, 'a> Deserialize<'de> for InOrder<'a> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct InOrder;
+        struct Reader;
 
-        impl<'de> Visitor<'de> for InOrder {
-            type Value = Members<'de>;
+        impl<'de> Visitor<'de> for Reader {
+            type Value = InOrder<'de>;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("an object")
             }
 
-            fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<Members<'de>, A::Error> {
+            fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<InOrder<'de>, A::Error> {
                 let mut members = Vec::new();
                 while let Some((Key(key), value)) = object.next_entry::<Key<'de>, &'de RawValue>()? {
                     members.push((key, Node(value.get())));
                 }
-                Ok(Members(members))
+                Ok(InOrder(members))
             }
         }
 
-        deserializer.deserialize_map(InOrder)
+        deserializer.deserialize_map(Reader)
     }
 }

@@ -3,8 +3,9 @@
 use std::fmt;
 
 use super::Findings;
-use super::json::{Kind, Node};
+use super::json::{Kind, Members, Node};
 use super::path::{Path, Quoted};
+use super::slips::{meant, resembles};
 
 /// The schema of a value.
 #[derive(Clone, Copy)]
@@ -25,8 +26,10 @@ pub(super) enum Shape {
     List(&'static Shape),
     /// An object with any keys and such values.
     Map(&'static Shape),
-    /// An object with these members, and any others.
+    /// An object with these members. Any other gets a warning.
     Record(&'static [Field]),
+    /// An object with these members, and any others.
+    Open(&'static [Field]),
     /// An object whose member of this name says which other members it has.
     Tagged(&'static str, &'static [Form]),
 }
@@ -56,7 +59,7 @@ pub(super) const I64: Shape = Shape::Integer(i64::MIN as i128, i64::MAX as i128)
 /// A member of a record. An optional one may be null, which is the same as absent.
 #[derive(Clone, Copy)]
 pub(super) struct Field {
-    name: &'static str,
+    pub(super) name: &'static str,
     required: bool,
     shape: Shape,
 }
@@ -75,6 +78,9 @@ pub(super) struct Rules {
     pub(super) wrong_type: &'static str,
     pub(super) out_of_range: &'static str,
     pub(super) unknown_value: &'static str,
+    pub(super) unknown_key: &'static str,
+    /// The programs that read the format, in the plural.
+    pub(super) readers: &'static str,
 }
 
 impl Rules {
@@ -113,8 +119,9 @@ impl Rules {
             }
             Shape::Known(names) => {
                 if let Some(text) = node.string().filter(|text| !names.contains(&&**text)) {
+                    let advice = advice(&text, names.iter().copied());
                     let text = format_args!(
-                        "{} is unknown here: an SDK that does not know it either gives up on every spec that uses it",
+                        "{} is unknown, and an SDK that does not know it gives up on every spec that uses it{advice}",
                         Quoted(&text)
                     );
                     findings.warning(self.unknown_value, path, text);
@@ -130,11 +137,21 @@ impl Rules {
                     self.check(shape, value, &path.key(&key), findings);
                 }
             }
-            Shape::Record(fields) => self.check_fields(fields, node, path, findings),
+            Shape::Record(fields) => {
+                let members = node.members();
+                self.check_fields(fields, &members, path, findings);
+                self.check_others(fields, &members, path, findings);
+            }
+            Shape::Open(fields) => self.check_fields(fields, &node.members(), path, findings),
             Shape::Tagged(tag, forms) => {
                 let found = node.member(tag).and_then(Node::string);
                 match forms.iter().find(|form| found.as_deref() == Some(form.0)) {
-                    Some(Form(_, fields)) => self.check_fields(fields, node, path, findings),
+                    Some(Form(_, fields)) => {
+                        let mut members = node.members();
+                        members.retain(|(key, _)| key != tag);
+                        self.check_fields(fields, &members, path, findings);
+                        self.check_others(fields, &members, path, findings);
+                    }
                     None => {
                         let text = format_args!("must be {}", Choice(forms));
                         findings.error(self.unknown_value, &path.key(tag), text);
@@ -144,8 +161,14 @@ impl Rules {
         }
     }
 
-    fn check_fields(&self, fields: &[Field], node: Node<'_>, path: &Path<'_>, findings: &mut Findings) {
-        let (members, outer) = (node.members(), findings.field);
+    fn check_fields(
+        &self,
+        fields: &[Field],
+        members: &Members<'_>,
+        path: &Path<'_>,
+        findings: &mut Findings,
+    ) {
+        let outer = findings.field;
         for field in fields {
             findings.field = field.name;
             let path = path.key(field.name);
@@ -153,13 +176,36 @@ impl Rules {
                 Some((_, value)) if !field.required && value.kind() == Kind::Null => {}
                 Some((_, value)) => self.check(&field.shape, *value, &path, findings),
                 None if field.required => {
-                    findings.error(self.missing_key, &path, format_args!("required, but missing"));
+                    let misspelt = members.iter().find(|(key, _)| resembles(key, field.name));
+                    let advice =
+                        misspelt.map(|(key, _)| format!(": rename {}", Quoted(key))).unwrap_or_default();
+                    findings.error(self.missing_key, &path, format_args!("required, but missing{advice}"));
                 }
                 None => {}
             }
         }
         findings.field = outer;
     }
+
+    fn check_others(
+        &self,
+        fields: &[Field],
+        members: &Members<'_>,
+        path: &Path<'_>,
+        findings: &mut Findings,
+    ) {
+        let names = || fields.iter().map(|field| field.name);
+        for (key, _) in findings.until_cancelled(members).filter(|(key, _)| names().all(|name| key != name)) {
+            let advice = advice(key, names());
+            let text = format_args!("{} is unknown here, so {} ignore it{advice}", Quoted(key), self.readers);
+            findings.warning(self.unknown_key, &path.key(key), text);
+        }
+    }
+}
+
+/// The end of a message about a name that is not among `names`. Empty if it resembles none.
+fn advice(written: &str, names: impl Iterator<Item = &'static str>) -> String {
+    meant(written, names).map(|name| format!(": write \"{name}\"")).unwrap_or_default()
 }
 
 impl Shape {
@@ -169,7 +215,7 @@ impl Shape {
             Self::Number(..) | Self::Integer(..) => &[Kind::Number],
             Self::OneOf(_) | Self::Known(_) => &[Kind::String],
             Self::List(_) => &[Kind::Array],
-            Self::Map(_) | Self::Record(_) | Self::Tagged(..) => &[Kind::Object],
+            Self::Map(_) | Self::Record(_) | Self::Open(_) | Self::Tagged(..) => &[Kind::Object],
         }
     }
 }

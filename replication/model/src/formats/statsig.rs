@@ -8,24 +8,31 @@ mod conditions;
 pub(crate) mod project;
 mod references;
 
-use super::json::{Kind, Node};
+use super::json::{Kind, Members, Node, find};
 use super::path::Path;
 use super::shape::{
     ANY, BOOL, Field, Form, I64, NUMBER, OBJECT, Rules, STRING, STRINGS, Shape, U32, U64, optional, required,
 };
-use super::{Findings, rule};
+use super::{Findings, rule, slips};
+use crate::document::Format;
 
 /// The members of a project that applications evaluate.
 pub(super) const SPECS: [&str; 3] = ["feature_gates", "dynamic_configs", "layer_configs"];
+
+/// The members of a spec that make no sense at the top level.
+pub(super) const SPEC_PARTS: [&str; 6] =
+    ["defaultValue", "enabled", "idType", "rules", "salt", "targetAppIDs"];
 
 const RULES: Rules = Rules {
     missing_key: rule::STATSIG_MISSING_KEY,
     wrong_type: rule::STATSIG_WRONG_TYPE,
     out_of_range: rule::STATSIG_OUT_OF_RANGE,
     unknown_value: rule::STATSIG_UNKNOWN_VALUE,
+    unknown_key: rule::STATSIG_UNKNOWN_KEY,
+    readers: "SDKs",
 };
 
-static PROJECT: [Field; 22] = [
+static PROJECT: [Field; 23] = [
     required("feature_gates", Shape::Map(&Shape::Record(&GATE))),
     required("dynamic_configs", Shape::Map(&Shape::Record(&CONFIG))),
     required("layer_configs", Shape::Map(&Shape::Record(&CONFIG))),
@@ -39,6 +46,7 @@ static PROJECT: [Field; 22] = [
     optional("diagnostics", Shape::Map(&NUMBER)),
     optional("gcir_config", Shape::Record(&[required("remove_default_value_gates", BOOL)])),
     optional("hashed_sdk_keys_to_app_ids", OBJECT),
+    optional("hashed_sdk_keys_to_entities", ANY),
     optional("id_lists", Shape::Map(&BOOL)),
     optional("override_rules", Shape::Map(&Shape::Record(&OVERRIDE_RULE))),
     optional("overrides", Shape::Map(&Shape::List(&Shape::Record(&OVERRIDE)))),
@@ -50,11 +58,11 @@ static PROJECT: [Field; 22] = [
     optional("session_replay_info", Shape::Record(&SESSION_REPLAY)),
 ];
 
-static GATE: [Field; 16] = spec(BOOL, Shape::List(&Shape::Record(&GATE_RULE)));
-static CONFIG: [Field; 16] = spec(OBJECT, Shape::List(&Shape::Record(&CONFIG_RULE)));
+static GATE: [Field; 19] = spec(BOOL, Shape::List(&Shape::Record(&GATE_RULE)));
+static CONFIG: [Field; 19] = spec(OBJECT, Shape::List(&Shape::Record(&CONFIG_RULE)));
 
 /// A gate, dynamic config, experiment or layer.
-const fn spec(value: Shape, rules: Shape) -> [Field; 16] {
+const fn spec(value: Shape, rules: Shape) -> [Field; 19] {
     [
         required("type", STRING),
         required("salt", STRING),
@@ -69,17 +77,20 @@ const fn spec(value: Shape, rules: Shape) -> [Field; 16] {
         optional("forwardAllExposures", BOOL),
         optional("hasSharedParams", BOOL),
         optional("isActive", BOOL),
+        optional("isDeviceBased", ANY),
+        optional("name", ANY),
+        optional("sessionUpdateMode", ANY),
         optional("targetAppIDs", STRINGS),
         optional("useNewLayerEval", BOOL),
         optional("version", U32),
     ]
 }
 
-static GATE_RULE: [Field; 11] = rule(Shape::Preferably(&[Kind::Bool, Kind::Object]));
-static CONFIG_RULE: [Field; 11] = rule(OBJECT);
-static OVERRIDE_RULE: [Field; 11] = rule(RETURNABLE);
+static GATE_RULE: [Field; 13] = rule(Shape::Preferably(&[Kind::Bool, Kind::Object]));
+static CONFIG_RULE: [Field; 13] = rule(OBJECT);
+static OVERRIDE_RULE: [Field; 13] = rule(RETURNABLE);
 
-const fn rule(value: Shape) -> [Field; 11] {
+const fn rule(value: Shape) -> [Field; 13] {
     [
         required("name", STRING),
         required("id", STRING),
@@ -89,21 +100,24 @@ const fn rule(value: Shape) -> [Field; 11] {
         required("idType", STRING),
         optional("configDelegate", STRING),
         optional("groupName", STRING),
+        optional("isDeviceBased", ANY),
         optional("isExperimentGroup", BOOL),
         optional("salt", STRING),
         optional("samplingRate", U64),
+        optional("sharedControlExperiments", ANY),
     ]
 }
 
 /// The value of a gate or a config.
 const RETURNABLE: Shape = Shape::Of(&[Kind::Bool, Kind::Object]);
 
-static CONDITION: [Field; 7] = [
+static CONDITION: [Field; 8] = [
     required("type", Shape::Known(&CONDITION_TYPES)),
     required("idType", STRING),
     optional("additionalValues", Shape::Map(&STRING)),
     optional("checksum", STRING),
     optional("field", STRING),
+    optional("isDeviceBased", ANY),
     optional("operator", Shape::Known(&OPERATORS)),
     optional("targetValue", ANY),
 ];
@@ -163,11 +177,12 @@ static PARAM_STORE: [Field; 3] = [
 ];
 
 static PARAMETERS: [Form; 5] = [
-    Form("static", &[required("param_type", STRING), required("value", ANY)]),
+    Form("static", &[required("param_type", STRING), optional("name", ANY), required("value", ANY)]),
     Form(
         "gate",
         &[
             required("param_type", STRING),
+            optional("name", ANY),
             required("gate_name", STRING),
             required("pass_value", ANY),
             required("fail_value", ANY),
@@ -175,19 +190,30 @@ static PARAMETERS: [Form; 5] = [
     ),
     Form(
         "dynamic_config",
-        &[required("param_type", STRING), required("config_name", STRING), required("param_name", STRING)],
+        &[
+            required("param_type", STRING),
+            optional("name", ANY),
+            required("config_name", STRING),
+            required("param_name", STRING),
+        ],
     ),
     Form(
         "experiment",
         &[
             required("param_type", STRING),
+            optional("name", ANY),
             required("experiment_name", STRING),
             required("param_name", STRING),
         ],
     ),
     Form(
         "layer",
-        &[required("param_type", STRING), required("layer_name", STRING), required("param_name", STRING)],
+        &[
+            required("param_type", STRING),
+            optional("name", ANY),
+            required("layer_name", STRING),
+            required("param_name", STRING),
+        ],
     ),
 ];
 
@@ -249,9 +275,22 @@ static SESSION_REPLAY: [Field; 6] = [
 static REPLAY_TRIGGER: [Field; 3] =
     [optional("passes_sampling", BOOL), optional("sampling_rate", NUMBER), optional("values", STRINGS)];
 
+pub(super) fn top_level_names() -> Vec<&'static str> {
+    PROJECT.iter().map(|field| field.name).collect()
+}
+
+/// Whether these are the members of a spec or a store, valid or not. One common word such as `enabled` is not
+/// enough.
+pub(super) fn is_spec(members: &Members<'_>) -> bool {
+    let has = |key: &str| find(members, key).is_some();
+    has("targetAppIDs") || SPEC_PARTS.iter().filter(|key| has(key)).count() > 1
+}
+
 pub(super) fn check(root: Node<'_>, findings: &mut Findings) {
-    RULES.check(&Shape::Record(&PROJECT), root, &Path::Root, findings);
-    let project = project::Project::new(&root.members());
+    RULES.check(&Shape::Open(&PROJECT), root, &Path::Root, findings);
+    let members = root.members();
+    slips::check_strays(Format::Statsig, &RULES, &members, findings);
+    let project = project::Project::new(&members);
     references::check(&project, findings);
     conditions::check(&project, findings);
 }

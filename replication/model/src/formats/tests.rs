@@ -10,6 +10,7 @@ use super::*;
 mod documents;
 mod flagd;
 mod references;
+mod slips;
 
 /// A project with one of everything that is checked. Valid, without warnings.
 const PROJECT: &str = r#"{
@@ -201,6 +202,7 @@ fn statsig_rules_report_expected_findings() {
                 "error statsig/missing-key $.param_stores.p.parameters.a.gate_name",
                 "error statsig/missing-key $.param_stores.p.parameters.a.pass_value",
                 "error statsig/missing-key $.param_stores.p.parameters.a.fail_value",
+                "warning statsig/unknown-key $.param_stores.p.parameters.a.value",
             ],
         ),
         ("/param_stores/p/parameters/a/ref_type", "\"x\"", &["error statsig/unknown-value @"]),

@@ -1,6 +1,6 @@
 //! Checks a document whose objects were changed, and tells the effect of each change.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use bytes::Bytes;
 
@@ -11,7 +11,7 @@ use crate::document::Format;
 use crate::formats::json::Node;
 use crate::formats::path::Path;
 use crate::formats::statsig::project::CONDITIONS;
-use crate::formats::{self, Finding, Options, Severity, rule};
+use crate::formats::{self, Finding, Options, Severity, rule, slips};
 
 /// Further objects are only counted, so that the answer stays small.
 const MAX_OPENS: usize = 100;
@@ -49,6 +49,7 @@ pub fn check(
         refuse_dangling(&new.newly_dangling(old).chain(&overrides).collect::<Vec<_>>())?;
         let scope = Scope::new(old, &new, &written);
         warnings = validate(&|path| scope.has(path))?;
+        warnings.extend(lookalikes(old, &new, &written));
     }
     warnings.extend(opens(old, &new, changes));
     Ok((new, warnings))
@@ -123,6 +124,24 @@ fn refuse_dangling(dangling: &[&Reference]) -> Result<(), ObjectError> {
     Err(ObjectError::Referenced { message, findings: findings.collect() })
 }
 
+/// Warns of a new object whose id differs from an existing one only in letter case or punctuation. The operator
+/// may have meant the existing one, which stays as it is.
+fn lookalikes(old: &Index, new: &Index, written: &[&str]) -> Option<Finding> {
+    let added = written.iter().filter(|id| old.get(id).is_none());
+    let added: HashMap<_, _> = added.map(|id| (slips::letters(id), *id)).collect();
+    if added.is_empty() {
+        return None;
+    }
+    let kept = old.objects().iter().filter(|object| !old.differs(new, &object.id));
+    let mut pairs = kept.filter_map(|object| Some((added.get(&slips::letters(&object.id))?, &object.id)));
+    let (added, existing) = pairs.next()?;
+    let mut text = format!("{} is a new object, and {} stays as it is", Shown(added), Shown(existing));
+    if let more @ 1.. = pairs.count() {
+        text += &format!(" ({} such pairs)", more + 1);
+    }
+    Some(Finding::at_root(Severity::Warning, rule::OBJECTS_LOOKALIKE, text))
+}
+
 /// Warns of each object that has the condition "not in this gate" on a gate that now fails for all users.
 fn opens(old: &Index, new: &Index, changes: &[(Id, Change)]) -> Vec<Finding> {
     let closed =
@@ -173,6 +192,7 @@ impl<'a> Scope<'a> {
         let format = self.old.format();
         match *path {
             Path::Root => true,
+            Path::Key(Path::Root, key) if format == Format::Json => self.ids.contains(&*Type::Entry.id(key)),
             Path::Key(Path::Root, key) => !is_rest(format, key) || self.ids.contains(REST),
             Path::Key(Path::Key(Path::Root, CONDITIONS), key) => !self.old.conditions.contains_key(key),
             Path::Key(Path::Key(Path::Root, map), name) if let Some(of_type) = Type::of_map(format, map) => {

@@ -1,7 +1,8 @@
 //! Payloads: the part of a document that a key with targets reads.
 //!
 //! A payload has the objects of its targets, `rest`, and all that these need, in the order of the document. It
-//! has no whitespace, so its bytes do not depend on what it leaves out.
+//! has no whitespace, so its bytes do not depend on what it leaves out. It never has a [`Stray`], because that may
+//! hold the objects of any target.
 
 mod review;
 mod statsig;
@@ -14,7 +15,9 @@ use super::text::{Layout, rewrite};
 use super::{Index, Object, REST, Type};
 use crate::credential::Targets;
 use crate::document::Format;
+use crate::formats::flagd::is_nested_flag;
 use crate::formats::json::Node;
+use crate::formats::slips::Stray;
 
 /// The objects of a payload.
 pub struct Selection<'a> {
@@ -53,8 +56,9 @@ impl<'a> Selection<'a> {
             Format::Flagd => rewrite(
                 root,
                 |key, part| match Type::of_map(Format::Flagd, key) {
+                    Some(Type::Flag) => Some(self.flags(part).into()),
                     Some(of_type) => Some(filter(part, |name, _| self.has(of_type, name)).into()),
-                    None => Some(part.text().into()),
+                    None => Stray::of(Format::Flagd, key, part).is_none().then(|| part.text().into()),
                 },
                 &[],
             ),
@@ -73,6 +77,11 @@ impl<'a> Selection<'a> {
     /// Its objects but `rest`, sorted by id.
     pub(crate) fn objects(&self) -> impl Iterator<Item = &'a Object> {
         self.ids.iter().filter(|id| **id != REST).filter_map(|id| self.index.get(id))
+    }
+
+    fn flags(&self, flags: Node<'_>) -> String {
+        let own_members = |flag| filter(flag, |key, value| !is_nested_flag(key, value)).into();
+        rewrite(flags, |name, flag| self.has(Type::Flag, name).then(|| own_members(flag)), &[])
     }
 
     fn has(&self, of_type: Type, name: &str) -> bool {

@@ -14,7 +14,8 @@ use super::{Connection, Id, Object, REST, Reference, TooManyObjects, Type};
 use crate::bounds::{MAX_OBJECTS, MAX_REFERENCES};
 use crate::document::Format;
 use crate::formats::flagd::expression::Expression;
-use crate::formats::json::{Kind, Node, find};
+use crate::formats::flagd::target::Target;
+use crate::formats::json::{Kind, Members, Node, find};
 use crate::formats::path::Path;
 use crate::formats::statsig::project::{CONDITIONS, Link, OVERRIDE_RULES, Project, Rule};
 use crate::ids::Digest;
@@ -24,8 +25,6 @@ const MAX_KIND_BYTES: usize = 64;
 
 /// All paths together. Real ones have under 100 bytes, but one in a deeply nested rule can have kilobytes.
 const MAX_PATH_BYTES: usize = 32 << 20;
-
-type Members<'a> = [(Cow<'a, str>, Node<'a>)];
 
 /// An entry of Statsig's `condition_map`.
 #[derive(Debug)]
@@ -183,9 +182,10 @@ impl<'a> Scan<'a> {
     }
 
     fn flagd(&mut self, parts: &Members<'a>) -> Result<(), TooManyObjects> {
-        let target =
-            |of: &Members<'a>| Some(Type::Target.id(&find(of, "metadata")?.member("flagSetId")?.string()?));
-        let of_set = target(parts).map(|target| (target, Path::Root));
+        let of_set = match Target::of(parts) {
+            Target::Named(name) => Some((Type::Target.id(&name), Path::Root)),
+            Target::Absent | Target::Unclear(_) => None,
+        };
         for (key, map) in parts {
             let Some(of_type) = Type::of_map(Format::Flagd, key) else { continue };
             let path = Path::Root.key(key);
@@ -203,9 +203,12 @@ impl<'a> Scan<'a> {
                     {
                         Expression::of(*part).references(&path.key(key), &mut uses);
                     }
-                    if let Some((to, owner)) =
-                        target(&members).map(|to| (to, path)).or_else(|| of_set.clone())
-                    {
+                    let target = match Target::of(&members) {
+                        Target::Named(name) => Some((Type::Target.id(&name), path)),
+                        Target::Absent => of_set.clone(),
+                        Target::Unclear(_) => None,
+                    };
+                    if let Some((to, owner)) = target {
                         self.refer(&id, Connection::For, to, &owner.key("metadata").key("flagSetId"));
                     }
                 }

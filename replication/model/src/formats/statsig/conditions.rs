@@ -53,6 +53,12 @@ pub(super) fn check(project: &Project<'_>, findings: &mut Findings) {
         if compares {
             check_target(&operator, target, &path, findings);
         }
+        if of_type == "public" && !target.is_empty() {
+            let text = format_args!(
+                "the type public ignores \"targetValue\", so every user meets this condition: choose a type such as user_field"
+            );
+            findings.warning(rule::STATSIG_UNKNOWN_KEY, &path, text);
+        }
         if of_type == "experiment_group"
             && let Some(experiment) = project.get("dynamic_configs", &field)
         {

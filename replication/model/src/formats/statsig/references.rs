@@ -9,9 +9,11 @@ use super::project::{CONDITIONS, Link, OVERRIDE_RULES, Project, Rule};
 use crate::formats::graph::{Connection, Type};
 use crate::formats::json::{Node, find};
 use crate::formats::path::{Path, Quoted};
+use crate::formats::slips::resembles;
 use crate::formats::{Findings, rule};
 
 const GATES: &str = "feature_gates";
+const HOLDOUT: &str = "holdout";
 
 /// A condition that asks a gate.
 struct GateCondition {
@@ -33,7 +35,7 @@ pub(super) fn check(project: &Project<'_>, findings: &mut Findings) {
     });
     let gates: Vec<_> = project.part(GATES).collect();
     let conditions = gate_conditions(project, &gates, findings);
-    let holdouts: Vec<bool> = gates.iter().map(|(_, gate)| has(*gate, "entity", "holdout")).collect();
+    let holdouts: Vec<bool> = gates.iter().map(|(name, gate)| check_holdout(name, *gate, findings)).collect();
     // Pairs of a gate and a gate that asks it.
     let mut askers = BTreeSet::new();
     for part in SPECS {
@@ -137,7 +139,8 @@ fn check_rule<'a>(
 
 fn check_id_list(condition: Node<'_>, name: &str, path: &Path<'_>, findings: &mut Findings) {
     if !findings.options.id_lists.iter().any(|list| list.as_str() == name) {
-        let users = if has(condition, "operator", "in_segment_list") { "no user" } else { "every user" };
+        let operator = condition.member("operator").and_then(Node::string).unwrap_or_default();
+        let users = if operator == "in_segment_list" { "no user" } else { "every user" };
         let text = format_args!(
             "list {} does not exist: {users} meets this condition until `meridian list add` creates it",
             Quoted(name)
@@ -146,8 +149,17 @@ fn check_id_list(condition: Node<'_>, name: &str, path: &Path<'_>, findings: &mu
     }
 }
 
-fn has(object: Node<'_>, key: &str, text: &str) -> bool {
-    object.member(key).and_then(Node::string).as_deref() == Some(text)
+/// Returns whether the gate is a holdout.
+fn check_holdout(name: &str, gate: Node<'_>, findings: &mut Findings) -> bool {
+    let entity = gate.member("entity").and_then(Node::string).unwrap_or_default();
+    if entity != HOLDOUT && resembles(&entity, HOLDOUT) {
+        let text = format_args!(
+            "{} is unknown, so a disabled spec does not ask this gate: write \"{HOLDOUT}\"",
+            Quoted(&entity)
+        );
+        findings.warning(rule::STATSIG_UNKNOWN_VALUE, &Path::Root.key(GATES).key(name).key("entity"), text);
+    }
+    entity == HOLDOUT
 }
 
 /// The gates that a topological sort leaves over.

@@ -6,6 +6,7 @@ use std::collections::{HashMap, HashSet};
 use super::{Selection, filter};
 use crate::document::Format;
 use crate::formats::json::{Kind, Node, find};
+use crate::formats::slips::{Stray, resembles};
 use crate::formats::statsig::project::{CONDITIONS, OVERRIDE_RULES, Rule};
 use crate::objects::Type;
 use crate::objects::text::{quoted, rewrite};
@@ -62,9 +63,10 @@ pub(super) fn payload<'a>(selection: &Selection<'_>, root: Node<'a>) -> String {
             }),
             "hashed_sdk_keys_to_entities" => keep_listed(part, &names),
             "session_replay_info" => map_values(part, |key, value| match key {
-                "session_recording_exposure_triggers" => by_name(value),
+                _ if resembles(key, "session_recording_exposure_triggers") => by_name(value),
                 _ => value.text().to_owned(),
             }),
+            _ if Stray::of(Format::Statsig, key, part).is_some() => return None,
             _ => filtered.remove(key).unwrap_or_else(|| part.text().to_owned()),
         }))
     };

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use meridian_client::proto::admin::object_change::Change;
 use meridian_client::proto::admin::{ChangeObjectsRequest, ObjectChange};
 use serde::Deserializer as _;
-use serde::de::{MapAccess, Visitor};
+use serde::de::{Error as _, MapAccess, Visitor};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
@@ -43,17 +43,60 @@ pub(super) fn read(path: &str, change: fn(Bytes) -> Change) -> Result<ChangeObje
     let text = text.ok_or_else(|| {
         refused(&format!("holds more than {MAX_FILE_BYTES} bytes"), "change fewer objects at once")
     })?;
-    if text.starts_with(b"\xff\xfe") {
+    if text.starts_with(b"\xff\xfe") || text.starts_with(b"\xfe\xff") {
         return Err(refused("is UTF-16, as `>` writes it in Windows PowerShell", "save it as UTF-8"));
     }
-    let mut reader = serde_json::Deserializer::from_slice(&text);
+    let text = String::from_utf8(text)
+        .map_err(|_| refused("is not UTF-8, perhaps Windows-1252", "save it as UTF-8"))?;
+    let mut reader = serde_json::Deserializer::from_str(&text);
     let request = reader.deserialize_map(Changes(change)).and_then(|request| reader.end().map(|()| request));
     let form = r#"write {"TYPE/NAME": {…}}, as `meridian object get` prints it without --output json"#;
-    let request = request.map_err(|error| refused(&format!("is not a file of objects: {error}"), form))?;
+    let request = request.map_err(|error| match Cause::of(&text, &error) {
+        Some(Cause { problem, hint }) => refused(&problem, hint),
+        None => refused(&format!("is not a file of objects: {error}"), form),
+    })?;
     if request.changes.iter().map(|change| &*change.id).eq(["release", "objects"]) {
         return Err(refused("is the output of `--output json`", form));
     }
     Ok(request)
+}
+
+/// Why a file is not JSON, because the parser reports only where it stopped.
+struct Cause {
+    problem: String,
+    hint: &'static str,
+}
+
+impl Cause {
+    fn of(text: &str, error: &serde_json::Error) -> Option<Self> {
+        let cause = |problem: &str, hint| Some(Self { problem: problem.to_owned(), hint });
+        let first = text.lines().map(str::trim).find(|line| !line.is_empty() && !line.starts_with('#'));
+        let first = first.unwrap_or_default();
+        let word = first.split(' ').next().unwrap_or_default();
+        // The column counts bytes from 1, and points at the byte that the parser refused.
+        let line = text.split('\n').nth(error.line().saturating_sub(1)).unwrap_or_default();
+        let rest = line.get(error.column().saturating_sub(1)..).unwrap_or_default();
+        let begins =
+            |starts: &[&str]| error.is_syntax() && starts.iter().any(|start| rest.starts_with(start));
+        let has = |what: &str| format!("has {what} in line {}", error.line());
+        if text.trim().is_empty() {
+            cause("is empty", "check the command that wrote it")
+        } else if text.lines().any(|line| line.starts_with("<<<<<<<")) {
+            cause("has a merge conflict", "resolve it")
+        } else if word.starts_with("```") {
+            cause("is Markdown", "remove the lines with ```")
+        } else if word == "---" || word.ends_with(':') && !word.starts_with(['{', '[', '/']) {
+            cause("is YAML, or begins with other text", r#"write JSON: {"TYPE/NAME": {…}}"#)
+        } else if begins(&["//", "/*", "#"]) {
+            cause(&has("a comment"), "remove it, because JSON does not allow comments")
+        } else if begins(&["'", "“", "”", "„", "‘", "’"]) {
+            cause(&has("a single or typographic quote"), "write \"")
+        } else if begins(&["True", "False", "None", "TRUE", "FALSE"]) {
+            cause(&has("a word in capitals"), "write true, false or null")
+        } else {
+            None
+        }
+    }
 }
 
 /// Keeps the order of the ids, and an id that is there twice, which the leader refuses.
@@ -68,14 +111,53 @@ impl<'de> Visitor<'de> for Changes {
 
     fn visit_map<A: MapAccess<'de>>(self, mut file: A) -> Result<Self::Value, A::Error> {
         let mut request = ChangeObjectsRequest::default();
+        let mut has_version = false;
         while let Some(id) = file.next_key::<String>()? {
             if id == "version" {
-                request.based_on_version = file.next_value()?;
+                // The later one would hide a conflict of the objects that were read with the earlier one.
+                let version: u64 = file.next_value()?;
+                if std::mem::replace(&mut has_version, true) && version != request.based_on_version {
+                    return Err(A::Error::custom("it has two different versions"));
+                }
+                request.based_on_version = version;
             } else {
                 let json = file.next_value::<&RawValue>()?.get().to_owned();
                 request.changes.push(ObjectChange { id, change: Some(self.0(json.into())) });
             }
         }
         Ok(request)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn file_of_objects_names_why_it_is_refused() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("objects.json");
+        let rows: &[(&[u8], &str)] = &[
+            (b"\n", "is empty"),
+            (b"// off for INC-1\n{}", "a comment in line 1"),
+            (b"# off for INC-1\n{}", "a comment in line 1"),
+            (b"{\r\n\"flag/a\": {\"url\": \"http://b\", // why\r\n\"c\": 1}}", "a comment in line 2"),
+            (b"{\"flag/a\": {\"state\": 1 // why\n}}", "a comment in line 1"),
+            (b"```json\n{}\n```", "is Markdown"),
+            (b"# ours\nflag/a:\n  state: DISABLED", "is YAML"),
+            (b"\"flag/a\":\n  state: DISABLED", "is YAML"),
+            (b"{'flag/a': 1}", "quote in line 1"),
+            (b"{\"entry/a\": {\"enabled\": False}}", "a word in capitals"),
+            (b"{\n<<<<<<< HEAD\n}", "a merge conflict"),
+            (b"{\"entry/Z\xfcrich\": 1}", "is not UTF-8"),
+            (b"{\"version\": \"4\"}", "is not a file of objects: invalid type"),
+            (b"{\"version\": 4, \"flag/a\": 1, \"version\": 9}", "two different versions"),
+        ];
+        for (text, expected) in rows {
+            std::fs::write(&path, text).unwrap();
+            let problem = read(path.to_str().unwrap(), Change::Put).unwrap_err().text();
+            assert!(problem.contains(expected), "{expected}: {problem}");
+        }
     }
 }

@@ -44,6 +44,7 @@ const FILES: &[(&str, &str, &str)] = &[
     ("sign-in.js", SCRIPT, include_str!("console/sign-in.js")),
     ("rollouts.js", SCRIPT, include_str!("console/rollouts.js")),
     ("flags.js", SCRIPT, include_str!("console/flags.js")),
+    ("flags/compare.js", SCRIPT, include_str!("console/flags/compare.js")),
     ("flags/draft.js", SCRIPT, include_str!("console/flags/draft.js")),
     ("flags/environment.js", SCRIPT, include_str!("console/flags/environment.js")),
     ("flags/list.js", SCRIPT, include_str!("console/flags/list.js")),

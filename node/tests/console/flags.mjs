@@ -25,7 +25,7 @@ export async function testFlags(tools) {
       await page.locator("#text").fill((await page.locator("#text").inputValue()).replace(from, to));
     },
   };
-  for (const test of [flagd, edits, staged]) await test(helpers);
+  for (const test of [flagd, edits, killSwitch, staged]) await test(helpers);
   await page.evaluate(() => sessionStorage.clear());
 }
 
@@ -162,7 +162,60 @@ async function edits({ page, meridian, put, step, inspect, press, sees, flip, pu
     await press(way);
   }
   await publish(7);
-  assert.match(await stored("demo/rules", 7), /"enabled":false,"mb":7/);
+  assert.match(await stored("demo/rules", 7), /"enabled":true,"mb":7/);
+}
+
+/** Goes on with the document that `edits` leaves: version 7, in which `entry/limits` is on. */
+async function killSwitch({ page, meridian, step, press, sees, publish, edit, stored }) {
+  step("an edit that is put on top of a kill switch leaves it off");
+  // The test chooses the pins, so that it covers both an older node, which sends none, and a newer one.
+  let pins;
+  const isQuery = (url) => url.pathname.startsWith("/objects/") && url.search && !url.searchParams.has("dry_run");
+  await page.route(isQuery, async (route) => {
+    const response = await route.fetch();
+    await route.fulfill({ response, json: { ...(await response.json()), pins } });
+  });
+  await edit("entry/limits", '"mb": 7', `"mb": 25${"\n".repeat(80)}`);
+  await press("Add to your changes");
+  await page.keyboard.press("Escape");
+  await meridian("flag", "disable", "demo/rules", "limits", "--message", "INC-812 <b>charges twice</b>");
+  await press("Check 1 change");
+  await sees(/The newest version, 8, is by .+: .*INC-812 <b>charges twice<\/b> \(\d+ \w+ \d{4}/);
+  await page.keyboard.press("Escape");
+  const pin = (id, version, text) => ({ id, cause: "off", version, time_ms: Date.now(), text });
+  const text = "on-call switched entry/limits off in version 8: <i>INC-812</i>";
+  pins = [pin("entry/limits", 8, text), pin("entry/x1", 8, "about another object")];
+  await press("Check 1 change");
+  await sees(text);
+  await sees("leaves it switched off");
+  assert.equal(await page.getByText("about another object").count(), 0);
+  const { y, height } = await page.getByRole("button", { name: "Put mine on top" }).boundingBox();
+  assert(y + height < page.viewportSize().height, "the buttons are in view");
+  await press("Put mine on top");
+  await sees("entry/limits: changed");
+  await publish(9);
+  assert.match(await stored("demo/rules", 9), /"enabled":false,"mb":25/);
+
+  step("an object shows its pin, and a check says that an edit switches it on");
+  await edit("entry/limits", /"enabled": false,(\s+"mb")/, '"enabled": true, "Enabled": true,$1');
+  await page.locator("#object").getByText(text).waitFor();
+  await page.unrouteAll({ behavior: "wait" });
+  await press("Add to your changes");
+  await press("Check your changes");
+  await sees("entry/limits goes on");
+  await sees('"Enabled" is not the switch');
+  await publish(10);
+
+  step("an undo on top of a kill switch leaves it off too");
+  await edit("entry/limits", '"mb": 25', '"mb": 30');
+  await press("Add to your changes");
+  await press("Check your changes");
+  await publish(11);
+  await meridian("flag", "disable", "demo/rules", "limits");
+  await press("Undo");
+  await press("Put mine on top");
+  await publish(13);
+  assert.match(await stored("demo/rules", 13), /"enabled":false,"mb":25/);
 }
 
 async function staged({ page, meridian, step, inspect, press, sees, flip, publish, edit }) {

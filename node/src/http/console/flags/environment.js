@@ -22,6 +22,18 @@ export async function query(parameters) {
   return isBehind ? query({ ...parameters, version: own.version }) : answer;
 }
 
+/**
+ * A value that an operator or a guard took away on purpose. Answers of older nodes have no `pins`.
+ * @typedef {{id: string, version: number, time_ms: number, text: string}} Pin
+ */
+
+/**
+ * @param {{pins?: Pin[]}} answer
+ * @param {string} id
+ * @returns {Pin[]}
+ */
+export const pinsOf = ({ pins = [] }, id) => pins.filter((pin) => pin.id === id);
+
 /** Null if the version lacks the object, or is no longer kept. */
 export async function objectAt(id, version) {
   try {

@@ -3,8 +3,9 @@
 import { each, find, make, named, write } from "../dom.js";
 import { escaped, sentence } from "../words.js";
 import { draft, setChange, showSwitch, textWith } from "./draft.js";
-import { addressOf, query, recall, remember } from "./environment.js";
+import { addressOf, pinsOf, query, recall, remember } from "./environment.js";
 import { focusRow, kindName, linkTo } from "./list.js";
+import { pinned } from "./report.js";
 import { isFlagd, withMember } from "./text.js";
 
 /** What a reference means, by its connection. Other connections keep their names. */
@@ -29,6 +30,7 @@ export async function showAddressed() {
   if (id !== addressed()) return;
   shown = answer.error ? null : answer;
   find("object-title").replaceChildren(named(id));
+  find("object-pins").replaceChildren(...pinsOf(answer, id).map(pinned));
   if (shown) {
     showReferences(find("from-it"), shown.from_it, "to");
     showReferences(find("to-it"), shown.to_it, "from");

@@ -1,7 +1,8 @@
 // The contents of the review dialog: the result of a dry run, a refusal, or a conflict.
 
 import { make, named } from "../dom.js";
-import { duration, sentence, several } from "../words.js";
+import { date, duration, person, sentence, several } from "../words.js";
+import { pinsOf } from "./environment.js";
 
 /** Keeps the page responsive after a very large edit. */
 const MAX_DIFF_LINES = 5_000;
@@ -21,17 +22,27 @@ export function timing({ blocks_for_ms, rollout }) {
   return `It goes in stages: ${rollout}. It blocks other changes for at least ${duration(blocks_for_ms)}, until ${until}.`;
 }
 
-export function dryRun(answer, changes) {
+/** @type {(id: string, enabled?: boolean) => HTMLElement} */
+const subject = (id, enabled) => make("b", {}, named(id), enabled === undefined ? "" : ` goes ${enabled ? "on" : "off"}`);
+
+/**
+ * Warnings come first, so that no long list of changes hides them.
+ * @param {object} answer
+ * @param {Map<string, boolean>} flips
+ */
+export function dryRun(answer, flips) {
   const { changed, targets, warnings, diff } = answer;
-  const switched = (id) => ({ true: " goes on", false: " goes off" })[changes.find((change) => change.id === id)?.enabled] ?? "";
   const reached = ({ name, keys }) => [name ? named(name) : "Applications that read all flags", `: ${several(keys, "SDK key")}`];
   return [
-    part("What changes", items(changed, ({ id, effect }) => [make("b", {}, named(id)), `${switched(id)}: ${effect}`])),
     ...(warnings.length > 0 ? [make("div", { class: "notice" }, part("Warnings", findingsOf(warnings)))] : []),
+    part("What changes", items(changed, ({ id, effect }) => [subject(id, flips.get(id)), `: ${effect}`])),
     make("div", { class: "pair" }, part("Who gets it", targets.length > 0 ? items(targets, reached) : "No SDK key reads it."), part("When", make("p", {}, timing(answer)))),
     part("Difference", difference(diff)),
   ];
 }
+
+/** @param {import("./compare.js").Change[]} switches */
+export const switchesUnchecked = (switches) => part("What changes", items(switches, ({ id, enabled }) => [subject(id, enabled)]));
 
 /** Renders a unified diff. Lines keep their `+` or `-`, so that colour is not needed. */
 function difference(diff) {
@@ -50,17 +61,42 @@ export function refusal(text, findings = []) {
   return make("div", { class: "refusal", role: "alert" }, make("p", {}, text), findingsOf(findings));
 }
 
-/** Both texts side by side. Null stands for an object that does not exist. */
-export function conflict(id, version, theirs, mine, isSwitch) {
+/**
+ * Who, why and when.
+ * @param {import("./environment.js").Pin} pin
+ */
+export const pinned = ({ text, time_ms }) => make("p", {}, named(text), ` (${date(time_ms)})`);
+
+/**
+ * The node's answer about the newest version.
+ * @typedef {object} Newest
+ * @property {{version: number, author: string, message: string, time_ms: number}} release
+ * @property {import("./environment.js").Pin[]} [pins]
+ */
+
+/**
+ * The buttons stand above the two texts, which can be longer than the window.
+ * @param {import("./compare.js").Conflict} found
+ * @param {Newest} newest
+ * @param {HTMLElement} ways
+ */
+export function conflict({ change, theirs, mine, keptSwitch }, newest, ways) {
   const side = (title, text, other) => {
     const shared = new Set(other?.split("\n"));
     const lines = (text ?? "deleted").split("\n").map((line) => make(shared.has(line) ? "span" : "mark", {}, line));
     return part(title, make("pre", { class: "diff" }, ...lines));
   };
-  const onTop = isSwitch ? "keeps their change and sets your switch" : "replaces their text with yours";
+  const { version, author, message, time_ms } = newest.release;
+  const pins = pinsOf(newest, change.id).filter((pin) => pin.version > change.version);
+  // The newest release need not be the one that changed this object, so the sentence does not claim it.
+  const release = make("p", {}, `The newest version, ${version}, is by `, named(person(author)), message && ": ", named(message), ` (${date(time_ms)})`);
+  const headline = make("p", {}, make("b", {}, named(change.id)), " has changed since you saw it. Nothing was published.");
+  const kept = keptSwitch === null ? "" : `, and leaves it switched ${keptSwitch ? "on" : "off"} as they did`;
+  const onTop = "enabled" in change ? `keeps their text and switches it ${change.enabled ? "on" : "off"}` : `replaces their text with yours${kept}`;
   return [
-    make("p", { class: "notice", role: "alert" }, make("b", {}, named(id)), " has changed since you saw it. Nothing was published."),
-    make("div", { class: "pair" }, side(`Theirs, version ${version}`, theirs, mine), side("Yours", mine, theirs)),
+    make("div", { class: "notice", role: "alert" }, headline, ...(pins.length > 0 ? pins.map(pinned) : [release])),
     make("p", {}, `“Take theirs” discards your change. “Put mine on top” ${onTop}. You check the result before you publish.`),
+    ways,
+    make("div", { class: "pair" }, side(`Theirs, version ${version}`, theirs, mine), side("Yours", mine, theirs)),
   ];
 }

@@ -4,10 +4,11 @@ import { ask, commit, requestId, token } from "../api.js";
 import { announce, find, make, write } from "../dom.js";
 import { signIn } from "../sign-in.js";
 import { person, sentence } from "../words.js";
-import { draft, setChange, textWith } from "./draft.js";
-import { environment, objectAt, own, project, query, recall, remember, route } from "./environment.js";
+import { firstConflict, flips } from "./compare.js";
+import { draft, setChange } from "./draft.js";
+import { environment, own, project, query, recall, remember, route } from "./environment.js";
 import { load } from "./list.js";
-import { buttons, conflict, dryRun, refusal, timing } from "./report.js";
+import { buttons, conflict, dryRun, refusal, switchesUnchecked, timing } from "./report.js";
 import { requestBody } from "./text.js";
 
 const [dialog, now, reason] = ["review", "now", "reason"].map(find);
@@ -62,16 +63,19 @@ async function check() {
   find("publish").disabled = true;
   reason.required = now.checked || Object.keys(plan.overrides).length > 0;
   try {
-    const base = (await query({ limit: 1 })).release.version;
-    const found = await firstConflict(base);
+    const newest = await query({ limit: 1 });
+    const base = newest.release.version;
+    const found = await firstConflict(plan.changes, base);
     if (turn !== checks) return;
     plan.base = base;
-    if (found) return showConflict(found);
+    if (found) return showConflict(found, newest);
+    const flipped = await flips(plan.changes, base);
+    if (turn !== checks) return;
     const answer = await ask(`${route("objects")}?dry_run`, { body: body("dry run") });
     if (turn !== checks) return;
     if (!answer.release) return finish(answer);
     if (answer.blocks_for_ms > 0) find("now-field").hidden = false;
-    show(dryRun(answer, plan.changes), { hasForm: true, mayPublish: true });
+    show(dryRun(answer, flipped), { hasForm: true, mayPublish: true });
     announce(`Checked. ${timing(answer)}`);
   } catch (error) {
     if (turn !== checks) return;
@@ -80,21 +84,16 @@ async function check() {
     plan.base ??= Math.min(...plan.changes.map(({ version }) => version));
     find("now-field").hidden = false;
     const text = `The check is not possible now: ${error.message}. You can publish your switches without it.`;
-    show([refusal(text), buttons(["Check again", check])], { hasForm: true, mayPublish: true });
+    show([refusal(text), switchesUnchecked(plan.changes), buttons(["Check again", check])], { hasForm: true, mayPublish: true });
   }
 }
 
-async function firstConflict(base) {
-  for (const change of plan.changes.filter(({ version }) => version !== base)) {
-    const { id, version, as_in_version } = change;
-    const [seen, theirs] = await Promise.all([objectAt(id, version), objectAt(id, base)]);
-    if (seen?.text === theirs?.text) continue;
-    const mine = as_in_version ? (await objectAt(id, as_in_version))?.text : textWith(change, seen ?? theirs);
-    if (mine !== theirs?.text) return { change, theirs: theirs?.text, mine };
-  }
-}
-
-function showConflict({ change, theirs, mine }) {
+/**
+ * @param {import("./compare.js").Conflict} found
+ * @param {import("./report.js").Newest} newest
+ */
+function showConflict(found, newest) {
+  const { change, onTop } = found;
   const resolve = (kept) => () => {
     plan.changes = plan.changes.map((other) => (other === change ? kept : other)).filter(Boolean);
     if (!plan.undoes) setChange(change.id, kept);
@@ -102,8 +101,8 @@ function showConflict({ change, theirs, mine }) {
     if (plan.changes.length > 0) check();
     else conclude("Their change stays. Nothing was published.");
   };
-  const ways = buttons(["Take theirs", resolve(null)], ["Put mine on top", resolve({ ...change, version: plan.base })]);
-  show([...conflict(change.id, plan.base, theirs, mine, isSwitch(change)), ways]);
+  const ways = buttons(["Take theirs", resolve(null)], ["Put mine on top", resolve(onTop)]);
+  show(conflict(found, newest, ways));
 }
 
 /** The node's messages name options of commands, so the page words the common refusals itself. */

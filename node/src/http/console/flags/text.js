@@ -21,9 +21,15 @@ export function withSwitch(id, text, enabled) {
   return isFlagd(id) ? withMember(text, "state", enabled ? "ENABLED" : "DISABLED") : withMember(text, "enabled", enabled);
 }
 
-export function switchOf(id, text) {
+/**
+ * @param {string} id
+ * @param {string} [text] Absent for an object that does not exist.
+ * @returns {boolean | null} Null if the object has no switch.
+ */
+export function switchOf(id, text = "null") {
   const object = JSON.parse(text);
-  return isFlagd(id) ? object?.state === "ENABLED" : object?.enabled === true;
+  const [value, on, off] = isFlagd(id) ? [object?.state, "ENABLED", "DISABLED"] : [object?.enabled, true, false];
+  return value === on || (value === off ? false : null);
 }
 
 /** The body of `POST /objects`, with each edited text as it was typed. */

@@ -47,6 +47,7 @@ fn served(bytes: usize, version: u64) -> Served {
         time_ms: version,
         rollback_of: None,
         follows: None,
+        provenance: Default::default(),
     };
     Served::new(Arc::new(release), document)
 }

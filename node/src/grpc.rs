@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use meridian_client::Witness;
 use meridian_proto::admin::admin_service_server::{self, AdminServiceServer};
+use meridian_proto::admin_v2::admin_service_server as admin_v2_server;
 use meridian_proto::relay::relay_service_server::{self, RelayServiceServer};
 use meridian_replication::edge::EdgeReplica;
 use meridian_replication::{Handle, Replica};
@@ -18,9 +19,9 @@ use tonic_health::server::{HealthReporter, HealthService};
 
 use crate::listener::Protocol;
 use crate::reads::access::Access;
-use crate::tls;
+use crate::writes::Writes;
 
-mod admin;
+pub(crate) mod admin;
 mod call;
 mod config;
 mod edge;
@@ -30,8 +31,7 @@ mod lookup;
 mod methods;
 pub mod reason;
 mod response;
-mod shares;
-mod status;
+pub(crate) mod status;
 #[cfg(test)]
 pub(crate) mod testing;
 mod unauthenticated_streams;
@@ -39,7 +39,7 @@ pub(crate) mod watch;
 mod web;
 pub(crate) mod wire;
 
-pub use admin::console;
+pub use admin::Admin;
 pub use call::Calls;
 pub(crate) use call::{CallKind, Caller};
 pub use health::report_health;
@@ -95,9 +95,6 @@ impl Backend {
 /// Fits the largest document, with enough margin to tell a client by how much its document is too large.
 const MAX_UPLOAD_BYTES: usize = 8 << 20;
 
-/// A larger change is a whole publish.
-pub(crate) const MAX_OBJECT_CHANGES: usize = 10_000;
-
 /// Fits a few names and a key. Also applies to calls without a credential.
 const MAX_SDK_REQUEST_BYTES: usize = 16 << 10;
 
@@ -120,23 +117,16 @@ pub const PROTOCOL: Protocol = Protocol {
 };
 
 /// The services besides those of SDKs. The descriptors also hold the peer contract, which this port lacks.
-const OTHER_SERVICES: [&str; 4] = [
+const OTHER_SERVICES: [&str; 5] = [
     admin_service_server::SERVICE_NAME,
+    admin_v2_server::SERVICE_NAME,
     relay_service_server::SERVICE_NAME,
     health_server::SERVICE_NAME,
     "grpc.reflection.v1.ServerReflection",
 ];
 
-impl Services {
-    /// The backend of the console on the admin listener. An edge has none.
-    pub fn console(&self, tls: tls::settings::Settings) -> Option<console::Console> {
-        let handle = self.state.member()?.clone();
-        Some(console::Console::new(handle, self.access.clone(), tls, self.stopping.clone()))
-    }
-}
-
-/// Shares the turns and bounds of admin calls with `console`.
-pub fn service(services: Services, console: Option<&console::Console>) -> anyhow::Result<Calls> {
+/// A member makes an `admin` of its own if it shares none with a console.
+pub fn service(services: Services, admin: Option<Admin>) -> anyhow::Result<Calls> {
     let Services { state, access, health, metrics, foreign, stopping } = services;
     let sdks = sdk_services(&foreign);
     let offered: Vec<_> = sdks.iter().map(|service| service.name).chain(OTHER_SERVICES).collect();
@@ -165,14 +155,20 @@ pub fn service(services: Services, console: Option<&console::Console>) -> anyhow
 
     let routes = match state {
         Backend::Member(handle) => {
-            let admin =
-                console.map_or_else(|| admin::Admin::new(handle, access.clone()), console::Console::admin);
-            let admin = AdminServiceServer::new(admin)
+            let admin = admin.unwrap_or_else(|| Admin::new(Writes::new(handle, access.clone())));
+            let released = AdminServiceServer::new(admin.clone())
                 .max_decoding_message_size(MAX_UPLOAD_BYTES)
                 .max_encoding_message_size(MAX_ADMIN_RESPONSE_BYTES);
-            routes.add_service(InterceptedService::new(bodies.guard(admin), interceptor))
+            let growing = admin_v2_server::AdminServiceServer::new(admin)
+                .max_decoding_message_size(MAX_UPLOAD_BYTES)
+                .max_encoding_message_size(MAX_ADMIN_RESPONSE_BYTES);
+            routes
+                .add_service(InterceptedService::new(bodies.guard(released), interceptor.clone()))
+                .add_service(InterceptedService::new(bodies.guard(growing), interceptor))
         }
-        Backend::Edge(_, followed) => routes.add_service(edge_admin_stub::EdgeAdminStub(followed)),
+        Backend::Edge(_, followed) => routes
+            .add_service(edge_admin_stub::EdgeAdminStub::<1>(followed.clone()))
+            .add_service(edge_admin_stub::EdgeAdminStub::<2>(followed)),
     };
 
     Ok(Calls(Arc::new(call::CallContext {
@@ -199,5 +195,5 @@ pub fn sdk_service(services: Services) -> anyhow::Result<Calls> {
 }
 
 fn sdk_services(foreign: &[SdkService]) -> Vec<SdkService> {
-    [&[config::SERVICE], foreign].concat()
+    [&[config::SERVICE, config::WATCH_SERVICE], foreign].concat()
 }

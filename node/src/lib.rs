@@ -6,13 +6,16 @@
 //! | [`server`] | startup and shutdown of members and edges |
 //! | [`protocols`] | Statsig and flagd, and how to add a document format |
 //! | [`http`] | HTTP routes for configs, events, health and metrics |
+//! | [`console`] | the feed of the console, and the admin calls of its HTTP routes |
 //! | [`grpc`] | the native API, the admin API and the service for edges |
-//! | [`reads`] | access, consistency and streams, for all protocols |
 //! | [`rollout`] | the controller of rollouts, and its guards |
+//! | [`writes`] | the one way by which documents, objects and ID lists change |
+//! | [`reads`] | access, consistency and streams, for all protocols |
 //! | `uptake` | what the clients of this node do with each version |
 //! | [`events`] | SDK events and the activity of projects |
 //! | [`backup`] | scheduled and manual backups |
 //! | [`admission`] | load shedding, quotas and the byte budget |
+//! | `shares` | what each operator and project holds of a bounded resource |
 //! | [`auth`] | SDK keys and operator tokens |
 //! | [`observability`] | metrics, traces, service levels and host status |
 //! | [`listener`] | connections and their limits |
@@ -30,6 +33,7 @@ pub mod auth;
 pub mod backup;
 pub mod commands;
 pub mod config;
+pub mod console;
 mod counters;
 pub mod events;
 pub mod grpc;
@@ -43,8 +47,10 @@ pub mod reads;
 pub mod render;
 pub mod rollout;
 pub mod server;
+mod shares;
 pub mod tls;
 mod uptake;
+pub mod writes;
 
 fn millis(duration: std::time::Duration) -> u64 {
     duration.as_millis().try_into().unwrap_or(u64::MAX)

@@ -9,13 +9,10 @@
 //!
 //! The log checks each step again, so a late or failed controller moves nothing.
 
-use std::collections::BTreeSet;
-
 use meridian_model::EnvironmentRef;
 use meridian_model::rollout::duration_text;
 use meridian_proto::admin::Diagnosis;
 use meridian_proto::raft::UptakeRequest;
-use meridian_proto::raft::uptake_request::Names;
 use meridian_replication::Handle;
 
 use crate::observability::diagnosis::Subject;
@@ -32,13 +29,6 @@ pub use survey::Survey;
 
 /// The threshold of the alert `MeridianRolloutHeld`.
 const LONG_HOLD_MS: u64 = 15 * 60_000;
-
-/// Those of these objects for which Statsig SDKs asked in the last day. Silent nodes are skipped.
-pub async fn names_in_use(handle: &Handle, at: &EnvironmentRef, ids: Vec<String>) -> Vec<String> {
-    let names = vec![Names { environment: at.to_string(), ids }];
-    let survey = Survey::ask(handle, &UptakeRequest { names, ..UptakeRequest::default() }).await;
-    BTreeSet::from_iter(survey.names.into_iter().map(|used| used.id)).into_iter().collect()
-}
 
 /// The rollouts that have been held for long.
 pub(crate) async fn long_holds(handle: &Handle) -> Vec<(EnvironmentRef, Diagnosis)> {

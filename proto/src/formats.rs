@@ -16,8 +16,8 @@ pub const DATA_DIRECTORY: u32 = 1;
 pub const SNAPSHOT: u32 = 1;
 
 /// The meaning of log commands, and the rows that they produce. This is the newest version that the program
-/// knows. A cluster starts at 1, and raises its version when it first uses a newer feature.
-pub const STATE: u32 = 3;
+/// knows. A cluster raises its version with its first project, and when it first uses a newer feature.
+pub const STATE: u32 = 4;
 
 /// The gRPC metadata in which an edge reports its [`STATE`]. Edges of version 1 do not send it.
 pub const STATE_METADATA: &str = "meridian-state-version";

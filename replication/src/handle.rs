@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 use futures::future::BoxFuture;
+use meridian_model::facts::Facts;
 use meridian_model::{Command, Document, Mutation, Outcome, Release, RequestId, wire};
 use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader, RaftError};
 use tokio::sync::Semaphore;
@@ -101,7 +102,20 @@ impl Handle {
         request_id: RequestId,
         actor: String,
         origin: String,
+        mutation: Mutation,
+        timeout: Duration,
+    ) -> Result<Committed, ProposeError> {
+        self.propose_with(request_id, actor, origin, mutation, None, timeout).await
+    }
+
+    /// Like [`Self::propose`]. Only a cluster that has state version 4 may get `facts`.
+    pub async fn propose_with(
+        &self,
+        request_id: RequestId,
+        actor: String,
+        origin: String,
         mut mutation: Mutation,
+        facts: Option<Box<Facts>>,
         timeout: Duration,
     ) -> Result<Committed, ProposeError> {
         let deadline = Instant::now() + timeout;
@@ -109,7 +123,7 @@ impl Handle {
             return Err(ProposeError::Stopping);
         }
         self.check_leader()?;
-        if mutation.state_version() >= 3
+        if mutation.state_version() == 3
             && let Some(view) = Box::pin(self.view_below(3, timeout)).await?
         {
             // Neither an override nor a refused command is worth the way back to the previous release.
@@ -126,7 +140,7 @@ impl Handle {
         }
         ticks::agree_on_time(&self.state.coordinator).await;
         let command =
-            Command { request_id: Some(request_id), actor, origin, time_ms: self.now_ms(), mutation };
+            Command { request_id: Some(request_id), actor, origin, time_ms: self.now_ms(), mutation, facts };
         let step = Step::begin("propose");
         let body = wire::encode_traced(&command, step.as_ref().map(Step::traceparent).unwrap_or_default());
         storable::check(Proposal::Command(&command, &body)).map_err(ProposeError::TooLarge)?;
@@ -154,6 +168,13 @@ impl Handle {
             },
             Ok(Err(error)) => Err(self.refused(error)),
         }
+    }
+
+    /// Raises the state version to the newest one that this node allows. Refuses unless all members and edges know it.
+    pub async fn raise_state_version(&self, timeout: Duration) -> Result<(), ProposeError> {
+        self.check_leader()?;
+        let coordinator = &self.state.coordinator;
+        state_version::require(coordinator, coordinator.max_state_version, Instant::now() + timeout).await
     }
 
     /// The newest view, if its state version is below `version`. A new leader may not have applied a raise yet.

@@ -3,8 +3,10 @@
 //! A committed entry that the log, a message or a snapshot refuses would fail on all members, and again at each
 //! start.
 
+use meridian_model::bounds::MAX_QUEUED_CHANGE_BYTES;
+use meridian_model::command::Amendment;
 use meridian_model::id_list::HASH_BYTES;
-use meridian_model::{Command, Mutation};
+use meridian_model::{Command, Mutation, wire};
 
 use crate::storage::log::MAX_ENTRY_BYTES;
 use crate::storage::snapshot::{MAX_MEMBERSHIP_BYTES, MAX_ROW_BYTES, Meta};
@@ -32,7 +34,10 @@ pub(crate) fn check(proposal: Proposal<'_>) -> Result<(), String> {
     match proposal {
         Proposal::Command(command, encoded) => {
             within("the change", encoded.len(), MAX_COMMAND_BYTES, "split it")?;
-            let fields = encoded.len().saturating_sub(bulk_bytes(&command.mutation));
+            if let Mutation::Amend { amendment: Amendment::Enqueue(change), .. } = &command.mutation {
+                return within("the queued change", change.size_bytes(), MAX_QUEUED_CHANGE_BYTES, "split it");
+            }
+            let fields = encoded.len().saturating_sub(bulk_bytes(command));
             within("the names and texts of the change", fields, MAX_FIELD_BYTES, "shorten or split it")
         }
         Proposal::Membership(membership) => {
@@ -49,14 +54,15 @@ pub(crate) fn membership_bytes(membership: &Membership) -> usize {
 }
 
 /// The part of a command that is stored outside of rows, or spread over many.
-fn bulk_bytes(mutation: &Mutation) -> usize {
-    match mutation {
-        Mutation::Publish { .. } => mutation.documents().map(|document| document.stored.len()).sum(),
+fn bulk_bytes(command: &Command) -> usize {
+    let mutation = &command.mutation;
+    let own_bytes = match mutation {
         Mutation::ChangeIdList { change, .. } => {
             (change.added.iter().len() + change.removed.iter().len()) * HASH_BYTES
         }
-        _ => 0,
-    }
+        _ => mutation.documents().map(|document| document.stored.len()).sum(),
+    };
+    own_bytes + command.facts.as_deref().map_or(0, wire::facts_bytes)
 }
 
 #[cfg(test)]

@@ -75,6 +75,7 @@ fn history() -> Vec<Command> {
         origin: "10.0.0.1:5000".into(),
         time_ms: 1_700_000_000_000 + 60_000 * u64::from(at),
         mutation,
+        facts: None,
     };
     (0..).zip(mutations).map(command).collect()
 }

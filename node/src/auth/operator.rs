@@ -49,6 +49,7 @@ impl Operator {
             projects: Vec::new(),
             created_at_ms: 0,
             expires_at_ms: None,
+            first_token: None,
         };
         Self { token: Arc::new(token), configured: true }
     }
@@ -168,6 +169,7 @@ mod tests {
             projects: projects.iter().map(|name| name.parse().unwrap()).collect(),
             created_at_ms: 1_000,
             expires_at_ms: None,
+            first_token: None,
         })
     }
 

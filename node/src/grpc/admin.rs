@@ -1,9 +1,8 @@
 //! `meridian.admin.v1.AdminService`: the operators' API.
 //!
-//! Handlers validate only the request itself: names, sizes and the document. Checks against the state are
-//! left to the log, because only the log recognizes a retry. An early check would refuse a retried publish as
-//! a conflict with itself, and a lagging node would miss objects that exist. [`review`] is the exception,
-//! and first looks up the request id. Any ready node serves reads from its view.
+//! Handlers validate only the request itself. Checks against the state are left to the log, because only the log
+//! recognizes a retry. An early check would refuse a retried change as a conflict with itself, and a lagging node
+//! would miss objects that exist. Writes are translated for [`crate::writes`]. Any ready node serves reads from its view.
 
 use std::sync::Arc;
 
@@ -15,21 +14,19 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::service::Interceptor;
 use tonic::{Code, Request, Response, Status};
 
-use super::shares::Shares;
 use super::status;
 use crate::auth::{self, Reason};
 use crate::reads::access::Access;
+use crate::writes::Writes;
 
 mod audit;
 mod backup;
 mod bodies;
-mod caller;
+pub(crate) mod caller;
 mod change;
-mod checks;
 mod cluster;
-pub mod console;
 mod drill;
-mod events;
+pub(crate) mod events;
 mod expired;
 mod fleet;
 mod id_lists;
@@ -39,42 +36,34 @@ mod members;
 mod objects;
 mod operators;
 mod outcome;
-mod permission;
+pub(crate) mod permission;
 mod projects;
-mod publish;
-mod publish_options;
 mod quotas;
 mod releases;
-mod review;
 mod rollout;
-mod schedule;
 mod targets;
-mod validation;
+mod v2;
+mod write_headers;
+mod writes;
 
 pub(super) use bodies::Bodies;
+use write_headers::WriteHeaders;
 
-pub(super) struct Admin {
-    shared: Arc<Shared>,
+/// The gRPC port and the console share one, because it holds the bounds. Cheap to clone.
+#[derive(Clone)]
+pub struct Admin {
+    pub(crate) shared: Arc<Shared>,
 }
 
-struct Shared {
+pub(crate) struct Shared {
     handle: Handle,
-    access: Arc<Access>,
-    /// Bounds the validation of large documents, each of which takes a core for tens of milliseconds.
-    checks: Arc<Semaphore>,
-    /// Bounds the validation of dry runs, apart from that of publishes.
-    dry_runs: Arc<Semaphore>,
-    waiting_dry_runs: Shares<meridian_model::KeyId>,
-    turns: objects::Turns,
+    pub(crate) access: Arc<Access>,
+    writes: Writes,
     /// Bounds concurrent backups, which load the disk and the network.
     backups: Arc<Semaphore>,
     /// Bounds event streams, each of which queries every node once a second.
     tails: Arc<Semaphore>,
 }
-
-const MAX_VALIDATIONS: usize = 2;
-
-const MAX_DRY_RUNS: usize = 1;
 
 const MAX_BACKUPS: usize = 2;
 
@@ -89,32 +78,30 @@ fn page_size(limit: u32) -> usize {
 }
 
 /// Takes one of a bounded number of slots, or refuses the call with `reason` and `text`.
-fn acquire(slots: &Arc<Semaphore>, reason: &'static str, text: &str) -> Result<OwnedSemaphorePermit, Status> {
+pub(crate) fn acquire(
+    slots: &Arc<Semaphore>,
+    reason: &'static str,
+    text: &str,
+) -> Result<OwnedSemaphorePermit, Status> {
     slots.clone().try_acquire_owned().map_err(|_| status::because(Code::ResourceExhausted, reason, text))
 }
 
 impl Admin {
-    pub(super) fn new(handle: Handle, access: Arc<Access>) -> Self {
-        let [checks, dry_runs, backups, tails] = [MAX_VALIDATIONS, MAX_DRY_RUNS, MAX_BACKUPS, MAX_TAILS]
-            .map(|most| Arc::new(Semaphore::new(most)));
-        Self {
-            shared: Arc::new(Shared {
-                handle,
-                access,
-                checks,
-                dry_runs,
-                waiting_dry_runs: Shares::new(),
-                turns: Default::default(),
-                backups,
-                tails,
-            }),
-        }
+    pub fn new(writes: Writes) -> Self {
+        let shared = Shared {
+            handle: writes.handle().clone(),
+            access: writes.access().clone(),
+            writes,
+            backups: Arc::new(Semaphore::new(MAX_BACKUPS)),
+            tails: Arc::new(Semaphore::new(MAX_TAILS)),
+        };
+        Self { shared: Arc::new(shared) }
     }
 }
 
 /// Authenticates operators before the body is read, and stores the operator in the request.
 #[derive(Clone)]
-pub(super) struct OperatorsOnly(pub(super) Arc<Access>);
+pub(crate) struct OperatorsOnly(pub(crate) Arc<Access>);
 
 impl OperatorsOnly {
     /// Explains the denial of a token. A lagging node may not have received it yet.
@@ -166,10 +153,26 @@ macro_rules! calls {
             type GetIdListStream = BoxStream<'static, Result<IdListPart, Status>>;
             type BackupStream = BoxStream<'static, Result<BackupPart, Status>>;
 
-            // Its handler builds the response, which has metadata.
-            async fn rollback(&self, request: Request<RollbackRequest>) -> Result<Response<RollbackResponse>, Status> {
+            // These three have options in their metadata.
+            async fn publish(&self, request: Request<PublishRequest>) -> Result<Response<PublishResponse>, Status> {
+                let headers = WriteHeaders::parse(request.metadata())?;
                 let (caller, asked) = self.admit(request).await?;
-                caller.rollback(asked).await
+                caller.publish(asked, headers).await.map(Response::new)
+            }
+
+            async fn rollback(&self, request: Request<RollbackRequest>) -> Result<Response<RollbackResponse>, Status> {
+                let headers = WriteHeaders::parse(request.metadata())?;
+                let (caller, asked) = self.admit(request).await?;
+                caller.rollback(asked, headers).await
+            }
+
+            async fn change_objects(
+                &self,
+                request: Request<ChangeObjectsRequest>,
+            ) -> Result<Response<ChangeObjectsResponse>, Status> {
+                let headers = WriteHeaders::parse(request.metadata())?;
+                let (caller, asked) = self.admit(request).await?;
+                caller.change_objects(asked, headers).await.map(Response::new)
             }
 
             $(async fn $call(&self, request: Request<$request>) -> Result<Response<$response>, Status> {
@@ -209,7 +212,6 @@ calls! {
     reinstate(ReinstateRequest) -> ReinstateResponse: |caller, asked| caller.reinstate(asked).await;
     set_limit(SetLimitRequest) -> SetLimitResponse: |caller, asked| caller.set_limit(asked).await;
     list_limits(ListLimitsRequest) -> ListLimitsResponse: |caller, _| caller.list_limits();
-    publish(PublishRequest) -> PublishResponse: |caller, asked| caller.publish(asked).await;
     list_releases(ListReleasesRequest) -> ListReleasesResponse: |caller, asked| caller.list_releases(&asked);
     get_release(GetReleaseRequest) -> GetReleaseResponse: |caller, asked| caller.get_release(asked).await;
     set_rollout_policy(SetRolloutPolicyRequest) -> SetRolloutPolicyResponse:
@@ -226,8 +228,6 @@ calls! {
         |caller, asked| caller.get_objects(asked).await;
     list_references(ListReferencesRequest) -> ListReferencesResponse:
         |caller, asked| caller.list_references(asked).await;
-    change_objects(ChangeObjectsRequest) -> ChangeObjectsResponse:
-        |caller, asked| caller.change_objects(asked).await;
     change_id_list(ChangeIdListRequest) -> IdListChanged: |caller, asked| caller.change_id_list(asked).await;
     delete_id_list(DeleteIdListRequest) -> IdListChanged: |caller, asked| caller.delete_id_list(asked).await;
     list_id_lists(ListIdListsRequest) -> ListIdListsResponse:

@@ -319,7 +319,12 @@ impl Caller<'_> {
                 Credential::Operator(operator) => {
                     let environment = lookup::environment_name(project, environment)?;
                     let holder = operator.reads(&environment).map_err(DeniedError::Permission)?;
-                    lookup::environment(&self.access.replica.catalog().view().directory, &environment)
+                    self.access
+                        .replica
+                        .catalog()
+                        .view()
+                        .directory
+                        .find_environment(&environment)
                         .map_err(|unknown| status::refusal(&unknown))?;
                     return Ok(Reader { environment, holder });
                 }

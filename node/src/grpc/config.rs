@@ -8,7 +8,7 @@ use bytes::Bytes;
 use meridian_model::Version;
 use meridian_proto::config::{
     Format, GetConfigRequest, GetConfigResponse, Release, ReportConfigRequest, ReportConfigResponse,
-    WatchConfigRequest, WatchConfigUpdate, config_service_server,
+    WatchConfigRequest, WatchConfigUpdate, config_service_server, watch_service_server,
 };
 use meridian_replication::failpoint::planted;
 use meridian_replication::reads::catalog::Served;
@@ -34,6 +34,13 @@ pub(super) const SERVICE: SdkService = SdkService {
         ("WatchConfig", Handler::Stream(|caller, body| Box::pin(watch_config(caller, body)))),
         ("ReportConfig", Handler::Unary(|caller, body| Box::pin(report_config(caller, body)))),
     ],
+};
+
+/// The same stream, whose declared message shows the request for a report.
+pub(super) const WATCH_SERVICE: SdkService = SdkService {
+    name: watch_service_server::SERVICE_NAME,
+    key_header: None,
+    methods: &[("Watch", Handler::Stream(|caller, body| Box::pin(watch_config(caller, body))))],
 };
 
 const MIN_STAMP_INTERVAL: Duration = Duration::from_secs(1);

@@ -6,7 +6,7 @@ use std::task::{Context, Poll};
 
 use axum::http::{Request, Response};
 use meridian_client::Witness;
-use meridian_proto::admin::admin_service_server;
+use meridian_proto::{admin, admin_v2};
 use tonic::Code;
 use tonic::body::Body;
 use tonic::server::NamedService;
@@ -14,14 +14,19 @@ use tower::Service;
 
 use super::{reason, status};
 
+/// For this major version of the admin contract.
 #[derive(Clone)]
-pub(super) struct EdgeAdminStub(pub(super) Witness);
+pub(super) struct EdgeAdminStub<const VERSION: u8>(pub(super) Witness);
 
-impl NamedService for EdgeAdminStub {
-    const NAME: &'static str = admin_service_server::SERVICE_NAME;
+impl NamedService for EdgeAdminStub<1> {
+    const NAME: &'static str = admin::admin_service_server::SERVICE_NAME;
 }
 
-impl<B> Service<Request<B>> for EdgeAdminStub {
+impl NamedService for EdgeAdminStub<2> {
+    const NAME: &'static str = admin_v2::admin_service_server::SERVICE_NAME;
+}
+
+impl<B, const VERSION: u8> Service<Request<B>> for EdgeAdminStub<VERSION> {
     type Response = Response<Body>;
     type Error = Infallible;
     type Future = Ready<Result<Response<Body>, Infallible>>;

@@ -47,7 +47,11 @@ impl Serving {
     }
 
     async fn report(self, reporter: &HealthReporter, foreign: &[SdkService]) {
-        let mut services = vec![("", self.node), (admin_service_server::SERVICE_NAME, self.operators)];
+        let mut services = vec![
+            ("", self.node),
+            (admin_service_server::SERVICE_NAME, self.operators),
+            (meridian_proto::admin_v2::admin_service_server::SERVICE_NAME, self.operators),
+        ];
         services.extend(sdk_services(foreign).iter().map(|service| (service.name, self.configs)));
         for (service, serves) in services {
             let status = if serves { ServingStatus::Serving } else { ServingStatus::NotServing };

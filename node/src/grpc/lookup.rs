@@ -1,9 +1,6 @@
-//! Parses and looks up the names in a request. Unknown names get the same refusal as from the state machine.
+//! Parses the names in a request.
 
-use std::sync::Arc;
-
-use meridian_model::state::Directory;
-use meridian_model::{Environment, EnvironmentRef, KeyId, Name, Refusal, Release, Version};
+use meridian_model::{EnvironmentRef, KeyId, Name};
 use tonic::Status;
 
 pub(super) fn name(what: &str, given: &str) -> Result<Name, Status> {
@@ -21,23 +18,4 @@ pub(super) fn id(given: &str) -> Result<KeyId, Status> {
             "id is malformed: give the 16 hex digits that a list of keys or operators shows",
         )
     })
-}
-
-pub(super) fn environment<'a>(
-    directory: &'a Directory,
-    at: &EnvironmentRef,
-) -> Result<&'a Environment, Refusal> {
-    directory.environment(at).ok_or_else(|| match directory.project(&at.project) {
-        None => Refusal::UnknownProject(at.project.to_string()),
-        Some(_) => Refusal::UnknownEnvironment(at.to_string()),
-    })
-}
-
-pub(super) fn release(
-    directory: &Directory,
-    at: &EnvironmentRef,
-    version: Version,
-) -> Result<Arc<Release>, Refusal> {
-    let kept = directory.release(at, version);
-    kept.cloned().ok_or_else(|| Refusal::UnknownVersion { environment: at.to_string(), version })
 }

@@ -35,6 +35,7 @@ meridian_model::names! {
     OTHER_DRILL = "other-drill";
     PLACEMENT_CONFLICT = "placement-conflict";
     POLICY_IN_USE = "policy-in-use";
+    QUEUE_DROPPED = "queue-dropped";
     REQUEST_ID_REUSED = "request-id-reused";
     REVERTED_BEFORE = "reverted-before";
     ROLLOUT_MOVED = "rollout-moved";

@@ -21,6 +21,10 @@ use crate::reads::access::AccessError;
 use crate::reads::consistency::{ConsistencyError, HeaderError};
 use crate::render::cache;
 
+mod writes;
+
+pub(super) use writes::pinned;
+
 /// The metadata in which a follower names the leader.
 const LEADER_HEADER: &str = "meridian-leader";
 
@@ -34,7 +38,7 @@ const MAX_FINDINGS_BYTES: usize = 4 << 10;
 /// Truncates a finding in the status text, because its path comes from the document and triples on the wire.
 const MAX_TEXT_CHARS: usize = 400;
 
-pub(super) fn stopping() -> Status {
+pub(crate) fn stopping() -> Status {
     Status::unavailable("this node is stopping: another one may serve")
 }
 
@@ -105,7 +109,7 @@ pub(super) fn denied(denied: &DeniedError) -> Status {
 }
 
 /// `RESOURCE_EXHAUSTED` with a jittered retry delay.
-pub(super) fn busy(text: impl Into<String>) -> Status {
+pub(crate) fn busy(text: impl Into<String>) -> Status {
     /// About the duration of a large change.
     const RETRY_AFTER_MS: u64 = 500;
     let retry_after_ms = fastrand::u64(RETRY_AFTER_MS..2 * RETRY_AFTER_MS);
@@ -233,6 +237,9 @@ pub(super) fn reason(refusal: &Refusal) -> (Code, &'static str, u64) {
         }
         Refusal::NotExpired(_) => (Code::NotFound, reason::NOT_EXPIRED, 0),
         Refusal::LifetimeOver(_) => (Code::FailedPrecondition, reason::LIFETIME_OVER, 0),
+        Refusal::NotPinned { .. } | Refusal::NotQueued { .. } => (Code::NotFound, reason::UNKNOWN_OBJECT, 0),
+        Refusal::QueueDropped(_) => (Code::FailedPrecondition, reason::QUEUE_DROPPED, 0),
+        Refusal::Stale => (Code::FailedPrecondition, reason::ROLLOUT_MOVED, 0),
         Refusal::Abandoned => (Code::Aborted, reason::ABANDONED, 0),
         Refusal::RequestIdReused => (Code::InvalidArgument, reason::REQUEST_ID_REUSED, 0),
     }
@@ -255,15 +262,6 @@ pub(super) fn invalid_document(errors: &[Finding]) -> Status {
         }
     }
     with_findings(Code::InvalidArgument, reason::INVALID_DOCUMENT, text, errors)
-}
-
-/// Refuses a change for findings that the operator can accept.
-pub(super) fn unaccepted(at: &meridian_model::EnvironmentRef, errors: &[Finding]) -> Status {
-    let causes: Vec<&str> = errors.iter().map(|finding| &*finding.message).collect();
-    let text = format!("{at} is left as it is, because {}", causes.join("; "));
-    let changes_format = errors.iter().any(|finding| finding.rule == "change/format");
-    let reason = if changes_format { reason::FORMAT_CHANGE } else { reason::UNACCEPTED_CHANGE };
-    with_findings(Code::FailedPrecondition, reason, text, errors)
 }
 
 pub(super) fn with_findings(code: Code, reason: &str, text: String, findings: &[Finding]) -> Status {
@@ -294,7 +292,7 @@ pub(crate) fn details(status: &Status) -> admin::Refusal {
     refusal.and_then(|any| admin::Refusal::decode(any.value.as_slice()).ok()).unwrap_or_default()
 }
 
-pub(super) fn refused(code: Code, text: String, refusal: admin::Refusal) -> Status {
+pub(crate) fn refused(code: Code, text: String, refusal: admin::Refusal) -> Status {
     with_details(code, text, REFUSAL_TYPE_URL, &refusal)
 }
 

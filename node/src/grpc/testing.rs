@@ -79,6 +79,7 @@ impl Shop {
             origin: String::new(),
             time_ms: self.commands,
             mutation,
+            facts: None,
         };
         let outcome = self.state.apply(command).outcome;
         assert!(!matches!(outcome, Outcome::Refused(_)), "{outcome:?}");

@@ -14,9 +14,9 @@ use meridian_ratelimit::{Limit, Peer, grpc};
 use tonic::Status;
 use tonic::body::Body;
 
-use super::shares::{Share, Shares};
 use crate::reads::access::AccessError;
 use crate::reads::streams::{StreamBound, Streams};
+use crate::shares::{Share, Shares};
 
 /// Per node. Each takes a few kilobytes.
 const MAX_STREAMS: usize = 8_192;

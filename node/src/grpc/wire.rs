@@ -137,6 +137,7 @@ mod tests {
             time_ms: 4,
             rollback_of: Some(1),
             follows: None,
+            provenance: Default::default(),
         });
         assert_eq!(
             shown,

@@ -1,6 +1,6 @@
 //! Serves the console: a web page about the cluster, and one for flags.
 //!
-//! Its files are embedded and public. Its data comes as server-sent events, which [`crate::grpc::console`]
+//! Its files are embedded and public. Its data comes as server-sent events, which [`crate::console`]
 //! authorizes. Connections close after each response and streams are few, so that health probes and scrapers
 //! always get a connection.
 
@@ -22,7 +22,7 @@ use tonic::Status;
 
 pub use super::gateway::Source;
 use super::gateway::{self, CONNECTION_CLOSE, http_status, refused};
-use crate::grpc::console::{Message, Page};
+use crate::console::{Message, Page};
 
 /// Name, media type and text of each file of the page.
 const FILES: &[(&str, &str, &str)] = &[

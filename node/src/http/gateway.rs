@@ -23,7 +23,7 @@ use tonic::{Code, Status};
 
 use super::refusal::Refusal;
 use crate::auth;
-use crate::grpc::console::{Console, Session};
+use crate::console::{Console, Session};
 use crate::grpc::{reason, refusal_details};
 
 /// A browser would otherwise hold one of the listener's few connections.

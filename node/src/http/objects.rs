@@ -17,11 +17,12 @@ use meridian_proto::config::Format;
 use meridian_proto::formats::DocumentFormat;
 use serde::de::{Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
+use serde_json::Value;
 use serde_json::value::RawValue;
 use tonic::Status;
 
 use super::gateway::{self, Query, Source};
-use crate::grpc::MAX_OBJECT_CHANGES;
+use crate::writes::MAX_OBJECT_CHANGES;
 
 /// Fits all objects of the largest document.
 const MAX_BODY_BYTES: usize = 4 << 20;
@@ -42,14 +43,16 @@ async fn query(
             let connection = query.text("connection").unwrap_or_default();
             let indirect = query.parse("indirect")?.unwrap_or(false);
             query.finish("id with version, connection or indirect")?;
+            let pins = session.pins(&project, &environment, Some(&id))?;
             let asked = ListReferencesRequest { project, environment, version, id, connection, indirect };
             let (object, references) = session.object(asked).await?;
-            return gateway::respond(move || json::object(object, references)).await;
+            return gateway::respond(move || with_pins(json::object(object, references), pins)).await;
         }
         let [r#type, kind, contains, target, after] =
             ["type", "kind", "contains", "target", "after"].map(|name| query.text(name).unwrap_or_default());
         let (enabled, limit) = (query.parse("enabled")?, query.parse("limit")?.unwrap_or(0));
         query.finish("id, version, type, kind, contains, target, enabled, limit or after")?;
+        let pins = session.pins(&project, &environment, None)?;
         let asked = ListObjectsRequest {
             project,
             environment,
@@ -63,9 +66,14 @@ async fn query(
             after,
         };
         let listed = session.list_objects(asked).await?;
-        gateway::respond(move || json::objects(listed)).await
+        gateway::respond(move || with_pins(json::objects(listed), pins)).await
     });
     served.await
+}
+
+fn with_pins(mut answer: Value, pins: Value) -> Value {
+    answer["pins"] = pins;
+    answer
 }
 
 async fn change(

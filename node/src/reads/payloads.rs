@@ -195,7 +195,14 @@ impl Payloads {
         self.objects.count(Query::Payload, Source::Made);
         let (Document { digest, size_bytes, .. }, author, message) =
             (&document, String::new(), String::new());
-        let release = Release { digest: *digest, size_bytes: *size_bytes, author, message, ..*whole.release };
+        let release = Release {
+            digest: *digest,
+            size_bytes: *size_bytes,
+            author,
+            message,
+            provenance: Default::default(),
+            ..*whole.release
+        };
         let same_since = self.remember(audience, &release);
         Ok(Payload { served: Arc::new(Served::new(Arc::new(release), document)), id_lists, same_since })
     }

@@ -229,6 +229,7 @@ mod tests {
             time_ms,
             rollback_of: None,
             follows: None,
+            provenance: Default::default(),
         };
         Served::new(Arc::new(release), document)
     }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use meridian_model::bounds::MAX_TEXT_BYTES;
 use meridian_model::objects::Index;
 use meridian_model::rollout::{GuardMode, Rollout, Signal, Step, duration_text};
 use meridian_model::state::Directory;
@@ -28,6 +29,7 @@ use crate::millis;
 use crate::objects::{self, Objects};
 use crate::observability::slo;
 use crate::uptake::Uptake;
+use crate::writes::{Author, Options, Sender, To, What, Write, Writes};
 
 /// The actor in the audit log.
 const ACTOR: &str = "rollout";
@@ -61,6 +63,7 @@ const INDEX_BUDGET: Duration = Duration::from_millis(500);
 
 pub(crate) struct Controller {
     pub(crate) handle: Handle,
+    pub(crate) writes: Writes,
     pub(crate) uptake: Arc<Uptake>,
     pub(crate) objects: Objects,
     pub(crate) metrics: Metrics,
@@ -112,7 +115,14 @@ impl Controller {
                 *self.uptake.holds.lock() = holds;
             }
         };
-        stopping.run_until_cancelled(rounds).await.unwrap_or(Ok(()))
+        // Queues have a loop of their own, so that checking one delays no revert.
+        let both = async {
+            tokio::select! {
+                ended = rounds => ended,
+                never = self.writes.release_queues() => match never {},
+            }
+        };
+        stopping.run_until_cancelled(both).await.unwrap_or(Ok(()))
     }
 
     async fn round(&self, directory: &Directory, memory: &mut Memory) -> Vec<RolloutHold> {
@@ -221,14 +231,38 @@ impl Controller {
 
     async fn propose(&self, at: &EnvironmentRef, version: Version, step: Step, reason: String) {
         tracing::info!(environment = %at, version, ?step, reason, "proposing a step of a rollout");
-        let mutation = Mutation::StepRollout { environment: at.clone(), version, step, reason };
         let id = RequestId(Uuid::new_v4().into_bytes());
-        if let Err(error) =
-            self.handle.propose(id, ACTOR.to_owned(), String::new(), mutation, PROPOSE_TIMEOUT).await
-        {
+        let proposed = match step {
+            // A revert makes a release, so it is a write. It has as long again for its pins.
+            Step::Revert(signal) => {
+                let sender = Sender {
+                    author: Author::Cluster(ACTOR),
+                    address: None,
+                    deadline: Instant::now() + 2 * PROPOSE_TIMEOUT,
+                };
+                let options = Options { reason: writable(reason), ..Options::default() };
+                let write =
+                    Write { at: at.clone(), id, what: What::Rollback(To::Revert(version, signal)), options };
+                self.writes.submit(&sender, &write).await.map(drop).map_err(|error| error.to_string())
+            }
+            _ => {
+                let mutation = Mutation::StepRollout { environment: at.clone(), version, step, reason };
+                let proposed =
+                    self.handle.propose(id, ACTOR.to_owned(), String::new(), mutation, PROPOSE_TIMEOUT);
+                proposed.await.map(drop).map_err(|error| error.to_string())
+            }
+        };
+        if let Err(error) = proposed {
             tracing::warn!(environment = %at, version, %error, "a step of a rollout may not have been committed");
         }
     }
+}
+
+/// A reason quotes clients, and a write refuses long texts and control characters.
+fn writable(reason: String) -> String {
+    let mut reason = reason.replace(char::is_control, " ");
+    reason.truncate(reason.floor_char_boundary(MAX_TEXT_BYTES));
+    reason
 }
 
 /// The next entry of [`Memory::watched_until`], because the log counts a stage's time also while the version is

@@ -11,6 +11,7 @@ use super::adopted;
 use crate::admission::{self, Admission, quotas};
 use crate::auth::{Auth, Denials};
 use crate::config::{Config, IpFilter};
+use crate::console::Console;
 use crate::events::{self, Events};
 use crate::grpc::{self, Backend};
 use crate::lifecycle::{Health, ServingState};
@@ -26,6 +27,7 @@ use crate::render::cache::{DEFAULT_CAPACITY_BYTES, Renderings};
 use crate::server::supervisor::{Policy, Supervisor};
 use crate::tls::{self, ServerTls, Tls};
 use crate::uptake::Uptake;
+use crate::writes::Writes;
 use crate::{http, protocols, rollout};
 
 /// The parts that exist before the state is loaded.
@@ -171,7 +173,7 @@ impl Frontend {
         tasks: &Supervisor,
     ) -> anyhow::Result<()> {
         let (admission, stopping) = (&self.admission, tasks.stopping());
-        self.start_rollouts(state.clone(), access, tasks);
+        let admin = self.start_rollouts(state.clone(), access, tasks).map(grpc::Admin::new);
         let services = grpc::Services {
             state,
             access: access.clone(),
@@ -180,13 +182,12 @@ impl Frontend {
             metrics: self.grpc_metrics.clone(),
             stopping: stopping.clone(),
         };
-        let answering = services.console(config.into());
-        if let Some(answering) = answering.clone() {
-            console.open(answering);
+        if let Some(admin) = admin.clone() {
+            console.open(Console::new(admin, config.into(), stopping.clone()));
         }
         let (ip_filter, tls) = (&config.network.grpc, self.tls.grpc());
         let options = self.options(config, "grpc", grpc::PROTOCOL, ip_filter, self.places.clone(), tls);
-        let service = grpc::service(services.clone(), answering.as_ref()).context("cannot serve grpc")?;
+        let service = grpc::service(services.clone(), admin).context("cannot serve grpc")?;
         let serving = listener::serve(adopted(grpc_listener)?, service, options, stopping.clone());
         tasks.spawn("grpc listener", Policy::Essential, serving);
         if let Some(sdk_listener) = sdk_listener {
@@ -246,18 +247,23 @@ impl Frontend {
         Ok(())
     }
 
-    /// A member answers the leader's controller and may become it. An edge reports to its upstream.
-    fn start_rollouts(&self, state: Backend, access: &Access, tasks: &Supervisor) {
+    /// A member answers the leader's controller and may become it. An edge reports to its upstream, and
+    /// takes no writes.
+    fn start_rollouts(&self, state: Backend, access: &Arc<Access>, tasks: &Supervisor) -> Option<Writes> {
         let (uptake, stopping) = (access.uptake.clone(), tasks.stopping().clone());
         match state {
             Backend::Member(handle) => {
                 uptake.clone().respond_to_peers(&handle);
                 let (objects, metrics) = (access.objects.clone(), self.rollout_metrics.clone());
-                let controller = rollout::Controller { handle, uptake, objects, metrics };
+                let writes = Writes::new(handle.clone(), access.clone());
+                let controller =
+                    rollout::Controller { handle, writes: writes.clone(), uptake, objects, metrics };
                 tasks.spawn("rollouts", Policy::Dispensable, controller.run(stopping));
+                Some(writes)
             }
             Backend::Edge(_, upstream) => {
-                tasks.spawn("uptake", Policy::Dispensable, uptake.report_to(upstream, stopping))
+                tasks.spawn("uptake", Policy::Dispensable, uptake.report_to(upstream, stopping));
+                None
             }
         }
     }

@@ -15,9 +15,12 @@ pub struct Command {
     /// The W3C `traceparent` of a sampled command. It never affects the decision.
     #[prost(string, tag = "5")]
     pub traceparent: ::prost::alloc::string::String,
+    /// From state version 4 on, for a write. A retry may have other facts.
+    #[prost(message, optional, tag = "6")]
+    pub facts: ::core::option::Option<Facts>,
     #[prost(
         oneof = "command::Mutation",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 32, 33, 34, 36, 37, 38"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 32, 33, 34, 36, 37, 38, 39"
     )]
     pub mutation: ::core::option::Option<command::Mutation>,
 }
@@ -80,6 +83,8 @@ pub mod command {
         UseRolloutPolicy(super::UseRolloutPolicy),
         #[prost(message, tag = "38")]
         StepRollout(super::StepRollout),
+        #[prost(message, tag = "39")]
+        Amend(super::Amend),
     }
 }
 /// Decodes only this field of a `Command`.
@@ -198,6 +203,219 @@ pub struct Rollback {
     pub message: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "6")]
     pub overrides: ::core::option::Option<Overrides>,
+    /// The document of `to_version` with the pinned switches off. A retry may have another one.
+    #[prost(message, optional, tag = "7")]
+    pub kept: ::core::option::Option<Document>,
+}
+/// See `model::facts::Facts`, also for the numbers of origins.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Facts {
+    #[prost(uint32, tag = "1")]
+    pub origin: u32,
+    #[prost(string, tag = "2")]
+    pub principal: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub changed: ::core::option::Option<ChangedIds>,
+    #[prost(message, optional, tag = "4")]
+    pub seen: ::core::option::Option<facts::Seen>,
+    #[prost(message, repeated, tag = "5")]
+    pub new_pins: ::prost::alloc::vec::Vec<Pin>,
+    #[prost(uint64, repeated, tag = "6")]
+    pub ended_pins: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, repeated, tag = "7")]
+    pub takes: ::prost::alloc::vec::Vec<u64>,
+    #[prost(message, repeated, tag = "8")]
+    pub drops: ::prost::alloc::vec::Vec<DroppedChange>,
+    #[prost(string, repeated, tag = "9")]
+    pub undid: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Nested message and enum types in `Facts`.
+pub mod facts {
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Seen {
+        #[prost(uint64, tag = "1")]
+        pub counter: u64,
+        #[prost(uint64, optional, tag = "2")]
+        pub rollout: ::core::option::Option<u64>,
+    }
+}
+/// See `model::facts::ChangedIds`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ChangedIds {
+    #[prost(uint64, tag = "1")]
+    pub compared_with: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub first: ::prost::alloc::vec::Vec<changed_ids::Id>,
+    #[prost(uint32, tag = "3")]
+    pub total: u32,
+}
+/// Nested message and enum types in `ChangedIds`.
+pub mod changed_ids {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Id {
+        #[prost(string, tag = "1")]
+        pub id: ::prost::alloc::string::String,
+        /// See `model::objects::ObjectEdit`.
+        #[prost(uint32, tag = "2")]
+        pub edit: u32,
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DroppedChange {
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    #[prost(string, tag = "2")]
+    pub why: ::prost::alloc::string::String,
+}
+/// Also the row of a pin. See `model::pin::Pin`, also for the numbers of causes.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Pin {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub cause: u32,
+    #[prost(uint64, tag = "3")]
+    pub version: u64,
+    #[prost(string, tag = "4")]
+    pub by: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub principal: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "7")]
+    pub time_ms: u64,
+    #[prost(bool, tag = "8")]
+    pub is_emergency: bool,
+    #[prost(string, optional, tag = "9")]
+    pub last_publisher: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(uint64, optional, tag = "10")]
+    pub ends_with: ::core::option::Option<u64>,
+    #[prost(uint32, tag = "14")]
+    pub origin: u32,
+    #[prost(oneof = "pin::Pinned", tags = "11, 12, 13")]
+    pub pinned: ::core::option::Option<pin::Pinned>,
+}
+/// Nested message and enum types in `Pin`.
+pub mod pin {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Field {
+        #[prost(string, repeated, tag = "1")]
+        pub path: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+        /// Empty for a field that was absent.
+        #[prost(bytes = "bytes", tag = "2")]
+        pub was: ::prost::bytes::Bytes,
+    }
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Object {
+        #[prost(bytes = "bytes", repeated, tag = "1")]
+        pub was: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+        #[prost(message, repeated, tag = "2")]
+        pub fields: ::prost::alloc::vec::Vec<Field>,
+    }
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Ids {
+        /// As in `ChangeIdList`.
+        #[prost(bytes = "bytes", tag = "1")]
+        pub added: ::prost::bytes::Bytes,
+        #[prost(bytes = "bytes", tag = "2")]
+        pub removed: ::prost::bytes::Bytes,
+    }
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Pinned {
+        #[prost(message, tag = "11")]
+        Object(Object),
+        #[prost(message, tag = "12")]
+        Ids(Ids),
+        #[prost(bool, tag = "13")]
+        WholeList(bool),
+    }
+}
+/// Also the row of a queued change. See `model::queue::QueuedChange`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueuedChange {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub ticket: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub token: ::prost::bytes::Bytes,
+    #[prost(string, tag = "3")]
+    pub by: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub principal: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "5")]
+    pub objects: ::prost::alloc::vec::Vec<queued_change::Object>,
+    #[prost(string, tag = "6")]
+    pub message: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "7")]
+    pub overrides: ::core::option::Option<Overrides>,
+    #[prost(uint64, tag = "8")]
+    pub time_ms: u64,
+    #[prost(bool, tag = "9")]
+    pub is_paused: bool,
+}
+/// Nested message and enum types in `QueuedChange`.
+pub mod queued_change {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Object {
+        #[prost(string, tag = "1")]
+        pub id: ::prost::alloc::string::String,
+        /// Empty for an object that the document lacked.
+        #[prost(bytes = "bytes", tag = "2")]
+        pub digest: ::prost::bytes::Bytes,
+        #[prost(oneof = "object::Change", tags = "3, 4, 5, 6, 7")]
+        pub change: ::core::option::Option<object::Change>,
+    }
+    /// Nested message and enum types in `Object`.
+    pub mod object {
+        #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+        pub enum Change {
+            #[prost(bytes, tag = "3")]
+            Put(::prost::bytes::Bytes),
+            #[prost(bytes, tag = "4")]
+            Merge(::prost::bytes::Bytes),
+            #[prost(bool, tag = "5")]
+            Enabled(bool),
+            #[prost(bool, tag = "6")]
+            Delete(bool),
+            #[prost(uint64, tag = "7")]
+            AsInVersion(u64),
+        }
+    }
+}
+/// See `model::command::Amendment`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Amend {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub environment: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(oneof = "amend::Amendment", tags = "4, 5, 6, 7, 8, 9")]
+    pub amendment: ::core::option::Option<amend::Amendment>,
+}
+/// Nested message and enum types in `Amend`.
+pub mod amend {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Selection {
+        /// Empty: all.
+        #[prost(string, repeated, tag = "1")]
+        pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    }
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Amendment {
+        #[prost(bool, tag = "4")]
+        Facts(bool),
+        #[prost(message, tag = "5")]
+        RemovePins(Selection),
+        #[prost(uint32, tag = "6")]
+        PinMode(u32),
+        #[prost(message, tag = "7")]
+        Enqueue(super::QueuedChange),
+        #[prost(message, tag = "8")]
+        RemoveQueued(Selection),
+        #[prost(bool, tag = "9")]
+        ResumeQueue(bool),
+    }
 }
 /// See `model::rollout::Overrides`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -705,7 +923,7 @@ pub struct RegionPointer {
     #[prost(uint64, tag = "2")]
     pub version: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReleaseRow {
     #[prost(bytes = "bytes", tag = "1")]
     pub digest: ::prost::bytes::Bytes,
@@ -724,6 +942,27 @@ pub struct ReleaseRow {
     /// See `model::Release::follows`.
     #[prost(uint64, optional, tag = "8")]
     pub follows: ::core::option::Option<u64>,
+    /// From state version 4 on. See `model::facts::Origin` for the numbers.
+    #[prost(uint32, optional, tag = "9")]
+    pub origin: ::core::option::Option<u32>,
+    #[prost(uint64, optional, tag = "10")]
+    pub twin: ::core::option::Option<u64>,
+    #[prost(message, optional, tag = "11")]
+    pub changed: ::core::option::Option<ChangedIds>,
+    #[prost(string, repeated, tag = "12")]
+    pub undid: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// See `model::pin::Pinning`, also for the numbers of modes.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PinningRow {
+    #[prost(uint64, tag = "1")]
+    pub counter: u64,
+    #[prost(uint32, optional, tag = "2")]
+    pub source: ::core::option::Option<u32>,
+    #[prost(uint32, tag = "3")]
+    pub mode: u32,
+    #[prost(string, optional, tag = "4")]
+    pub last_publisher: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeyRow {
@@ -758,6 +997,9 @@ pub struct OperatorRow {
     pub created_at_ms: u64,
     #[prost(uint64, optional, tag = "6")]
     pub expires_at_ms: ::core::option::Option<u64>,
+    /// From state version 4 on: the id of the token from which this one comes by rotations.
+    #[prost(bytes = "bytes", tag = "7")]
+    pub first_token: ::prost::bytes::Bytes,
 }
 /// A key or token that has expired and can be reinstated.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

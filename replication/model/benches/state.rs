@@ -26,6 +26,7 @@ impl Commands {
             origin: "192.0.2.1".to_owned(),
             time_ms: self.0,
             mutation,
+            facts: None,
         }
     }
 

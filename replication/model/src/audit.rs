@@ -27,6 +27,7 @@ pub mod action {
     crate::names! {
         ABORT_ROLLOUT = "abort-rollout";
         ADVANCE_ROLLOUT = "advance-rollout";
+        AMEND_PINS = "amend-pins";
         BEGIN_STAGE = "begin-stage";
         CHANGE_ID_LIST = "change-id-list";
         CLEAR_LIMIT = "clear-limit";
@@ -36,17 +37,25 @@ pub mod action {
         CREATE_PROJECT = "create-project";
         DELETE_ID_LIST = "delete-id-list";
         DRAIN = "drain";
+        DROP_QUEUED = "drop-queued";
+        END_PIN = "end-pin";
         EXPIRE_KEY = "expire-key";
         EXPIRE_OPERATOR = "expire-operator";
         FINISH_ROLLOUT = "finish-rollout";
         MOVE_POINTER = "move-pointer";
         NOTE = "note";
+        PAUSE_QUEUE = "pause-queue";
         PAUSE_ROLLOUT = "pause-rollout";
         PUBLISH = "publish";
         PUBLISH_NOW = "publish-now";
+        QUEUE_CHANGE = "queue-change";
         RAISE_STATE_VERSION = "raise-state-version";
         REINSTATE = "reinstate";
+        RELEASE_QUEUED = "release-queued";
+        REMOVE_PINS = "remove-pins";
+        REMOVE_QUEUED = "remove-queued";
         REMOVE_ROLLOUT_POLICY = "remove-rollout-policy";
+        RESUME_QUEUE = "resume-queue";
         RESUME_ROLLOUT = "resume-rollout";
         RETIRE = "retire";
         REVERT_ROLLOUT = "revert-rollout";
@@ -57,6 +66,7 @@ pub mod action {
         ROTATE_KEY = "rotate-key";
         ROTATE_OPERATOR = "rotate-operator";
         SET_LIMIT = "set-limit";
+        SET_PIN_MODE = "set-pin-mode";
         SET_PLACEMENT = "set-placement";
         SET_ROLLOUT_POLICY = "set-rollout-policy";
         SETTLE = "settle";

@@ -116,3 +116,32 @@ pub const MAX_RUNNING_ROLLOUTS: usize = 1_000;
 
 /// A rollout remembers its first document, which a pipeline may send again, and those of its last switches.
 pub const MAX_ROLLOUT_DIGESTS: usize = 16;
+
+/// The ids that a release records. The history compares the documents of a release that changed more.
+pub const MAX_CHANGED_IDS: usize = 64;
+/// See [`MAX_CHANGED_IDS`].
+pub const MAX_CHANGED_IDS_BYTES: usize = 2 << 10;
+
+/// The pins of an environment. Each whole publish is checked against all of them. The oldest go first, and switches last.
+pub const MAX_PINS: usize = 1_000;
+
+/// The pins of one write, so that one rollback displaces at most half of the others.
+pub const MAX_NEW_PINS: usize = 500;
+
+/// Keeps the facts of a write below 1 MiB, so that they fit into a log entry beside two documents.
+pub const MAX_NEW_PINS_BYTES: usize = 960 << 10;
+
+/// With more changed fields, a pin holds the whole object as one field.
+pub const MAX_PINNED_FIELDS: usize = 16;
+
+/// With more changed ids, a pin holds the whole list. Its row then stays small.
+pub const MAX_PINNED_IDS: usize = 1_000;
+
+/// The queue of an environment. The leader checks each change alone before it releases them.
+pub const MAX_QUEUED_CHANGES: usize = 64;
+
+/// All queued changes of an environment. Every member holds them in memory.
+pub const MAX_QUEUE_BYTES: usize = 256 << 10;
+
+/// A queued change is one row, and a snapshot takes rows of 48 KiB.
+pub const MAX_QUEUED_CHANGE_BYTES: usize = 40 << 10;

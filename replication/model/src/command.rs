@@ -2,9 +2,12 @@
 
 use crate::credential::{Role, Targets};
 use crate::document::Document;
+use crate::facts::Facts;
 use crate::fleet::NodeId;
 use crate::id_list::{IdListChange, IdListRef};
 use crate::ids::{EnvironmentRef, KeyHash, KeyId, Name, RequestId, Version};
+use crate::pin::PinMode;
+use crate::queue::QueuedChange;
 use crate::quota::{QuotaOverride, QuotaTarget};
 use crate::rollout::{Overrides, Pace, Policy, Step};
 
@@ -19,12 +22,14 @@ pub struct Command {
     /// The leader's clock at proposal, in Unix milliseconds. The state has no other clock.
     pub time_ms: u64,
     pub mutation: Mutation,
+    /// For a write, from state version 4 on.
+    pub facts: Option<Box<Facts>>,
 }
 
 impl Command {
     /// A command that the cluster issues itself. It has no request id and no origin.
     pub fn by_cluster(actor: impl Into<String>, mutation: Mutation, time_ms: u64) -> Self {
-        Self { request_id: None, actor: actor.into(), origin: String::new(), time_ms, mutation }
+        Self { request_id: None, actor: actor.into(), origin: String::new(), time_ms, mutation, facts: None }
     }
 }
 
@@ -122,6 +127,14 @@ pub enum Mutation {
         expect_version: Option<Version>,
         message: String,
         overrides: Overrides,
+        /// The document to release instead, which has the pinned switches off. From state version 4 on.
+        kept: Option<Document>,
+    },
+    /// Changes the pins or the queue of an environment, and makes no release.
+    Amend {
+        environment: EnvironmentRef,
+        amendment: Amendment,
+        reason: String,
     },
     SetRolloutPolicy {
         name: Name,
@@ -180,12 +193,38 @@ pub enum Mutation {
     },
 }
 
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Amendment {
+    /// Carries the facts of a write that changes no document.
+    Facts,
+    /// The ids or names of the objects. Empty: all.
+    RemovePins(Vec<String>),
+    SetPinMode(PinMode),
+    Enqueue(Box<QueuedChange>),
+    /// The ids or names of the objects. Empty: all.
+    RemoveQueued(Vec<String>),
+    ResumeQueue,
+}
+
 impl Mutation {
+    /// The environment whose documents, lists, pins or queue the command may change.
+    pub fn written_environment(&self) -> Option<&EnvironmentRef> {
+        match self {
+            Self::Publish { environment, .. }
+            | Self::Rollback { environment, .. }
+            | Self::StepRollout { environment, .. }
+            | Self::Amend { environment, .. } => Some(environment),
+            Self::ChangeIdList { list, .. } | Self::DeleteIdList { list, .. } => Some(&list.environment),
+            _ => None,
+        }
+    }
+
     /// The documents that the command carries.
     pub fn documents(&self) -> impl Iterator<Item = &Document> {
         let documents = match self {
             Self::Publish { document, pace: Pace::Switch(other), .. } => [Some(document), Some(&**other)],
             Self::Publish { document, .. } => [Some(document), None],
+            Self::Rollback { kept, .. } => [kept.as_ref(), None],
             _ => [None; 2],
         };
         documents.into_iter().flatten()
@@ -212,6 +251,7 @@ impl Mutation {
     /// The state version that the cluster must have before the leader proposes this.
     pub fn state_version(&self) -> u32 {
         match self {
+            Self::Amend { .. } | Self::Rollback { kept: Some(_), .. } => 4,
             Self::SetRolloutPolicy { .. } | Self::UseRolloutPolicy { .. } | Self::StepRollout { .. } => 3,
             Self::Publish { pace: Pace::Named(_) | Pace::Now | Pace::Switch(_), .. } => 3,
             Self::Publish { overrides, .. } | Self::Rollback { overrides, .. } if !overrides.is_empty() => 3,

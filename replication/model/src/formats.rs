@@ -145,6 +145,13 @@ pub mod rule {
         OBJECTS_DANGLING = "objects/dangling";
         OBJECTS_LOOKALIKE = "objects/lookalike";
         OBJECTS_OPENS = "objects/opens";
+        PIN_ENDED = "pin/ended";
+        PIN_FULL = "pin/full";
+        PIN_KEPT = "pin/kept";
+        PIN_STOPS = "pin/stops";
+        PIN_UNCHECKED = "pin/unchecked";
+        PIN_UNUSED = "pin/unused";
+        QUEUE_DROPPED = "queue/dropped";
         ROLLOUT_NO_POLICY = "rollout/no-policy";
         ROLLOUT_SCHEDULE = "rollout/schedule";
         STATSIG_DISABLED_WITH_RULES = "statsig/disabled-with-rules";
@@ -157,6 +164,7 @@ pub mod rule {
         STATSIG_UNKNOWN_KEY = "statsig/unknown-key";
         STATSIG_UNKNOWN_VALUE = "statsig/unknown-value";
         STATSIG_WRONG_TYPE = "statsig/wrong-type";
+        ROLLOUT_UNTESTED = "rollout/untested";
         TARGET_EMPTY = "target/empty";
         TARGET_PULLED_IN = "target/pulled-in";
         TARGET_UNCLEAR = "target/unclear";
@@ -190,7 +198,7 @@ pub struct Finding {
 }
 
 impl Finding {
-    pub(crate) fn at_root(severity: Severity, rule: &'static str, message: String) -> Self {
+    pub fn at_root(severity: Severity, rule: &'static str, message: String) -> Self {
         Self { path: Path::Root.to_string(), rule, message, severity }
     }
 }

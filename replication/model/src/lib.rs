@@ -9,6 +9,7 @@
 //! | [`formats`] | validation rules, one file per document format |
 //! | [`project`], [`rollout`], [`credential`], [`quota`], [`id_list`], [`fleet`] | the parts of the state |
 //! | [`objects`] | the gates, flags and other objects in a document: their index, and changes of them |
+//! | [`facts`], [`pin`], [`queue`] | what the leader knows about a write, what must not return, and what waits for a rollout |
 //! | [`checks`] | the limits on what one publish changes |
 //! | [`bounds`] | fixed sizes |
 //! | [`audit`] | the hash-chained audit log |
@@ -26,6 +27,7 @@ pub mod checksum;
 pub mod command;
 pub mod credential;
 pub mod document;
+pub mod facts;
 pub mod fleet;
 pub mod formats;
 pub mod id_list;
@@ -33,7 +35,9 @@ pub mod ids;
 mod names;
 pub mod objects;
 pub mod outcome;
+pub mod pin;
 pub mod project;
+pub mod queue;
 pub mod quota;
 pub mod rollout;
 pub mod row;

@@ -12,6 +12,7 @@ mod index;
 pub mod payload;
 mod scan;
 pub(crate) mod text;
+mod value;
 
 use std::ops::Range;
 
@@ -20,6 +21,7 @@ pub use edit::{Change, edit, resolve};
 pub use error::{ObjectError, TooManyObjects};
 pub use index::Index;
 pub use text::Shown;
+pub use value::{Field, ObjectEdit, ObjectValue, ValueHash, changed_ids, with_change};
 
 pub use crate::formats::graph::{Connection, Id, REST, Type};
 use crate::ids::Digest;

@@ -72,6 +72,18 @@ pub enum Refusal {
          --again"
     )]
     RevertedBefore { environment: String, version: Version },
+    #[error("{environment} has no pin of {name:?}: `meridian pin list {environment}` lists its pins")]
+    NotPinned { environment: String, name: String },
+    #[error(
+        "{environment} has no queued change of {name:?}: `meridian queue list {environment}` lists its queue"
+    )]
+    NotQueued { environment: String, name: String },
+    /// The outcome under the ticket of a queued change.
+    #[error("the queued change was dropped, because {0}")]
+    QueueDropped(String),
+    /// Neither remembered nor audited, so that the leader can check the write again under the same request id.
+    #[error("pins or rollouts kept changing while the leader checked this write: try again")]
+    Stale,
     /// A bound of [`crate::bounds`] is reached.
     #[error("the limit of {limit} {what} is reached")]
     LimitReached { what: String, limit: u64 },

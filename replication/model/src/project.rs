@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::document::Format;
+use crate::facts::Provenance;
 use crate::ids::{Digest, Name, Version};
 use crate::rollout::{Rollout, Staged};
 
@@ -116,8 +117,9 @@ pub struct Release {
     /// Unix milliseconds. Strictly increasing within the environment despite clock skew, because Statsig SDKs
     /// drop an update whose `time` is not larger.
     pub time_ms: u64,
-    /// The version whose document this release restored.
+    /// The version whose document this release restored. Pinned switches may differ from it.
     pub rollback_of: Option<Version>,
     /// The version before this one in the history, if the versions between are those of an unfinished rollout.
     pub follows: Option<Version>,
+    pub provenance: Provenance,
 }

@@ -31,6 +31,9 @@ use crate::quota::QuotaTarget;
 /// | 20 | bound key | per SDK key with targets | rotation | SHA-256 of the secret |
 /// | 22 | rollout policy | per policy | by hand | name |
 /// | 23 | rollout | per environment that chose a policy or had a rollout | every step | project, 0, name |
+/// | 24 | pin | per pin | rarely | project, 0, name, 0, number (u64 big-endian) |
+/// | 25 | pinning | per environment with a write | every new pin | project, 0, name |
+/// | 26 | queued change | per change | pauses | as for 24 |
 ///
 /// Names contain no zero byte, so encoded keys sort like their parts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,6 +60,9 @@ pub enum RowKey {
     VersionFloor,
     Policy(Name),
     Rollout(EnvironmentRef),
+    Pin(EnvironmentRef, u64),
+    Pinning(EnvironmentRef),
+    Queued(EnvironmentRef, u64),
 }
 
 /// The bytes are not a row key that this version knows.
@@ -86,6 +92,9 @@ const VERSION_FLOOR: u8 = 19;
 const BOUND_KEY: u8 = 20;
 const POLICY: u8 = 22;
 const ROLLOUT: u8 = 23;
+const PIN: u8 = 24;
+const PINNING: u8 = 25;
+const QUEUED: u8 = 26;
 
 const QUOTA_OF_PROJECT: u8 = 1;
 const QUOTA_OF_KEY: u8 = 2;
@@ -115,6 +124,9 @@ impl RowKey {
             Self::Request(sequence) => numbered(REQUEST, *sequence),
             Self::Policy(name) => [&[POLICY], name.as_str().as_bytes()].concat(),
             Self::Rollout(at) => environment(ROLLOUT, at, &[]),
+            Self::Pin(at, number) => environment(PIN, at, &numbered(0, *number)),
+            Self::Pinning(at) => environment(PINNING, at, &[]),
+            Self::Queued(at, number) => environment(QUEUED, at, &numbered(0, *number)),
             Self::Placement => vec![PLACEMENT],
             Self::Drained(node) => numbered(DRAINED, *node),
             Self::Retired(node) => numbered(RETIRED, *node),
@@ -143,7 +155,8 @@ impl RowKey {
         match bytes.first() {
             None | Some(..STATE_VERSION) => 1,
             Some(STATE_VERSION..BOUND_KEY) => 2,
-            Some(BOUND_KEY..) => 3,
+            Some(BOUND_KEY..PIN) => 3,
+            Some(PIN..) => 4,
         }
     }
 
@@ -175,15 +188,19 @@ impl RowKey {
         fn number(bytes: &[u8]) -> Option<u64> {
             Some(u64::from_be_bytes(bytes.try_into().ok()?))
         }
+        fn numbered_in(bytes: &[u8], key: fn(EnvironmentRef, u64) -> RowKey) -> Option<RowKey> {
+            let (at, number) = bytes.split_last_chunk::<8>()?;
+            Some(key(environment(at.strip_suffix(&[0])?)?, u64::from_be_bytes(*number)))
+        }
         let (kind, rest) = bytes.split_first()?;
         Some(match *kind {
             CLOCK if rest.is_empty() => Self::Clock,
             PROJECT => Self::Project(name(rest)?),
             ENVIRONMENT => Self::Environment(environment(rest)?),
-            RELEASE => {
-                let (at, version) = rest.split_last_chunk::<8>()?;
-                Self::Release(environment(at.strip_suffix(&[0])?)?, u64::from_be_bytes(*version))
-            }
+            RELEASE => numbered_in(rest, Self::Release)?,
+            PIN => numbered_in(rest, Self::Pin)?,
+            PINNING => Self::Pinning(environment(rest)?),
+            QUEUED => numbered_in(rest, Self::Queued)?,
             KEY => Self::Key(KeyHash(rest.try_into().ok()?)),
             BOUND_KEY => Self::BoundKey(KeyHash(rest.try_into().ok()?)),
             POLICY => Self::Policy(name(rest)?),
@@ -229,6 +246,9 @@ mod tests {
             (RowKey::Environment(at.clone()), b"\x03web\0prod"),
             (RowKey::Policy("quick".parse().unwrap()), b"\x16quick"),
             (RowKey::Rollout(at.clone()), b"\x17web\0prod"),
+            (RowKey::Pin(at.clone(), 258), b"\x18web\0prod\0\0\0\0\0\0\0\x01\x02"),
+            (RowKey::Pinning(at.clone()), b"\x19web\0prod"),
+            (RowKey::Queued(at.clone(), 258), b"\x1aweb\0prod\0\0\0\0\0\0\0\x01\x02"),
             (RowKey::Release(at, 258), b"\x04web\0prod\0\0\0\0\0\0\0\x01\x02"),
             (RowKey::Key(KeyHash([7; 32])), &[&[5][..], &[7; 32]].concat()),
             (RowKey::BoundKey(KeyHash([7; 32])), &[&[20][..], &[7; 32]].concat()),

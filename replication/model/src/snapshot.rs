@@ -70,6 +70,16 @@ impl State {
             directory.policies().map(|(name, p)| (RowKey::Policy(name.clone()), wire::policy_row(p)));
         let rollouts =
             directory.rollouts().map(|(at, r)| (RowKey::Rollout(at.clone()), wire::rollout_row(r)));
+        let pins = directory
+            .pins
+            .iter()
+            .map(|((at, number), pin)| (RowKey::Pin(at.clone(), *number), wire::pin_row(pin)));
+        let pinnings =
+            directory.pinnings().map(|(at, p)| (RowKey::Pinning(at.clone()), wire::pinning_row(p)));
+        let queue = directory
+            .queue
+            .iter()
+            .map(|((at, number), change)| (RowKey::Queued(at.clone(), *number), wire::queued_row(change)));
         clock
             .into_iter()
             .chain(projects)
@@ -92,6 +102,9 @@ impl State {
             .chain(bound_keys)
             .chain(policies)
             .chain(rollouts)
+            .chain(pins)
+            .chain(pinnings)
+            .chain(queue)
             .map(|(key, row)| (key.encode(), row))
     }
 
@@ -155,6 +168,11 @@ impl Directory {
             RowKey::Key(hash) | RowKey::BoundKey(hash) => self.keys.in_row(key, hash).map(wire::key_row),
             RowKey::Policy(name) => self.policy(name).map(|policy| wire::policy_row(policy)),
             RowKey::Rollout(at) => self.rollouts.get(at).map(wire::rollout_row),
+            RowKey::Pin(at, number) => self.pins.get(&(at.clone(), *number)).map(|pin| wire::pin_row(pin)),
+            RowKey::Pinning(at) => self.pinning(at).map(wire::pinning_row),
+            RowKey::Queued(at, number) => {
+                self.queue.get(&(at.clone(), *number)).map(|it| wire::queued_row(it))
+            }
             RowKey::Request(_) => None,
             RowKey::Placement => (fleet.placement.version > 0).then(|| wire::placement_row(&fleet.placement)),
             RowKey::Drained(node) => fleet.drained_since_ms(*node).map(wire::drained_row),
@@ -192,6 +210,9 @@ impl Directory {
             RowKey::Quota(target) => drop(self.quotas.remove_mut(target)),
             RowKey::Audit(sequence) => drop(self.audit.links.remove_mut(sequence)),
             RowKey::Policy(name) => drop(self.policies.remove_mut(name)),
+            RowKey::Pin(at, number) => drop(self.pins.remove_mut(&(at.clone(), *number))),
+            RowKey::Pinning(at) => drop(self.pinnings.remove_mut(at)),
+            RowKey::Queued(at, number) => drop(self.queue.remove_mut(&(at.clone(), *number))),
             RowKey::Clock
             | RowKey::Rollout(_)
             | RowKey::Request(_)
@@ -232,6 +253,13 @@ impl Directory {
                 self.policies.insert_mut(name.clone(), Arc::new(wire::read_policy_row(row)?))
             }
             RowKey::Rollout(at) => self.put_rollouts(at, wire::read_rollout_row(row)?),
+            RowKey::Pin(at, number) => {
+                self.pins.insert_mut((at.clone(), *number), Arc::new(wire::read_pin_row(row)?))
+            }
+            RowKey::Pinning(at) => self.pinnings.insert_mut(at.clone(), wire::read_pinning_row(row)?),
+            RowKey::Queued(at, number) => {
+                self.queue.insert_mut((at.clone(), *number), Arc::new(wire::read_queued_row(row)?));
+            }
             RowKey::Request(_) => return Err(DecodeError::Field("key")),
             RowKey::Placement => self.fleet.placement = Arc::new(wire::read_placement_row(row)?),
             RowKey::Drained(node) => self.fleet.drained.insert_mut(*node, wire::read_drained_row(row)?),

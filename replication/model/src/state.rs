@@ -8,6 +8,7 @@ use crate::bounds;
 use crate::command::{Command, Mutation};
 use crate::credential::{Operator, SdkKey};
 use crate::document::Document;
+use crate::facts::Facts;
 use crate::ids::{Digest, EnvironmentRef, Name, RequestId, Version};
 use crate::outcome::{Outcome, Refusal};
 use crate::project::{Environment, Project, Release};
@@ -19,12 +20,15 @@ mod credentials;
 mod directory;
 mod edge_subset;
 mod expiry;
+mod facts;
 mod fleet;
 mod history;
 mod id_lists;
 mod keys;
+mod pins;
 mod policies;
 mod publish;
+mod queue;
 mod quota;
 mod requests;
 mod rollout;
@@ -112,6 +116,9 @@ impl State {
             }
             return Applied { outcome, changes };
         }
+        if self.is_stale(&command) {
+            return Applied { outcome: Outcome::Refused(Refusal::Stale), changes };
+        }
         let outcome = self.decide_and_audit(command, &mut changes);
         self.remember(Remembered { id, fingerprint, outcome: outcome.clone() }, &mut changes);
         Applied { outcome, changes }
@@ -127,7 +134,28 @@ impl State {
     }
 
     fn decide(&mut self, command: Command, changes: &mut Changes) -> Result<Outcome, Refusal> {
-        let Command { actor, time_ms, mutation, .. } = command;
+        let Command { actor, time_ms, mutation, facts, .. } = command;
+        let written = mutation.written_environment().cloned();
+        let running = written.as_ref().and_then(|at| self.directory.running_rollout(at)).map(|it| it.version);
+        let outcome = self.mutate(mutation, By { actor, time_ms }, facts.as_deref(), changes)?;
+        let Some(at) = written else { return Ok(outcome) };
+        if let Some(version) = running {
+            self.follow_rollout(&at, version, changes);
+        }
+        if let Some(facts) = facts {
+            self.take_facts(&at, *facts, &outcome, time_ms, changes);
+        }
+        Ok(outcome)
+    }
+
+    fn mutate(
+        &mut self,
+        mutation: Mutation,
+        by: By,
+        facts: Option<&Facts>,
+        changes: &mut Changes,
+    ) -> Result<Outcome, Refusal> {
+        let time_ms = by.time_ms;
         match mutation {
             Mutation::Tick => {
                 self.tick(time_ms, changes);
@@ -138,7 +166,7 @@ impl State {
                     self.edit_row(RowKey::StateVersion, changes, |directory| {
                         directory.state_version = Some(version)
                     });
-                    self.note(By { actor, time_ms }, format!("state version: raised to {version}"), changes);
+                    self.note(by, format!("state version: raised to {version}"), changes);
                 }
                 Ok(Outcome::Done)
             }
@@ -189,7 +217,16 @@ impl State {
             Mutation::CreateOperator { hash, prefix, name, role, projects, valid_for_ms } => {
                 let expires_at_ms = expires_at(time_ms, valid_for_ms);
                 let created_at_ms = time_ms;
-                let operator = Operator { hash, name, prefix, role, projects, created_at_ms, expires_at_ms };
+                let operator = Operator {
+                    hash,
+                    name,
+                    prefix,
+                    role,
+                    projects,
+                    created_at_ms,
+                    expires_at_ms,
+                    first_token: None,
+                };
                 self.create_operator(operator, changes)
             }
             Mutation::RotateOperator { id, hash, prefix, overlap_ms, valid_for_ms } => self.rotate_operator(
@@ -204,7 +241,10 @@ impl State {
             }
             Mutation::Reinstate { id, valid_for_ms } => self.reinstate(id, valid_for_ms, time_ms, changes),
             Mutation::SkipVersions { floor } => {
-                self.pause_rollouts(&By { actor, time_ms }, changes);
+                self.pause_rollouts(&by, changes);
+                for at in self.directory.queues() {
+                    self.pause_queue(&at, true, changes);
+                }
                 Ok(self.skip_versions(floor, changes))
             }
             Mutation::SetQuota { target, quota } => self.set_quota(target, quota, changes),
@@ -217,15 +257,18 @@ impl State {
                 pace,
                 overrides,
             } => {
-                let edit = self.edit(environment, By { actor, time_ms }, changes)?;
+                let edit = self.edit(environment, by, facts, changes)?;
                 self.publish(edit, document, keep_format, pace, Terms { expect_version, message, overrides })
             }
-            Mutation::Rollback { environment, to_version, expect_version, message, overrides } => {
-                let edit = self.edit(environment, By { actor, time_ms }, changes)?;
-                self.rollback(edit, to_version, Terms { expect_version, message, overrides })
+            Mutation::Rollback { environment, to_version, expect_version, message, overrides, kept } => {
+                let edit = self.edit(environment, by, facts, changes)?;
+                self.rollback(edit, to_version, kept, Terms { expect_version, message, overrides })
+            }
+            Mutation::Amend { environment, amendment, .. } => {
+                self.amend(&environment, amendment, &by, changes)
             }
             Mutation::MovePointer { environment, version, regions } => {
-                self.move_pointer(self.edit(environment, By { actor, time_ms }, changes)?, version, regions)
+                self.move_pointer(self.edit(environment, by, facts, changes)?, version, regions)
             }
             Mutation::SetRolloutPolicy { name, policy: Some(policy) } => {
                 self.set_policy(name, policy, changes)
@@ -235,21 +278,18 @@ impl State {
                 self.use_policy(&environment, policy, changes)
             }
             Mutation::StepRollout { environment, version, step, reason } => {
-                let edit = self.edit(environment, By { actor, time_ms }, changes)?;
+                let edit = self.edit(environment, by, facts, changes)?;
                 self.step_rollout(edit, version, step, reason)
             }
             Mutation::SetPlacement { regions, repair_after_ms, expect_version } => {
-                let by = By { actor, time_ms };
                 self.set_placement(by, regions, repair_after_ms, expect_version, changes)
             }
-            Mutation::Drain { nodes, undrain } => {
-                Ok(self.drain(By { actor, time_ms }, nodes, undrain, changes))
-            }
-            Mutation::Retire { nodes } => Ok(self.retire(By { actor, time_ms }, nodes, changes)),
+            Mutation::Drain { nodes, undrain } => Ok(self.drain(by, nodes, undrain, changes)),
+            Mutation::Retire { nodes } => Ok(self.retire(by, nodes, changes)),
             // Remembered under the id of the request that it settles.
             Mutation::Settle => Err(Refusal::Abandoned),
             Mutation::Note { text } => {
-                self.note(By { actor, time_ms }, text, changes);
+                self.note(by, text, changes);
                 Ok(Outcome::Done)
             }
         }
@@ -262,11 +302,6 @@ impl State {
     fn require_environment(&self, at: &EnvironmentRef) -> Result<Environment, Refusal> {
         let known = self.directory.environment(at).cloned();
         known.ok_or_else(|| Refusal::UnknownEnvironment(at.to_string()))
-    }
-
-    fn require_version(&self, at: &EnvironmentRef, version: Version) -> Result<Arc<Release>, Refusal> {
-        let kept = self.directory.release(at, version);
-        kept.cloned().ok_or_else(|| Refusal::UnknownVersion { environment: at.to_string(), version })
     }
 }
 

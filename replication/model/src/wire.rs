@@ -12,11 +12,14 @@ use crate::document::{Document, Encoding, Format};
 use crate::ids::{Digest, EnvironmentRef, KeyHash, KeyId, Name, NameError, RequestId};
 use crate::quota::{QuotaOverride, QuotaTarget};
 
+mod facts;
 mod id_lists;
 mod outcomes;
 mod rollouts;
 mod rows;
 
+pub use facts::facts_bytes;
+pub(crate) use facts::{pin_row, pinning_row, queued_row, read_pin_row, read_pinning_row, read_queued_row};
 pub(crate) use id_lists::{id_list_chunk_row, id_list_row, read_id_list_chunk_row, read_id_list_row};
 pub(crate) use rollouts::{policy_row, read_policy_row, read_rollout_row, rollout_row};
 pub(crate) use rows::*;
@@ -52,6 +55,7 @@ pub fn encode_traced(command: &Command, traceparent: String) -> Bytes {
         origin: command.origin.clone(),
         time_ms: command.time_ms,
         traceparent,
+        facts: command.facts.as_deref().map(facts::facts_to_proto),
         mutation: Some(mutation_to_proto(&command.mutation)),
     }
     .encode_to_vec()
@@ -61,10 +65,11 @@ pub fn encode_traced(command: &Command, traceparent: String) -> Bytes {
 /// Decodes a log entry without copying its document.
 pub fn decode_command(body: Bytes) -> Result<Command, DecodeError> {
     let command = pb::Command::decode(body)?;
-    let pb::Command { request_id, actor, origin, time_ms, traceparent: _, mutation } = command;
+    let pb::Command { request_id, actor, origin, time_ms, traceparent: _, facts, mutation } = command;
     let request_id = request_id_from_proto(&request_id)?;
     let mutation = mutation_from_proto(mutation.ok_or(DecodeError::Newer)?)?;
-    Ok(Command { request_id, actor, origin, time_ms, mutation })
+    let facts = facts.map(facts::facts_from_proto).transpose()?.map(Box::new);
+    Ok(Command { request_id, actor, origin, time_ms, mutation, facts })
 }
 
 /// Decodes only the `traceparent` of a log entry. Empty if it has none.
@@ -101,6 +106,10 @@ pub(crate) fn fingerprint(mutation: &Mutation) -> [u8; 8] {
             document.stored = Bytes::new();
         }
     }
+    // The pins may change between attempts too.
+    if let pb::command::Mutation::Rollback(rollback) = &mut mutation {
+        rollback.kept = None;
+    }
     let asked = pb::Command { mutation: Some(mutation), ..Default::default() };
     let [a, b, c, d, e, f, g, h, ..] = checksum::of([&asked.encode_to_vec()]);
     [a, b, c, d, e, f, g, h]
@@ -113,6 +122,7 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
         | Mutation::CreateKey { environment, .. }
         | Mutation::Publish { environment, .. }
         | Mutation::Rollback { environment, .. }
+        | Mutation::Amend { environment, .. }
         | Mutation::UseRolloutPolicy { environment, .. }
         | Mutation::StepRollout { environment, .. }
         | Mutation::MovePointer { environment, .. } => {
@@ -214,7 +224,7 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
                 overrides: rollouts::overrides_to_proto(overrides),
             })
         }
-        Mutation::Rollback { to_version, expect_version, message, overrides, .. } => {
+        Mutation::Rollback { to_version, expect_version, message, overrides, kept, .. } => {
             To::Rollback(pb::Rollback {
                 project,
                 environment,
@@ -222,8 +232,15 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
                 expect_version: *expect_version,
                 message: message.clone(),
                 overrides: rollouts::overrides_to_proto(overrides),
+                kept: kept.as_ref().map(document_to_proto),
             })
         }
+        Mutation::Amend { amendment, reason, .. } => To::Amend(pb::Amend {
+            project,
+            environment,
+            reason: reason.clone(),
+            amendment: Some(facts::amendment_to_proto(amendment)),
+        }),
         Mutation::SetRolloutPolicy { name, policy } => To::SetRolloutPolicy(pb::SetRolloutPolicy {
             name: name.to_string(),
             policy: policy.as_ref().map(rollouts::policy_to_proto),
@@ -336,6 +353,12 @@ fn mutation_from_proto(mutation: pb::command::Mutation) -> Result<Mutation, Deco
             expect_version: m.expect_version,
             message: m.message,
             overrides: rollouts::overrides_from_proto(m.overrides),
+            kept: m.kept.map(document_from_proto).transpose()?,
+        },
+        From::Amend(m) => Mutation::Amend {
+            environment: EnvironmentRef::parse(&m.project, &m.environment)?,
+            amendment: facts::amendment_from_proto(m.amendment)?,
+            reason: m.reason,
         },
         From::SetRolloutPolicy(m) => Mutation::SetRolloutPolicy {
             name: m.name.parse()?,

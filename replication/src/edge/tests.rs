@@ -131,6 +131,7 @@ async fn chained_edges_match_member() {
         expect_version: None,
         message: String::new(),
         overrides: Default::default(),
+        kept: None,
     };
     let elsewhere = vec!["eu-west".parse().unwrap()];
     for (mutation, documents) in [

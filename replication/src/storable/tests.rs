@@ -77,6 +77,7 @@ fn proposal() -> impl Strategy<Value = Option<EntryPayload>> {
                     expect_version: None,
                     message: text,
                     overrides: Default::default(),
+                    kept: None,
                 },
                 5 => Mutation::SetPlacement { regions: names, repair_after_ms: None, expect_version: None },
                 6 => Mutation::Drain { nodes: vec![100; size], undrain: key == 0 },

@@ -96,6 +96,7 @@ async fn old_releases_and_rollbacks_come_from_the_disk() {
         expect_version: Some(5),
         message: String::new(),
         overrides: Default::default(),
+        kept: None,
     };
     let (_, outcome) = cluster.propose(rollback).await;
     assert!(matches!(outcome, Outcome::Published { version: 6, .. }), "{outcome:?}");

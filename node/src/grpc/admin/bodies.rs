@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use http_body_util::{BodyExt as _, Full};
 use meridian_model::Role;
-use meridian_proto::admin::admin_service_server::SERVICE_NAME;
+use meridian_proto::relay::relay_service_server;
 use prost::encoding::{DecodeContext, decode_key, skip_field};
 use tonic::Status;
 use tonic::body::Body;
@@ -26,9 +26,9 @@ use tower::{Service, ServiceExt as _};
 use super::permission::{self, UPLOADS};
 use crate::auth::{self, Operator};
 use crate::grpc::response::PREFIX_BYTES;
-use crate::grpc::shares::{Holder, Share, Shares, holders};
 use crate::grpc::{MAX_RESPONSE_BYTES, MAX_UPLOAD_BYTES, edge, status};
 use crate::reads::access::Access;
+use crate::shares::{Holder, Share, Shares, holders};
 
 /// Bounds calls without a document. Fits the digests of 20,000 documents, or the ids of all keys of a list.
 const MAX_REQUEST_BYTES: usize = 1 << 20;
@@ -111,8 +111,8 @@ impl Bodies {
     ) -> Result<(Body, Room, Option<Room>), Status> {
         let method = head.uri.path().rsplit('/').next().unwrap_or_default();
         let operator = match service {
-            SERVICE_NAME => self.authorize(method, head)?,
-            _ => edge::authorize(&self.access, &head.extensions)?,
+            relay_service_server::SERVICE_NAME => edge::authorize(&self.access, &head.extensions)?,
+            _ => self.authorize(method, head)?,
         };
         let mut bytes = Vec::new();
         read_up_to(PREFIX_BYTES, &mut body, &mut bytes).await?;
@@ -178,7 +178,8 @@ impl Bodies {
         let bytes = match method {
             _ if DOWNLOADS.contains(&method) => MAX_RESPONSE_BYTES,
             _ if method.starts_with("Get") || method.starts_with("List") => PAGE_BYTES,
-            "ChangeObjects" if !may_change => PAGE_BYTES,
+            "History" => PAGE_BYTES,
+            "ChangeObjects" | "Write" if !may_change => PAGE_BYTES,
             _ => return Ok(None),
         };
         let room = self.held.wait(bytes, limits(operator, Lane { may_change, content: Content::Responses }));

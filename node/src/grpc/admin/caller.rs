@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_model::credential::Role;
-use meridian_model::formats::change::Accepted;
 use meridian_model::{KeyHash, KeyId, Name, RequestId};
 use meridian_replication::Handle;
 use meridian_replication::reads::catalog::View;
@@ -18,11 +17,11 @@ use tonic::{Request, Status};
 
 use super::change;
 use super::permission::{AdminRequest, Permission};
-use super::publish_options::PublishOptions;
-use super::{Admin, Shared, review};
+use super::{Admin, Shared};
 use crate::auth::{self, Operator, PermissionError, Reason};
 use crate::grpc::{call, lookup, status};
 use crate::observability::telemetry;
+use crate::writes::{Author, Sender};
 
 /// Applies without `grpc-timeout`, and covers several elections.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -32,29 +31,24 @@ const MAX_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An operator who is authorized for the current request.
 #[derive(Clone)]
-pub(super) struct Caller {
-    pub(super) operator: Operator,
+pub(crate) struct Caller {
+    pub(crate) operator: Operator,
     origin: Option<SocketAddr>,
     deadline: Instant,
-    pub(super) accepted: Accepted,
-    pub(super) options: PublishOptions,
-    pub(super) shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
 }
 
 impl Admin {
     /// Checks that the sender has the role and scope that the request needs.
-    pub(super) async fn admit<T: AdminRequest>(&self, request: Request<T>) -> Result<(Caller, T), Status> {
+    pub(crate) async fn admit<T: AdminRequest>(&self, request: Request<T>) -> Result<(Caller, T), Status> {
         let (metadata, extensions, asked) = request.into_parts();
         // The interceptor ran before the body arrived, so the token is checked again below.
         let shown = extensions.get::<Operator>();
         let shown = shown.ok_or_else(|| Status::unauthenticated("administration needs an operator token"))?;
-        let accepted = review::accepted(&metadata);
         let caller = Caller {
             operator: shown.clone(),
             origin: auth::origin(&extensions),
             deadline: Instant::now() + timeout(&metadata)?,
-            options: PublishOptions::parse(&metadata, &accepted)?,
-            accepted,
             shared: self.shared.clone(),
         };
         caller.check_token()?;
@@ -70,21 +64,29 @@ impl Caller {
         self.origin.map(|address| address.ip().to_canonical().to_string()).unwrap_or_default()
     }
 
+    pub(super) fn sender(&self) -> Sender {
+        Sender {
+            author: Author::Operator(self.operator.clone()),
+            address: self.origin,
+            deadline: self.deadline,
+        }
+    }
+
     pub(super) fn time_left(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
     }
 
     /// Whether the caller may read the project.
-    pub(super) fn sees(&self, project: &Name) -> bool {
+    pub(crate) fn sees(&self, project: &Name) -> bool {
         self.operator.may(Role::Reader, Some(project))
     }
 
-    pub(super) fn handle(&self) -> &Handle {
+    pub(crate) fn handle(&self) -> &Handle {
         &self.shared.handle
     }
 
     /// Fails on a node that is not ready.
-    pub(super) fn view(&self) -> Result<Arc<View>, Status> {
+    pub(crate) fn view(&self) -> Result<Arc<View>, Status> {
         self.shared.access.ready()?;
         Ok(self.handle().catalog().view())
     }
@@ -96,7 +98,7 @@ impl Caller {
     }
 
     /// Checks that the token is still valid. Long calls repeat this check.
-    pub(super) fn check_token(&self) -> Result<(), Status> {
+    pub(crate) fn check_token(&self) -> Result<(), Status> {
         let auth = &self.shared.access.auth;
         if auth.operator(self.operator.hash()).is_some() {
             return Ok(());

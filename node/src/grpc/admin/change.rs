@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use meridian_model::bounds::{MAX_OVERLAP_MS, MAX_TEXT_BYTES};
+use meridian_model::bounds::MAX_OVERLAP_MS;
 use meridian_model::{Mutation, Outcome, RequestId};
 use meridian_replication::{Committed, ProposeError};
 use tonic::Status;
@@ -10,6 +10,7 @@ use uuid::Uuid;
 
 use super::caller::Caller;
 use crate::grpc::status;
+use crate::writes;
 
 /// From one second, the interval of the cluster's clock, to ten years.
 const VALIDITY_MS: RangeInclusive<u64> = 1_000..=10 * 366 * 24 * 3_600 * 1_000;
@@ -27,6 +28,12 @@ impl Caller {
     pub(super) fn change(&self, request_id: &str) -> Result<Change<'_>, Status> {
         Ok(Change { id: parse_request_id(request_id)?, caller: self })
     }
+
+    /// Looks up a request's outcome on the leader, after all earlier commits. Also returns the revision.
+    pub(super) async fn outcome(&self, id: RequestId) -> Result<(Option<Outcome>, u64), Status> {
+        self.check_leader()?;
+        self.handle().outcome(id, self.time_left()).await.map_err(|error| status::barrier(&error))
+    }
 }
 
 impl Change<'_> {
@@ -42,7 +49,6 @@ impl Change<'_> {
     /// Like [`Change::commit`], but returns a refusal as an outcome.
     pub(super) async fn decide(self, mutation: Mutation) -> Result<Committed, Status> {
         let Self { id, caller } = self;
-        // A large document may have waited long for its turn to be checked.
         caller.check_token()?;
         let actor = caller.operator.to_string();
         let proposed =
@@ -52,7 +58,7 @@ impl Change<'_> {
 }
 
 /// Generates an id if the request has none.
-fn parse_request_id(given: &str) -> Result<RequestId, Status> {
+pub(super) fn parse_request_id(given: &str) -> Result<RequestId, Status> {
     if given.is_empty() {
         return Ok(RequestId(Uuid::new_v4().into_bytes()));
     }
@@ -62,26 +68,14 @@ fn parse_request_id(given: &str) -> Result<RequestId, Status> {
     Ok(RequestId(id.into_bytes()))
 }
 
-/// Validates free text. Control characters are refused because terminals would interpret them.
 pub(super) fn text(what: &str, given: String) -> Result<String, Status> {
-    if given.len() > MAX_TEXT_BYTES {
-        return Err(Status::invalid_argument(format!(
-            "{what} has {} bytes: at most {MAX_TEXT_BYTES} are kept",
-            given.len()
-        )));
-    }
-    if given.chars().any(|c| c.is_control() && c != '\n' && c != '\t') {
-        return Err(Status::invalid_argument(format!("{what} has control characters: use plain text")));
-    }
+    writes::text(what, &given)?;
     Ok(given)
 }
 
-/// Validates the reason that an operator must give.
 pub(super) fn reason(given: String) -> Result<String, Status> {
-    if given.trim().is_empty() {
-        return Err(Status::invalid_argument("reason is empty: say why, for the audit log"));
-    }
-    text("reason", given)
+    writes::reason(&given)?;
+    Ok(given)
 }
 
 /// Validates the lifetime of a key or token.
@@ -110,6 +104,7 @@ pub(super) fn overlap(requested_ms: u64) -> Result<u64, Status> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use meridian_model::bounds::MAX_TEXT_BYTES;
     use tonic::Code;
 
     use super::*;

@@ -17,7 +17,7 @@ use cluster_checks::ClusterFacts;
 
 impl Caller {
     /// Works on a node that is not ready too, because operators need it most then.
-    pub(super) async fn cluster_status(&self) -> ClusterStatusResponse {
+    pub(crate) async fn cluster_status(&self) -> ClusterStatusResponse {
         let (reports, holds) = tokio::join!(self.handle().cluster(), rollout::long_holds(self.handle()));
         let view = self.handle().catalog().view();
         let fleet = view.directory.fleet();

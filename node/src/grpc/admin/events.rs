@@ -28,7 +28,7 @@ const POLLS_PER_COUNT: u64 = 5;
 /// The audit log's id among the positions. No node has this id.
 const CHANGES: u64 = 0;
 
-pub(super) struct Tail {
+pub(crate) struct Tail {
     caller: Caller,
     project: Name,
     /// The id of the numbering and the next number, by node.
@@ -39,15 +39,15 @@ pub(super) struct Tail {
 
 /// The data that a poll fetches beside events.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Extra {
+pub(crate) enum Extra {
     Counts,
     Served,
 }
 
-pub(super) struct Polled {
-    pub(super) message: TailEventsResponse,
+pub(crate) struct Polled {
+    pub(crate) message: TailEventsResponse,
     /// The versions that each responding node serves, if requested.
-    pub(super) served: BTreeMap<u64, Vec<ServedVersion>>,
+    pub(crate) served: BTreeMap<u64, Vec<ServedVersion>>,
 }
 
 impl Caller {
@@ -67,7 +67,7 @@ impl Caller {
     }
 
     /// Parses the name of a project, and checks that it exists.
-    pub(super) fn project(&self, name: &str) -> Result<Name, Status> {
+    pub(crate) fn project(&self, name: &str) -> Result<Name, Status> {
         let project = crate::grpc::lookup::name("project", name)?;
         match self.view()?.directory.project(&project) {
             Some(_) => Ok(project),
@@ -78,7 +78,7 @@ impl Caller {
 
 impl Tail {
     /// Resumes after the positions, or begins with the last events if there are none.
-    pub(super) fn new(caller: Caller, project: Name, after: Vec<EventPosition>) -> Self {
+    pub(crate) fn new(caller: Caller, project: Name, after: Vec<EventPosition>) -> Self {
         let positions = after.into_iter().map(|after| (after.node, (after.memory, after.next))).collect();
         Self { caller, project, positions, counts: None, polls: 0 }
     }
@@ -99,7 +99,7 @@ impl Tail {
     }
 
     /// Fetches the new events of every member.
-    pub(super) async fn poll(&mut self, extra: Extra) -> Polled {
+    pub(crate) async fn poll(&mut self, extra: Extra) -> Polled {
         let (is_first, begins) = (self.polls == 0, self.positions.is_empty());
         let with_counts = extra == Extra::Counts && self.polls.is_multiple_of(POLLS_PER_COUNT);
         let with_served = extra == Extra::Served;

@@ -1,50 +1,24 @@
-//! Reads and changes ID lists.
+//! Reads ID lists.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
-use meridian_model::id_list::{IdHashes, IdListChange, IdListError, IdListRef};
-use meridian_model::{EnvironmentRef, Mutation, Outcome, Refusal};
-use meridian_proto::admin::{
-    ChangeIdListRequest, DeleteIdListRequest, GetIdListRequest, IdList, IdListChanged, IdListPart,
-    ListIdListsRequest, ListIdListsResponse,
-};
-use meridian_replication::Committed;
+use meridian_model::id_list::IdListRef;
+use meridian_model::{EnvironmentRef, Refusal};
+use meridian_proto::admin::{GetIdListRequest, IdList, IdListPart, ListIdListsRequest, ListIdListsResponse};
 use meridian_replication::reads::catalog::View;
 use tonic::Status;
 
 use super::caller::Caller;
-use super::change::text;
+use super::writes::invalid_list;
 use crate::grpc::{lookup, status};
 
 /// Several round trips to the leader, and half of a client's attempt.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Caller {
-    pub(super) async fn change_id_list(&self, request: ChangeIdListRequest) -> Result<IdListChanged, Status> {
-        let proposal = self.change(&request.request_id)?;
-        let list = list_name(&request.project, &request.environment, &request.name)?;
-        let change = IdListChange {
-            added: IdHashes::parse(request.added).map_err(invalid)?,
-            removed: IdHashes::parse(request.removed).map_err(invalid)?,
-            replace: request.replace,
-            expect_checksum: request.expect_checksum,
-            accept_removal: request.accept_removal,
-            message: text("message", request.message)?,
-        };
-        changed(&proposal.commit(Mutation::ChangeIdList { list, change }).await?)
-    }
-
-    pub(super) async fn delete_id_list(&self, request: DeleteIdListRequest) -> Result<IdListChanged, Status> {
-        let proposal = self.change(&request.request_id)?;
-        let list = list_name(&request.project, &request.environment, &request.name)?;
-        changed(
-            &proposal.commit(Mutation::DeleteIdList { list, accept_removal: request.accept_removal }).await?,
-        )
-    }
-
     pub(super) async fn list_id_lists(
         &self,
         request: &ListIdListsRequest,
@@ -79,23 +53,12 @@ impl Caller {
     async fn recent_view(&self, environment: &EnvironmentRef) -> Result<Arc<View>, Status> {
         let _ = self.handle().barrier(CATCH_UP_TIMEOUT.min(self.time_left())).await;
         let view = self.view()?;
-        lookup::environment(&view.directory, environment).map_err(|unknown| status::refusal(&unknown))?;
+        view.directory.find_environment(environment).map_err(|unknown| status::refusal(&unknown))?;
         Ok(view)
     }
 }
 
 fn list_name(project: &str, environment: &str, name: &str) -> Result<IdListRef, Status> {
-    let name = name.parse().map_err(invalid)?;
+    let name = name.parse().map_err(invalid_list)?;
     Ok(IdListRef { environment: lookup::environment_name(project, environment)?, name })
-}
-
-fn invalid(error: IdListError) -> Status {
-    Status::invalid_argument(error.to_string())
-}
-
-fn changed(committed: &Committed) -> Result<IdListChanged, Status> {
-    let Outcome::IdListChanged { added, removed, ids, created } = committed.outcome else {
-        return Err(status::refusal(&Refusal::RequestIdReused));
-    };
-    Ok(IdListChanged { added, removed, ids, created, revision: committed.revision })
 }

@@ -58,7 +58,7 @@ impl Caller {
             view.directory.keys().filter(|key| self.sees(&key.environment.project)).collect()
         } else {
             let at = lookup::environment_name(&request.project, &request.environment)?;
-            lookup::environment(&view.directory, &at).map_err(|unknown| status::refusal(&unknown))?;
+            view.directory.find_environment(&at).map_err(|unknown| status::refusal(&unknown))?;
             view.directory.keys().filter(|key| key.environment == at).collect()
         };
         keys.sort_by(|a, b| (&a.environment, a.created_at_ms).cmp(&(&b.environment, b.created_at_ms)));

@@ -1,13 +1,5 @@
 //! Questions about objects. They are answered from the newest release, because the next change is made on it.
 
-mod change;
-mod derive;
-mod refusals;
-mod repeat;
-mod request;
-mod response;
-mod turns;
-
 use std::sync::Arc;
 
 use meridian_model::objects::Index;
@@ -17,7 +9,6 @@ use meridian_proto::admin::{
     ListReferencesResponse, Object,
 };
 use tonic::Status;
-pub(super) use turns::Turns;
 
 use super::caller::Caller;
 use crate::grpc::{lookup, status, wire};
@@ -58,7 +49,7 @@ impl Caller {
             .await
     }
 
-    pub(super) async fn stored_document(&self, release: &Release) -> Result<Document, Status> {
+    async fn stored_document(&self, release: &Release) -> Result<Document, Status> {
         let kept = self.handle().document(release).await.map_err(|error| status::read(&error))?;
         // Releases of two formats can share their bytes.
         let kept = kept.map(|document| Document { format: release.format, ..document });

@@ -6,15 +6,18 @@
 use meridian_model::Name;
 use meridian_model::credential::Role::{self, Admin, Publisher, Reader};
 use meridian_proto::admin::*;
+use meridian_proto::admin_v2::{
+    self, AmendRequest, FinishUpgradeRequest, HistoryRequest, ListEnvironmentsRequest, WriteRequest,
+};
 
 use crate::auth::{self, PermissionError};
 
 /// The calls that carry megabytes.
-pub(super) const UPLOADS: &[&str] = &["Publish", "ChangeIdList", "ChangeObjects"];
+pub(super) const UPLOADS: &[&str] = &["Publish", "ChangeIdList", "ChangeObjects", "Write"];
 
 /// A role and its scope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Permission<'a> {
+pub(crate) enum Permission<'a> {
     /// In the token's own scope. The handler filters its response by that scope.
     Somewhere(Role),
     Project(Role, &'a str),
@@ -49,7 +52,7 @@ impl Permission<'_> {
 }
 
 /// A request of this service.
-pub(super) trait AdminRequest {
+pub(crate) trait AdminRequest {
     fn permission(&self) -> Permission<'_>;
 }
 
@@ -65,7 +68,7 @@ macro_rules! table {
         /// Refuses a token whose role suffices for no request of this method. An empty request needs the
         /// least role, except for a dry run.
         pub(super) fn check_role(operator: &auth::Operator, method: &str) -> Result<(), PermissionError> {
-            if matches!(method, "Publish" | "ChangeObjects" | "SetRolloutPolicy") {
+            if matches!(method, "Publish" | "ChangeObjects" | "Write" | "SetRolloutPolicy") {
                 return operator.must_somewhere(Reader);
             }
             $(if stringify!($request).strip_suffix("Request") == Some(method) {
@@ -107,6 +110,17 @@ table! {
 
     // A dry run changes no state, and reviewers need it.
     PublishRequest => |request| Project(if request.validate_only { Reader } else { Publisher }, &request.project);
+    WriteRequest => |request| {
+        let is_dry_run = request.options.as_ref().is_some_and(|options| options.mode() != admin_v2::Mode::Unspecified);
+        Project(if is_dry_run { Reader } else { Publisher }, &request.project)
+    };
+    HistoryRequest => |request| Project(Reader, &request.project);
+    ListEnvironmentsRequest => |request| in_project_or_somewhere(Reader, &request.project, &request.environment);
+    AmendRequest => |request| {
+        let sets_mode = matches!(request.amendment, Some(admin_v2::amend_request::Amendment::SetPinMode(_)));
+        Project(if sets_mode { Admin } else { Publisher }, &request.project)
+    };
+    FinishUpgradeRequest => |_| Cluster(Admin);
     RollbackRequest => |request| Project(Publisher, &request.project);
     ListReleasesRequest => |request| Project(Reader, &request.project);
     GetReleaseRequest => |request| Project(Reader, &request.project);

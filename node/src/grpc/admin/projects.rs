@@ -1,5 +1,7 @@
 //! Projects and their environments.
 
+use std::time::Duration;
+
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Mutation, Name};
 use meridian_proto::admin::{
@@ -11,6 +13,9 @@ use tonic::Status;
 use super::caller::Caller;
 use crate::grpc::lookup;
 
+/// Asks each member for its version. With the commit it stays below the time of a client's attempt.
+const RAISE_TIMEOUT: Duration = Duration::from_secs(1);
+
 impl Caller {
     pub(super) async fn create_project(
         &self,
@@ -20,6 +25,10 @@ impl Caller {
         let project = lookup::name("project", &request.project)?;
         change.commit(Mutation::CreateProject { project: project.clone() }).await?;
         let view = self.handle().catalog().view();
+        // A cluster with its first project has no earlier release to go back to. An older member keeps it as it is.
+        if view.directory.project_count() == 1 {
+            let _ = self.handle().raise_state_version(self.time_left().min(RAISE_TIMEOUT)).await;
+        }
         let created_at_ms = view.directory.project(&project).map_or(0, |created| created.created_at_ms);
         let created = Project { name: project.to_string(), created_at_ms, environments: Vec::new() };
         Ok(CreateProjectResponse { project: Some(created) })

@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use meridian_model::formats::rule;
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Refusal, Release, Version};
 use meridian_proto::admin::{
-    Finding, GetReleaseRequest, GetReleaseResponse, ListReleasesRequest, ListReleasesResponse, finding,
+    GetReleaseRequest, GetReleaseResponse, ListReleasesRequest, ListReleasesResponse,
 };
 use tonic::Status;
 
@@ -21,7 +20,7 @@ impl Caller {
     ) -> Result<ListReleasesResponse, Status> {
         let view = self.view()?;
         let at = lookup::environment_name(&request.project, &request.environment)?;
-        lookup::environment(&view.directory, &at).map_err(|unknown| status::refusal(&unknown))?;
+        view.directory.find_environment(&at).map_err(|unknown| status::refusal(&unknown))?;
         let (page, next_before_version) = page(&view.directory, &at, request.before_version, request.limit);
         let releases = page.iter().map(|release| wire::release(release)).collect();
         Ok(ListReleasesResponse { releases, next_before_version })
@@ -41,30 +40,15 @@ impl Caller {
         Ok(GetReleaseResponse { release: Some(wire::release(&release)), document })
     }
 
-    /// A warning that explains the first version after a restore or a recovery.
-    pub(super) fn gap_before(&self, at: &EnvironmentRef, version: Version) -> Option<Finding> {
-        let floor = self.handle().catalog().view().directory.environment(at)?.version_floor;
-        (version == floor).then(|| Finding {
-            path: "$".to_owned(),
-            rule: rule::HISTORY_GAP.to_owned(),
-            message: format!(
-                "the cluster was restored or recovered, so versions continue at {floor}: clients that hold a lost \
-                 version take this one when their region serves it"
-            ),
-            severity: finding::Severity::Warning.into(),
-        })
-    }
-
     pub(super) fn find_release(&self, at: &EnvironmentRef, version: Version) -> Result<Arc<Release>, Status> {
         let view = self.view()?;
-        let environment =
-            lookup::environment(&view.directory, at).map_err(|unknown| status::refusal(&unknown))?;
+        let environment = view.directory.find_environment(at).map_err(|unknown| status::refusal(&unknown))?;
         let version = match (version, environment.head) {
             (0, 0) => return Err(status::nothing_published(at)),
             (0, newest) => newest,
             (version, _) => version,
         };
-        lookup::release(&view.directory, at, version).map_err(|unknown| status::refusal(&unknown))
+        view.directory.find_release(at, version).map_err(|unknown| status::refusal(&unknown))
     }
 }
 

@@ -2,14 +2,15 @@
 
 use meridian_model::audit::{Record, action};
 use meridian_model::rollout::{Rollout, RolloutState, Step};
-use meridian_model::{EnvironmentRef, Mutation, Outcome, Refusal, RequestId};
+use meridian_model::{EnvironmentRef, Mutation, Outcome, Refusal, RequestId, Version};
 use meridian_proto::admin::change_rollout_request::Action;
 use meridian_proto::admin::{ChangeRolloutRequest, ChangeRolloutResponse};
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::caller::Caller;
 use super::change;
-use crate::grpc::{lookup, reason, status};
+use crate::grpc::{lookup, status};
+use crate::writes::{Conflict, Options, To, What, Write, WriteError};
 
 mod list;
 mod policy;
@@ -32,7 +33,7 @@ impl Caller {
             Action::Advance => (action::ADVANCE_ROLLOUT, |stage| Step::Advance { stage }),
             Action::Pause => (action::PAUSE_ROLLOUT, |stage| Step::Pause { stage }),
             Action::Resume => (action::RESUME_ROLLOUT, |stage| Step::Resume { stage }),
-            Action::Abort => (action::ABORT_ROLLOUT, |_| Step::Abort),
+            Action::Abort => return self.abort(at, change.id, request).await,
             Action::Unspecified => {
                 return Err(Status::invalid_argument(
                     "action is unknown: use advance, pause, resume or abort",
@@ -43,11 +44,12 @@ impl Caller {
         let mut version = request.version;
         if !self.was_done(change.id, action, &at.to_string()).await? {
             let view = self.handle().catalog().view();
-            lookup::environment(&view.directory, &at).map_err(|unknown| status::refusal(&unknown))?;
-            // The log refuses other steps of an ended rollout as too late.
-            let needs_running = action == action::ABORT_ROLLOUT && version == 0;
-            let last = view.directory.last_rollout(&at).filter(|last| last.is_running() || !needs_running);
-            let last = last.ok_or_else(|| no_rollout(&at))?;
+            view.directory.find_environment(&at).map_err(|unknown| status::refusal(&unknown))?;
+            // The log refuses the steps of an ended rollout as too late.
+            let last = view
+                .directory
+                .last_rollout(&at)
+                .ok_or_else(|| WriteError::from(Conflict::NoRollout(at.clone())))?;
             version = if version == 0 { last.version } else { version };
             let step = step(match request.stage {
                 0 if action == action::ADVANCE_ROLLOUT => self.seen_stage(last, view.directory.ticks()),
@@ -56,11 +58,26 @@ impl Caller {
             });
             change.commit(Mutation::StepRollout { environment: at.clone(), version, step, reason }).await?;
         }
-        let view = self.handle().catalog().view();
-        let rollout = view.directory.rollout_of(&at, version).or_else(|| view.directory.last_rollout(&at));
-        Ok(ChangeRolloutResponse {
-            rollout: rollout.map(|rollout| wire::rollout(&view.directory, &at, rollout)),
-        })
+        Ok(self.after_step(&at, version))
+    }
+
+    /// An abort makes a release, so it is a write.
+    async fn abort(
+        &self,
+        at: EnvironmentRef,
+        id: RequestId,
+        request: ChangeRolloutRequest,
+    ) -> Result<ChangeRolloutResponse, Status> {
+        let what = What::Rollback(To::Abort(Some(request.version).filter(|version| *version > 0)));
+        let options = Options { reason: request.reason, ..Options::default() };
+        let answer = self.submit(Write { at: at.clone(), id, what, options }).await?;
+        Ok(self.after_step(&at, answer.newest_version - 1))
+    }
+
+    fn after_step(&self, at: &EnvironmentRef, version: Version) -> ChangeRolloutResponse {
+        let directory = &self.handle().catalog().view().directory;
+        let rollout = directory.rollout_of(at, version).or_else(|| directory.last_rollout(at));
+        ChangeRolloutResponse { rollout: rollout.map(|rollout| wire::rollout(directory, at, rollout)) }
     }
 
     /// The stage that an advance means. It is the one before if the cluster or another operator has only just
@@ -89,11 +106,4 @@ impl Caller {
             _ => Ok(true),
         }
     }
-}
-
-fn no_rollout(at: &EnvironmentRef) -> Status {
-    let text = format!(
-        "{at} has no running rollout: `meridian rollback {at}` takes back a version that all regions have"
-    );
-    status::because(Code::FailedPrecondition, reason::NO_ROLLOUT, text)
 }

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::bounds;
-use crate::ids::{KeyHash, Name, beginning_of};
+use crate::ids::{KeyHash, KeyId, Name, beginning_of};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Role {
@@ -57,9 +57,16 @@ pub struct Operator {
     pub created_at_ms: u64,
     /// The first tick at or after this time removes the operator.
     pub expires_at_ms: Option<u64>,
+    /// The token from which this one comes by rotations since state version 4.
+    pub first_token: Option<KeyId>,
 }
 
 impl Operator {
+    /// Names the operator across the rotations of its token.
+    pub fn principal(&self) -> String {
+        self.first_token.unwrap_or(self.hash.id()).to_string()
+    }
+
     /// Whether the operator has `role` in `project`. `None` means the cluster, which requires an operator
     /// without a project list.
     pub fn may(&self, role: Role, project: Option<&Name>) -> bool {
@@ -102,6 +109,7 @@ mod tests {
             projects: projects.iter().map(|name| (*name).clone()).collect(),
             created_at_ms: 0,
             expires_at_ms: None,
+            first_token: None,
         };
         let check = |operator: &Operator, role, project, expected| {
             assert_eq!(operator.may(role, project), expected, "{operator:?} as {role} in {project:?}");

@@ -41,6 +41,14 @@ impl Policy {
         stage.checked_sub(1).and_then(|index| self.stages.get(index as usize)).map_or(&[], Vec::as_slice)
     }
 
+    /// Whether a publish under this policy escapes a confirmation, a guard or a limit of `other`.
+    pub fn asks_less_than(&self, other: &Self) -> bool {
+        let is_on = |policy: &Self, signal| policy.guards.mode(signal) == GuardMode::On;
+        other.confirm && !self.confirm
+            || Signal::ALL.into_iter().any(|signal| is_on(other, signal) && !is_on(self, signal))
+            || self.limits.all().into_iter().zip(other.limits.all()).any(|(own, other)| own > other)
+    }
+
     /// Says why the policy cannot be stored under this name. The texts are hashed state.
     pub fn check(&self, name: &Name) -> Result<(), String> {
         let mut seen = BTreeSet::new();
@@ -148,6 +156,29 @@ pub struct Limits {
     pub changed_percent: u64,
     pub changed_objects: u64,
     pub blank_objects: u64,
+}
+
+impl Limits {
+    fn all(self) -> [u64; 7] {
+        let Self {
+            growth_percent,
+            growth_bytes,
+            removed_percent,
+            removed_objects,
+            changed_percent,
+            changed_objects,
+            blank_objects,
+        } = self;
+        [
+            growth_percent,
+            growth_bytes,
+            removed_percent,
+            removed_objects,
+            changed_percent,
+            changed_objects,
+            blank_objects,
+        ]
+    }
 }
 
 impl Default for Limits {

@@ -4,9 +4,9 @@
 //! different wording diverge.
 
 use super::expiry::Credential;
-use super::{Changes, State};
+use super::{Changes, State, queue};
 use crate::audit::{self, DONE, Record, action};
-use crate::command::{Command, Mutation};
+use crate::command::{Amendment, Command, Mutation};
 use crate::credential::{Operator, Role, SdkKey, Targets};
 use crate::ids::{EnvironmentRef, KeyId, Name, Version};
 use crate::outcome::Outcome;
@@ -197,6 +197,19 @@ impl State {
                     joined([&detail, &overrides.describe(), message]),
                 )
             }
+            Mutation::Amend { environment, amendment, reason } => {
+                let (action, what) = match amendment {
+                    Amendment::Facts => (action::AMEND_PINS, String::new()),
+                    Amendment::RemovePins(names) => (action::REMOVE_PINS, selection(names)),
+                    Amendment::SetPinMode(mode) => (action::SET_PIN_MODE, mode.as_str().to_owned()),
+                    Amendment::Enqueue(change) => {
+                        (action::QUEUE_CHANGE, joined([&queue::ids(change), &change.message]))
+                    }
+                    Amendment::RemoveQueued(names) => (action::REMOVE_QUEUED, selection(names)),
+                    Amendment::ResumeQueue => (action::RESUME_QUEUE, String::new()),
+                };
+                at(action, environment, joined([reason, &what]))
+            }
             Mutation::MovePointer { environment, version, regions } => {
                 let regions: Vec<&str> = regions.iter().map(|region| region.as_str()).collect();
                 let regions = if regions.is_empty() { "every region".to_owned() } else { regions.join(", ") };
@@ -313,6 +326,10 @@ fn policy_detail(policy: &Policy) -> String {
         &guards.join(", "),
         &format!("stages [{}]", stages.join(", ")),
     ])
+}
+
+fn selection(names: &[String]) -> String {
+    if names.is_empty() { "all".to_owned() } else { names.join(", ") }
 }
 
 fn validity(valid_for_ms: Option<u64>) -> String {

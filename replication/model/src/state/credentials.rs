@@ -141,6 +141,7 @@ impl State {
             expires_at_ms: successor.expires_at_ms(),
             prefix: successor.prefix,
             created_at_ms: successor.time_ms,
+            first_token: (self.directory.state_version() >= 4).then(|| old.first_token.unwrap_or(id)),
             ..old.as_ref().clone()
         };
         match ends_at_ms {

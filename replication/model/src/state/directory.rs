@@ -15,7 +15,9 @@ use crate::fleet::Fleet;
 use crate::id_list::{IdList, IdListRef};
 use crate::ids::{EnvironmentRef, KeyHash, KeyId, Name, Version};
 use crate::outcome::Refusal;
+use crate::pin::{Pin, Pinning};
 use crate::project::{Environment, Project, Release};
+use crate::queue::QueuedChange;
 use crate::quota::{QuotaOverride, QuotaTarget};
 use crate::rollout::{Policy, Rollout, Rollouts};
 
@@ -43,6 +45,9 @@ pub struct Directory {
     /// Derived from `rollouts`, not stored.
     pub(crate) running: RedBlackTreeMapSync<EnvironmentRef, Arc<Rollout>>,
     pub(crate) ticks: u64,
+    pub(crate) pins: RedBlackTreeMapSync<(EnvironmentRef, u64), Arc<Pin>>,
+    pub(crate) pinnings: RedBlackTreeMapSync<EnvironmentRef, Pinning>,
+    pub(crate) queue: RedBlackTreeMapSync<(EnvironmentRef, u64), Arc<QueuedChange>>,
     pub(crate) fleet: Fleet,
     pub(crate) audit: Chain,
 }
@@ -104,6 +109,20 @@ impl Directory {
         self.environments.get(at).map(Arc::as_ref)
     }
 
+    /// Like [`Self::environment`], with a refusal that says what is missing.
+    pub fn find_environment(&self, at: &EnvironmentRef) -> Result<&Environment, Refusal> {
+        self.environment(at).ok_or_else(|| match self.project(&at.project) {
+            None => Refusal::UnknownProject(at.project.to_string()),
+            Some(_) => Refusal::UnknownEnvironment(at.to_string()),
+        })
+    }
+
+    pub fn find_release(&self, at: &EnvironmentRef, version: Version) -> Result<Arc<Release>, Refusal> {
+        self.release(at, version)
+            .cloned()
+            .ok_or_else(|| Refusal::UnknownVersion { environment: at.to_string(), version })
+    }
+
     pub fn release(&self, at: &EnvironmentRef, version: Version) -> Option<&Arc<Release>> {
         self.releases.get(&(at.clone(), version))
     }
@@ -126,23 +145,6 @@ impl Directory {
     /// Whether the environment has any release.
     pub fn is_published(&self, at: &EnvironmentRef) -> bool {
         self.environment(at).is_some_and(|environment| environment.head > 0)
-    }
-
-    /// The default target of a rollback: the newest release that has a different document and was not itself
-    /// rolled back, reverted or superseded. The history of a rollback continues before the release that it
-    /// restored.
-    pub fn earlier_version(&self, at: &EnvironmentRef) -> Option<Version> {
-        let newest = self.release(at, self.environment(at)?.head)?;
-        let mut release = newest;
-        while (release.digest, release.format) == (newest.digest, newest.format)
-            || self.reverted_with(at, release.digest).is_some()
-        {
-            release = match release.rollback_of.or(release.follows) {
-                Some(restored) => self.release(at, restored)?,
-                None => self.releases(at, 0..release.version).next_back()?,
-            };
-        }
-        Some(release.version)
     }
 
     /// Refuses a format other than that of the newest release, because an environment's clients read one

@@ -1,7 +1,7 @@
 //! The subset of the state that edges receive.
 //!
 //! It has projects, environments, credentials, quotas, ID lists and served releases. It excludes the fleet,
-//! the audit log, rollouts and older releases.
+//! the audit log, rollouts, pins, queues and older releases.
 
 use std::slice::from_ref;
 
@@ -33,6 +33,9 @@ impl Directory {
             rollouts: _,
             running: _,
             ticks: _,
+            pins: _,
+            pinnings: _,
+            queue: _,
             fleet: _,
             audit: _,
         } = self;
@@ -80,6 +83,9 @@ impl Directory {
             | RowKey::VersionFloor
             | RowKey::Policy(_)
             | RowKey::Rollout(_)
+            | RowKey::Pin(..)
+            | RowKey::Pinning(_)
+            | RowKey::Queued(..)
             | RowKey::Placement
             | RowKey::Drained(_)
             | RowKey::Retired(_)
@@ -114,6 +120,9 @@ impl Directory {
             | RowKey::VersionFloor
             | RowKey::Policy(_)
             | RowKey::Rollout(_)
+            | RowKey::Pin(..)
+            | RowKey::Pinning(_)
+            | RowKey::Queued(..)
             | RowKey::Placement
             | RowKey::Drained(_)
             | RowKey::Retired(_)

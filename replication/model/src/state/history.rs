@@ -1,10 +1,70 @@
-//! Decides which releases an environment keeps, and where its history continues after a loss.
+//! The history of an environment: what led to a release, which releases are kept, and where it continues after a loss.
 
-use super::{Changes, State};
+use std::sync::Arc;
+
+use super::{Changes, Directory, State};
 use crate::bounds::MAX_RELEASES;
+use crate::facts::Origin;
 use crate::ids::{EnvironmentRef, Version};
 use crate::outcome::Outcome;
+use crate::project::Release;
 use crate::row::RowKey;
+
+impl Directory {
+    /// The default target of a rollback: the newest release that has a different document and was not itself
+    /// rolled back, reverted or superseded. The history of a rollback continues before the release that it
+    /// restored.
+    pub fn earlier_version(&self, at: &EnvironmentRef) -> Option<Version> {
+        self.earlier_than(at, self.environment(at)?.head)
+    }
+
+    /// Like [`Self::earlier_version`], as if `version` were the newest.
+    pub fn earlier_than(&self, at: &EnvironmentRef, version: Version) -> Option<Version> {
+        let mut release = self.release(at, version)?;
+        let mut same = vec![(release.digest, release.format)];
+        loop {
+            let is_same = same.contains(&(release.digest, release.format));
+            if !is_same && self.reverted_with(at, release.digest).is_none() {
+                return Some(release.version);
+            }
+            let is_rollback = release.rollback_of.is_some();
+            release = match release.rollback_of.or(release.follows) {
+                Some(restored) => self.release(at, restored)?,
+                None => self.release_before(at, release.version)?,
+            };
+            // A rollback that kept a switch off has another document than the release that it restored.
+            if is_same && is_rollback {
+                same.push((release.digest, release.format));
+            }
+        }
+    }
+
+    pub fn release_before(&self, at: &EnvironmentRef, version: Version) -> Option<&Arc<Release>> {
+        self.releases(at, 0..version).next_back()
+    }
+
+    /// The release whose document this one has replaced in its regions. Each release of a switch during a rollout
+    /// replaces the one two before it.
+    pub fn replaced_by(&self, at: &EnvironmentRef, release: &Release) -> Option<&Arc<Release>> {
+        match release.provenance.twin {
+            Some(twin) if twin > release.version => self.release(at, release.follows?),
+            Some(twin) => self.release_before(at, twin),
+            None => self.release_before(at, release.version),
+        }
+    }
+
+    /// The abort or revert that took a release back before its rollout was done. `None` before state version 4.
+    pub fn taken_back_by(&self, at: &EnvironmentRef, version: Version) -> Option<&Arc<Release>> {
+        let mut later = self.releases(at, version + 1..Version::MAX);
+        // The lower release of a switch was never staged.
+        if self.release(at, version)?.provenance.twin.is_some_and(|twin| twin > version) {
+            return None;
+        }
+        later
+            .find(|release| release.provenance.twin.is_none())
+            .filter(|next| matches!(next.provenance.origin, Some(Origin::Abort | Origin::Revert)))
+    }
+}
 
 impl State {
     /// Makes no release, because that would replace a lost kill switch in the clients that still hold it.

@@ -6,6 +6,7 @@ use super::fleet::By;
 use super::{Changes, Directory, State, within};
 use crate::bounds;
 use crate::document::{Document, Format};
+use crate::facts::{Facts, Origin, Provenance};
 use crate::ids::{Digest, EnvironmentRef, Name, Version};
 use crate::outcome::{Outcome, Refusal};
 use crate::project::{Environment, Release};
@@ -27,6 +28,8 @@ pub(super) struct Edit<'a> {
     pub(super) at: EnvironmentRef,
     pub(super) head: Environment,
     pub(super) by: By,
+    /// For the release that the command is about. Empty without facts.
+    pub(super) provenance: Provenance,
     pub(super) changes: &'a mut Changes,
 }
 
@@ -35,6 +38,15 @@ pub(super) struct Terms {
     pub(super) expect_version: Option<Version>,
     pub(super) message: String,
     pub(super) overrides: Overrides,
+}
+
+/// Where the history of a release with a new document continues.
+enum Lineage {
+    Next,
+    /// See [`Release::follows`].
+    Follows(Version),
+    /// See [`Release::rollback_of`].
+    Restores(Version),
 }
 
 impl Directory {
@@ -95,7 +107,7 @@ impl Directory {
         Ok(PublishPlan { version, is_repeat, policy })
     }
 
-    fn must_not_be_reverted(
+    pub fn must_not_be_reverted(
         &self,
         at: &EnvironmentRef,
         digest: Digest,
@@ -115,9 +127,20 @@ impl State {
         &self,
         at: EnvironmentRef,
         by: By,
+        facts: Option<&Facts>,
         changes: &'a mut Changes,
     ) -> Result<Edit<'a>, Refusal> {
-        Ok(Edit { head: self.require_environment(&at)?, at, by, changes })
+        let head = self.require_environment(&at)?;
+        let changed = facts
+            .and_then(|facts| facts.changed.as_ref())
+            .filter(|changed| changed.compared_with == head.head);
+        let provenance = Provenance {
+            origin: facts.map(|facts| facts.origin),
+            twin: None,
+            changed: changed.cloned().map(Arc::new),
+            undid: facts.map(|facts| facts.undid.clone()).unwrap_or_default(),
+        };
+        Ok(Edit { head, at, by, provenance, changes })
     }
 
     pub(super) fn publish(
@@ -134,7 +157,7 @@ impl State {
         if keep_format {
             self.directory.must_have_format(&edit.at, format)?;
         }
-        let mut follows = None;
+        let mut lineage = Lineage::Next;
         if let Some(running) = self.directory.running_rollout(&edit.at).cloned() {
             match pace {
                 _ if plan.is_repeat => {
@@ -144,20 +167,29 @@ impl State {
                     return Ok(Outcome::Published { version: plan.version, time_ms });
                 }
                 Pace::Switch(settled) => {
-                    self.add_document(&mut edit, *settled, message.clone(), Some(running.from));
+                    let has_facts = edit.provenance.origin.is_some();
+                    edit.provenance.twin = has_facts.then_some(plan.version);
+                    self.add_document(&mut edit, *settled, message.clone(), Lineage::Follows(running.from));
+                    edit.provenance.twin = has_facts.then_some(edit.head.head);
                     self.switch_rollout(&mut edit, &running, digest);
                 }
                 Pace::Now => {
                     self.supersede_rollout(&mut edit, &running, &overrides.reason);
-                    follows = Some(running.from);
+                    lineage = Lineage::Follows(running.from);
                 }
-                Pace::Policy | Pace::Named(_) => self.replace_rollout(&mut edit, &running, plan.version)?,
+                Pace::Policy | Pace::Named(_) => {
+                    let own = std::mem::take(&mut edit.provenance);
+                    edit.provenance.origin = own.origin.and(Some(Origin::Abort));
+                    self.replace_rollout(&mut edit, &running, plan.version)?;
+                    // The leader has compared with the document of the rollout, which is no longer the one before.
+                    edit.provenance = Provenance { changed: None, ..own };
+                }
             }
         }
         if let Some((name, policy)) = plan.policy {
             self.begin_rollout(&mut edit, name, policy, digest);
         }
-        let outcome = self.add_document(&mut edit, document, message, follows);
+        let outcome = self.add_document(&mut edit, document, message, lineage);
         self.store_head(edit);
         Ok(outcome)
     }
@@ -166,6 +198,7 @@ impl State {
         &mut self,
         mut edit: Edit<'_>,
         to_version: Version,
+        kept: Option<Document>,
         Terms { expect_version, message, overrides }: Terms,
     ) -> Result<Outcome, Refusal> {
         check_version(&edit.at, &edit.head, expect_version)?;
@@ -180,12 +213,15 @@ impl State {
             (0, newest, _) => newest - 1,
             (chosen, ..) => chosen,
         };
-        let old = self.require_version(&edit.at, to_version)?;
+        let old = self.directory.find_release(&edit.at, to_version)?;
         self.directory.must_not_be_reverted(&edit.at, old.digest, &overrides)?;
         if let Some(running) = running {
             self.supersede_rollout(&mut edit, &running, &format!("rollback to version {to_version}"));
         }
-        let outcome = self.add_copy(&mut edit, &old, message);
+        let outcome = match kept {
+            Some(kept) => self.add_document(&mut edit, kept, message, Lineage::Restores(to_version)),
+            None => self.add_copy(&mut edit, &old, message),
+        };
         self.store_head(edit);
         Ok(outcome)
     }
@@ -197,7 +233,7 @@ impl State {
         regions: Vec<Name>,
     ) -> Result<Outcome, Refusal> {
         self.directory.must_be_idle(&edit.at)?;
-        self.require_version(&edit.at, version)?;
+        self.directory.find_release(&edit.at, version)?;
         let served = &mut edit.head.served;
         if regions.is_empty() {
             served.move_everywhere(version);
@@ -213,16 +249,32 @@ impl State {
         edit: &mut Edit<'_>,
         document: Document,
         message: String,
-        follows: Option<Version>,
+        lineage: Lineage,
     ) -> Outcome {
         let (version, time_ms) = edit.head.advance(edit.by.time_ms);
         let Document { digest, format, size_bytes, .. } = document;
-        let (author, rollback_of) = (edit.by.actor.clone(), None);
+        let (rollback_of, follows) = match lineage {
+            Lineage::Next => (None, None),
+            Lineage::Follows(version) => (None, Some(version)),
+            Lineage::Restores(version) => (Some(version), None),
+        };
+        let author = edit.by.actor.clone();
+        let provenance = edit.provenance.clone();
         if !self.document_uses.contains_key(&digest) {
             edit.changes.new_documents.push(document);
         }
-        let release =
-            Release { version, digest, format, size_bytes, author, message, time_ms, rollback_of, follows };
+        let release = Release {
+            version,
+            digest,
+            format,
+            size_bytes,
+            author,
+            message,
+            time_ms,
+            rollback_of,
+            follows,
+            provenance,
+        };
         self.add_release(edit, release)
     }
 
@@ -230,9 +282,10 @@ impl State {
     pub(super) fn add_copy(&mut self, edit: &mut Edit<'_>, old: &Release, message: String) -> Outcome {
         let (version, time_ms) = edit.head.advance(edit.by.time_ms);
         let (author, rollback_of) = (edit.by.actor.clone(), Some(old.version));
+        let provenance = edit.provenance.clone();
         self.add_release(
             edit,
-            Release { version, time_ms, author, message, rollback_of, follows: None, ..*old },
+            Release { version, time_ms, author, message, rollback_of, follows: None, provenance, ..*old },
         )
     }
 

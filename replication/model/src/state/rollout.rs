@@ -11,6 +11,7 @@ use super::publish::Edit;
 use super::{Changes, Directory, State};
 use crate::audit::{action, truncate};
 use crate::bounds::{MAX_AUDIT_TEXT_BYTES, MAX_ROLLOUT_DIGESTS, MAX_TEXT_BYTES};
+use crate::facts::Origin;
 use crate::ids::{Digest, EnvironmentRef, Name, Version};
 use crate::outcome::{Outcome, Refusal};
 use crate::project::Release;
@@ -167,10 +168,20 @@ impl State {
         signal: Option<Signal>,
         reason: String,
     ) -> Result<Outcome, Refusal> {
-        let from = self.require_version(&edit.at, running.from)?;
+        let from = self.directory.find_release(&edit.at, running.from)?;
         let state = if signal.is_some() { RolloutState::Reverted } else { RolloutState::Aborted };
         let ended = Some(Arc::new(Rollout { signal, ..self.turned(running, state, &edit.by, &reason) }));
-        self.edit_rollouts(&edit.at, edit.changes, |row| (row.last, row.reverted) = (ended.clone(), ended));
+        // A source that takes its own change back may bring it again, as a revert of a revert in git does.
+        let is_by_source = edit.provenance.origin.is_some_and(Origin::is_source);
+        if is_by_source {
+            edit.provenance.origin = Some(Origin::Abort);
+        }
+        self.edit_rollouts(&edit.at, edit.changes, |row| {
+            if !is_by_source {
+                row.reverted.clone_from(&ended);
+            }
+            row.last = ended;
+        });
         let outcome = self.add_copy(&mut edit, &from, truncate(reason, MAX_TEXT_BYTES));
         self.store_head(edit);
         Ok(outcome)
@@ -183,7 +194,7 @@ impl State {
         running: &Rollout,
         successor: Version,
     ) -> Result<(), Refusal> {
-        let from = self.require_version(&edit.at, running.from)?;
+        let from = self.directory.find_release(&edit.at, running.from)?;
         let reason = format!("version {} was replaced by version {successor}", running.version);
         self.put_rollout(
             &edit.at,

@@ -71,6 +71,10 @@ fn refusal_to_proto(refusal: &Refusal) -> pb::Refused {
         }
         Refusal::RolloutMoved(environment) => refused(26, environment, 0, 0),
         Refusal::RevertedBefore { environment, version } => refused(27, environment, *version, 0),
+        Refusal::NotPinned { environment, name } => refused(28, &format!("{environment} {name}"), 0, 0),
+        Refusal::NotQueued { environment, name } => refused(29, &format!("{environment} {name}"), 0, 0),
+        Refusal::QueueDropped(why) => refused(30, why, 0, 0),
+        Refusal::Stale => refused(31, "", 0, 0),
     }
 }
 
@@ -113,6 +117,15 @@ fn refusal_from_proto(refused: pb::Refused) -> Result<Refusal, DecodeError> {
         }
         26 => Refusal::RolloutMoved(subject),
         27 => Refusal::RevertedBefore { environment: subject, version: number },
+        28 | 29 => {
+            let (environment, name) = subject.split_once(' ').ok_or(DecodeError::Field("subject"))?;
+            match reason {
+                28 => Refusal::NotPinned { environment: environment.into(), name: name.into() },
+                _ => Refusal::NotQueued { environment: environment.into(), name: name.into() },
+            }
+        }
+        30 => Refusal::QueueDropped(subject),
+        31 => Refusal::Stale,
         _ => return Err(DecodeError::Field("reason")),
     })
 }

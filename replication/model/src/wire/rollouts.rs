@@ -201,6 +201,6 @@ fn signal(number: u32) -> Result<Signal, DecodeError> {
     nth(&Signal::ALL, number, "signal")
 }
 
-fn nth<T: Copy>(all: &[T], number: u32, field: &'static str) -> Result<T, DecodeError> {
+pub(super) fn nth<T: Copy>(all: &[T], number: u32, field: &'static str) -> Result<T, DecodeError> {
     all.get(number as usize).copied().ok_or(DecodeError::Field(field))
 }

@@ -1,11 +1,13 @@
 //! Encoders and decoders of stored rows. Encoding must be deterministic, because the tally depends on it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use meridian_proto::raft as pb;
 use prost::Message as _;
 
+use super::facts::{changed_from_proto, changed_to_proto, optional_array, optional_bytes, origin};
 use super::outcomes::{outcome_from_proto, outcome_to_proto};
 use super::rollouts::{staged_from_proto, staged_to_proto};
 use super::{
@@ -14,8 +16,9 @@ use super::{
 };
 use crate::audit::{Head, Link, Record};
 use crate::credential::{Expired, ExpiredCredential, Operator, SdkKey};
+use crate::facts::Provenance;
 use crate::fleet::{Event, Placement};
-use crate::ids::{Digest, EnvironmentRef, KeyHash, Name, RequestId, Version};
+use crate::ids::{Digest, EnvironmentRef, KeyHash, KeyId, Name, RequestId, Version};
 use crate::project::{Environment, Project, Release, ServedPointer};
 use crate::quota::QuotaOverride;
 use crate::state::Remembered;
@@ -104,6 +107,10 @@ pub(crate) fn release_row(release: &Release) -> Vec<u8> {
         time_ms: release.time_ms,
         rollback_of: release.rollback_of.unwrap_or(0),
         follows: release.follows,
+        origin: release.provenance.origin.map(|origin| origin as u32),
+        twin: release.provenance.twin,
+        changed: release.provenance.changed.as_deref().map(changed_to_proto),
+        undid: release.provenance.undid.clone(),
     }
     .encode_to_vec()
 }
@@ -120,6 +127,12 @@ pub(crate) fn read_release_row(version: Version, row: &[u8]) -> Result<Release, 
         time_ms: row.time_ms,
         rollback_of: Some(row.rollback_of).filter(|version| *version > 0),
         follows: row.follows,
+        provenance: Provenance {
+            origin: row.origin.map(origin).transpose()?,
+            twin: row.twin,
+            changed: row.changed.map(changed_from_proto).transpose()?.map(Arc::new),
+            undid: row.undid,
+        },
     })
 }
 
@@ -157,6 +170,7 @@ pub(crate) fn operator_row(operator: &Operator) -> Vec<u8> {
         projects: operator.projects.iter().map(Name::to_string).collect(),
         created_at_ms: operator.created_at_ms,
         expires_at_ms: operator.expires_at_ms,
+        first_token: optional_bytes(operator.first_token.map(|id| id.0)),
     }
     .encode_to_vec()
 }
@@ -167,6 +181,7 @@ pub(crate) fn read_operator_row(hash: KeyHash, row: &[u8]) -> Result<Operator, D
         hash,
         role: role_from_proto(row.role())?,
         projects: names(&row.projects)?,
+        first_token: optional_array(&row.first_token, "first_token")?.map(KeyId),
         name: row.name,
         prefix: row.prefix,
         created_at_ms: row.created_at_ms,

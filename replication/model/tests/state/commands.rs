@@ -7,6 +7,7 @@ use meridian_model::{
 };
 use proptest::prelude::*;
 
+pub mod facts;
 pub mod rollouts;
 
 pub const REGIONS: [&str; 3] = ["us-east", "eu-west", "ap-south"];
@@ -98,7 +99,7 @@ fn mutation() -> impl Strategy<Value = Mutation> {
             }
         ),
         2 => (environment(), 0..6u64, expected).prop_map(|(environment, to_version, expect_version)| {
-            Mutation::Rollback { environment, to_version, expect_version, message: "back".into(), overrides: Default::default() }
+            Mutation::Rollback { environment, to_version, expect_version, message: "back".into(), overrides: Default::default(), kept: None }
         }),
         2 => (environment(), 1..6u64, regions.clone()).prop_map(|(environment, version, regions)| {
             Mutation::MovePointer { environment, version, regions }
@@ -128,6 +129,7 @@ pub fn command_of(mutation: impl Strategy<Value = Mutation>) -> impl Strategy<Va
         origin: "192.0.2.1".into(),
         time_ms,
         mutation,
+        facts: None,
     })
 }
 

@@ -5,6 +5,7 @@ mod audit;
 mod commands;
 mod credentials;
 mod fixture;
+mod pins;
 mod properties;
 mod released;
 mod releases;

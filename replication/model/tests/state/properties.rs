@@ -29,7 +29,7 @@ proptest! {
     }
 
     #[test]
-    fn commands_survive_the_log(command in command()) {
+    fn commands_survive_the_log(command in prop_oneof![command(), commands::facts::command()]) {
         prop_assert_eq!(wire::decode_command(wire::encode_command(&command)).unwrap(), command);
     }
 
@@ -95,7 +95,10 @@ proptest! {
         let nth = again.index(commands.len());
         let command = &commands[nth];
         prop_assume!(command.request_id.is_some());
-        let first = commands.iter().position(|c| c.request_id == command.request_id).unwrap();
+        let is_decided = |n: &usize| applied[*n].outcome != Outcome::Refused(meridian_model::Refusal::Stale);
+        let first = (0..commands.len()).filter(is_decided).find(|n| commands[*n].request_id == command.request_id);
+        prop_assume!(first.is_some());
+        let first = first.unwrap();
         prop_assume!(commands[first].mutation == command.mutation);
         let before = state.clone();
         let repeated = state.apply(command.clone());
@@ -143,8 +146,10 @@ proptest! {
             let before = state.directory().audit_head().sequence;
             let (tick, changes) = (matches!(command.mutation, Mutation::Tick), state.apply(command).changes);
             let grown = state.directory().audit_head().sequence - before;
-            // The consequences for a rollout have further records.
-            let rolls = changes.rows.iter().any(|(key, _)| matches!(RowKey::decode(key), Ok(RowKey::Rollout(_))));
+            // The consequences for a rollout, pins and the queue have further records.
+            let rolls = changes.rows.iter().any(|(key, _)| {
+                matches!(RowKey::decode(key), Ok(RowKey::Rollout(_) | RowKey::Pin(..) | RowKey::Queued(..)))
+            });
             let grown = if rolls { grown.min(1) } else { grown };
             prop_assert!(tick || grown == u64::from(!changes.rows.is_empty()), "one record for each decision");
         }

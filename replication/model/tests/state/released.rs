@@ -58,8 +58,7 @@ fn write_the_log_of_this_version() {
     }
     let mut runner = TestRunner::deterministic();
     let (mut log, mut state) = (Vec::new(), State::default());
-    let strategy =
-        proptest::prop_oneof![commands::command(), commands::command_of(commands::rollouts::mutation())];
+    let strategy = proptest::prop_oneof![commands::command(), commands::facts::command()];
     for nth in 0..COMMANDS {
         let mut command = strategy.new_tree(&mut runner).unwrap().current();
         // Every tenth command reuses the previous request id.

@@ -205,6 +205,7 @@ fn describe(command: &Command) -> Option<Unconfirmed> {
         Mutation::DeleteIdList { list, .. } => format!("delete {list}"),
         Mutation::Publish { environment, .. } => format!("publish {environment}"),
         Mutation::Rollback { environment, .. } => format!("roll back {environment}"),
+        Mutation::Amend { environment, .. } => format!("change the pins or the queue of {environment}"),
         Mutation::SetRolloutPolicy { name, policy: Some(_) } => format!("set rollout policy {name}"),
         Mutation::SetRolloutPolicy { name, policy: None } => format!("remove rollout policy {name}"),
         Mutation::UseRolloutPolicy { environment, .. } => {

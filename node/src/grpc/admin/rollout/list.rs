@@ -33,7 +33,7 @@ impl Caller {
     }
 
     /// Like [`Caller::list_rollouts`], without a read barrier.
-    pub(in crate::grpc::admin) async fn rollouts(
+    pub(crate) async fn rollouts(
         &self,
         request: &ListRolloutsRequest,
     ) -> Result<ListRolloutsResponse, Status> {
@@ -87,9 +87,9 @@ impl Caller {
             return Ok(rows.map(|(at, row)| (at.clone(), row.clone())).collect());
         }
         let at = lookup::environment_name(project, environment)?;
-        lookup::environment(directory, &at).map_err(|unknown| status::refusal(&unknown))?;
+        directory.find_environment(&at).map_err(|unknown| status::refusal(&unknown))?;
         if *version > 0 && directory.rollout_of(&at, *version).is_none() {
-            lookup::release(directory, &at, *version).map_err(|unknown| status::refusal(&unknown))?;
+            directory.find_release(&at, *version).map_err(|unknown| status::refusal(&unknown))?;
         }
         let row = directory.rollouts().find(|(other, _)| **other == at).map(|(_, row)| row.clone());
         Ok(vec![(at, row.unwrap_or_default())])

@@ -7,7 +7,7 @@ use proptest::sample::select;
 
 use super::{REGIONS, command_of, document};
 
-fn at() -> EnvironmentRef {
+pub fn at() -> EnvironmentRef {
     EnvironmentRef::parse("p0", "e0").unwrap()
 }
 
@@ -63,13 +63,13 @@ pub fn mutation() -> impl Strategy<Value = Mutation> {
             environment: at(), document, expect_version: None, message: "m".into(), keep_format: false, pace, overrides,
         }),
         1 => (0..3u64, overrides()).prop_map(|(to_version, overrides)| Mutation::Rollback {
-            environment: at(), to_version, expect_version: None, message: "back".into(), overrides,
-        }),
+            environment: at(), to_version, expect_version: None, message: "back".into(), overrides, kept: None }),
     ]
 }
 
 /// Points a step at the last rollout, because a random version and stage would nearly always be refused.
 pub fn aim(command: &mut Command, state: &State) {
+    super::facts::aim(command, state);
     if let Mutation::StepRollout { version, step, .. } = &mut command.mutation
         && let Some(last) = state.directory().last_rollout(&at())
     {
@@ -85,7 +85,8 @@ pub fn aim(command: &mut Command, state: &State) {
 }
 
 pub fn commands() -> impl Strategy<Value = Vec<Command>> {
-    let command = prop_oneof![5 => command_of(mutation()), 1 => super::command()];
+    let command =
+        prop_oneof![3 => command_of(mutation()), 3 => super::facts::command(), 1 => super::command()];
     (policy(), prop::collection::vec(command, 0..120)).prop_map(|(policy, mut commands)| {
         let first = [
             Mutation::CreateProject { project: at().project },

@@ -12,7 +12,6 @@ use axum::http::{Extensions, HeaderMap};
 use meridian_model::{Name, Role};
 use meridian_proto::admin::{ClusterStatusRequest, ClusterStatusResponse, TailEventsRequest};
 use meridian_proto::raft::{ActivityRequest, RefusedOften};
-use meridian_replication::Handle;
 use serde_json::Value;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
@@ -21,13 +20,12 @@ use tonic::metadata::MetadataMap;
 use tonic::service::Interceptor as _;
 use tonic::{Code, Request, Status};
 
-use super::caller::Caller;
-use super::events::{Extra, Tail};
-use super::{Admin, OperatorsOnly};
 use crate::auth;
+use crate::grpc::admin::caller::Caller;
+use crate::grpc::admin::events::{Extra, Tail};
+use crate::grpc::admin::{Admin, OperatorsOnly, acquire};
 use crate::grpc::reason;
-use crate::grpc::shares::Shares;
-use crate::reads::access::Access;
+use crate::shares::Shares;
 use crate::tls::settings::Settings;
 
 mod forward;
@@ -111,25 +109,16 @@ impl ChangeMarker {
 }
 
 impl Console {
-    pub(in crate::grpc) fn new(
-        handle: Handle,
-        access: Arc<Access>,
-        tls: Settings,
-        stopping: CancellationToken,
-    ) -> Self {
+    pub fn new(admin: Admin, tls: Settings, stopping: CancellationToken) -> Self {
         Self(Arc::new(Inner {
-            admin: Admin::new(handle, access.clone()),
-            interceptor: OperatorsOnly(access),
+            interceptor: OperatorsOnly(admin.shared.access.clone()),
+            admin,
             pages: Arc::new(Semaphore::new(MAX_PAGES)),
             sessions: Shares::new(),
             tls,
             cluster: Mutex::default(),
             stopping,
         }))
-    }
-
-    pub(in crate::grpc) fn admin(&self) -> Admin {
-        Admin { shared: self.0.admin.shared.clone() }
     }
 
     /// Authorizes the request, and opens a page for the project or else for the first visible one.
@@ -151,7 +140,7 @@ impl Console {
             }
         };
         let text = "this node has too many open consoles: close one, or open that of another node";
-        let place = super::acquire(&self.0.pages, reason::CONSOLES_OPEN, text)?;
+        let place = acquire(&self.0.pages, reason::CONSOLES_OPEN, text)?;
         Ok(Page {
             console: self.clone(),
             project: project.map(|name| follow(&caller, name)),

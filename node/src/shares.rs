@@ -12,25 +12,25 @@ use crate::auth::Operator;
 
 /// The amounts by account. An account that holds nothing has no entry, so the limits bound the map too.
 #[derive(Clone)]
-pub(super) struct Shares<K> {
+pub(crate) struct Shares<K> {
     held: Arc<Mutex<HashMap<K, usize>>>,
     released: Arc<Notify>,
 }
 
 /// Gives its amount back when dropped.
-pub(super) struct Share<K: Hash + Eq> {
+pub(crate) struct Share<K: Hash + Eq> {
     of: Shares<K>,
     limits: Vec<(K, usize)>,
     amount: usize,
 }
 
 impl<K: Hash + Eq + Clone> Shares<K> {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { held: Arc::default(), released: Arc::default() }
     }
 
     /// Adds `amount` to all accounts or to none. The error is the first account that would exceed its limit.
-    pub(super) fn take(&self, amount: usize, limits: Vec<(K, usize)>) -> Result<Share<K>, K> {
+    pub(crate) fn take(&self, amount: usize, limits: Vec<(K, usize)>) -> Result<Share<K>, K> {
         let mut held = self.held.lock();
         if let Some((full, _)) =
             limits.iter().find(|(account, limit)| held.get(account).unwrap_or(&0) + amount > *limit)
@@ -44,7 +44,7 @@ impl<K: Hash + Eq + Clone> Shares<K> {
     }
 
     /// Like [`Self::take`], but waits for room.
-    pub(super) async fn wait(&self, amount: usize, limits: Vec<(K, usize)>) -> Share<K> {
+    pub(crate) async fn wait(&self, amount: usize, limits: Vec<(K, usize)>) -> Share<K> {
         loop {
             let released = self.released.notified();
             match self.take(amount, limits.clone()) {
@@ -69,7 +69,7 @@ impl<K: Hash + Eq> Drop for Share<K> {
 
 /// An account to which the calls of operators are charged.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub(super) enum Holder {
+pub(crate) enum Holder {
     Operator(KeyId),
     /// A project in the token's scope. The request's project is known only after the body.
     Project(Name),
@@ -77,7 +77,7 @@ pub(super) enum Holder {
 }
 
 /// The accounts of an operator's call, each with its limit.
-pub(super) fn holders(
+pub(crate) fn holders(
     operator: &Operator,
     [per_token, per_project, per_node]: [usize; 3],
 ) -> impl Iterator<Item = (Holder, usize)> {

@@ -6,16 +6,15 @@ use std::time::Duration;
 
 use meridian_model::EnvironmentRef;
 use tokio::sync::{Mutex, OwnedMutexGuard};
-use tonic::Status;
 
-use crate::grpc::status;
+use super::WriteError;
 
 /// For each environment. More would wait longer than a client's deadline.
 const MAX_WAITING: usize = 64;
 
 /// Has entries only for the environments with calls under way, which the byte budget of bodies bounds.
 #[derive(Default)]
-pub(in crate::grpc::admin) struct Turns(parking_lot::Mutex<HashMap<EnvironmentRef, Weak<Mutex<()>>>>);
+pub(super) struct Turns(parking_lot::Mutex<HashMap<EnvironmentRef, Weak<Mutex<()>>>>);
 
 impl Turns {
     /// Waits in the order of arrival.
@@ -23,9 +22,10 @@ impl Turns {
         &self,
         at: &EnvironmentRef,
         timeout: Duration,
-    ) -> Result<OwnedMutexGuard<()>, Status> {
-        let busy =
-            || status::busy(format!("too many changes of {at} wait: put several objects into one change"));
+    ) -> Result<OwnedMutexGuard<()>, WriteError> {
+        let busy = || {
+            WriteError::Busy(format!("too many changes of {at} wait: put several objects into one change"))
+        };
         let line = {
             let mut lines = self.0.lock();
             lines.retain(|_, line| line.strong_count() > 0);
@@ -56,7 +56,7 @@ mod tests {
         let first = take(&live).await.unwrap();
         let mut waiting: Vec<_> = (0..MAX_WAITING).map(|_| take(&live)).collect();
         assert!(waiting.iter_mut().all(|turn| turn.now_or_never().is_none()));
-        assert_eq!(take(&live).await.unwrap_err().code(), tonic::Code::ResourceExhausted);
+        assert!(matches!(take(&live).await, Err(WriteError::Busy(_))));
         assert!(take(&test).await.is_ok());
         drop(first);
         for turn in waiting {

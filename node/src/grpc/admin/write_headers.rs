@@ -1,45 +1,47 @@
-//! Reads the options of a publish or rollback. They are metadata, because a new request field would break the
-//! struct literals of applications.
+//! Reads the options of the released calls, whose messages cannot gain fields, from their metadata.
 
 use meridian_model::formats::change::Accepted;
-use meridian_model::rollout::{Overrides, Pace};
 use tonic::Status;
 use tonic::metadata::MetadataMap;
 
-use super::change;
 use crate::grpc::lookup;
+use crate::writes::{self, Options, Pace, WhenBusy};
+
+/// Far more names than rules that can be accepted.
+const MAX_ACCEPTED: usize = 32;
 
 /// Longer than the name of any check. It keeps other text out of the log.
 const MAX_CHECK_NAME_BYTES: usize = 24;
 
-#[derive(Clone, Debug, Default)]
-pub(super) struct PublishOptions {
-    pub(super) pace: Pace,
-    pub(super) overrides: Overrides,
+#[derive(Clone, Default)]
+pub(super) struct WriteHeaders {
+    pub(super) options: Options,
     /// The client asks to be told if the cluster has no policy for the environment.
     pub(super) hint: bool,
 }
 
-impl PublishOptions {
-    pub(super) fn parse(metadata: &MetadataMap, accepted: &Accepted) -> Result<Self, Status> {
-        let mut options = Self::default();
-        let Self { pace, overrides, hint } = &mut options;
-        overrides
-            .accepted
-            .extend(accepted.0.iter().filter(|name| name.len() <= MAX_CHECK_NAME_BYTES).cloned());
-        overrides.reason =
-            text(metadata, "meridian-reason-bin")?.map(change::reason).transpose()?.unwrap_or_default();
-        let lists = metadata.get_all("meridian-rollout").iter().map(|list| list.to_str().unwrap_or_default());
-        for option in lists.flat_map(|list| list.split(',')) {
-            match option.trim() {
-                "now" if overrides.reason.is_empty() => {
+impl WriteHeaders {
+    pub(super) fn parse(metadata: &MetadataMap) -> Result<Self, Status> {
+        let mut headers = Self::default();
+        let Self { options, hint } = &mut headers;
+        let accepted = words(metadata, "meridian-accept")
+            .take(MAX_ACCEPTED)
+            .filter(|name| name.len() <= MAX_CHECK_NAME_BYTES);
+        options.accepted = Accepted(accepted.map(str::to_owned).collect());
+        if let Some(reason) = text(metadata, "meridian-reason-bin")? {
+            writes::reason(&reason)?;
+            options.reason = reason;
+        }
+        for option in words(metadata, "meridian-rollout") {
+            match option {
+                "now" if options.reason.is_empty() => {
                     return Err(Status::invalid_argument(
                         "`now` needs a reason: send it as meridian-reason-bin",
                     ));
                 }
-                "now" => *pace = Pace::Now,
-                "again" => overrides.again = true,
-                "replace" => overrides.replace = true,
+                "now" => options.pace = Pace::Now,
+                "again" => options.again = true,
+                "replace" => options.when_busy = WhenBusy::Replace,
                 "hint" => *hint = true,
                 _ => {
                     let text = "meridian-rollout has an unknown option: use now, again, replace or hint";
@@ -48,13 +50,18 @@ impl PublishOptions {
             }
         }
         if let Some(policy) = text(metadata, "meridian-policy-bin")? {
-            if *pace == Pace::Now {
+            if options.pace == Pace::Now {
                 return Err(Status::invalid_argument("`now` follows no policy: leave out one of the two"));
             }
-            *pace = Pace::Named(lookup::name("policy", &policy)?);
+            options.pace = Pace::Named(lookup::name("policy", &policy)?);
         }
-        Ok(options)
+        Ok(headers)
     }
+}
+
+/// The items of all lists under a key. A list that is not ASCII counts as one empty item.
+fn words<'a>(metadata: &'a MetadataMap, key: &'static str) -> impl Iterator<Item = &'a str> {
+    metadata.get_all(key).iter().flat_map(|list| list.to_str().unwrap_or_default().split(',')).map(str::trim)
 }
 
 fn text(metadata: &MetadataMap, key: &'static str) -> Result<Option<String>, Status> {
@@ -86,7 +93,7 @@ mod tests {
             if let Some(reason) = reason {
                 metadata.insert_bin("meridian-reason-bin", MetadataValue::from_bytes(reason));
             }
-            let refused = PublishOptions::parse(&metadata, &Accepted(Vec::new())).unwrap_err();
+            let refused = WriteHeaders::parse(&metadata).err().unwrap();
             assert!(refused.message().contains(expected), "{options}: {refused}");
         }
     }

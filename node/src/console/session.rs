@@ -2,7 +2,8 @@
 
 use axum::http::{Extensions, HeaderMap};
 use meridian_client::{Client, Secret};
-use meridian_model::Role;
+use meridian_model::pin::names;
+use meridian_model::{EnvironmentRef, Role};
 use meridian_proto::admin::admin_service_server::AdminService as _;
 use meridian_proto::admin::*;
 use serde_json::{Value, json};
@@ -12,8 +13,8 @@ use tonic::{Code, Request, Response, Status};
 use super::{Caller, Console, forward};
 use crate::auth;
 use crate::grpc::admin::permission::{AdminRequest, Permission};
-use crate::grpc::shares::{Holder, Share, holders};
 use crate::grpc::{reason, status};
+use crate::shares::{Holder, Share, holders};
 use crate::tls::settings::Clients;
 
 /// Bounds queries and changes each. Together with the pages, they leave connections for health probes.
@@ -102,6 +103,21 @@ impl Session {
         Ok(
             json!({ "operator": token.name, "may_publish": token.role.includes(Role::Publisher), "environments": environments }),
         )
+    }
+
+    /// The pins of an environment, or those of one object.
+    pub fn pins(&self, project: &str, environment: &str, id: Option<&str>) -> Result<Value, Status> {
+        let Ok(at) = EnvironmentRef::parse(project, environment) else { return Ok(json!([])) };
+        let view = self.caller.view()?;
+        let pins =
+            view.directory.pins(&at).map(|(_, pin)| pin).filter(|pin| id.is_none_or(|id| names(id, &pin.id)));
+        let pins = pins.map(|pin| {
+            json!({
+                "id": &*pin.id, "cause": pin.cause.as_str(), "version": pin.version, "by": pin.by, "reason": pin.reason,
+                "time_ms": pin.time_ms, "summary": pin.summary(), "text": pin.to_string(),
+            })
+        });
+        Ok(pins.collect())
     }
 
     pub async fn list_objects(&self, asked: ListObjectsRequest) -> Result<ListObjectsResponse, Status> {

@@ -1,30 +1,26 @@
-//! Derives the documents of a change from those of releases.
-//!
-//! All work waits in the queues of publishes and dry runs, so questions of readers never delay a kill switch.
+//! Derives the documents of a change of objects from those of releases.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meridian_model::formats::Options;
-use meridian_model::objects::{Change, Id, Index};
+use meridian_model::objects::{Change, Id, Index, ObjectError};
+use meridian_model::queue::ObjectChange;
 use meridian_model::state::Directory;
-use meridian_model::{Release, Version};
-use meridian_proto::admin::object_change;
+use meridian_model::{Format, Release, Version};
 use serde_json::Value;
-use tonic::{Code, Status};
 
-use super::refusals;
-use super::request::Request;
-use crate::grpc::admin::caller::Caller;
-use crate::grpc::admin::targets::Keys;
-use crate::grpc::admin::validation::{Queue, run};
-use crate::grpc::{lookup, reason, status};
-use crate::objects::Error;
+use crate::objects;
 use crate::objects::draft::{Draft, Edited};
+use crate::writes::pipeline::Job;
+use crate::writes::request::old_versions;
+use crate::writes::targets::Keys;
+use crate::writes::validation::run;
+use crate::writes::{Conflict, NamedChange, WriteError};
 
 /// The releases that a change is made on.
 #[derive(Clone, Copy)]
-pub(super) struct Bases<'a> {
+pub(in crate::writes) struct Bases<'a> {
     /// `None` before the first release.
     pub(super) newest: Option<&'a Arc<Release>>,
     /// During a rollout, the release of the regions that it has not reached.
@@ -33,35 +29,38 @@ pub(super) struct Bases<'a> {
     pub(super) compared: Option<Version>,
 }
 
-impl Caller {
+pub(in crate::writes) struct Derived {
+    pub(in crate::writes) draft: Draft,
+    /// The id of each change in the request.
+    pub(in crate::writes) ids: Vec<Id>,
+}
+
+impl Job<'_> {
     pub(super) async fn derive(
         &self,
-        request: &Request,
         directory: &Directory,
+        changes: &[NamedChange],
+        format: Option<Format>,
         bases: Bases<'_>,
-    ) -> Result<Draft, Status> {
-        let Request { at, queue, .. } = request;
-        let newest = match (self.base_index(*queue, bases.newest).await?, request.format) {
+    ) -> Result<Derived, WriteError> {
+        let at = &self.write.at;
+        let newest = match (self.base_index(bases.newest).await?, format) {
             (Some(index), Some(format)) if format != index.format() => {
                 let text =
                     format!("{at} has the format {}, not {format}: leave the format out", index.format());
-                return Err(Status::invalid_argument(text));
+                return Err(WriteError::Invalid(text));
             }
             (Some(index), _) => index,
             (None, Some(format)) => Arc::new(Index::empty(format)),
-            (None, None) => {
-                let text = format!("nothing is published in {at} yet: name the format of its first release");
-                return Err(status::because(Code::NotFound, reason::NOTHING_PUBLISHED, text));
-            }
+            (None, None) => return Err(Conflict::NothingPublished(at.clone()).into()),
         };
-        let settled = self.base_index(*queue, bases.settled).await?;
-        let compared = self
-            .base_index(*queue, bases.compared.and_then(|version| directory.release(at, version)))
-            .await?;
+        let settled = self.base_index(bases.settled).await?;
+        let compared =
+            self.base_index(bases.compared.and_then(|version| directory.release(at, version))).await?;
         let mut old = BTreeMap::new();
-        for &version in &request.old_versions {
-            let release = lookup::release(directory, at, version).map_err(|gone| status::refusal(&gone))?;
-            old.extend(self.base_index(*queue, Some(&release)).await?.map(|index| (version, index)));
+        for version in old_versions(changes) {
+            let release = directory.find_release(at, version)?;
+            old.extend(self.base_index(Some(&release)).await?.map(|index| (version, index)));
         }
         let [newest_name, settled_name] =
             bases.newest.zip(bases.settled).map_or_else(Default::default, |(newest, settled)| {
@@ -70,81 +69,85 @@ impl Caller {
                     format!("in version {}, from before the rollout: ", settled.version),
                 ]
             });
-        let id_lists: Vec<_> = directory.id_lists_of(at).map(|(list, _)| list.name.clone()).collect();
-        let (changes, based_on, accepted) = (request.changes.clone(), bases.compared, self.accepted.clone());
+        let id_lists = self.id_lists(directory);
+        let changes = changes.to_vec();
+        let based_on = bases.compared;
+        let accepted = self.write.options.accepted.clone();
+        let keys = Keys::of(directory, at);
         // This future is dropped when the client leaves or its deadline passes.
         let waiting = Arc::new(());
         let call = Arc::downgrade(&waiting);
-        let keys = Keys::of(directory, &request.at);
-        run(self.turn(*queue).await?, move || {
+        run(self.turn().await?, move || {
             // With `compared`, an object that was deleted meanwhile is a conflict and not unknown.
             let known: Vec<&Index> =
                 [&newest].into_iter().chain(&settled).chain(&compared).map(Arc::as_ref).collect();
-            let changes = resolve(changes, &known, &old)?;
+            let changes = resolve(changes, &known, &old)
+                .map_err(|error| WriteError::Object { error, document: String::new() })?;
             if let Some(version) = based_on {
-                let differs =
-                    |id: &&Id| compared.as_ref().is_none_or(|compared| compared.differs(&newest, id));
-                let ids: Vec<_> = changes.iter().map(|(id, _)| id).filter(differs).collect();
-                refusals::conflict(&ids, version, compared.is_some())?;
+                must_be_unchanged(&changes, version, compared.as_deref(), &newest)?;
             }
             let mut until_cancelled = changes.iter().take_while(|_| call.strong_count() > 0);
             if let Some(settled) = &settled
                 && let Some((id, _)) =
                     until_cancelled.find(|(id, change)| is_untested(id, change, &newest, settled))
             {
-                return Err(refusals::untested(id));
+                return Err(Conflict::UntestedObject(id.clone()).into());
             }
             let options = Options {
                 accepted: &accepted,
                 id_lists: &id_lists,
                 is_cancelled: &|| call.strong_count() == 0,
             };
-            let edit = |index, name: &str| {
-                Edited::new(index, &changes, options).map_err(|error| refusals::object(error, name))
+            let edit = |index, document| {
+                Edited::new(index, &changes, options).map_err(|error| WriteError::Object { error, document })
             };
-            let newest = edit(newest, &newest_name)?;
+            let newest = edit(newest, newest_name)?;
             let mut draft =
-                Draft::new(newest, settled.map(|index| edit(index, &settled_name)).transpose()?, &changes);
+                Draft::new(newest, settled.map(|index| edit(index, settled_name)).transpose()?, &changes);
             keys.review(&mut draft);
-            Ok(draft)
+            Ok(Derived { draft, ids: changes.into_iter().map(|(id, _)| id).collect() })
         })
         .await
     }
 
-    async fn base_index(
-        &self,
-        queue: Queue,
-        release: Option<&Arc<Release>>,
-    ) -> Result<Option<Arc<Index>>, Status> {
+    async fn base_index(&self, release: Option<&Arc<Release>>) -> Result<Option<Arc<Index>>, WriteError> {
         let Some(release) = release else { return Ok(None) };
-        let objects = self.shared.access.objects.clone();
-        let index = match objects.cached_index((release.format, release.digest)) {
-            Some(index) => index,
-            None => {
-                let (turn, document) = (self.turn(queue).await?, self.stored_document(release).await?);
-                run(turn, move || Ok(objects.make_index(&document)?)).await?
-            }
-        };
-        Ok(Some(index.map_err(Error::from)?))
+        Ok(Some(self.index_of(release).await?.map_err(objects::Error::from)?))
     }
 }
 
 fn resolve(
-    changes: Vec<(String, object_change::Change)>,
+    changes: Vec<NamedChange>,
     known: &[&Index],
     old: &BTreeMap<Version, Arc<Index>>,
-) -> Result<Vec<(Id, Change)>, Status> {
-    let resolved = changes.into_iter().map(|(name, change)| {
+) -> Result<Vec<(Id, Change)>, ObjectError> {
+    let resolved = changes.into_iter().map(|NamedChange { name, change }| {
         let change = match change {
-            object_change::Change::Put(json) => Change::Put(json),
-            object_change::Change::Merge(json) => Change::Merge(json),
-            object_change::Change::Enabled(on) => Change::Switch(on),
-            object_change::Change::Delete(_) => Change::Delete,
-            object_change::Change::AsInVersion(version) => Change::AsIn(old[&version].clone()),
+            ObjectChange::Put(json) => Change::Put(json),
+            ObjectChange::Merge(json) => Change::Merge(json),
+            ObjectChange::Switch(on) => Change::Switch(on),
+            ObjectChange::Delete => Change::Delete,
+            ObjectChange::AsInVersion(version) => Change::AsIn(old[&version].clone()),
         };
-        Ok((change.resolve(&name, known).map_err(|error| refusals::object(error, ""))?, change))
+        Ok((change.resolve(&name, known)?, change))
     });
     resolved.collect()
+}
+
+/// Refuses if an object differs from the version that the change is based on. `then` is `None` if that is not kept.
+fn must_be_unchanged(
+    changes: &[(Id, Change)],
+    based_on: Version,
+    then: Option<&Index>,
+    newest: &Index,
+) -> Result<(), Conflict> {
+    let differs = |id: &&Id| then.is_none_or(|then| then.differs(newest, id));
+    let ids = Vec::from_iter(changes.iter().map(|(id, _)| id).filter(differs).cloned());
+    let problem = match then {
+        Some(_) => format!("changed after version {based_on}"),
+        None => format!("cannot be compared with version {based_on}, which is not in the history"),
+    };
+    if ids.is_empty() { Ok(()) } else { Err(Conflict::Objects { ids, problem }) }
 }
 
 /// Whether a change may carry text of the document that is being rolled out into all regions.

@@ -1,0 +1,123 @@
+//! Lists and amends the pins and the queues of environments.
+
+use std::time::Duration;
+
+use meridian_model::bounds::MAX_PINS;
+use meridian_model::command::Amendment;
+use meridian_model::pin::PinMode;
+use meridian_model::state::Directory;
+use meridian_model::{EnvironmentRef, Mutation};
+use meridian_proto::admin_v2::{
+    self as pb, AmendRequest, AmendResponse, ListEnvironmentsRequest, ListEnvironmentsResponse, Selection,
+    amend_request,
+};
+use tonic::Status;
+
+use super::wire;
+use crate::grpc::admin::caller::Caller;
+use crate::grpc::admin::change;
+use crate::grpc::{lookup, status};
+
+/// Several round trips to the leader, and half of a client's attempt.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl Caller {
+    /// A node without a leader responds from its own state.
+    pub(super) async fn list_environments(
+        &self,
+        request: ListEnvironmentsRequest,
+    ) -> Result<ListEnvironmentsResponse, Status> {
+        let _ = self.handle().barrier(CATCH_UP_TIMEOUT.min(self.time_left())).await;
+        let directory = &self.view()?.directory;
+        let mut response = ListEnvironmentsResponse::default();
+        response.state_version = directory.state_version();
+        if !request.environment.is_empty() {
+            let at = lookup::environment_name(&request.project, &request.environment)?;
+            directory.find_environment(&at).map_err(|unknown| status::refusal(&unknown))?;
+            response.environments.push(with_details(directory, &at));
+            return Ok(response);
+        }
+        let is_asked =
+            |at: &EnvironmentRef| request.project.is_empty() || at.project.as_str() == request.project;
+        let visible =
+            directory.pinnings().map(|(at, _)| at).filter(|at| is_asked(at) && self.sees(&at.project));
+        let has_news = |it: &pb::Environment| {
+            it.source != 0 || it.pin_mode != 0 || it.pin_count > 0 || it.queued_count > 0
+        };
+        response.environments = visible.map(|at| environment(directory, at)).filter(has_news).collect();
+        Ok(response)
+    }
+
+    pub(super) async fn amend(&self, request: AmendRequest) -> Result<AmendResponse, Status> {
+        use amend_request::Amendment as Given;
+        let change = self.change(&request.request_id)?;
+        let at = lookup::environment_name(&request.project, &request.environment)?;
+        let reason = match request.amendment {
+            Some(Given::RemovePins(_)) => change::reason(request.reason)?,
+            _ => change::text("reason", request.reason)?,
+        };
+        let amendment = match request.amendment {
+            Some(Given::RemovePins(selection)) => Amendment::RemovePins(names(selection)?),
+            Some(Given::RemoveQueued(selection)) => Amendment::RemoveQueued(names(selection)?),
+            Some(Given::ResumeQueue(true)) => Amendment::ResumeQueue,
+            Some(Given::SetPinMode(mode)) => Amendment::SetPinMode(match pb::PinMode::try_from(mode) {
+                Ok(pb::PinMode::Unspecified) => PinMode::Default,
+                Ok(pb::PinMode::Strict) => PinMode::Strict,
+                Ok(pb::PinMode::Warn) => PinMode::Warn,
+                _ => return Err(Status::invalid_argument("the pin mode is unknown to this node")),
+            }),
+            Some(_) | None => {
+                let text =
+                    "the amendment is empty: set remove_pins, set_pin_mode, remove_queued or resume_queue";
+                return Err(Status::invalid_argument(text));
+            }
+        };
+        let (_, mut revision) = self.outcome(change.id).await?;
+        let directory = self.view()?.directory.clone();
+        let sets_mode = matches!(amendment, Amendment::SetPinMode(_));
+        let mutation = Mutation::Amend { environment: at.clone(), amendment, reason };
+        // Below version 4 there is nothing to remove or resume, and a refusal is not worth the way back to the previous release.
+        let is_below = directory.state_version() < 4;
+        if is_below && let Some(refusal) = directory.refusal_of(mutation.clone()) {
+            return Err(status::refusal(&refusal));
+        }
+        if !is_below || sets_mode {
+            revision = change.commit(mutation).await?.revision;
+        }
+        let mut response = AmendResponse::default();
+        response.environment = Some(with_details(&self.view()?.directory, &at));
+        response.revision = revision;
+        Ok(response)
+    }
+}
+
+/// Empty for all.
+fn names(Selection { objects, all, .. }: Selection) -> Result<Vec<String>, Status> {
+    if all != objects.is_empty() || objects.len() > MAX_PINS {
+        return Err(Status::invalid_argument(format!("name 1 to {MAX_PINS} objects, or set all")));
+    }
+    Ok(objects)
+}
+
+fn environment(directory: &Directory, at: &EnvironmentRef) -> pb::Environment {
+    let pinning = directory.pinning(at).cloned().unwrap_or_default();
+    let mut message = pb::Environment::default();
+    message.project = at.project.to_string();
+    message.environment = at.environment.to_string();
+    message.set_source(wire::origin(pinning.source));
+    message.set_pin_mode(match pinning.mode {
+        PinMode::Default => pb::PinMode::Unspecified,
+        PinMode::Strict => pb::PinMode::Strict,
+        PinMode::Warn => pb::PinMode::Warn,
+    });
+    message.pin_count = directory.pins(at).count() as u32;
+    message.queued_count = directory.queue(at).count() as u32;
+    message
+}
+
+fn with_details(directory: &Directory, at: &EnvironmentRef) -> pb::Environment {
+    let mut message = environment(directory, at);
+    message.pins = directory.pins(at).map(|(_, pin)| wire::pin(pin)).collect();
+    message.queue = directory.queue(at).map(|(_, change)| wire::queued(change)).collect();
+    message
+}

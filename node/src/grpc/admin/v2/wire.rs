@@ -1,0 +1,68 @@
+//! Converts origins, pins and queued changes from the model to the contract.
+
+use meridian_model::RequestId;
+use meridian_model::facts::Origin;
+use meridian_model::pin::{Cause, Effect, Met, Pin};
+use meridian_model::queue::QueuedChange;
+use meridian_proto::admin_v2 as pb;
+
+use crate::writes::describe_queued;
+
+pub(super) fn origin(origin: Option<Origin>) -> pb::Origin {
+    match origin {
+        None => pb::Origin::Unspecified,
+        Some(Origin::Publish) => pb::Origin::Publish,
+        Some(Origin::Apply) => pb::Origin::Apply,
+        Some(Origin::Objects) => pb::Origin::Objects,
+        Some(Origin::Queue) => pb::Origin::Queue,
+        Some(Origin::Rollback) => pb::Origin::Rollback,
+        Some(Origin::Abort) => pb::Origin::Abort,
+        Some(Origin::Revert) => pb::Origin::Revert,
+    }
+}
+
+pub(super) fn pin(pin: &Pin) -> pb::Pin {
+    let mut message = pb::Pin::default();
+    message.id = pin.id.to_string();
+    message.set_cause(match pin.cause {
+        Cause::Off => pb::Cause::Off,
+        Cause::TakenBack => pb::Cause::TakenBack,
+        Cause::ByHand => pb::Cause::ByHand,
+    });
+    message.version = pin.version;
+    message.by.clone_from(&pin.by);
+    message.reason.clone_from(&pin.reason);
+    message.time_ms = pin.time_ms;
+    message.is_emergency = pin.is_emergency;
+    message.ends_with = pin.ends_with.unwrap_or(0);
+    message.summary = pin.summary();
+    message.text = pin.to_string();
+    message
+}
+
+pub(super) fn met(met: &Met) -> pb::MetPin {
+    let mut message = pb::MetPin::default();
+    message.pin = Some(pin(&met.pin));
+    message.set_effect(match met.effect {
+        Effect::Stops => pb::PinEffect::Stops,
+        Effect::Kept => pb::PinEffect::Kept,
+        Effect::Undone | Effect::Overridden => pb::PinEffect::Undone,
+        Effect::Adopted => pb::PinEffect::Adopted,
+    });
+    message
+}
+
+pub(super) fn queued(change: &QueuedChange) -> pb::QueuedChange {
+    let mut message = pb::QueuedChange::default();
+    message.ids = change.objects.iter().map(|object| object.id.to_string()).collect();
+    message.by.clone_from(&change.by);
+    message.message = describe_queued(change);
+    message.time_ms = change.time_ms;
+    message.is_paused = change.is_paused;
+    message.ticket = ticket(change.ticket);
+    message
+}
+
+pub(super) fn ticket(ticket: RequestId) -> String {
+    uuid::Uuid::from_bytes(ticket.0).to_string()
+}

@@ -1,0 +1,90 @@
+//! What a write has done, or in a dry run would do.
+
+use std::sync::Arc;
+
+use meridian_model::formats::Finding;
+use meridian_model::pin::Met;
+use meridian_model::{Release, RequestId, Version};
+use meridian_proto::admin::{Changed, Reached};
+
+pub(crate) struct Answer {
+    pub(crate) effect: Effect,
+    /// For a switch during a rollout, the lowest version that a region serves with it.
+    pub(crate) release: Option<Arc<Release>>,
+    pub(crate) newest_version: Version,
+    /// A view with at least this revision shows the write.
+    pub(crate) revision: u64,
+    pub(crate) warnings: Vec<Finding>,
+    pub(crate) pins: Vec<Met>,
+    pub(crate) schedule: Option<Schedule>,
+    /// The environment has no rollout policy, and has not chosen `now`.
+    pub(crate) has_no_policy: bool,
+    /// These three describe a change of objects.
+    pub(crate) changed: Vec<Changed>,
+    pub(crate) diff: String,
+    pub(crate) targets: Vec<Reached>,
+    pub(crate) git_revert: Option<GitRevert>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Effect {
+    Released,
+    /// The environment serves this already, or is rolling it out.
+    Unchanged,
+    Queued(Queued),
+    Aborted,
+    ListChanged(ListChanged),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Queued {
+    pub(crate) behind: Version,
+    pub(crate) others: usize,
+    /// `None` if the rollout waits for an operator.
+    pub(crate) begins_in_s: Option<u64>,
+    pub(crate) ticket: RequestId,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct ListChanged {
+    pub(crate) added: u64,
+    pub(crate) removed: u64,
+    pub(crate) ids: u64,
+    pub(crate) created: bool,
+}
+
+/// The rollout that a write begins or joins.
+pub(crate) struct Schedule {
+    pub(crate) version: Version,
+    pub(crate) text: String,
+    /// Both are 0 for a switch during a rollout.
+    pub(crate) everywhere_in_s: u64,
+    pub(crate) blocks_for_s: u64,
+}
+
+/// A source's document has none of the changes of the rollout that the source began.
+#[derive(Clone, Copy)]
+pub(crate) struct GitRevert {
+    pub(crate) rollout: Version,
+    /// The abort brings back just this document.
+    pub(crate) abort_suffices: bool,
+}
+
+impl Answer {
+    pub(super) fn new(effect: Effect, newest_version: Version) -> Self {
+        Self {
+            effect,
+            release: None,
+            newest_version,
+            revision: 0,
+            warnings: Vec::new(),
+            pins: Vec::new(),
+            schedule: None,
+            has_no_policy: false,
+            changed: Vec::new(),
+            diff: String::new(),
+            targets: Vec::new(),
+            git_revert: None,
+        }
+    }
+}

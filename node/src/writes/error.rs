@@ -1,0 +1,134 @@
+//! Why a write was not made, or why its outcome is unknown.
+
+use meridian_model::formats::Finding;
+use meridian_model::objects::{Id, ObjectError, Shown};
+use meridian_model::pin::Met;
+use meridian_model::{EnvironmentRef, Name, Refusal, RequestId, Version};
+use meridian_replication::{BarrierError, ProposeError, ReadError};
+
+use crate::objects;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum WriteError {
+    #[error("{0}")]
+    Invalid(String),
+    /// The errors that the rules of its format have found.
+    #[error("the document is refused{}", first(.0))]
+    InvalidDocument(Vec<Finding>),
+    /// Findings that the operator can accept.
+    #[error("{at} is left as it is, because {}", Vec::from_iter(.findings.iter().map(|it| &*it.message)).join("; "))]
+    Unaccepted { at: EnvironmentRef, findings: Vec<Finding> },
+    /// `document` says for which of a rollout's two documents the change is refused. Empty without a rollout.
+    #[error("{document}{error}")]
+    Object { error: ObjectError, document: String },
+    /// Never empty.
+    #[error("{at} is left as it is, because {}{}", .pins[0].pin, more(.pins.len() - 1, "pins stop this write"))]
+    Pinned { at: EnvironmentRef, pins: Vec<Met> },
+    #[error(transparent)]
+    Conflict(#[from] Conflict),
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    #[error(
+        "policy {named} asks less than {own}, the policy of {at}: give --reason TEXT, or publish as an admin"
+    )]
+    LaxPolicy { at: EnvironmentRef, named: Name, own: Name },
+    #[error("this operator token was revoked, or it expired")]
+    Revoked,
+    /// The client may try again soon.
+    #[error("{0}")]
+    Busy(String),
+    #[error("the release left the history meanwhile: try again")]
+    ReleaseGone,
+    #[error("checking the document was interrupted")]
+    Interrupted,
+    #[error(transparent)]
+    Index(#[from] objects::Error),
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error(transparent)]
+    Barrier(#[from] BarrierError),
+    #[error("{error}")]
+    Propose { error: ProposeError, id: RequestId },
+}
+
+/// The leader refuses the write for the state of its environment. The log does not remember this.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Conflict {
+    #[error("nothing is published in {0} yet: name the format of its first release")]
+    NothingPublished(EnvironmentRef),
+    /// `ids` is never empty.
+    #[error("{}{} {problem}", Shown(&.ids[0]), if .ids.len() > 1 { format!(" and {} more", .ids.len() - 1) } else { String::new() })]
+    Objects { ids: Vec<Id>, problem: String },
+    #[error(
+        "the running rollout changes {}, so neither all of it nor a changed list in it can go to all regions at once: \
+         switch it, or merge single fields",
+        Shown(.0)
+    )]
+    UntestedObject(Id),
+    #[error(
+        "version {version} has the document that {at} is rolling out: take it back with `meridian rollout abort`, or \
+         publish it in all regions with --now --reason TEXT"
+    )]
+    UntestedVersion { at: EnvironmentRef, version: Version },
+    #[error(
+        "version {version} of {at} was taken back in its stages by {by}: {reason}; name another version, or use --again"
+    )]
+    TakenBack { at: EnvironmentRef, version: Version, by: String, reason: String },
+    #[error(
+        "{by} has just taken a release of {at} back, in version {version}: look at `meridian history {at}`, and go \
+         further back with --to VERSION"
+    )]
+    JustTakenBack { at: EnvironmentRef, version: Version, by: String },
+    #[error(
+        "{0} has no earlier document to go back to: what differs from the newest was rolled back before, or is no \
+         longer kept; name the version that is to come back"
+    )]
+    NoEarlierDocument(EnvironmentRef),
+    #[error("{0} has no running rollout: `meridian rollback {0}` takes back a version that all regions have")]
+    NoRollout(EnvironmentRef),
+    #[error(
+        "this environment has keys with targets, which need a document of at most {} objects and {} references: \
+         split it, or revoke these keys",
+        meridian_model::bounds::MAX_OBJECTS,
+        meridian_model::bounds::MAX_REFERENCES
+    )]
+    NoPayloads,
+    #[error(
+        "the queue of {at} {problem}: wait with `meridian rollout wait`, or make room with `meridian queue remove`"
+    )]
+    QueueFull { at: EnvironmentRef, problem: String },
+}
+
+impl WriteError {
+    /// Whether it judges the request, and not the condition of the cluster.
+    pub(crate) fn is_refusal(&self) -> bool {
+        match self {
+            Self::Object { error: ObjectError::Cancelled, .. } | Self::Refused(Refusal::Stale) => false,
+            Self::Invalid(_)
+            | Self::InvalidDocument(_)
+            | Self::Unaccepted { .. }
+            | Self::Object { .. }
+            | Self::Pinned { .. }
+            | Self::Conflict(_)
+            | Self::Refused(_)
+            | Self::LaxPolicy { .. }
+            | Self::Index(objects::Error::TooMany(_)) => true,
+            Self::Revoked
+            | Self::Busy(_)
+            | Self::ReleaseGone
+            | Self::Interrupted
+            | Self::Index(objects::Error::Busy | objects::Error::Render(_))
+            | Self::Read(_)
+            | Self::Barrier(_)
+            | Self::Propose { .. } => false,
+        }
+    }
+}
+
+fn first(findings: &[Finding]) -> String {
+    findings.first().map(|finding| format!(": {finding}")).unwrap_or_default()
+}
+
+fn more(count: usize, what: &str) -> String {
+    if count == 0 { String::new() } else { format!("; {count} more {what}") }
+}

@@ -1,0 +1,81 @@
+//! Prepares the change of an ID list. A list is not staged, and has no releases.
+
+use meridian_model::Mutation;
+use meridian_model::facts::Origin;
+use meridian_model::formats::rule;
+use meridian_model::id_list::{IdListChange, IdListName, IdListRef};
+use meridian_model::objects::Type;
+use meridian_replication::reads::catalog::View;
+
+use super::pins::Verdict;
+use super::pipeline::{Job, Prepared};
+use super::{Answer, Effect, ListChange, ListChanged, Mode, Write, WriteError};
+
+/// Accepts the removal of more than half of a list, and nothing else.
+const REMOVAL: &str = "removal";
+
+impl Job<'_> {
+    pub(super) fn prepare_list(
+        &self,
+        view: &View,
+        name: &IdListName,
+        change: &ListChange,
+    ) -> Result<Prepared, WriteError> {
+        let Write { at, options, .. } = self.write;
+        let directory = &view.directory;
+        if options.mode != Mode::Commit {
+            directory.find_environment(at)?;
+        }
+        let mutation = self.list_mutation(name, change);
+        let ids = match &mutation {
+            Mutation::ChangeIdList { change, .. } => Some(change),
+            _ => None,
+        };
+        let origin = options.source.unwrap_or(Origin::Objects);
+        let mut verdict = Verdict { facts: self.facts(directory, origin), ..Verdict::default() };
+        if origin.is_source() {
+            let id = Type::List.id(name.as_str());
+            let pin =
+                directory.pins(at).find(|(_, pin)| pin.id == id).map(|(number, pin)| (number, pin.clone()));
+            verdict.met.extend(pin.map(|pin| self.writer(directory, origin).meet_list(pin, ids)));
+        } else if verdict.facts.is_some() {
+            // The log keeps the pin only if the environment has a source.
+            verdict.new.pins.extend(self.maker(origin).list_pin(name, ids));
+        }
+        self.refuse_pinned(&verdict)?;
+        let head = directory.environment(at).map_or(0, |environment| environment.head);
+        let mut answer = Answer::new(Effect::ListChanged(ListChanged::default()), head);
+        let facts = self.record(directory, verdict, &mut answer);
+        Ok(Prepared { mutation: Some(mutation), facts, answer })
+    }
+
+    /// Answers a retry. The log compares it with the first attempt.
+    pub(super) async fn repeat_list(
+        &self,
+        name: &IdListName,
+        change: &ListChange,
+    ) -> Result<Answer, WriteError> {
+        let first = self.propose(self.write.id, self.list_mutation(name, change), None).await?;
+        self.complete(Answer::new(Effect::ListChanged(ListChanged::default()), 0), first)
+    }
+
+    fn list_mutation(&self, name: &IdListName, change: &ListChange) -> Mutation {
+        let Write { at, options, .. } = self.write;
+        let list = IdListRef { environment: at.clone(), name: name.clone() };
+        let accept_removal = options.accepted.has(REMOVAL) || options.accepted.has(rule::CHANGE_REMOVED);
+        match change {
+            ListChange::Delete => Mutation::DeleteIdList { list, accept_removal },
+            ListChange::Ids { added, removed, replace, expect_checksum } => {
+                let change = IdListChange {
+                    added: added.clone(),
+                    removed: removed.clone(),
+                    replace: *replace,
+                    expect_checksum: *expect_checksum,
+                    accept_removal,
+                    message: options.message.clone(),
+                };
+                Mutation::ChangeIdList { list, change }
+            }
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! Writes the message of a release that changes objects: `gate/checkout off: cart is slow`.
+//!
+//! The `meridian apply` of release 0.1.1 recognizes a change of objects by this wording, so it stays.
+
+use meridian_model::bounds::MAX_TEXT_BYTES;
+use meridian_model::queue::ObjectChange;
+use meridian_proto::formats::quoted_id;
+
+use super::Derived;
+use crate::writes::NamedChange;
+use crate::writes::pipeline::Job;
+use crate::writes::queue;
+
+impl Job<'_> {
+    pub(super) fn message(&self, changes: &[NamedChange], Derived { draft, ids }: &Derived) -> String {
+        if !self.queued.is_empty() {
+            let parts = self.queued.iter().map(|(_, change)| queue::describe_with_author(change));
+            let mut message = Vec::from_iter(parts).join("; ");
+            message.truncate(message.floor_char_boundary(MAX_TEXT_BYTES));
+            return message;
+        }
+        let done = draft.positions.iter().map(|position| {
+            let id = &*ids[*position];
+            match &changes[*position].change {
+                ObjectChange::Put(_) | ObjectChange::Merge(_)
+                    if draft.documents().all(|edited| edited.new.get(id).is_none()) =>
+                {
+                    (id, &ObjectChange::Delete)
+                }
+                change => (id, change),
+            }
+        });
+        let own = &self.write.options.message;
+        let done = what_was_done(done, MAX_TEXT_BYTES - own.len());
+        let separator = if done.is_empty() || own.is_empty() { "" } else { ": " };
+        format!("{done}{separator}{own}")
+    }
+}
+
+/// Names the changes, switches first. It leaves room for a colon and a space within `most_bytes`.
+pub(in crate::writes) fn what_was_done<'a>(
+    changes: impl Iterator<Item = (&'a str, &'a ObjectChange)>,
+    most_bytes: usize,
+) -> String {
+    let mut changes = Vec::from_iter(changes);
+    changes.sort_by_key(|(_, change)| !matches!(change, ObjectChange::Switch(_)));
+    let mut room_bytes = most_bytes - "and 10000 more: ".len();
+    let parts = changes.iter().map_while(|(id, change)| {
+        let id = quoted_id(id);
+        let part = match change {
+            ObjectChange::Switch(true) => format!("{id} on"),
+            ObjectChange::Switch(false) => format!("{id} off"),
+            ObjectChange::AsInVersion(version) => format!("{id} as in {version}"),
+            ObjectChange::Delete => format!("{id} deleted"),
+            ObjectChange::Put(_) | ObjectChange::Merge(_) => format!("{id} set"),
+        };
+        room_bytes = room_bytes.checked_sub(part.len() + ", ".len())?;
+        Some(part)
+    });
+    let mut parts: Vec<_> = parts.collect();
+    if parts.len() < changes.len() {
+        parts.push(format!("and {} more", changes.len() - parts.len()));
+    }
+    parts.join(", ")
+}

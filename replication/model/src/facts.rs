@@ -1,0 +1,130 @@
+//! What the leader finds out about a write, and the log cannot, because the state has no documents (ADR 0028).
+
+use std::sync::Arc;
+
+use crate::bounds::{MAX_CHANGED_IDS, MAX_CHANGED_IDS_BYTES};
+use crate::ids::Version;
+use crate::objects::{Id, ObjectEdit};
+use crate::pin::Pin;
+
+/// Travels beside a mutation from state version 4 on. A retry may have other facts than its first attempt.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Facts {
+    pub origin: Origin,
+    /// The operator across the rotations of its token.
+    pub principal: String,
+    pub changed: Option<ChangedIds>,
+    /// `None` for a write that no pin can stop.
+    pub seen: Option<Seen>,
+    /// The log gives them their version and time.
+    pub new_pins: Vec<Pin>,
+    /// The numbers of the pins that end. A staged write ends them when its rollout is done.
+    pub ended_pins: Vec<u64>,
+    /// See [`Provenance::undid`].
+    pub undid: Vec<String>,
+    /// The numbers of the queued changes that the release contains.
+    pub takes: Vec<u64>,
+    pub drops: Vec<DroppedChange>,
+}
+
+impl Facts {
+    pub fn new(origin: Origin, principal: String) -> Self {
+        Self {
+            origin,
+            principal,
+            changed: None,
+            seen: None,
+            new_pins: Vec::new(),
+            ended_pins: Vec::new(),
+            undid: Vec::new(),
+            takes: Vec::new(),
+            drops: Vec::new(),
+        }
+    }
+}
+
+/// The state against which the leader has checked a write. The log calls the write stale if a pin was added since,
+/// or if another rollout runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Seen {
+    /// See [`Pinning::counter`](crate::pin::Pinning::counter).
+    pub counter: u64,
+    pub rollout: Option<Version>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DroppedChange {
+    pub number: u64,
+    /// Continues "the queued change was dropped, because".
+    pub why: String,
+}
+
+/// The kind of write that makes a release. The numbers are stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    Publish = 0,
+    Apply = 1,
+    Objects = 2,
+    Queue = 3,
+    Rollback = 4,
+    Abort = 5,
+    /// By a guard.
+    Revert = 6,
+}
+
+impl Origin {
+    pub const ALL: [Self; 7] =
+        [Self::Publish, Self::Apply, Self::Objects, Self::Queue, Self::Rollback, Self::Abort, Self::Revert];
+
+    /// Whether its documents come from files outside the cluster, which do not know of changes by hand.
+    pub fn is_source(self) -> bool {
+        match self {
+            Self::Apply => true,
+            Self::Publish | Self::Objects | Self::Queue | Self::Rollback | Self::Abort | Self::Revert => {
+                false
+            }
+        }
+    }
+}
+
+/// How a release came about. Empty before state version 4.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Provenance {
+    pub origin: Option<Origin>,
+    /// The other release of a switch during a rollout.
+    pub twin: Option<Version>,
+    /// `None` unless the leader has compared the document with the one before it.
+    pub changed: Option<Arc<ChangedIds>>,
+    /// The first warnings about the pins that it undid. The retry of a write whose answer was lost gets them.
+    pub undid: Vec<String>,
+}
+
+/// The first objects that differ between two documents.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ChangedIds {
+    /// The newest version when the leader compared. The log keeps the ids only if it is still the newest.
+    pub compared_with: Version,
+    pub first: Vec<ChangedId>,
+    pub total: u32,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ChangedId {
+    pub id: Id,
+    pub edit: ObjectEdit,
+}
+
+impl ChangedIds {
+    pub fn new(compared_with: Version, all: &[ChangedId]) -> Self {
+        let mut bytes = 0;
+        let first = all.iter().take(MAX_CHANGED_IDS).take_while(|changed| {
+            bytes += changed.id.len();
+            bytes <= MAX_CHANGED_IDS_BYTES
+        });
+        Self { compared_with, first: first.cloned().collect(), total: all.len() as u32 }
+    }
+
+    pub fn is_complete(&self) -> bool {
+        self.first.len() == self.total as usize
+    }
+}

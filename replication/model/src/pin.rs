@@ -1,0 +1,218 @@
+//! Pins. A pin says that a value was taken away on purpose, so that it does not return unnoticed (ADR 0028).
+//!
+//! The leader makes pins with [`Maker`], and checks a write against them with [`Writer`]. The log only stores them.
+
+mod make;
+mod meet;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+pub use make::{Maker, NewPins, Step};
+pub use meet::{Effect, Met, Writer};
+
+use crate::bounds::MAX_PINNED_IDS;
+use crate::facts::Origin;
+use crate::id_list::{HASH_BYTES, IdHash};
+use crate::ids::Version;
+use crate::objects::{Field, Id, Shown, ValueHash};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Pin {
+    /// The id of an object, or `list/NAME`.
+    pub id: Id,
+    pub cause: Cause,
+    pub pinned: Pinned,
+    /// The release that took the value away. 0 for a list.
+    pub version: Version,
+    pub origin: Origin,
+    /// The write was made with `now`.
+    pub is_emergency: bool,
+    pub by: String,
+    pub principal: String,
+    pub reason: String,
+    pub time_ms: u64,
+    /// [`Pinning::last_publisher`] when the pin was made.
+    pub last_publisher: Option<String>,
+    /// The rollout that ends the pin when it is done.
+    pub ends_with: Option<Version>,
+}
+
+/// The numbers are stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// A kill switch.
+    Off = 0,
+    /// A rollback, an abort or a revert.
+    TakenBack = 1,
+    /// Another change beside a source.
+    ByHand = 2,
+}
+
+impl Cause {
+    pub const ALL: [Self; 3] = [Self::Off, Self::TakenBack, Self::ByHand];
+
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Off => "off",
+            Self::TakenBack => "taken-back",
+            Self::ByHand => "by-hand",
+        }
+    }
+}
+
+/// What must not return.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Pinned {
+    Object {
+        /// The whole object, in each of the documents that regions served.
+        was: Vec<ValueHash>,
+        /// Empty for [`Cause::Off`], which pins the switch.
+        fields: Vec<Field>,
+    },
+    Ids {
+        added: BTreeSet<IdHash>,
+        removed: BTreeSet<IdHash>,
+    },
+    /// A list that was replaced or deleted, or that has more changes than a pin holds.
+    WholeList,
+}
+
+/// The row of an environment that its pins and its queue share.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Pinning {
+    /// The number of the newest pin or queued change. A number is never reused.
+    pub counter: u64,
+    /// The origin whose files the environment follows.
+    pub source: Option<Origin>,
+    pub mode: PinMode,
+    /// The principal of the last whole publish. Its files stand in for a source.
+    pub last_publisher: Option<String>,
+}
+
+/// What a pin does to a publish or a rollback. The numbers are stored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum PinMode {
+    /// It stops one that undoes an emergency change of another operator, and warns about others.
+    #[default]
+    Default = 0,
+    Strict = 1,
+    Warn = 2,
+}
+
+impl PinMode {
+    pub const ALL: [Self; 3] = [Self::Default, Self::Strict, Self::Warn];
+
+    /// The name in audit records, which are hashed state.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Default => "default",
+            Self::Strict => "strict",
+            Self::Warn => "warn",
+        }
+    }
+}
+
+/// Whether an operator's word is this id, or the name in it.
+pub fn names(word: &str, id: &str) -> bool {
+    word == id || id.split_once('/').is_some_and(|(_, name)| name == word)
+}
+
+impl Pin {
+    pub fn is_of_list(&self) -> bool {
+        matches!(self.pinned, Pinned::Ids { .. } | Pinned::WholeList)
+    }
+
+    /// At least the length of its encoding.
+    pub fn size_bytes(&self) -> usize {
+        /// Numbers, hashes, principals and tags.
+        const FIXED_BYTES: usize = 192;
+        const FIELD_BYTES: usize = 24;
+        let pinned = match &self.pinned {
+            Pinned::Object { fields, .. } => fields.iter().map(|field| FIELD_BYTES + path_bytes(field)).sum(),
+            Pinned::Ids { added, removed } => (added.len() + removed.len()) * HASH_BYTES,
+            Pinned::WholeList => 0,
+        };
+        FIXED_BYTES + self.id.len() + self.by.len() + self.reason.len() + pinned
+    }
+
+    /// What is pinned, in a few words.
+    pub fn summary(&self) -> String {
+        const SHOWN_FIELDS: usize = 3;
+        let fields = match &self.pinned {
+            Pinned::Object { fields, .. } => fields,
+            Pinned::WholeList => return "changed by hand".to_owned(),
+            Pinned::Ids { added, removed } => {
+                let count = |ids: &BTreeSet<IdHash>, verb| match ids.len() {
+                    0 => None,
+                    1 => Some(format!("1 id {verb}")),
+                    count => Some(format!("{count} ids {verb}")),
+                };
+                return Vec::from_iter(count(added, "added").into_iter().chain(count(removed, "removed")))
+                    .join(", ");
+            }
+        };
+        let what = match self.cause {
+            Cause::Off => "off",
+            Cause::TakenBack => "taken back",
+            Cause::ByHand => "changed by hand",
+        };
+        let paths =
+            BTreeSet::from_iter(fields.iter().map(|field| field.path.join(".")).filter(|it| !it.is_empty()));
+        let shown =
+            Vec::from_iter(paths.iter().take(SHOWN_FIELDS).map(|path| Shown(path).to_string())).join(", ");
+        match paths.len() {
+            0 => what.to_owned(),
+            1..=SHOWN_FIELDS => format!("{what}: {shown}"),
+            count => format!("{what}: {shown} and {} more", count - SHOWN_FIELDS),
+        }
+    }
+}
+
+/// Says who did what, and why: `on-call switched gate/checkout off in version 43: INC-812`.
+impl fmt::Display for Pin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { by, version, reason, .. } = self;
+        let id = Shown(&self.id);
+        match (self.cause, self.origin) {
+            _ if self.is_of_list() => write!(f, "{by} changed {id} by hand")?,
+            (Cause::Off, _) => write!(f, "{by} switched {id} off in version {version}")?,
+            (Cause::ByHand, _) => write!(f, "{by} changed {id} by hand in version {version}")?,
+            (Cause::TakenBack, Origin::Revert) => write!(f, "a guard reverted {id} in version {version}")?,
+            (Cause::TakenBack, Origin::Abort) => {
+                write!(f, "{by} aborted the change of {id} in version {version}")?
+            }
+            (Cause::TakenBack, _) => write!(f, "{by} rolled {id} back in version {version}")?,
+        }
+        if reason.is_empty() { Ok(()) } else { write!(f, ": {reason}") }
+    }
+}
+
+impl Pinned {
+    /// Too many ids count as the whole list.
+    pub(crate) fn ids(added: BTreeSet<IdHash>, removed: BTreeSet<IdHash>) -> Self {
+        if added.len() + removed.len() > MAX_PINNED_IDS {
+            Self::WholeList
+        } else {
+            Self::Ids { added, removed }
+        }
+    }
+
+    /// Two changes of a list in a row.
+    pub(crate) fn then(&self, later: &Self) -> Self {
+        let (Self::Ids { added, removed }, Self::Ids { added: added_later, removed: removed_later }) =
+            (self, later)
+        else {
+            return Self::WholeList;
+        };
+        Self::ids(&(added - removed_later) | added_later, &(removed - added_later) | removed_later)
+    }
+}
+
+fn path_bytes(field: &Field) -> usize {
+    /// The tag and the length of a key.
+    const KEY_BYTES: usize = 4;
+    field.path.iter().map(|key| KEY_BYTES + key.len()).sum()
+}

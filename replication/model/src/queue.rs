@@ -1,0 +1,66 @@
+//! Changes of objects that wait for the end of a rollout. The leader then makes one release of them.
+
+use bytes::Bytes;
+
+use crate::ids::{Digest, KeyHash, RequestId, Version};
+use crate::objects::Id;
+use crate::rollout::Overrides;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct QueuedChange {
+    /// The log remembers under this id whether the change was released or dropped.
+    pub ticket: RequestId,
+    pub token: KeyHash,
+    pub by: String,
+    pub principal: String,
+    pub objects: Vec<QueuedObject>,
+    pub message: String,
+    pub overrides: Overrides,
+    /// The log sets it.
+    pub time_ms: u64,
+    /// Its rollout did not finish, or the cluster was restored. It waits for an operator.
+    pub is_paused: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct QueuedObject {
+    pub id: Id,
+    /// The object when the change was queued. The leader drops the change if it differs later.
+    pub digest: Option<Digest>,
+    pub change: ObjectChange,
+}
+
+/// A change of one object, as an operator asks for it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ObjectChange {
+    Put(Bytes),
+    Merge(Bytes),
+    Switch(bool),
+    Delete,
+    AsInVersion(Version),
+}
+
+impl QueuedChange {
+    /// At least the length of its encoding.
+    pub fn size_bytes(&self) -> usize {
+        /// Hashes, numbers, tags and the names of accepted checks.
+        const FIXED_BYTES: usize = 512;
+        const OBJECT_BYTES: usize = 64;
+        let objects = self.objects.iter().map(|QueuedObject { id, change, .. }| match change {
+            ObjectChange::Put(json) | ObjectChange::Merge(json) => OBJECT_BYTES + id.len() + json.len(),
+            ObjectChange::Switch(_) | ObjectChange::Delete | ObjectChange::AsInVersion(_) => {
+                OBJECT_BYTES + id.len()
+            }
+        });
+        FIXED_BYTES
+            + self.by.len()
+            + self.message.len()
+            + self.overrides.reason.len()
+            + objects.sum::<usize>()
+    }
+}
+
+/// The ticket of a queued request. It follows from the request id, so that a retry gets the same one.
+pub fn ticket(request: RequestId) -> RequestId {
+    RequestId(request.0.map(|byte| !byte))
+}

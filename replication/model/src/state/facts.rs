@@ -1,0 +1,108 @@
+//! Takes the facts of a write into the state, after the mutation itself was decided.
+
+use super::fleet::By;
+use super::{Changes, State};
+use crate::command::{Amendment, Command, Mutation};
+use crate::facts::{Facts, Origin};
+use crate::ids::{EnvironmentRef, Version};
+use crate::outcome::{Outcome, Refusal};
+use crate::rollout::RolloutState;
+
+impl State {
+    /// Whether the leader has checked a write against a state that has changed in a way that matters.
+    pub(super) fn is_stale(&self, command: &Command) -> bool {
+        let Some(at) = command.mutation.written_environment() else { return false };
+        let directory = &self.directory;
+        // The pins of lists stop only sources, whose checksum notices a change.
+        let has_pin_after = |counter| directory.pins_after(at, counter).any(|(_, pin)| !pin.is_of_list());
+        let rollout = || directory.running_rollout(at).map(|running| running.version);
+        match (&command.mutation, &command.facts) {
+            (Mutation::Amend { amendment: Amendment::Enqueue(_), .. }, _) => rollout().is_none(),
+            (_, Some(facts)) => {
+                facts.seen.is_some_and(|seen| has_pin_after(seen.counter) || seen.rollout != rollout())
+                    || facts.takes.iter().any(|number| directory.queued(at, *number).is_none())
+            }
+            // A new leader has not applied the raise of the state version yet.
+            (Mutation::Publish { .. } | Mutation::Rollback { .. }, None) => has_pin_after(0),
+            (_, None) => false,
+        }
+    }
+
+    /// Ends or frees what has waited for a rollout, if the command has ended that.
+    pub(super) fn follow_rollout(&mut self, at: &EnvironmentRef, version: Version, changes: &mut Changes) {
+        let state = self.directory.rollout_of(at, version).map(|rollout| rollout.state);
+        match state {
+            Some(RolloutState::Baking | RolloutState::Paused) => {}
+            Some(RolloutState::Done) => self.end_pins_with(at, version, changes),
+            Some(RolloutState::Reverted | RolloutState::Aborted | RolloutState::Superseded) | None => {
+                self.keep_pins_of(at, version, changes);
+                self.pause_queue(at, true, changes);
+            }
+        }
+    }
+
+    pub(super) fn take_facts(
+        &mut self,
+        at: &EnvironmentRef,
+        facts: Facts,
+        outcome: &Outcome,
+        time_ms: u64,
+        changes: &mut Changes,
+    ) {
+        let version = match outcome {
+            Outcome::Published { version, .. } => Some(*version),
+            Outcome::Done | Outcome::IdListChanged { .. } | Outcome::Refused(_) => None,
+        };
+        let begun = self
+            .directory
+            .running_rollout(at)
+            .map(|running| running.version)
+            .filter(|it| Some(*it) == version);
+        for number in facts.ended_pins {
+            match begun {
+                Some(rollout) => self.edit_pin(at, number, changes, |pin| pin.ends_with = Some(rollout)),
+                None => self.end_pin(at, number, "a write ended it", changes),
+            }
+        }
+        if facts.origin.is_source() {
+            self.edit_pinning(at, changes, |pinning| pinning.source = Some(facts.origin));
+        }
+        // All regions have a switch during a rollout from the lower of its two releases on.
+        let head = self.directory.environment(at).map_or(0, |environment| environment.head);
+        let twin = version.and_then(|version| self.directory.release(at, version)?.provenance.twin);
+        self.add_pins(at, facts.new_pins, twin.unwrap_or(head), time_ms, changes);
+        if facts.origin == Origin::Publish && version.is_some() {
+            self.edit_pinning(at, changes, |pinning| pinning.last_publisher = Some(facts.principal));
+        }
+        for number in facts.takes {
+            self.leave_queue(at, number, outcome.clone(), changes);
+        }
+        for dropped in facts.drops {
+            self.leave_queue(
+                at,
+                dropped.number,
+                Outcome::Refused(Refusal::QueueDropped(dropped.why)),
+                changes,
+            );
+        }
+    }
+
+    pub(super) fn amend(
+        &mut self,
+        at: &EnvironmentRef,
+        amendment: Amendment,
+        by: &By,
+        changes: &mut Changes,
+    ) -> Result<Outcome, Refusal> {
+        self.require_environment(at)?;
+        match amendment {
+            Amendment::Facts => {}
+            Amendment::RemovePins(names) => self.remove_pins(at, &names, changes)?,
+            Amendment::SetPinMode(mode) => self.edit_pinning(at, changes, |pinning| pinning.mode = mode),
+            Amendment::Enqueue(change) => self.enqueue(at, *change, by.time_ms, changes)?,
+            Amendment::RemoveQueued(names) => self.remove_queued(at, &names, by, changes)?,
+            Amendment::ResumeQueue => self.pause_queue(at, false, changes),
+        }
+        Ok(Outcome::Done)
+    }
+}

@@ -1,0 +1,179 @@
+//! Stores pins. Each end of a pin is audited, and its texts are hashed state.
+
+use std::ops::Bound;
+use std::sync::Arc;
+
+use super::{Changes, Directory, State};
+use crate::audit::action;
+use crate::bounds::MAX_PINS;
+use crate::ids::{EnvironmentRef, Version, beginning_of};
+use crate::outcome::Refusal;
+use crate::pin::{Cause, Pin, Pinning, names};
+use crate::row::RowKey;
+
+impl Directory {
+    /// `None` if the environment has had no write since state version 4.
+    pub fn pinning(&self, at: &EnvironmentRef) -> Option<&Pinning> {
+        self.pinnings.get(at)
+    }
+
+    pub fn pinnings(&self) -> impl Iterator<Item = (&EnvironmentRef, &Pinning)> {
+        self.pinnings.iter()
+    }
+
+    /// The pins of an environment with their numbers, oldest first.
+    pub fn pins(&self, at: &EnvironmentRef) -> impl Iterator<Item = (u64, &Arc<Pin>)> + use<'_> {
+        self.pins_after(at, 0)
+    }
+
+    pub(super) fn pins_after(
+        &self,
+        at: &EnvironmentRef,
+        number: u64,
+    ) -> impl Iterator<Item = (u64, &Arc<Pin>)> + use<'_> {
+        let numbers = (Bound::Excluded((at.clone(), number)), Bound::Included((at.clone(), u64::MAX)));
+        self.pins.range(numbers).map(|((_, number), pin)| (*number, pin))
+    }
+}
+
+impl State {
+    pub(super) fn add_pins(
+        &mut self,
+        at: &EnvironmentRef,
+        pins: Vec<Pin>,
+        version: Version,
+        time_ms: u64,
+        changes: &mut Changes,
+    ) {
+        if pins.is_empty() {
+            return;
+        }
+        let last_publisher = self.directory.pinning(at).and_then(|pinning| pinning.last_publisher.clone());
+        for pin in pins {
+            if pin.is_of_list() {
+                self.add_list_pin(at, Pin { time_ms, ..pin }, changes);
+            } else {
+                let number = self.next_number(at, changes);
+                self.put_pin(
+                    at,
+                    number,
+                    Pin { version, time_ms, last_publisher: last_publisher.clone(), ..pin },
+                    changes,
+                );
+            }
+        }
+        let mut by_weight =
+            Vec::from_iter(self.directory.pins(at).map(|(number, pin)| (pin.cause == Cause::Off, number)));
+        by_weight.sort_unstable();
+        for (_, number) in &by_weight[..by_weight.len().saturating_sub(MAX_PINS)] {
+            self.end_pin(at, *number, "newer pins took its room", changes);
+        }
+    }
+
+    /// A list has one pin, so that a job that adds ids all day displaces no other pin. Only a source heeds it.
+    fn add_list_pin(&mut self, at: &EnvironmentRef, mut pin: Pin, changes: &mut Changes) {
+        if self.directory.pinning(at).is_none_or(|pinning| pinning.source.is_none()) {
+            return;
+        }
+        let earlier = self.directory.pins(at).find(|(_, earlier)| earlier.id == pin.id);
+        let number = match earlier {
+            Some((number, earlier)) => {
+                pin.pinned = earlier.pinned.then(&pin.pinned);
+                number
+            }
+            None => self.next_number(at, changes),
+        };
+        self.put_pin(at, number, pin, changes);
+    }
+
+    /// Removes the pins of these ids or names, or all pins if there is no name.
+    pub(super) fn remove_pins(
+        &mut self,
+        at: &EnvironmentRef,
+        words: &[String],
+        changes: &mut Changes,
+    ) -> Result<(), Refusal> {
+        let is_pinned = |word: &&String| self.directory.pins(at).any(|(_, pin)| names(word, &pin.id));
+        if let Some(word) = words.iter().find(|word| !is_pinned(word)) {
+            return Err(Refusal::NotPinned { environment: at.to_string(), name: beginning_of(word) });
+        }
+        for number in
+            self.numbers_of_pins(at, |pin| words.is_empty() || words.iter().any(|word| names(word, &pin.id)))
+        {
+            self.end_pin(at, number, "an operator removed it", changes);
+        }
+        Ok(())
+    }
+
+    /// Ends the pins that have waited for this rollout to be done.
+    pub(super) fn end_pins_with(&mut self, at: &EnvironmentRef, rollout: Version, changes: &mut Changes) {
+        for number in self.numbers_of_pins(at, |pin| pin.ends_with == Some(rollout)) {
+            self.end_pin(at, number, &format!("the rollout of version {rollout} is done"), changes);
+        }
+    }
+
+    /// Keeps the pins that this rollout would have ended.
+    pub(super) fn keep_pins_of(&mut self, at: &EnvironmentRef, rollout: Version, changes: &mut Changes) {
+        for number in self.numbers_of_pins(at, |pin| pin.ends_with == Some(rollout)) {
+            self.edit_pin(at, number, changes, |pin| pin.ends_with = None);
+        }
+    }
+
+    pub(super) fn end_pin(&mut self, at: &EnvironmentRef, number: u64, why: &str, changes: &mut Changes) {
+        let Some(pin) = self.directory.pins.get(&(at.clone(), number)) else { return };
+        let Pin { id, cause, version, by, .. } = &**pin;
+        changes.audit(
+            action::END_PIN,
+            at,
+            format!("{why}; {} in version {version} by {by}; {id}", cause.as_str()),
+        );
+        self.remove_row(RowKey::Pin(at.clone(), number), changes);
+    }
+
+    pub(super) fn edit_pin(
+        &mut self,
+        at: &EnvironmentRef,
+        number: u64,
+        changes: &mut Changes,
+        edit: impl FnOnce(&mut Pin),
+    ) {
+        if let Some(mut pin) = self.directory.pins.get(&(at.clone(), number)).map(|pin| Pin::clone(pin)) {
+            edit(&mut pin);
+            self.put_pin(at, number, pin, changes);
+        }
+    }
+
+    /// Writes no row if nothing changes, which is so for most publishes.
+    pub(super) fn edit_pinning(
+        &mut self,
+        at: &EnvironmentRef,
+        changes: &mut Changes,
+        edit: impl FnOnce(&mut Pinning),
+    ) {
+        let old = self.directory.pinning(at);
+        let mut new = old.cloned().unwrap_or_default();
+        edit(&mut new);
+        if old != Some(&new) {
+            self.edit_row(RowKey::Pinning(at.clone()), changes, |directory| {
+                directory.pinnings.insert_mut(at.clone(), new)
+            });
+        }
+    }
+
+    /// The number of a new pin or queued change.
+    pub(super) fn next_number(&mut self, at: &EnvironmentRef, changes: &mut Changes) -> u64 {
+        let number = self.directory.pinning(at).map_or(0, |pinning| pinning.counter).saturating_add(1);
+        self.edit_pinning(at, changes, |pinning| pinning.counter = number);
+        number
+    }
+
+    fn numbers_of_pins(&self, at: &EnvironmentRef, selects: impl Fn(&Pin) -> bool) -> Vec<u64> {
+        self.directory.pins(at).filter(|(_, pin)| selects(pin)).map(|(number, _)| number).collect()
+    }
+
+    fn put_pin(&mut self, at: &EnvironmentRef, number: u64, pin: Pin, changes: &mut Changes) {
+        self.edit_row(RowKey::Pin(at.clone(), number), changes, |directory| {
+            directory.pins.insert_mut((at.clone(), number), Arc::new(pin));
+        });
+    }
+}

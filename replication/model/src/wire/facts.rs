@@ -1,0 +1,269 @@
+//! Protobuf conversions of facts, pins and queued changes, in commands and in rows.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use meridian_proto::raft as pb;
+use prost::Message as _;
+
+use super::rollouts::{nth, overrides_from_proto, overrides_to_proto};
+use super::{DecodeError, array};
+use crate::command::Amendment;
+use crate::facts::{ChangedId, ChangedIds, DroppedChange, Facts, Origin, Seen};
+use crate::id_list::{HASH_BYTES, IdHash, IdHashes};
+use crate::ids::{Digest, KeyHash, RequestId};
+use crate::objects::{Field, ObjectEdit, ValueHash};
+use crate::pin::{Cause, Pin, PinMode, Pinned, Pinning};
+use crate::queue::{ObjectChange, QueuedChange, QueuedObject};
+
+/// The length of facts in a log entry.
+pub fn facts_bytes(facts: &Facts) -> usize {
+    facts_to_proto(facts).encoded_len()
+}
+
+pub(super) fn facts_to_proto(facts: &Facts) -> pb::Facts {
+    let dropped = |DroppedChange { number, why }| pb::DroppedChange { number, why };
+    pb::Facts {
+        origin: facts.origin as u32,
+        principal: facts.principal.clone(),
+        changed: facts.changed.as_ref().map(changed_to_proto),
+        seen: facts.seen.map(|Seen { counter, rollout }| pb::facts::Seen { counter, rollout }),
+        new_pins: facts.new_pins.iter().map(pin_to_proto).collect(),
+        ended_pins: facts.ended_pins.clone(),
+        undid: facts.undid.clone(),
+        takes: facts.takes.clone(),
+        drops: facts.drops.iter().cloned().map(dropped).collect(),
+    }
+}
+
+pub(super) fn facts_from_proto(facts: pb::Facts) -> Result<Facts, DecodeError> {
+    Ok(Facts {
+        origin: origin(facts.origin)?,
+        principal: facts.principal,
+        changed: facts.changed.map(changed_from_proto).transpose()?,
+        seen: facts.seen.map(|pb::facts::Seen { counter, rollout }| Seen { counter, rollout }),
+        new_pins: facts.new_pins.into_iter().map(pin_from_proto).collect::<Result<_, _>>()?,
+        ended_pins: facts.ended_pins,
+        undid: facts.undid,
+        takes: facts.takes,
+        drops: facts
+            .drops
+            .into_iter()
+            .map(|pb::DroppedChange { number, why }| DroppedChange { number, why })
+            .collect(),
+    })
+}
+
+pub(super) fn origin(number: u32) -> Result<Origin, DecodeError> {
+    nth(&Origin::ALL, number, "origin")
+}
+
+pub(super) fn changed_to_proto(changed: &ChangedIds) -> pb::ChangedIds {
+    let id =
+        |changed: &ChangedId| pb::changed_ids::Id { id: changed.id.to_string(), edit: changed.edit as u32 };
+    pb::ChangedIds {
+        compared_with: changed.compared_with,
+        first: changed.first.iter().map(id).collect(),
+        total: changed.total,
+    }
+}
+
+pub(super) fn changed_from_proto(changed: pb::ChangedIds) -> Result<ChangedIds, DecodeError> {
+    let id = |pb::changed_ids::Id { id, edit }| {
+        nth(&ObjectEdit::ALL, edit, "edit").map(|edit| ChangedId { id: id.into(), edit })
+    };
+    let first = changed.first.into_iter().map(id).collect::<Result<_, _>>()?;
+    Ok(ChangedIds { compared_with: changed.compared_with, first, total: changed.total })
+}
+
+pub(super) fn amendment_to_proto(amendment: &Amendment) -> pb::amend::Amendment {
+    use pb::amend::{Amendment as To, Selection};
+    match amendment {
+        Amendment::Facts => To::Facts(true),
+        Amendment::RemovePins(names) => To::RemovePins(Selection { names: names.clone() }),
+        Amendment::SetPinMode(mode) => To::PinMode(*mode as u32),
+        Amendment::Enqueue(change) => To::Enqueue(queued_to_proto(change)),
+        Amendment::RemoveQueued(names) => To::RemoveQueued(Selection { names: names.clone() }),
+        Amendment::ResumeQueue => To::ResumeQueue(true),
+    }
+}
+
+pub(super) fn amendment_from_proto(
+    amendment: Option<pb::amend::Amendment>,
+) -> Result<Amendment, DecodeError> {
+    use pb::amend::Amendment as From;
+    Ok(match amendment.ok_or(DecodeError::Field("amendment"))? {
+        From::Facts(_) => Amendment::Facts,
+        From::RemovePins(selection) => Amendment::RemovePins(selection.names),
+        From::PinMode(mode) => Amendment::SetPinMode(nth(&PinMode::ALL, mode, "pin_mode")?),
+        From::Enqueue(change) => Amendment::Enqueue(Box::new(queued_from_proto(change)?)),
+        From::RemoveQueued(selection) => Amendment::RemoveQueued(selection.names),
+        From::ResumeQueue(_) => Amendment::ResumeQueue,
+    })
+}
+
+pub(crate) fn pinning_row(pinning: &Pinning) -> Vec<u8> {
+    pb::PinningRow {
+        counter: pinning.counter,
+        source: pinning.source.map(|source| source as u32),
+        mode: pinning.mode as u32,
+        last_publisher: pinning.last_publisher.clone(),
+    }
+    .encode_to_vec()
+}
+
+pub(crate) fn read_pinning_row(row: &[u8]) -> Result<Pinning, DecodeError> {
+    let pb::PinningRow { counter, source, mode, last_publisher } = pb::PinningRow::decode(row)?;
+    Ok(Pinning {
+        counter,
+        source: source.map(origin).transpose()?,
+        mode: nth(&PinMode::ALL, mode, "mode")?,
+        last_publisher,
+    })
+}
+
+pub(crate) fn pin_row(pin: &Pin) -> Vec<u8> {
+    pin_to_proto(pin).encode_to_vec()
+}
+
+pub(crate) fn read_pin_row(row: &[u8]) -> Result<Pin, DecodeError> {
+    pin_from_proto(pb::Pin::decode(row)?)
+}
+
+fn pin_to_proto(pin: &Pin) -> pb::Pin {
+    let field = |field: &Field| pb::pin::Field { path: field.path.clone(), was: optional_bytes(field.was) };
+    let packed = |hashes: &BTreeSet<IdHash>| -> Bytes {
+        hashes
+            .iter()
+            .flat_map(|hash| hash.to_be_bytes().into_iter().skip(size_of::<IdHash>() - HASH_BYTES))
+            .collect()
+    };
+    let pinned = match &pin.pinned {
+        Pinned::Object { was, fields } => pb::pin::Pinned::Object(pb::pin::Object {
+            was: was.iter().copied().map(optional_bytes).collect(),
+            fields: fields.iter().map(field).collect(),
+        }),
+        Pinned::Ids { added, removed } => {
+            pb::pin::Pinned::Ids(pb::pin::Ids { added: packed(added), removed: packed(removed) })
+        }
+        Pinned::WholeList => pb::pin::Pinned::WholeList(true),
+    };
+    pb::Pin {
+        id: pin.id.to_string(),
+        cause: pin.cause as u32,
+        version: pin.version,
+        origin: pin.origin as u32,
+        by: pin.by.clone(),
+        principal: pin.principal.clone(),
+        reason: pin.reason.clone(),
+        time_ms: pin.time_ms,
+        is_emergency: pin.is_emergency,
+        last_publisher: pin.last_publisher.clone(),
+        ends_with: pin.ends_with,
+        pinned: Some(pinned),
+    }
+}
+
+fn pin_from_proto(pin: pb::Pin) -> Result<Pin, DecodeError> {
+    let hash = |bytes: &Bytes| -> Result<ValueHash, DecodeError> { optional_array(bytes, "was") };
+    let field = |pb::pin::Field { path, was }| hash(&was).map(|was| Field { path, was });
+    let hashes = |packed| {
+        IdHashes::parse(packed).map(|ids| ids.iter().collect()).map_err(|_| DecodeError::Field("ids"))
+    };
+    let pinned = match pin.pinned.ok_or(DecodeError::Field("pinned"))? {
+        pb::pin::Pinned::Object(object) => Pinned::Object {
+            was: object.was.iter().map(hash).collect::<Result<_, _>>()?,
+            fields: object.fields.into_iter().map(field).collect::<Result<_, _>>()?,
+        },
+        pb::pin::Pinned::Ids(ids) => Pinned::Ids { added: hashes(ids.added)?, removed: hashes(ids.removed)? },
+        pb::pin::Pinned::WholeList(_) => Pinned::WholeList,
+    };
+    Ok(Pin {
+        id: pin.id.into(),
+        cause: nth(&Cause::ALL, pin.cause, "cause")?,
+        pinned,
+        version: pin.version,
+        origin: origin(pin.origin)?,
+        is_emergency: pin.is_emergency,
+        by: pin.by,
+        principal: pin.principal,
+        reason: pin.reason,
+        time_ms: pin.time_ms,
+        last_publisher: pin.last_publisher,
+        ends_with: pin.ends_with,
+    })
+}
+
+pub(crate) fn queued_row(change: &QueuedChange) -> Vec<u8> {
+    queued_to_proto(change).encode_to_vec()
+}
+
+pub(crate) fn read_queued_row(row: &[u8]) -> Result<QueuedChange, DecodeError> {
+    queued_from_proto(pb::QueuedChange::decode(row)?)
+}
+
+fn queued_to_proto(change: &QueuedChange) -> pb::QueuedChange {
+    use pb::queued_change::object::Change as To;
+    let object = |object: &QueuedObject| pb::queued_change::Object {
+        id: object.id.to_string(),
+        digest: optional_bytes(object.digest.map(|digest| digest.0)),
+        change: Some(match object.change.clone() {
+            ObjectChange::Put(json) => To::Put(json),
+            ObjectChange::Merge(json) => To::Merge(json),
+            ObjectChange::Switch(on) => To::Enabled(on),
+            ObjectChange::Delete => To::Delete(true),
+            ObjectChange::AsInVersion(version) => To::AsInVersion(version),
+        }),
+    };
+    pb::QueuedChange {
+        ticket: Bytes::copy_from_slice(&change.ticket.0),
+        token: Bytes::copy_from_slice(&change.token.0),
+        by: change.by.clone(),
+        principal: change.principal.clone(),
+        objects: change.objects.iter().map(object).collect(),
+        message: change.message.clone(),
+        overrides: overrides_to_proto(&change.overrides),
+        time_ms: change.time_ms,
+        is_paused: change.is_paused,
+    }
+}
+
+fn queued_from_proto(change: pb::QueuedChange) -> Result<QueuedChange, DecodeError> {
+    use pb::queued_change::object::Change as From;
+    let object = |object: pb::queued_change::Object| {
+        Ok(QueuedObject {
+            id: object.id.into(),
+            digest: optional_array(&object.digest, "digest")?.map(Digest),
+            change: match object.change.ok_or(DecodeError::Field("change"))? {
+                From::Put(json) => ObjectChange::Put(json),
+                From::Merge(json) => ObjectChange::Merge(json),
+                From::Enabled(on) => ObjectChange::Switch(on),
+                From::Delete(_) => ObjectChange::Delete,
+                From::AsInVersion(version) => ObjectChange::AsInVersion(version),
+            },
+        })
+    };
+    Ok(QueuedChange {
+        ticket: RequestId(array(&change.ticket, "ticket")?),
+        token: KeyHash(array(&change.token, "token")?),
+        by: change.by,
+        principal: change.principal,
+        objects: change.objects.into_iter().map(object).collect::<Result<_, DecodeError>>()?,
+        message: change.message,
+        overrides: overrides_from_proto(change.overrides),
+        time_ms: change.time_ms,
+        is_paused: change.is_paused,
+    })
+}
+
+/// Empty for `None`.
+pub(super) fn optional_bytes<const N: usize>(array: Option<[u8; N]>) -> Bytes {
+    array.map_or_else(Bytes::new, |array| Bytes::copy_from_slice(&array))
+}
+
+pub(super) fn optional_array<const N: usize>(
+    bytes: &[u8],
+    field: &'static str,
+) -> Result<Option<[u8; N]>, DecodeError> {
+    (!bytes.is_empty()).then(|| array(bytes, field)).transpose()
+}

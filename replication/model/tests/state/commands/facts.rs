@@ -1,0 +1,135 @@
+//! Proptest strategies for histories of state version 4: writes with facts, pins and a queue.
+
+use meridian_model::command::Amendment;
+use meridian_model::facts::{ChangedId, ChangedIds, DroppedChange, Facts, Origin, Seen};
+use meridian_model::id_list::IdListChange;
+use meridian_model::objects::{Field, ObjectEdit};
+use meridian_model::pin::{Cause, Pin, PinMode, Pinned};
+use meridian_model::queue::{ObjectChange, QueuedChange, QueuedObject};
+use meridian_model::rollout::Overrides;
+use meridian_model::{Command, Digest, KeyHash, Mutation, RequestId, State};
+use proptest::prelude::*;
+use proptest::sample::select;
+
+use super::rollouts::{self, at};
+use super::{command_of, document};
+
+const IDS: [&str; 3] = ["entry/cart", "entry/shop", "list/blocked"];
+
+fn pin() -> impl Strategy<Value = Pin> {
+    (select(&IDS[..]), select(&Cause::ALL[..]), select(&Origin::ALL[..]), 0..4u8).prop_map(
+        |(id, cause, origin, n)| {
+            let was = (n > 0).then_some([n; 16]);
+            let pinned = match (id, n) {
+                ("list/blocked", 0) => Pinned::WholeList,
+                ("list/blocked", n) => {
+                    Pinned::Ids { added: [n.into()].into(), removed: [u64::from(n) + 1].into() }
+                }
+                _ => {
+                    Pinned::Object { was: vec![was], fields: vec![Field { path: vec!["price".into()], was }] }
+                }
+            };
+            Pin {
+                id: id.into(),
+                cause,
+                pinned,
+                version: 0,
+                origin,
+                is_emergency: n == 1,
+                by: "ada".into(),
+                principal: "0123".into(),
+                reason: "why".into(),
+                time_ms: 0,
+                last_publisher: None,
+                ends_with: None,
+            }
+        },
+    )
+}
+
+fn facts() -> impl Strategy<Value = Facts> {
+    let numbers = |most| prop::collection::vec(1..12u64, 0..=most);
+    let pins = prop::collection::vec(pin(), 0..3);
+    (select(&Origin::ALL[..]), pins, numbers(2), 0..8u64, select(&ObjectEdit::ALL[..])).prop_map(
+        |(origin, new_pins, ended_pins, n, edit)| Facts {
+            changed: Some(ChangedIds::new(n, &[ChangedId { id: IDS[0].into(), edit }])),
+            seen: (n == 0).then_some(Seen { counter: 3, rollout: None }),
+            new_pins,
+            ended_pins,
+            undid: Vec::from_iter((n == 1).then(|| "a pin".to_owned())),
+            // `aim` gives these the numbers of queued changes.
+            takes: Vec::from_iter((n == 2).then_some(0)),
+            drops: Vec::from_iter((n == 3).then(|| DroppedChange { number: 0, why: "it is old".into() })),
+            ..Facts::new(origin, format!("operator {}", n % 2))
+        },
+    )
+}
+
+fn queued() -> impl Strategy<Value = QueuedChange> {
+    let changes = [
+        ObjectChange::Put("1".into()),
+        ObjectChange::Merge("{}".into()),
+        ObjectChange::Switch(true),
+        ObjectChange::Delete,
+        ObjectChange::AsInVersion(1),
+    ];
+    (any::<u64>(), select(&IDS[..2]), select(changes.to_vec())).prop_map(|(n, id, change)| QueuedChange {
+        ticket: RequestId((u128::from(n) << 64).to_be_bytes()),
+        token: KeyHash([1; 32]),
+        by: "ada".into(),
+        principal: "0123".into(),
+        objects: vec![QueuedObject {
+            id: id.into(),
+            digest: (n % 2 == 0).then_some(Digest([2; 32])),
+            change,
+        }],
+        message: "later".into(),
+        overrides: Overrides { again: n % 3 == 0, ..Overrides::default() },
+        time_ms: 0,
+        is_paused: false,
+    })
+}
+
+fn mutation() -> impl Strategy<Value = Mutation> {
+    let names = || {
+        select(&[&[][..], &["cart"], &["entry/shop", "blocked"]][..])
+            .prop_map(|names| names.iter().map(|name| (*name).to_owned()).collect())
+    };
+    let amendment = prop_oneof![
+        2 => Just(Amendment::Facts),
+        1 => names().prop_map(Amendment::RemovePins),
+        1 => select(&PinMode::ALL[..]).prop_map(Amendment::SetPinMode),
+        4 => queued().prop_map(|change| Amendment::Enqueue(Box::new(change))),
+        1 => names().prop_map(Amendment::RemoveQueued),
+        1 => Just(Amendment::ResumeQueue),
+    ];
+    let list = meridian_model::id_list::IdListRef { environment: at(), name: "blocked".parse().unwrap() };
+    prop_oneof![
+        12 => rollouts::mutation(),
+        6 => amendment.prop_map(|amendment| Mutation::Amend { environment: at(), amendment, reason: "why".into() }),
+        1 => Just(Mutation::ChangeIdList { list, change: IdListChange::default() }),
+        1 => (1..4u64, document()).prop_map(|(to_version, kept)| Mutation::Rollback {
+            environment: at(),
+            to_version,
+            expect_version: None,
+            message: String::new(),
+            overrides: Overrides::default(),
+            kept: Some(kept),
+        }),
+    ]
+}
+
+pub fn command() -> impl Strategy<Value = Command> {
+    (command_of(mutation()), facts()).prop_map(|(command, facts)| {
+        let facts = command.mutation.written_environment().map(|_| Box::new(facts));
+        Command { facts, ..command }
+    })
+}
+
+/// Points the facts at the queue, because a random number would nearly always be stale.
+pub fn aim(command: &mut Command, state: &State) {
+    let Some(facts) = &mut command.facts else { return };
+    let first = state.directory().queue(&at()).next().map_or(0, |(number, _)| number);
+    facts.takes.fill(first);
+    facts.drops.iter_mut().for_each(|dropped| dropped.number = first);
+}

@@ -214,7 +214,7 @@ async fn each_edge_costs_one_stream() {
 /// Calls without `meridian-state-version` are those of an edge that knows only version 1.
 #[tokio::test(flavor = "multi_thread")]
 async fn older_edge_behind_an_edge_holds_back_lists_and_never_gets_their_rows() {
-    let node = Node::start().await;
+    let node = Node::upgraded().await;
     node.add_operator(EDGES, Role::Edge, &[]).await;
     let edge = Edge::start(&[node.address]);
     let older = || RelayServiceClient::new(edge.channel());

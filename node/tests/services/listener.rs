@@ -129,7 +129,9 @@ async fn reflection_lists_all_services() {
             "grpc.health.v1.Health",
             "grpc.reflection.v1.ServerReflection",
             "meridian.admin.v1.AdminService",
+            "meridian.admin.v2.AdminService",
             "meridian.config.v1.ConfigService",
+            "meridian.config.v1.WatchService",
             "meridian.relay.v1.RelayService",
             "statsig_forward_proxy.StatsigForwardProxy",
         ]

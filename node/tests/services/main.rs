@@ -35,3 +35,4 @@ mod stopping;
 mod targets;
 mod unknown_keys;
 mod web;
+mod writes;

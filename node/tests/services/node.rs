@@ -45,6 +45,17 @@ impl Node {
         Self::limited(&Limits::default()).await
     }
 
+    /// Like [`Self::start`], at state version 1, as a cluster from an earlier release is.
+    pub(crate) async fn upgraded() -> Self {
+        let node = Self::of_cluster(1, &[OPERATOR]).await;
+        node.is_ready().await;
+        let first = meridian_model::Mutation::CreateProject { project: "first".parse().unwrap() };
+        let id = meridian_model::RequestId([1; 16]);
+        node.handle.propose(id, String::new(), String::new(), first, PATIENCE).await.unwrap();
+        node.add_tenant("shop", KEY).await;
+        node
+    }
+
     /// A started node with this JSON document as version 1.
     pub(crate) async fn serving(document: &str) -> Self {
         let node = Self::start().await;

@@ -33,7 +33,8 @@ async fn emptied_document_requires_accept_metadata() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn served_document_makes_no_version_and_its_repeat_undoes_nothing() {
-    let node = Node::serving("1").await;
+    let node = Node::upgraded().await;
+    node.publish(Format::Json, "1").await;
     let mut admin = node.admin();
     let same = || PublishRequest { request_id: ID.to_owned(), ..publish(Format::Json, "1") };
     for validate_only in [true, false, false] {
@@ -53,11 +54,11 @@ async fn served_document_makes_no_version_and_its_repeat_undoes_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn publish_repeated_after_state_version_rose_gets_first_outcome() {
-    let node = Node::start().await;
+    let node = Node::upgraded().await;
     let first = || operator(PublishRequest { request_id: ID.to_owned(), ..publish(Format::Json, "1") });
     let made = node.admin().publish(first()).await.unwrap().into_inner();
     let (id, raise) =
-        (meridian_model::RequestId([7; 16]), meridian_model::Mutation::RaiseStateVersion { version: 2 });
+        (meridian_model::RequestId([7; 16]), meridian_model::Mutation::RaiseStateVersion { version: 4 });
     node.handle.propose(id, String::new(), String::new(), raise, crate::node::PATIENCE).await.unwrap();
     let again = node.admin().publish(first()).await.unwrap().into_inner();
     assert_eq!((again.release, again.warnings), (made.release, Vec::new()));

@@ -233,7 +233,8 @@ fn switch_in_a_rollout_records_twins_and_abort_marks_only_staged_releases() {
 
 #[test]
 fn queue_is_due_after_a_done_rollout_and_paused_after_any_other_end() {
-    let ends: [(fn(&mut Cluster), usize); 4] = [
+    type End = fn(&mut Cluster);
+    let ends: [(End, usize); 4] = [
         (Cluster::finish_rollout, 1),
         (|cluster| drop(cluster.apply(step(Step::Abort))), 0),
         (|cluster| drop(cluster.apply(document(3, Pace::Now))), 0),
@@ -281,7 +282,7 @@ fn ticket_tells_what_became_of_a_queued_change() {
 #[test]
 fn rotated_token_keeps_its_principal() {
     let mut cluster = cluster();
-    cluster.done(new_operator(1, None));
+    cluster.done(new_operator(1, Vec::new(), None));
     for (old, new) in [(1, 2), (2, 3)] {
         let prefix = String::new();
         cluster.done(Mutation::RotateOperator {

@@ -92,8 +92,8 @@ fn queued() -> impl Strategy<Value = QueuedChange> {
 
 fn mutation() -> impl Strategy<Value = Mutation> {
     let names = || {
-        select(&[&[][..], &["cart"], &["entry/shop", "blocked"]][..])
-            .prop_map(|names| names.iter().map(|name| (*name).to_owned()).collect())
+        select(&["", "cart", "entry/shop blocked"][..])
+            .prop_map(|names| names.split_whitespace().map(str::to_owned).collect())
     };
     let amendment = prop_oneof![
         2 => Just(Amendment::Facts),

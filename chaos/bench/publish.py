@@ -64,6 +64,10 @@ def rate(args: argparse.Namespace, results: Results) -> None:
     with cluster(args.binary, HIGH_LIMITS) as node, ExitStack() as stack:
         node.create(NAMES, keys=0)
         leaders: dict[str, Callable[[], str]] = {"Meridian": lambda: node.endpoint}
+        if args.previous:
+            previous = stack.enter_context(cluster(args.previous, HIGH_LIMITS))
+            previous.create(NAMES, keys=0)
+            leaders["previous"] = lambda: previous.endpoint
         if args.etcd:
             leaders["etcd"] = stack.enter_context(etcd(args.etcd))
         else:
@@ -75,6 +79,9 @@ def rate(args: argparse.Namespace, results: Results) -> None:
                 for figure, unit in ("rate", "/s"), ("p50", "ms"), ("p99", "ms"):
                     results.row(f"{what}, {name}: {figure}", seen[name, figure], unit)
                 results.row(f"{what}, {name}: errors", sum(seen[name, "errors"]), at_most=0)
+            if args.previous:
+                beside = ratios(seen["Meridian", "rate"], seen["previous", "rate"])
+                results.row(f"{what}: rate beside the previous release", beside, "x", at_least=0.95)
             if args.etcd:
                 results.row(f"{what}: rate beside etcd", ratios(seen["Meridian", "rate"], seen["etcd", "rate"]), "x", at_least=1)
 
@@ -95,6 +102,7 @@ def mix(args: argparse.Namespace, results: Results) -> None:
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--etcd", default=shutil.which("etcd"), help="default: etcd on the PATH")
+    parser.add_argument("--previous", help="the program of an earlier release, to compare with")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=int, default=5, help="length of one measurement")
     sys.exit(main(parser, {"rate": rate, "mix": mix}, enforce=False))

@@ -109,7 +109,10 @@ fn of_setting(daemon: &str, known: &SettingSchema, lines: &mut BTreeSet<String>)
     let kind = [takes.kind].into_iter().chain(variable.as_deref()).collect::<Vec<_>>().join(" from ");
     lines.insert(marked(&format!("{path} {kind}"), [(*unset == Unset::Required, "required")]));
     lines.extend(takes.among.iter().map(|word| format!("{path} takes {word}")));
-    if let Unset::Default(value) = unset {
+    // The default of `max_state_version` is the newest version that the program knows, which rises.
+    if let Unset::Default(value) = unset
+        && key != "max_state_version"
+    {
         lines.insert(format!("{path} = {value}"));
     }
 }

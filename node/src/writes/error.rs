@@ -22,7 +22,7 @@ pub(crate) enum WriteError {
     #[error("{document}{error}")]
     Object { error: ObjectError, document: String },
     /// Never empty.
-    #[error("{at} is left as it is, because {}{}", .pins[0].pin, more(.pins.len() - 1, "pins stop this write"))]
+    #[error("{at} is left as it is, because {}{}", .pins[0].pin, more_pins(.pins.len() - 1))]
     Pinned { at: EnvironmentRef, pins: Vec<Met> },
     #[error(transparent)]
     Conflict(#[from] Conflict),
@@ -57,7 +57,7 @@ pub(crate) enum Conflict {
     #[error("nothing is published in {0} yet: name the format of its first release")]
     NothingPublished(EnvironmentRef),
     /// `ids` is never empty.
-    #[error("{}{} {problem}", Shown(&.ids[0]), if .ids.len() > 1 { format!(" and {} more", .ids.len() - 1) } else { String::new() })]
+    #[error("{}{} {problem}", Shown(&.ids[0]), and_more(.ids.len() - 1))]
     Objects { ids: Vec<Id>, problem: String },
     #[error(
         "the running rollout changes {}, so neither all of it nor a changed list in it can go to all regions at once: \
@@ -129,6 +129,20 @@ fn first(findings: &[Finding]) -> String {
     findings.first().map(|finding| format!(": {finding}")).unwrap_or_default()
 }
 
-fn more(count: usize, what: &str) -> String {
-    if count == 0 { String::new() } else { format!("; {count} more {what}") }
+pub(super) fn and_more(count: usize) -> String {
+    if count == 0 { String::new() } else { format!(" and {count} more") }
+}
+
+/// An id as a word of a command to paste. A shell would split or run some ids, and long ones are cut.
+pub(super) fn as_argument(id: &str) -> &str {
+    let is_plain = id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte));
+    if is_plain && Shown(id).to_string() == id { id } else { "ID" }
+}
+
+fn more_pins(count: usize) -> String {
+    match count {
+        0 => String::new(),
+        1 => "; 1 more pin stops this write".to_owned(),
+        _ => format!("; {count} more pins stop this write"),
+    }
 }

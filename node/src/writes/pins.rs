@@ -15,6 +15,7 @@ use meridian_model::state::Directory;
 use meridian_model::{Document, EnvironmentRef, Version};
 use meridian_replication::failpoint::planted;
 
+use super::error::as_argument;
 use super::pipeline::Job;
 use super::validation::run;
 use super::{Answer, Mode, Pace, WriteError};
@@ -51,6 +52,10 @@ impl Verdict {
                 Some(Seen { counter, rollout: directory.running_rollout(at).map(|running| running.version) });
         }
         Self { facts, ..Self::default() }
+    }
+
+    pub(super) fn is_stopped_by_take_back(&self) -> bool {
+        self.met.iter().any(|met| met.effect == Effect::Stops && met.pin.cause == Cause::TakenBack)
     }
 
     /// Whether the operator has named all that a take-back took, which is as good as `again`.
@@ -332,9 +337,7 @@ fn warnings(at: &EnvironmentRef, met: &[Met]) -> Vec<Finding> {
 
 /// The command that brings a pinned change back.
 fn way_back(at: &EnvironmentRef, pin: &Pin) -> String {
-    let is_plain = pin.id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte));
-    // A shell would split or run another id, and `Shown` cuts long ones.
-    let id = if is_plain && Shown(&pin.id).to_string() == *pin.id { &*pin.id } else { "ID" };
+    let id = as_argument(&pin.id);
     match pin.cause {
         _ if pin.is_of_list() => String::new(),
         Cause::Off => format!("; `meridian flag disable {at} {id} --now --reason TEXT` puts it back"),

@@ -8,11 +8,12 @@ use meridian_model::objects::{Id, Shown, changed_ids, with_change};
 use meridian_model::pin::Cause;
 use meridian_model::rollout::{self, Overrides};
 use meridian_model::state::{Directory, PublishPlan};
-use meridian_model::{Document, Mutation, Release, Role, Version};
+use meridian_model::{Document, Mutation, Refusal, Release, Role, Version};
 use meridian_replication::Committed;
 use meridian_replication::reads::catalog::View;
 
 use super::checks::{Candidate, refuse_unaccepted};
+use super::error::and_more;
 use super::pins::Verdict;
 use super::pipeline::{Job, Prepared};
 use super::validation::{Valid, run};
@@ -46,7 +47,12 @@ impl Job<'_> {
         overrides.again |= verdict.lifts_take_back();
         let plan = self.plan(directory, &document, &overrides);
         if let Err(pinned) = self.refuse_pinned(&verdict) {
-            return Err(plan.err().unwrap_or(pinned));
+            // A pin tells more about a take-back than the log does.
+            let is_told = |refusal: &WriteError| {
+                matches!(refusal, WriteError::Refused(Refusal::RevertedBefore { .. }))
+                    && verdict.is_stopped_by_take_back()
+            };
+            return Err(plan.err().filter(|refusal| !is_told(refusal)).unwrap_or(pinned));
         }
 
         // The checks of the policy. The running rollout's document has passed them when that began.
@@ -240,10 +246,8 @@ impl Job<'_> {
             directory.running_rollout(&self.write.at).filter(|_| self.write.options.pace == Pace::Now)?;
         // An emergency change does not fail for a warning.
         let ids = Box::pin(self.rollout_changes_in(directory, document)).await.ok()??;
-        let mut shown = Vec::from_iter(ids.iter().take(SHOWN).map(|id| Shown(id).to_string())).join(", ");
-        if ids.len() > SHOWN {
-            shown += &format!(" and {} more", ids.len() - SHOWN);
-        }
+        let shown = Vec::from_iter(ids.iter().take(SHOWN).map(|id| Shown(id).to_string())).join(", ")
+            + &and_more(ids.len().saturating_sub(SHOWN));
         let text = format!(
             "all regions get the changes of {shown} from the rollout of version {}, which has not finished: \
              `meridian rollback --to {}` takes them back",

@@ -18,6 +18,7 @@ use meridian_replication::reads::catalog::View;
 use tokio::time::Instant;
 use uuid::Uuid;
 
+use super::error::as_argument;
 use super::objects::Derived;
 use super::objects::message::what_was_done;
 use super::pipeline::{Job, Prepared};
@@ -108,8 +109,9 @@ impl Job<'_> {
         for (_, change) in directory.queue(at) {
             if let Some(object) = change.objects.iter().find(|object| derived.ids.contains(&object.id)) {
                 let problem = format!(
-                    "has a change in the queue, by {}: wait for it, or drop it with `meridian queue remove {at} ID`",
-                    change.by
+                    "has a change in the queue, by {}: wait for it, or drop it with `meridian queue remove {at} {}`",
+                    change.by,
+                    as_argument(&object.id)
                 );
                 return Err(Conflict::Objects { ids: vec![object.id.clone()], problem }.into());
             }

@@ -45,6 +45,10 @@ fn audit_tail_shows_actor_and_outcome_of_each_change() {
     let expected = [
         (json!(["operator", "create-project", "shop", null, null, "done"]), "create-project shop - done"),
         (
+            json!(["cluster", "raise-state-version", "", null, null, "done"]),
+            "raise-state-version cluster - done (to 4)",
+        ),
+        (
             json!(["operator", "create-environment", "shop", null, null, "done"]),
             "create-environment shop/live - done",
         ),
@@ -66,7 +70,7 @@ fn audit_tail_shows_actor_and_outcome_of_each_change() {
             "set-limit project shop - done (500 requests per second, 1000 at once)",
         ),
     ];
-    let tail = ["audit", "tail", "--limit", "7"];
+    let tail = ["audit", "tail", "--limit", "8"];
     let text = cluster.meridian(&tail).ok();
     let shown = records(&cluster.meridian(&[&tail[..], &["--output", "json"]].concat()).ok());
     assert_eq!((text.lines().count(), shown.len()), (1 + expected.len(), expected.len()), "{text}");

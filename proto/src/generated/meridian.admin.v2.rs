@@ -315,6 +315,9 @@ pub struct HistoryEntry {
     /// If the request names an object: `added`, `deleted`, `on`, `off` or `set`. `unknown` if the documents cannot be compared.
     #[prost(string, tag = "6")]
     pub change: ::prost::alloc::string::String,
+    /// The `Options.reason` of its write, such as that of a kill switch.
+    #[prost(string, tag = "7")]
+    pub reason: ::prost::alloc::string::String,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -951,6 +951,8 @@ pub struct ReleaseRow {
     pub changed: ::core::option::Option<ChangedIds>,
     #[prost(string, repeated, tag = "12")]
     pub undid: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, tag = "13")]
+    pub reason: ::prost::alloc::string::String,
 }
 /// See `model::pin::Pinning`, also for the numbers of modes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

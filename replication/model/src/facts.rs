@@ -91,6 +91,8 @@ impl Origin {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Provenance {
     pub origin: Option<Origin>,
+    /// Why the operator has overridden a check or the policy.
+    pub reason: String,
     /// The other release of a switch during a rollout.
     pub twin: Option<Version>,
     /// `None` unless the leader has compared the document with the one before it.

@@ -3,6 +3,7 @@
 use meridian_model::formats::change::{self, Accepted};
 use meridian_model::formats::{Finding, Severity, rule};
 use meridian_model::id_list::{IdHashes, IdListError};
+use meridian_model::pin::{Cause, Met};
 use meridian_model::queue::ObjectChange;
 use meridian_model::{EnvironmentRef, Format};
 use meridian_proto::admin::*;
@@ -177,13 +178,16 @@ impl Caller {
     async fn submit_released(&self, write: Write) -> Result<Answer, Status> {
         self.submit_if_ready(&write).await?.map_err(|error| match &error {
             WriteError::Pinned { at, pins } => {
-                status::pinned(format!("{error}; {}", self.way_past_pins(at)), pins)
+                status::pinned(format!("{error}; {}", self.way_past_pins(at, pins)), pins)
             }
             _ => error.into(),
         })
     }
 
-    fn way_past_pins(&self, at: &EnvironmentRef) -> String {
+    fn way_past_pins(&self, at: &EnvironmentRef, pins: &[Met]) -> String {
+        if pins.iter().any(|met| met.pin.cause == Cause::TakenBack) {
+            return "correct the document, or use --again".to_owned();
+        }
         let head = self
             .handle()
             .catalog()

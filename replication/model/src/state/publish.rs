@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::fleet::By;
 use super::{Changes, Directory, State, within};
+use crate::audit::truncate;
 use crate::bounds;
 use crate::document::{Document, Format};
 use crate::facts::{Facts, Origin, Provenance};
@@ -31,6 +32,14 @@ pub(super) struct Edit<'a> {
     /// For the release that the command is about. Empty without facts.
     pub(super) provenance: Provenance,
     pub(super) changes: &'a mut Changes,
+}
+
+impl Edit<'_> {
+    fn record_reason(&mut self, overrides: &Overrides) {
+        if self.provenance.origin.is_some() {
+            self.provenance.reason = truncate(overrides.reason.clone(), bounds::MAX_AUDIT_TEXT_BYTES);
+        }
+    }
 }
 
 /// The fields that a publish and a rollback share.
@@ -136,6 +145,7 @@ impl State {
             .filter(|changed| changed.compared_with == head.head);
         let provenance = Provenance {
             origin: facts.map(|facts| facts.origin),
+            reason: String::new(),
             twin: None,
             changed: changed.cloned().map(Arc::new),
             undid: facts.map(|facts| facts.undid.clone()).unwrap_or_default(),
@@ -157,6 +167,7 @@ impl State {
         if keep_format {
             self.directory.must_have_format(&edit.at, format)?;
         }
+        edit.record_reason(&overrides);
         let mut lineage = Lineage::Next;
         if let Some(running) = self.directory.running_rollout(&edit.at).cloned() {
             match pace {
@@ -202,6 +213,7 @@ impl State {
         Terms { expect_version, message, overrides }: Terms,
     ) -> Result<Outcome, Refusal> {
         check_version(&edit.at, &edit.head, expect_version)?;
+        edit.record_reason(&overrides);
         let running = self.directory.running_rollout(&edit.at).cloned();
         let to_version = match (to_version, edit.head.head, &running) {
             (0, _, Some(running)) => return self.revert_rollout(edit, running, None, message),

@@ -114,7 +114,7 @@ impl State {
             changes.audit(
                 action::PAUSE_QUEUE,
                 at,
-                format!("{} queued changes wait for an operator", others.len()),
+                format!("changes that wait for an operator: {}", others.len()),
             );
         }
         for (number, change) in others {

@@ -182,6 +182,7 @@ fn entry(release: &Release) -> HistoryEntry {
     let mut entry = HistoryEntry::default();
     entry.release = Some(crate::grpc::wire::release(release));
     entry.set_origin(wire::origin(release.provenance.origin));
+    entry.reason.clone_from(&release.provenance.reason);
     entry.twin = release.provenance.twin.unwrap_or(0);
     entry
 }

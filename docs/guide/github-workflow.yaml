@@ -9,9 +9,14 @@ on:
   schedule:
     - cron: "17 4 * * *"
 
+# A later commit ends the wait of an earlier one, so that a revert reaches the cluster while the rollout still runs.
+concurrency:
+  group: configs-${{ github.event_name }}-${{ github.ref }}
+  cancel-in-progress: true
+
 env:
   # The image of node/packaging/Dockerfile, in your registry.
-  MERIDIAN: docker run --rm --interactive --volume ./configs:/configs:ro --workdir / --env MERIDIAN_ENDPOINTS --env MERIDIAN_TOKEN ${{ vars.MERIDIAN_IMAGE }}
+  MERIDIAN: docker run --rm --init --interactive --volume ./configs:/configs:ro --workdir / --env MERIDIAN_ENDPOINTS --env MERIDIAN_TOKEN ${{ vars.MERIDIAN_IMAGE }}
   MERIDIAN_ENDPOINTS: ${{ vars.MERIDIAN_ENDPOINTS }}
 
 jobs:
@@ -40,14 +45,13 @@ jobs:
     needs: plan
     runs-on: ubuntu-latest
     environment: production
-    concurrency: configs
     env:
       MERIDIAN_TOKEN: ${{ secrets.MERIDIAN_PUBLISHER }}
     steps:
       - uses: actions/download-artifact@v4
         with:
           name: plan
-      - run: $MERIDIAN apply --plan - < plan.json
+      - run: $MERIDIAN apply --wait --plan - < plan.json
 
   drift:
     if: github.event_name == 'schedule'

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use crate::support::{Cluster, file, gates, meridian_with, shared};
+use crate::support::{Cluster, Staged, file, gates, meridian_with, shared};
 
 /// The example that the documentation uses.
 const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/ctl/examples/gitops");
@@ -148,4 +148,67 @@ fn apply_refuses_plan_of_other_cluster() {
     let apply = |path: &str| cluster.meridian(&["apply", "--plan", path]);
     apply(plan.path().to_str().unwrap()).fails(1, &["the plan is for cluster other"]);
     apply(file("error: 1").path().to_str().unwrap()).fails(1, &["is not a plan"]);
+}
+
+/// The command cannot link the model, so it has copies.
+#[test]
+fn bounds_of_plan_are_those_of_cluster() {
+    let model = include_str!("../../../replication/model/src/bounds.rs");
+    let copies = include_str!("../../ctl/src/commands/gitops/bounds.rs").lines();
+    let copies = Vec::from_iter(copies.filter_map(|line| Some(line.split_once("const MAX_")?.1)));
+    assert!(copies.len() >= 9, "{copies:?}");
+    for copy in copies {
+        assert!(model.contains(&format!("pub const MAX_{copy}\n")), "MAX_{copy} is not the model's");
+    }
+}
+
+#[test]
+fn plan_refuses_what_apply_would_refuse_midway() {
+    let at = Staged::new("sums", "json", "[1]");
+    at.write("ENV.json", "[2]");
+    fs::create_dir(at.path("ENV.lists")).unwrap();
+    (0..100).for_each(|number| at.write(&format!("ENV.lists/l{number}.txt"), "u1"));
+    at.says("plan DIR", 2, &["lists are not staged", "101 to change"]);
+    at.write("plan.json", at.run("plan DIR --output json").stdout);
+    at.run(&format!("plan DIR --message {}", "x".repeat(1_025))).fails(1, &["at most 1024"]);
+
+    at.run("list add ENV other DIR/ENV.lists/l0.txt").ok();
+    let sum = "adds 100 to the 1 lists in sums/live, and the limit is 100";
+    at.run("plan DIR").fails(1, &[sum]);
+    at.run("apply DIR --keep-going").fails(1, &[sum, "nothing was changed", "list/l99, document"]);
+    at.run("apply --plan DIR/plan.json --output json").fails(1, &[sum, "limit-reached"]);
+
+    fs::remove_dir_all(at.path("ENV.lists")).unwrap();
+    fs::create_dir(at.path("Sums")).unwrap();
+    at.write("Sums/project.toml", "limit = { requests_per_second = 5, burst = 9 }");
+    at.run("plan DIR").fails(1, &["Sums/project.toml", "is not a name"]);
+    fs::rename(at.path("Sums"), at.path("sums-new")).unwrap();
+    at.says("plan DIR", 2, &["creates the project sums-new", "warning: ignored plan.json"]);
+    at.says("apply DIR", 0, &["project sums-new: 5"]);
+
+    at.write("rollout.toml", "");
+    at.run("plan DIR").fails(1, &["rollout.toml", "name it rollouts.toml"]);
+}
+
+#[test]
+fn token_of_one_project_gets_its_part_of_directory() {
+    let at = Staged::new("team", "json", "[100000000000000000001]");
+    let token = at.run("operator create team-ci --role publisher --project team").ok();
+    let as_team = |line: &str| format!("{line} --token {}", token.trim());
+    fs::create_dir(at.path("rival")).unwrap();
+    at.write("rival/live.json", "[1]");
+    at.write("ENV.json", "[100000000000000000009]");
+    at.write("plan.json", at.run("plan DIR --output json").stdout);
+    at.write("rival/slip.jsn", "");
+    at.says(&as_team("plan DIR"), 2, &["skipped rival", "+  100000000000000000009", "1 to change"]);
+    at.says(&as_team("drift DIR"), 2, &["skipped rival", "1 changed"]);
+
+    at.write("team/next.json", "[1]");
+    at.says(&as_team("plan DIR"), 2, &["not allowed: creating team/next needs an admin"]);
+    at.run(&as_team("apply DIR")).fails(6, &["nothing was changed", "team/live: document"]);
+    let applied = as_team("apply --plan DIR/plan.json --output json");
+    at.says(&applied, 0, &[r#"{"skipped_projects":["rival"]}"#, r#""version":2"#]);
+
+    fs::remove_dir_all(at.path("team")).unwrap();
+    at.run(&as_team("apply DIR")).fails(6, &["is for team, and the files are for rival"]);
 }

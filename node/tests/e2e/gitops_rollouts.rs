@@ -18,8 +18,8 @@ fn gitops_reverted_document_needs_again() {
     at.run("apply --plan DIR/other.json --output json").fails(4, &["rollout-running", "left"]);
 
     at.run("rollout abort ENV --reason wrong").ok();
-    at.says("plan DIR", 2, &["wrong\nneeds --again"]);
-    at.says("drift DIR", 2, &["document was reverted", "wrong"]);
+    at.says("plan DIR", 2, &["wrong; the file undoes that\nneeds --again"]);
+    at.says("drift DIR --output json", 2, &[r#""reverted":"reverted: wrong""#]);
     at.run("apply DIR").fails(5, &["wrong", "--again"]);
     at.run("apply --plan DIR/plan.json --output json").fails(5, &["reverted-before"]);
     at.write("plan.json", at.run("plan DIR --again --output json").stdout);
@@ -39,7 +39,7 @@ fn gitops_document_needs_again_after_second_abort_and_after_replacement() {
     at.run("rollout abort ENV --reason wrong").ok();
     at.run("publish ENV DIR/fix.json --format json").ok();
     at.run("rollout abort ENV --reason worse").ok();
-    at.run("apply DIR").fails(5, &["taken back in version 3", "wrong", "--again"]);
+    at.run("apply DIR").fails(5, &["version 3", "wrong", "--again"]);
 
     at.run("apply DIR --again").ok();
     at.run("publish ENV DIR/fix.json --format json --replace --again").ok();
@@ -66,8 +66,8 @@ fn gitops_switch_by_hand_stays_until_file_has_it() {
     apply([false, true, true]).ok();
     at.run("flag disable ENV new_search").ok();
     apply([false, true, false]).fails(4, &["gate/new_search", "--over"]);
-    at.says("plan DIR", 2, &["gate/new_search was changed by hand (version 3"]);
-    at.says("drift DIR", 2, &["gate/new_search was changed by hand"]);
+    at.says("plan DIR", 2, &["gate/new_search off in version 3", "needs --over gate/new_search"]);
+    at.says("drift DIR", 2, &["gate/new_search off in version 3"]);
     apply([false; 3]).ok();
     at.says("flag list ENV --off", 0, &["gate/checkout", "gate/new_search", "gate/staff_tools"]);
     apply([true; 3]).ok();
@@ -86,7 +86,7 @@ fn gitops_switch_in_rollout_survives_its_end_and_its_revert() {
     assert_eq!(apply(2, true, "").ok(), "");
     at.says("plan DIR", 0, &["on its way", "lacks a change by hand"]);
     at.finish_rollout();
-    apply(2, true, " --over v").fails(4, &["entry/grün was changed by hand"]);
+    apply(2, true, " --over v").fails(4, &["--over 'entry/grün'", "`--over v` has no effect"]);
     apply(2, true, " --over v,grün").ok();
     at.finish_rollout();
 
@@ -94,7 +94,7 @@ fn gitops_switch_in_rollout_survives_its_end_and_its_revert() {
     apply(3, false, "").ok();
     at.run("flag disable ENV grün --now --reason INC-2").ok();
     at.run("rollout abort ENV --reason wrong").ok();
-    let said = apply(4, true, " --again").fails(4, &["entry/grün was changed by hand"]);
+    let said = apply(4, true, " --again").fails(4, &["--over 'entry/grün'"]);
     assert!(!said.contains("entry/v"), "{said}");
     assert_eq!(at.served(), document(2, false));
 }
@@ -120,8 +120,8 @@ fn gitops_recognizes_each_kind_of_change() {
         (&*format!("disable ENV {long} --message {message}"), &*long),
     ] {
         at.run(&format!("object {change}")).ok();
-        let said = at.run("apply DIR").fails(4, &[&format!("entry/{name} was changed by hand")]);
-        assert!(name == long || said.contains("by hand (version"), "{said}");
+        let said = at.run("apply DIR").fails(4, &[&format!("entry/{name}"), "--over"]);
+        assert!(said.contains("version"), "{said}");
         at.run(&format!("apply DIR --over a --over {name}")).ok();
     }
 }

@@ -1,34 +1,46 @@
 //! `meridian plan`, `apply` and `drift`: compares a cluster with a directory of configs. Planning changes
 //! nothing, and a plan applies only to the cluster that it was made for.
 
+mod agreement;
 mod apply;
+mod bounds;
 mod by_hand;
+mod check;
 mod cluster;
+mod diff;
 mod directory;
+mod drift;
 mod id_lists;
 mod overrides;
+mod pins;
 mod plan;
 mod policies;
+mod release;
 mod report;
+mod token;
+mod undone;
+mod wait;
+mod work;
+mod writes;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::Args;
-use meridian_client::proto::config::Format;
-use meridian_client::{Client, Error};
+use meridian_client::Client;
 
-use super::history;
 use crate::error::CommandError;
 use crate::format::file_endings;
 use crate::output::{Exit, Output};
-use crate::{exit, input};
-use by_hand::MAX_HISTORY;
-use cluster::ClusterState;
-use directory::Directory;
+use crate::{exit, flags, input};
+use apply::{OnRefusal, Run};
+use directory::{Directory, TopLevel};
 use overrides::OverrideArgs;
-use plan::{digest, make_plan};
-use policies::PolicyChanges;
-use report::{ChangedQuota, Drift, Drifted, Plan};
+use plan::{Plan, make_plan};
+use report::PlanView;
+use token::Token;
+
+pub(crate) use drift::drift;
 
 #[derive(Clone, Debug, Args)]
 pub struct PlanArgs {
@@ -39,6 +51,9 @@ pub struct PlanArgs {
     /// A message for the history
     #[arg(long, default_value = "", hide_default_value = true)]
     pub message: String,
+    /// Print long diffs and lists whole. JSON always has them whole
+    #[arg(long)]
+    pub full: bool,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -54,6 +69,16 @@ pub struct Apply {
     /// A message for the history
     #[arg(long, default_value = "", hide_default_value = true)]
     pub message: String,
+    /// Skip an environment that is refused, and apply the others. The exit code is that of the refusal
+    #[arg(long)]
+    pub keep_going: bool,
+    /// Like --keep-going, but wait for a rollout that is in the way, and then for the rollouts of these files. Exits
+    /// with 13 if one of those is reverted, aborted or superseded
+    #[arg(long)]
+    pub wait: bool,
+    /// Wait at most this long in all, then exit with 11 [default: for each rollout, its bake times and 10 minutes]
+    #[arg(long, value_name = "TIME", value_parser = flags::wait_time)]
+    pub wait_for: Option<Duration>,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -63,60 +88,48 @@ pub struct Configs {
 }
 
 pub(crate) async fn plan(client: &Client, args: PlanArgs, output: Output) -> Result<(), Exit> {
-    let directory = directory::read(&args.configs.directory)?;
-    let plan = make_plan(client, directory, args.message, args.overrides.into(), output).await?;
-    output.show(&plan)?;
+    let (token, directory) = read(client, &args.configs.directory).await?;
+    let (plan, invalid) = make_plan(client, &token, directory, args.message, args.overrides.into()).await?;
+    invalid.fail_with_each(output)?;
+    output.show(&PlanView { plan: &plan, is_full: args.full })?;
     if plan.count() == 0 { Ok(()) } else { Err(Exit::Code(exit::DIFFERENT)) }
 }
 
-pub(crate) async fn drift(client: &Client, args: Configs, output: Output) -> Result<(), Exit> {
-    let directory = directory::read(&args.directory)?;
-    let state = ClusterState::of(client).await?;
-    let (rollouts, mut unchanged) = PolicyChanges::of(client, &state, &directory).await?;
-    let Directory { configs, lists, limits, .. } = directory;
-    let mut drifted = Vec::new();
-    for file in configs {
-        let document = input::document(&file.path.to_string_lossy(), file.format)?;
-        let digest = digest(&document);
-        let head = state.head(&file.environment);
-        if head.digest == digest && head.format() == Format::from(file.format) {
-            unchanged += 1;
-            continue;
-        }
-        let history = match history::releases(client, &file.environment, MAX_HISTORY).await {
-            Err(Error::NotFound { .. }) => Vec::new(),
-            history => history?,
-        };
-        let undone =
-            by_hand::undone_by(client, &file.environment, &history, file.format.into(), &document).await?;
-        let reverted = state.reverted(&file.environment.to_string(), &digest, &history);
-        let mut found = Drifted::new(&file.environment, &digest, file.format, history);
-        found.reverted = reverted;
-        found.changed_by_hand = undone.unwrap_or_default();
-        drifted.push(found);
-    }
-    let (lists, same) = id_lists::compare(client, &lists).await?;
-    let lists = lists.into_iter().map(|difference| difference.summary).collect();
-    let (limits, kept) = ChangedQuota::between(&state.limits, limits);
-    let drift = Drift { environments: drifted, lists, limits, rollouts, unchanged: unchanged + same + kept };
-    output.show(&drift)?;
-    if drift.count() == 0 { Ok(()) } else { Err(Exit::Code(exit::DIFFERENT)) }
-}
-
 pub(crate) async fn apply(client: &Client, args: Apply, output: Output) -> Result<(), Exit> {
-    let plan = match (args.plan, args.directory) {
+    let on_refusal = if args.wait || args.wait_for.is_some() {
+        OnRefusal::Wait { limit: args.wait_for }
+    } else if args.keep_going {
+        OnRefusal::Skip
+    } else {
+        OnRefusal::Stop
+    };
+    let is_saved = args.plan.is_some();
+    let (token, plan, invalid) = match (args.plan, args.directory) {
         (Some(file), _) => {
             let mut plan: Plan = input::plan(&file)?;
-            apply::keep_for_cluster_admin(client, &mut plan.rollouts.policies, output).await?;
+            let token = Token::of(client).await?;
+            token.keep_policies(&mut plan.rollouts.policies, output)?;
+            plan.keep_projects_of(&token)?;
             plan.overrides.add(args.overrides.into());
-            plan
+            (token, plan, Default::default())
         }
         (None, Some(directory)) => {
-            let mut directory = directory::read(&directory)?;
-            apply::keep_for_cluster_admin(client, &mut directory.policies, output).await?;
-            make_plan(client, directory, args.message, args.overrides.into(), output).await?
+            let (token, mut directory) = read(client, &directory).await?;
+            token.keep_policies(&mut directory.policies, output)?;
+            let (plan, invalid) =
+                make_plan(client, &token, directory, args.message, args.overrides.into()).await?;
+            (token, plan, invalid)
         }
         (None, None) => return Err(CommandError::local("neither a directory nor a plan was given").into()),
     };
-    apply::run(client, plan, output).await
+    apply::run(Run { client, token, output, on_refusal, is_saved }, plan, invalid).await
+}
+
+/// Reads only the projects of the token, so that a slip of another team stops nothing.
+async fn read(client: &Client, path: &Path) -> Result<(Token, Directory), CommandError> {
+    let mut top_level = TopLevel::read(path)?;
+    let token = Token::of(client).await?;
+    let others = token.other_projects(top_level.projects())?;
+    top_level.skip(others);
+    Ok((token, top_level.read_projects()?))
 }

@@ -1,87 +1,319 @@
-//! Applies a plan. It checks all changes before the first is made, because the cluster would refuse only midway.
+//! Applies a plan: first its aborts, then the checks of all else, then policies, environments and limits.
 
-use meridian_client::proto::admin::{PublishRequest, Role, SetLimitRequest, set_limit_request};
-use meridian_client::proto::config::Format;
-use meridian_client::{Accept, Client};
+use std::collections::VecDeque;
+use std::mem;
+use std::time::Duration;
 
-use super::by_hand::{self, RECONCILED};
-use super::cluster::{ClusterState, retry_hint};
-use super::directory::POLICY_FILE;
-use super::id_lists;
+use meridian_client::Client;
+use meridian_client::proto::admin::{SetLimitRequest, set_limit_request};
+use meridian_client::proto::admin_v2::Abort;
+use meridian_client::proto::admin_v2::write_request::What;
+use serde_json::json;
+
+use super::cluster::ClusterState;
 use super::overrides::Overrides;
-use super::report::{ChangedQuota, Plan, PlannedRelease};
-use crate::commands::id_lists::changed;
-use crate::commands::publish::{Change, ChangeKind};
+use super::plan::{ChangedQuota, Plan};
+use super::policies::ChangedPolicy;
+use super::release::{PlannedAbort, PlannedRelease};
+use super::token::Token;
+use super::undone::{Cause, Item, Ledger, is_about_one_write};
+use super::work::{self, Work};
+use super::{bounds, check, report, wait, writes};
 use crate::commands::quota::QuotaOverride;
-use crate::error::{CommandError, Kind};
+use crate::error::CommandError;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
-use crate::view::line;
+use crate::view::{View, line};
 
-/// Matches the cluster's bound.
-const MAX_MESSAGE_BYTES: usize = 1_024;
-
-pub(super) async fn run(client: &Client, mut plan: Plan, output: Output) -> Result<(), Exit> {
-    let mut state = ClusterState::of(client).await?;
-    state.must_be_cluster(&plan.cluster_id)?;
-    // Skips changes that an earlier run has applied.
-    plan.changes.retain(|change| !is_applied(&state, change));
-    plan.limits.retain(|limit| state.limits.get(&limit.project) != Some(&limit.directory));
-    let moved = plan.rollouts.retain_pending(&state);
-    // Plans from older versions have only `format_now`.
-    for change in
-        plan.changes.iter_mut().filter(|change| change.format_now.is_some() && change.needs.is_empty())
-    {
-        change.needs.push(Accept::Format.as_str().to_owned());
-    }
-    must_suit_rollouts(&state, &plan)?;
-    must_be_as_planned(&state, &plan, moved)?;
-    must_keep_changes_by_hand(&plan)?;
-    must_be_accepted(&plan)?;
-    let Plan { message, overrides, changes, lists, limits, rollouts, on_its_way, .. } = plan;
-    let accept_removal = overrides.has(Accept::Removed) || overrides.has(Accept::Removal);
-    let lists = id_lists::pending(client, lists, accept_removal).await?;
-    on_its_way.iter().for_each(|release| output.note(&release.text()));
-    if changes.is_empty() && lists.is_empty() && limits.is_empty() && rollouts.count() == 0 {
-        let why = if on_its_way.is_empty() { ": the cluster is as it should be" } else { "" };
-        output.note(&format!("nothing to do{why}"));
-    }
-    rollouts.apply(client, &mut state, output).await?;
-    // Lists precede documents, because a new rule would take a missing list for an empty one.
-    for difference in lists {
-        let list = difference.summary.list.clone();
-        state.create_environment(client, &list.project, &list.environment).await?;
-        output.show(&changed(list, difference.apply(client, &message, accept_removal).await?))?;
-    }
-    for change in changes {
-        state.create_environment(client, &change.project, &change.environment).await?;
-        publish(client, change, &message, &overrides, output).await?;
-    }
-    for ChangedQuota { project, directory, .. } in limits {
-        let target = Some(set_limit_request::Target::Project(project));
-        let message = SetLimitRequest { target, quota: Some(directory), request_id: String::new() };
-        output.show(&QuotaOverride::from(client.set_limit(message).await.map_err(retry_hint)?))?;
-    }
-    Ok(())
+/// What a refused environment does to the others.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum OnRefusal {
+    Stop,
+    Skip,
+    /// Like `Skip`, but an environment with a running rollout is applied after that.
+    Wait {
+        limit: Option<Duration>,
+    },
 }
 
-/// Drops the policies unless the token may set them, so that the pipeline of a publisher goes on.
-pub(super) async fn keep_for_cluster_admin<T>(
-    client: &Client,
-    policies: &mut Vec<T>,
-    output: Output,
-) -> Result<(), Exit> {
-    if policies.is_empty() {
-        return Ok(());
+pub(super) struct Run<'a> {
+    pub(super) client: &'a Client,
+    pub(super) token: Token,
+    pub(super) output: Output,
+    pub(super) on_refusal: OnRefusal,
+    /// The plan was approved as it is, so no part of it is planned again.
+    pub(super) is_saved: bool,
+}
+
+pub(super) struct Applier<'a> {
+    pub(super) run: Run<'a>,
+    pub(super) state: ClusterState,
+    pub(super) message: String,
+    pub(super) overrides: Overrides,
+    pub(super) ledger: Ledger,
+    /// The rollouts that have the documents of the files, each by its version.
+    pub(super) rollouts: Vec<(EnvironmentName, u64)>,
+    /// Set if stdout failed. That does not stop the changes.
+    unwritten: Option<CommandError>,
+}
+
+/// The changes that are neither made nor in the ledger.
+#[derive(Default)]
+struct Rest {
+    policies: VecDeque<ChangedPolicy>,
+    free: VecDeque<Work>,
+    limits: VecDeque<ChangedQuota>,
+    waiting: Vec<Work>,
+}
+
+/// The run ends early. The ledger has the cause.
+pub(super) struct Stopped;
+
+/// `invalid` has the files that could not be planned. They stop all but aborts.
+pub(super) async fn run(run: Run<'_>, mut plan: Plan, invalid: Ledger) -> Result<(), Exit> {
+    let state = ClusterState::of(run.client).await?;
+    state.must_be_cluster(&plan.cluster_id)?;
+    let output = run.output;
+    plan.left_out.lines().iter().for_each(|line| output.note(line));
+    plan.on_its_way.iter().for_each(|release| output.note(&release.text()));
+    plan.unused_over().iter().for_each(|name| output.note(&report::unused_over(name)));
+    let mut applier = Applier {
+        run,
+        state,
+        message: plan.message.clone(),
+        overrides: mem::take(&mut plan.overrides),
+        ledger: invalid,
+        rollouts: Vec::new(),
+        unwritten: None,
+    };
+    if !output.is_text() && !plan.left_out.skipped_projects.is_empty() {
+        applier
+            .show(&line(json!({ "skipped_projects": plan.left_out.skipped_projects }), |_, _| String::new()));
     }
-    let operator = client.who_am_i().await?;
-    if operator.role() == Role::Admin && operator.projects.is_empty() {
-        return Ok(());
+    // A way back must not fail, so no refusal of something else precedes it.
+    applier.abort_reverted(&mut plan).await;
+    if let Err(error) = applier.prepare(&mut plan).await {
+        applier.ledger.fail(Item::default(), error);
     }
-    policies.clear();
-    output.show(&line(serde_json::json!({ "skipped": POLICY_FILE }), |_, _| {
-        format!("skipped {POLICY_FILE}, because only a cluster admin sets policies")
-    }))
+    let mut rest = Rest {
+        free: Work::take_all(&mut plan)?.into(),
+        policies: plan.rollouts.policies.into(),
+        limits: plan.limits.into(),
+        waiting: Vec::new(),
+    };
+    if applier.apply(&mut rest).await.is_err() {
+        rest.list_in(&mut applier.ledger);
+    } else if !applier.ledger.has_changed && applier.ledger.is_empty() {
+        let why = if applier.rollouts.is_empty() { ": the cluster is as it should be" } else { "" };
+        output.note(&format!("nothing to do{why}"));
+    }
+    applier.ledger.finish(output)?;
+    applier.unwritten.map_or(Ok(()), |error| Err(error.into()))
+}
+
+impl Applier<'_> {
+    /// Prints a change that was made.
+    pub(super) fn made(&mut self, view: &impl View) {
+        self.ledger.has_changed = true;
+        self.show(view);
+    }
+
+    pub(super) fn show(&mut self, view: &impl View) {
+        if let Err(Exit::Error(error)) = self.run.output.show(view) {
+            self.unwritten = Some(error);
+        }
+    }
+
+    /// Records a failed change. Fails unless the run goes on with the others.
+    pub(super) fn failed(&mut self, item: Item, error: CommandError) -> Result<(), Stopped> {
+        let goes_on = self.run.on_refusal != OnRefusal::Stop && is_about_one_write(&error);
+        self.ledger.fail(item, error);
+        if goes_on { Ok(()) } else { Err(Stopped) }
+    }
+
+    /// Aborts the rollouts whose changes the files no longer have. A rollout that has ended since the plan needs no
+    /// abort, and its document is published as any other.
+    async fn abort_reverted(&mut self, plan: &mut Plan) {
+        for mut change in mem::take(&mut plan.changes) {
+            let running = self.state.running_version(&change.name());
+            let is_done = match change.aborts.filter(|abort| Some(abort.version) == running) {
+                None => false,
+                Some(abort) => self.abort(&mut change, abort).await.unwrap_or_else(|error| {
+                    let item =
+                        Item::of(&change.project, &change.environment, format!("abort/{}", abort.version));
+                    self.ledger.fail(item, error.about(&change.name()));
+                    abort.suffices
+                }),
+            };
+            plan.changes.extend((!is_done).then_some(change));
+        }
+    }
+
+    /// Returns whether the environment now has the file's document.
+    async fn abort(
+        &mut self,
+        change: &mut PlannedRelease,
+        planned: PlannedAbort,
+    ) -> Result<bool, CommandError> {
+        const REASON: &str = "the file no longer has the changes of this rollout";
+        let name = change.name();
+        let mut abort = Abort::default();
+        abort.version = planned.version;
+        let mut options = writes::from_source();
+        options.reason = match &self.overrides.reason {
+            Some(reason) => reason.clone(),
+            None if self.message.trim().is_empty() || bounds::check_message(&self.message).is_err() => {
+                REASON.to_owned()
+            }
+            None => self.message.clone(),
+        };
+        let request = writes::request(&change.project, &change.environment, What::Abort(abort), options);
+        let version = match self.run.client.write(request).await {
+            Ok(response) => response.newest_version,
+            Err(error) if writes::is_refused_as(&error, &["rollout-moved", "no-rollout"]) => {
+                return Ok(false);
+            }
+            Err(error) => return Err(writes::failed(error)),
+        };
+        let aborted = json!({
+            "project": change.project, "environment": change.environment,
+            "aborted_version": planned.version, "version": version,
+        });
+        self.made(&line(aborted, |_, _| {
+            format!(
+                "aborted the rollout of {name} version {}; all regions get version {version}",
+                planned.version
+            )
+        }));
+        // After a switch since the plan, the document is out of date.
+        if self.state.head(&name).version != change.expect_version {
+            return Ok(false);
+        }
+        change.expect_version = version;
+        Ok(planned.suffices)
+    }
+
+    /// Drops what an earlier run has applied, and checks the plan as a whole.
+    async fn prepare(&mut self, plan: &mut Plan) -> Result<(), CommandError> {
+        if plan.changes.iter().any(|change| change.aborts.is_some()) || self.ledger.has_changed {
+            self.state = ClusterState::of(self.run.client).await?;
+        }
+        let state = &self.state;
+        for release in &plan.on_its_way {
+            let name = format!("{}/{}", release.project, release.environment);
+            if let Some(version) = release.version.or_else(|| state.running_version(&name)) {
+                self.rollouts.push((work::parse(&name)?, version));
+            }
+        }
+        for applied in plan.changes.extract_if(.., |change| is_applied(state, change)) {
+            let name = applied.name();
+            if let Some(version) = state.rolling_out(&name, &applied.digest).and(state.running_version(&name))
+            {
+                self.rollouts.push((work::parse(&name)?, version));
+            }
+        }
+        plan.limits.retain(|limit| state.limits.get(&limit.project) != Some(&limit.directory));
+        plan.rollouts.retain_pending(state);
+        plan.rollouts.must_know_choices(state)?;
+        if self.run.is_saved {
+            plan.check_bounds(self.run.client, state).await?;
+        }
+        Ok(())
+    }
+
+    async fn apply(&mut self, rest: &mut Rest) -> Result<(), Stopped> {
+        if !self.ledger.is_empty() {
+            return Err(Stopped);
+        }
+        self.check(rest).await?;
+        while let Some(policy) = rest.policies.pop_front() {
+            match policy.apply(self.run.client, self.run.output).await {
+                Ok(view) => self.made(&view),
+                // Without its policy, a document may reach all regions at once.
+                Err(error) => return self.failed(Item::policy(&policy.name), error).and(Err(Stopped)),
+            }
+        }
+        while let Some(mut work) = rest.free.pop_front() {
+            let Err(error) = work.apply(self).await else { continue };
+            if wait::may_retry(self, &mut work, &error) {
+                rest.waiting.push(work);
+            } else {
+                self.failed(work.item(), error.about(&work.at.to_string()))?;
+            }
+        }
+        while let Some(limit) = rest.limits.pop_front() {
+            if let Err(error) = self.set_limit(&limit).await {
+                self.failed(Item::limit(&limit.project), error)?;
+            }
+        }
+        match self.run.on_refusal {
+            OnRefusal::Wait { limit } => wait::run(self, mem::take(&mut rest.waiting), limit).await,
+            OnRefusal::Stop | OnRefusal::Skip => Ok(()),
+        }
+    }
+
+    /// Moves what is refused into the ledger, and what has to wait into `waiting`.
+    async fn check(&mut self, rest: &mut Rest) -> Result<(), Stopped> {
+        let waits = matches!(self.run.on_refusal, OnRefusal::Wait { .. });
+        let mut is_outdated = false;
+        for policy in mem::take(&mut rest.policies) {
+            if policy.is_outdated(&self.state) {
+                is_outdated = true;
+                let problem = check::outdated(format!("policy {} was changed", policy.name));
+                self.ledger.add(Item::policy(&policy.name), vec![problem]);
+            } else {
+                rest.policies.push_back(policy);
+            }
+        }
+        for _ in 0..rest.free.len() {
+            let Some(mut work) = rest.free.pop_front() else { break };
+            let mut problems = match check::problems(self, &mut work).await {
+                Ok(problems) => problems,
+                Err(error) => {
+                    self.failed(work.item(), error)?;
+                    continue;
+                }
+            };
+            let is_busy =
+                waits && problems.extract_if(.., |it| it.cause == Cause::RolloutRunning).count() > 0;
+            is_outdated |= problems.iter().any(|it| it.cause == Cause::Outdated);
+            match (problems.is_empty(), is_busy) {
+                (false, _) => self.ledger.add(work.item(), problems),
+                (true, true) => rest.waiting.push(work),
+                (true, false) => rest.free.push_back(work),
+            }
+        }
+        for limit in mem::take(&mut rest.limits) {
+            let mut problems = Vec::from_iter(limit.lacks(&self.run.token).map(check::not_allowed));
+            if self.state.limits.get(&limit.project) != limit.now.as_ref() {
+                is_outdated = true;
+                problems.push(check::outdated(format!("the limit of {} was changed", limit.project)));
+            }
+            match problems.is_empty() {
+                true => rest.limits.push_back(limit),
+                false => self.ledger.add(Item::limit(&limit.project), problems),
+            }
+        }
+        let stops = is_outdated || self.run.on_refusal == OnRefusal::Stop && !self.ledger.is_empty();
+        if stops { Err(Stopped) } else { Ok(()) }
+    }
+
+    async fn set_limit(&mut self, limit: &ChangedQuota) -> Result<(), CommandError> {
+        self.state.create_project(self.run.client, &limit.project).await?;
+        let target = Some(set_limit_request::Target::Project(limit.project.clone()));
+        let message = SetLimitRequest { target, quota: Some(limit.directory), request_id: String::new() };
+        self.made(&QuotaOverride::from(self.run.client.set_limit(message).await.map_err(writes::failed)?));
+        Ok(())
+    }
+}
+
+impl Rest {
+    fn list_in(self, ledger: &mut Ledger) {
+        let policies = self.policies.iter().map(|policy| Item::policy(&policy.name));
+        let environments = self.free.iter().chain(&self.waiting).map(Work::item);
+        let limits = self.limits.iter().map(|limit| Item::limit(&limit.project));
+        policies.chain(environments).chain(limits).for_each(|item| ledger.add(item, Vec::new()));
+    }
 }
 
 fn is_applied(state: &ClusterState, change: &PlannedRelease) -> bool {
@@ -90,100 +322,4 @@ fn is_applied(state: &ClusterState, change: &PlannedRelease) -> bool {
         let has_document = head.digest == change.digest || state.rolling_out(&name, &change.digest).is_some();
         has_document && head.format() == change.format.into() && head.version != change.expect_version
     })
-}
-
-/// Looks at the cluster, because rollouts begin and end while a saved plan waits for its approval.
-fn must_suit_rollouts(state: &ClusterState, plan: &Plan) -> Result<(), CommandError> {
-    let reverted = plan.changes.iter().filter(|_| !plan.overrides.again).filter_map(|change| {
-        let why = state.reverted(&change.name(), &change.digest, &[]).or(change.reverted.clone())?;
-        Some(format!("the document for {} was {why}", change.name()))
-    });
-    let hint = "change the file, or publish it once more with `--again`";
-    refuse(Kind::DocumentRefused, "reverted-before", reverted, hint)?;
-    let running = plan.changes.iter().filter_map(|change| {
-        Some(format!("{} has a running rollout of {}", change.name(), state.running(&change.name())?))
-    });
-    let hint = "use `meridian rollout wait` or `meridian rollout abort`, then plan again";
-    refuse(Kind::VersionConflict, "rollout-running", running, hint)
-}
-
-fn must_be_as_planned(state: &ClusterState, plan: &Plan, mut moved: Vec<String>) -> Result<(), CommandError> {
-    moved.extend(plan.changes.iter().filter_map(|change| {
-        let (name, expected) = (change.name(), change.expect_version);
-        let version = state.environments.get(&name).map_or(0, |head| head.version);
-        (version != expected).then(|| format!("{name} is at version {version}, no longer at {expected}"))
-    }));
-    let limits = plan.limits.iter().filter(|limit| state.limits.get(&limit.project) != limit.now.as_ref());
-    moved.extend(limits.map(|limit| format!("the limit of {} was changed", limit.project)));
-    let hint = "the plan is out of date: look at it with `meridian drift`, then plan again";
-    refuse(Kind::VersionConflict, "", moved.into_iter(), hint)
-}
-
-/// A change by hand after the plan makes a version, so the plan is then out of date.
-fn must_keep_changes_by_hand(plan: &Plan) -> Result<(), CommandError> {
-    let undone = plan.changes.iter().flat_map(|change| {
-        let objects =
-            change.changed_by_hand.iter().flatten().filter(|object| !object.is_in(&plan.overrides.over));
-        objects.map(move |object| format!("in {}, {object}", change.name()))
-    });
-    let hint = "make the same change in the file, or undo it with `--over OBJECT`";
-    refuse(Kind::VersionConflict, "object-conflict", undone, hint)
-}
-
-fn must_be_accepted(Plan { changes, overrides, .. }: &Plan) -> Result<(), CommandError> {
-    let refused = changes.iter().filter_map(|change| {
-        Some(format!("{} needs `{}`", change.name(), overrides.missing(&change.needs)?))
-    });
-    if !overrides.has(Accept::Format) && changes.iter().any(|change| change.format_now.is_some()) {
-        let hint = "the ending of a file is its format, as in production.statsig.json";
-        return refuse(Kind::Failed, "format-change", refused, hint);
-    }
-    refuse(Kind::DocumentRefused, "unaccepted-change", refused, "`meridian plan` shows why")
-}
-
-/// Fails if there is a cause.
-fn refuse(
-    kind: Kind,
-    reason: &str,
-    causes: impl Iterator<Item = String>,
-    hint: &str,
-) -> Result<(), CommandError> {
-    match Vec::from_iter(causes).join("; ").as_str() {
-        "" => Ok(()),
-        causes => Err(CommandError::new(kind, format!("nothing was changed, because {causes}"))
-            .reason(reason)
-            .hint(hint)),
-    }
-}
-
-async fn publish(
-    client: &Client,
-    change: PlannedRelease,
-    message: &str,
-    overrides: &Overrides,
-    output: Output,
-) -> Result<(), Exit> {
-    let name: EnvironmentName = change
-        .name()
-        .parse()
-        .map_err(|error| CommandError::local(format!("the plan is damaged: {error}")))?;
-    let mut message = message.to_owned();
-    // The mark also keeps a commit's subject from passing for a change of objects.
-    if change.changed_by_hand.is_some() || by_hand::is_change_of_objects(&message) {
-        message = format!("{RECONCILED} {message}").trim_end().to_owned();
-        message.truncate(message.floor_char_boundary(MAX_MESSAGE_BYTES));
-    }
-    let PlannedRelease { project, environment, expect_version, format, document, request_id, .. } = change;
-    let message = PublishRequest {
-        project,
-        environment,
-        format: Format::from(format).into(),
-        document: document.into(),
-        expect_version: Some(expect_version),
-        message,
-        validate_only: false,
-        request_id,
-    };
-    let published = client.publish_with(message, overrides.options()).await.map_err(retry_hint)?;
-    output.show(&Change::new(ChangeKind::Publish, &name, published))
 }

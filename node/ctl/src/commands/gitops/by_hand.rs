@@ -1,7 +1,8 @@
 //! Finds the objects that operators changed since the last `apply`, and that a file would change back.
 //!
-//! The history is the only record, so a pipeline keeps no state. The message of a change of objects begins with
-//! what it did, and that of the first `apply` after it begins with [`RECONCILED`].
+//! This protects an environment until it has a source, because pins know nothing of earlier changes. The history is
+//! the only record: the message of a change of objects begins with what it did, and that of the first `apply` after
+//! it begins with [`RECONCILED`]. An older `apply` always reads the history, so this one goes on writing the mark.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -12,6 +13,7 @@ use meridian_client::proto::formats::quoted_id;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::pins::Stop;
 use crate::commands::history;
 use crate::error::CommandError;
 use crate::names::EnvironmentName;
@@ -37,7 +39,7 @@ type Objects = BTreeMap<String, Value>;
 
 /// An object whose change a file would undo.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct ChangedByHand {
+pub(super) struct ChangedByHand {
     pub(super) id: String,
     /// Absent if no message names the object.
     change: Option<Authorship>,
@@ -51,11 +53,12 @@ struct Authorship {
 }
 
 impl ChangedByHand {
-    /// Whether `--over` has its id or name. A value is also tried whole, because a name may have a comma.
-    pub(super) fn is_in(&self, over: &[String]) -> bool {
-        let name = self.id.split_once('/').map(|(_, name)| name);
-        let mut given = over.iter().flat_map(|value| value.split(',').chain([value.as_str()]));
-        given.any(|given| given == self.id || Some(given) == name)
+    /// Takes the author and the message from the pin's release, unless the history has dropped that.
+    pub(super) fn pinned(pin: &Stop, history: &[Release]) -> Self {
+        let release = history.iter().find(|release| release.version == pin.version);
+        let author = release.map_or(&pin.by, |release| &release.author).clone();
+        let message = release.map_or(&pin.reason, |release| &release.message).clone();
+        Self { id: pin.id.clone(), change: Some(Authorship { version: pin.version, author, message }) }
     }
 }
 
@@ -88,6 +91,11 @@ pub(super) async fn undone_by(
         }
     }
     Ok(Some(undone(&changes, &before, &now, &objects(format, file))))
+}
+
+/// Whether an object was changed since the last `apply`.
+pub(super) fn has_any(history: &[Release]) -> bool {
+    !since_last_apply(history).0.is_empty()
 }
 
 /// Whether the leader writes such a message for a change of objects, as in `gate/checkout off: cart is slow`.

@@ -1,4 +1,4 @@
-//! The environments, quotas and rollouts of the cluster that a directory or a plan is compared with.
+//! The environments, quotas, rollouts and pins of the cluster that a directory or a plan is compared with.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,9 +9,13 @@ use meridian_client::proto::admin::{
     CreateEnvironmentRequest, CreateProjectRequest, Environment, EnvironmentRollout, ListRolloutsRequest,
     Quota, Rollout, RolloutPolicy,
 };
+use meridian_client::proto::admin_v2::{self, ListEnvironmentsRequest, Origin};
 use meridian_client::proto::config::Release;
 use meridian_client::{Client, Error};
 
+use super::pins::OtherPin;
+use super::token::{Right, Token};
+use super::writes;
 use crate::commands::rollout::status::is_running;
 use crate::error::CommandError;
 use crate::names::EnvironmentName;
@@ -20,18 +24,26 @@ use crate::text::span;
 /// Only a restore or a recovery leads to such a revision (ADR 0025).
 const MIN_RESTORED_REVISION: u64 = 100_000_000_000_000;
 
+const FIRST_STATE_VERSION_WITH_PINS: u32 = 4;
+
+#[derive(Default)]
 pub(super) struct ClusterState {
     pub(super) was_restored: bool,
     pub(super) cluster_id: String,
     pub(super) regions: Vec<String>,
-    projects: BTreeSet<String>,
+    pub(super) projects: BTreeSet<String>,
     /// By `project/environment`.
     pub(super) environments: BTreeMap<String, Environment>,
     /// The quotas of the projects that have one.
     pub(super) limits: BTreeMap<String, Quota>,
+    /// Includes the quotas of keys.
+    pub(super) limit_count: usize,
     pub(super) policies: BTreeMap<String, RolloutPolicy>,
     /// By `project/environment`.
     rollouts: BTreeMap<String, EnvironmentRollout>,
+    keeps_pins: bool,
+    /// The sources and the numbers of pins, by `project/environment`.
+    pinning: BTreeMap<String, admin_v2::Environment>,
 }
 
 impl ClusterState {
@@ -43,7 +55,8 @@ impl ClusterState {
         let listed = client.rollouts(ListRolloutsRequest::default()).await?;
         let policies = listed.policies.into_iter().filter_map(|status| status.policy);
         let rollouts = listed.environments.into_iter();
-        let (mut projects, mut environments) = (BTreeSet::new(), BTreeMap::new());
+        let mut projects = BTreeSet::new();
+        let mut environments = BTreeMap::new();
         for project in client.projects().await? {
             let named = project.environments.into_iter();
             environments.extend(
@@ -58,6 +71,13 @@ impl ClusterState {
             .hint("upgrade it, or name another one with --endpoints"));
         }
         let limits = client.list_limits().await?.limits.into_iter();
+        let limit_count = limits.len();
+        let pinning = match client.environments(ListEnvironmentsRequest::default()).await {
+            Err(error) if writes::is_refused_as(&error, &["upgrade-needed"]) => Default::default(),
+            listed => listed?,
+        };
+        let keeps_pins = pinning.state_version >= FIRST_STATE_VERSION_WITH_PINS;
+        let pinning = pinning.environments.into_iter();
         let of_project = limits.filter_map(|limit| match limit.target {
             Some(Target::Project(project)) => Some((project, limit.quota?)),
             Some(Target::Key(_)) | None => None,
@@ -69,6 +89,9 @@ impl ClusterState {
             projects,
             environments,
             limits: of_project.collect(),
+            limit_count,
+            keeps_pins,
+            pinning: pinning.map(|it| (format!("{}/{}", it.project, it.environment), it)).collect(),
             policies: policies.map(|policy| (policy.name.clone(), policy)).collect(),
             rollouts: rollouts
                 .map(|found| (format!("{}/{}", found.project, found.environment), found))
@@ -76,29 +99,89 @@ impl ClusterState {
         })
     }
 
-    /// Creates an environment and its project, unless they exist.
-    pub(super) async fn create_environment(
+    /// Creates a project, unless it exists.
+    pub(super) async fn create_project(
         &mut self,
         client: &Client,
         project: &str,
-        name: &str,
     ) -> Result<(), CommandError> {
-        if self.projects.insert(project.to_owned()) {
+        if !self.projects.contains(project) {
             let message = CreateProjectRequest { project: project.to_owned(), request_id: String::new() };
             ignore_exists(client.create_project(message).await)?;
-        }
-        if let Entry::Vacant(missing) = self.environments.entry(format!("{project}/{name}")) {
-            missing.insert(Environment::default());
-            let (project, environment) = (project.to_owned(), name.to_owned());
-            let message = CreateEnvironmentRequest { project, environment, request_id: String::new() };
-            ignore_exists(client.create_environment(message).await)?;
+            self.projects.insert(project.to_owned());
         }
         Ok(())
     }
 
+    /// Creates an environment and its project, unless they exist.
+    pub(super) async fn create_environment(
+        &mut self,
+        client: &Client,
+        at: &EnvironmentName,
+    ) -> Result<(), CommandError> {
+        self.create_project(client, at.project.as_str()).await?;
+        if let Entry::Vacant(missing) = self.environments.entry(at.to_string()) {
+            let (project, environment) = at.parts();
+            let message = CreateEnvironmentRequest { project, environment, request_id: String::new() };
+            ignore_exists(client.create_environment(message).await)?;
+            missing.insert(Environment::default());
+        }
+        Ok(())
+    }
+
+    /// Says which right the token lacks, if the environment has to be created.
+    pub(super) fn lacks_to_create(&self, token: &Token, name: &str) -> Option<String> {
+        let has_project = name.split_once('/').is_some_and(|(project, _)| self.projects.contains(project));
+        let right = if has_project { Right::Admin } else { Right::ClusterAdmin };
+        token.lacks(right, &format!("creating {name}")).filter(|_| !self.environments.contains_key(name))
+    }
+
     /// The newest release of an environment; version 0 if it has none.
-    pub(super) fn head(&self, name: &EnvironmentName) -> Environment {
-        self.environments.get(&name.to_string()).cloned().unwrap_or_default()
+    pub(super) fn head(&self, name: &str) -> Environment {
+        self.environments.get(name).cloned().unwrap_or_default()
+    }
+
+    /// Whether the cluster pins each change by hand in this environment.
+    pub(super) fn has_source(&self, name: &str) -> bool {
+        self.pinning.get(name).is_some_and(|it| it.source() != Origin::Unspecified)
+    }
+
+    pub(super) fn has_pins(&self, name: &str) -> bool {
+        self.pinning.get(name).is_some_and(|it| it.pin_count > 0)
+    }
+
+    /// Whether an unchanged file tells the cluster something.
+    pub(super) fn needs_agreement(&self, name: &str) -> bool {
+        self.keeps_pins && (!self.has_source(name) || self.has_pins(name))
+    }
+
+    pub(super) async fn pins(&self, client: &Client, name: &str) -> Result<Vec<admin_v2::Pin>, CommandError> {
+        let Some(found) = self.pinning.get(name).filter(|it| it.pin_count > 0) else { return Ok(Vec::new()) };
+        let mut request = ListEnvironmentsRequest::default();
+        request.project.clone_from(&found.project);
+        request.environment.clone_from(&found.environment);
+        Ok(client.environments(request).await?.environments.into_iter().flat_map(|it| it.pins).collect())
+    }
+
+    /// The pins of these environments, without those in `stopping`, which has environments and ids.
+    pub(super) async fn other_pins(
+        &self,
+        client: &Client,
+        environments: &BTreeSet<String>,
+        stopping: &BTreeSet<(String, String)>,
+    ) -> Result<Vec<OtherPin>, CommandError> {
+        let mut others = Vec::new();
+        for (name, found) in self.pinning.iter().filter(|(name, _)| environments.contains(*name)) {
+            let pins = self.pins(client, name).await?.into_iter();
+            others.extend(pins.filter(|pin| !stopping.contains(&(name.clone(), pin.id.clone()))).map(
+                |pin| OtherPin {
+                    project: found.project.clone(),
+                    environment: found.environment.clone(),
+                    pin: pin.into(),
+                },
+            ));
+        }
+        Ok(others)
     }
 
     /// The name of an environment's policy. `default` need not exist.
@@ -112,16 +195,15 @@ impl ClusterState {
 
     /// Describes the running rollout of an environment.
     pub(super) fn running(&self, name: &str) -> Option<String> {
-        let rollout = self.last_rollout(name).filter(|rollout| is_running(rollout.state()))?;
-        let Rollout { version, stage, stages, bake_ms, baked_ms, hold, .. } = rollout;
-        let left_ms =
-            (bake_ms * (stages.len() as u64 + 1).saturating_sub((*stage).into())).saturating_sub(*baked_ms);
-        let progress = match rollout.state() {
-            State::Paused => "paused".to_owned(),
-            _ if !hold.is_empty() => format!("held: {hold}"),
-            _ => format!("at least {} left", span(left_ms)),
-        };
-        Some(format!("version {version}, stage {stage} of {}, {progress}", stages.len()))
+        self.running_rollout(name).map(position)
+    }
+
+    pub(super) fn running_version(&self, name: &str) -> Option<u64> {
+        self.running_rollout(name).map(|rollout| rollout.version)
+    }
+
+    pub(super) fn running_count(&self) -> usize {
+        self.rollouts.keys().filter_map(|name| self.running_rollout(name)).count()
     }
 
     /// Like [`Self::running`], if the rollout has this document, or had it before a switch.
@@ -130,18 +212,25 @@ impl ClusterState {
             .filter(|_| self.last_rollout(name).is_some_and(|last| last.digests.contains(digest)))
     }
 
-    /// Says how and why a document was taken away. The cluster allows a superseded one, but a pipeline would
-    /// undo an emergency publish with it. `history` begins with the newest release, and has what the cluster has
-    /// forgotten since a later revert.
+    /// Says why `publish --now` ended the rollout of this document. The cluster allows the document again, but a
+    /// pipeline would undo the emergency publish with it.
+    pub(super) fn superseded(&self, name: &str, digest: &String) -> Option<String> {
+        let last = self.last_rollout(name)?;
+        (last.state() == State::Superseded && last.digests.contains(digest))
+            .then(|| format!("superseded by {}: {}", last.operator, last.reason))
+    }
+
+    /// Says how and why a document was taken away. `history` begins with the newest release, and has what the
+    /// cluster has forgotten since a later revert.
     pub(super) fn reverted(&self, name: &str, digest: &String, history: &[Release]) -> Option<String> {
         let found = self.rollouts.get(name)?;
         if found.reverted_digests.contains(digest) {
             return Some(format!("reverted: {}", found.reverted_reason));
         }
         // Without rollouts, a rollback by hand is drift.
-        let last = self.last_rollout(name)?;
-        if last.state() == State::Superseded && last.digests.contains(digest) {
-            return Some(format!("superseded by {}: {}", last.operator, last.reason));
+        self.last_rollout(name)?;
+        if let Some(why) = self.superseded(name, digest) {
+            return Some(why);
         }
         let place = history.iter().position(|release| release.digest == *digest)?;
         let skips = |later: &&Release| (1..history[place].version).contains(&later.rollback_of);
@@ -157,22 +246,32 @@ impl ClusterState {
         Err(CommandError::local(message).hint("name nodes of the other cluster with --endpoints"))
     }
 
+    fn running_rollout(&self, name: &str) -> Option<&Rollout> {
+        self.last_rollout(name).filter(|rollout| is_running(rollout.state()))
+    }
+
     fn last_rollout(&self, name: &str) -> Option<&Rollout> {
         self.rollouts.get(name)?.rollout.as_ref()
     }
+}
+
+/// Describes a running rollout.
+pub(super) fn position(rollout: &Rollout) -> String {
+    let Rollout { version, stage, stages, bake_ms, baked_ms, hold, .. } = rollout;
+    let left_ms =
+        (bake_ms * (stages.len() as u64 + 1).saturating_sub((*stage).into())).saturating_sub(*baked_ms);
+    let progress = match rollout.state() {
+        State::Paused => "paused".to_owned(),
+        _ if !hold.is_empty() => format!("held: {hold}"),
+        _ => format!("at least {} left", span(left_ms)),
+    };
+    format!("version {version}, stage {stage} of {}, {progress}", stages.len())
 }
 
 /// Treats "exists" as success, because another client may have created it.
 fn ignore_exists<T>(answer: Result<T, Error>) -> Result<(), CommandError> {
     match answer {
         Err(Error::Refused { reason, .. }) if reason == "exists" => Ok(()),
-        answer => answer.map(drop).map_err(retry_hint),
+        answer => answer.map(drop).map_err(writes::failed),
     }
-}
-
-pub(super) fn retry_hint(error: Error) -> CommandError {
-    CommandError::hint_if_unknown(
-        error,
-        "it may have been made: apply the same again, and nothing is published twice",
-    )
 }

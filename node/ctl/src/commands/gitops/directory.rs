@@ -9,47 +9,71 @@
 //! configs/rollouts.toml                   the rollout policies
 //! ```
 //!
-//! Other top-level files, dotfiles and Markdown are ignored. Any other file is an error, because a config with a
-//! misspelt name would silently never be published.
+//! Dotfiles and Markdown are ignored. Other top-level files are named in a warning, unless they look like policies.
+//! Any other file is an error, because a config with a misspelt name would silently never be published.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirEntry};
 use std::io;
 use std::path::{Path, PathBuf};
 
 use meridian_client::proto::admin::{Quota, RolloutPolicy};
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
 use crate::commands::id_lists::difference::ListName;
 use crate::commands::rollout::policy::Settings;
 use crate::error::CommandError;
 use crate::format::{DocumentFormat, file_endings, split_file_name};
 use crate::names::{EnvironmentName, NameError};
+use crate::text::clean;
+
+/// A directory whose projects are not read yet.
+#[derive(Default)]
+pub(super) struct TopLevel {
+    path: PathBuf,
+    projects: Vec<DirEntry>,
+    policies: Vec<RolloutPolicy>,
+    left_out: LeftOut,
+}
+
+/// The parts of a directory that are not compared with the cluster.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct LeftOut {
+    /// Top-level files.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) ignored: BTreeSet<String>,
+    /// The projects that are not the token's.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) skipped_projects: BTreeSet<String>,
+}
 
 /// The contents of a directory, sorted by name and never empty.
-#[derive(Debug)]
-pub(crate) struct Directory {
-    pub(crate) configs: Vec<ConfigFile>,
-    pub(crate) lists: Vec<ListFile>,
+#[derive(Debug, Default)]
+pub(super) struct Directory {
+    pub(super) projects: BTreeSet<String>,
+    pub(super) left_out: LeftOut,
+    pub(super) configs: Vec<ConfigFile>,
+    pub(super) lists: Vec<ListFile>,
     /// By project.
-    pub(crate) limits: Vec<(String, Quota)>,
-    pub(crate) policies: Vec<RolloutPolicy>,
+    pub(super) limits: Vec<(String, Quota)>,
+    pub(super) policies: Vec<RolloutPolicy>,
     /// The name of the policy that each environment chooses.
-    pub(crate) choices: Vec<(EnvironmentName, String)>,
+    pub(super) choices: Vec<(EnvironmentName, String)>,
 }
 
 #[derive(Debug)]
-pub(crate) struct ConfigFile {
-    pub(crate) environment: EnvironmentName,
-    pub(crate) format: DocumentFormat,
-    pub(crate) path: PathBuf,
+pub(super) struct ConfigFile {
+    pub(super) environment: EnvironmentName,
+    pub(super) format: DocumentFormat,
+    pub(super) path: PathBuf,
 }
 
 #[derive(Debug)]
-pub(crate) struct ListFile {
-    pub(crate) list: ListName,
-    pub(crate) path: PathBuf,
+pub(super) struct ListFile {
+    pub(super) list: ListName,
+    pub(super) path: PathBuf,
 }
 
 #[derive(Deserialize)]
@@ -67,53 +91,143 @@ const POLICY_HINT: &str = r#"write [default], and below it stages = ["canary", "
 const PROJECT_HINT: &str =
     r#"write limit = { requests_per_second = 500, burst = 1000 }, or rollout = { staging = "quick" }"#;
 
-/// Reads file names and settings, but not the documents.
-pub(crate) fn read(directory: &Path) -> Result<Directory, CommandError> {
-    let (mut configs, mut lists, mut limits) = (Vec::new(), Vec::new(), Vec::new());
-    let (policies, mut choices) = (policies(&directory.join(POLICY_FILE))?, Vec::new());
-    for project in entries(directory)?.into_iter().filter(|entry| entry.path().is_dir()) {
-        for file in entries(&project.path())? {
-            if file.file_name() == PROJECT_FILE {
-                let Project { limit, rollout } = settings(&file.path(), PROJECT_HINT)?;
-                limits.extend(limit.map(|limit| (name(&project), limit)));
-                for (environment, policy) in rollout {
-                    let named = format!("{}/{environment}", name(&project)).parse::<EnvironmentName>();
-                    choices.push((named.map_err(|error| invalid(&file.path(), &error.to_string()))?, policy));
-                }
-            } else if let Some(environment) = name(&file).strip_suffix(".lists") {
-                for list in entries(&file.path())? {
-                    lists.push(list_file(&project, environment, &list)?);
-                }
+impl TopLevel {
+    pub(super) fn read(path: &Path) -> Result<Self, CommandError> {
+        let mut top_level = Self { path: path.to_owned(), ..Self::default() };
+        for entry in entries(path)? {
+            if entry.file_name() == POLICY_FILE {
+                top_level.policies = policies(&entry.path())?;
+            } else if entry.path().is_dir() {
+                top_level.projects.push(entry);
+            } else if resembles_policies(&entry) {
+                let hint = format!("name it {POLICY_FILE}, or let its name begin with a dot");
+                return Err(
+                    invalid(&entry.path(), "looks like rollout policies, and would be ignored").hint(hint)
+                );
             } else {
-                configs.push(config(&project, &file)?);
+                top_level.left_out.ignored.insert(name(&entry));
             }
         }
+        Ok(top_level)
     }
-    if configs.is_empty()
-        && lists.is_empty()
-        && limits.is_empty()
-        && policies.is_empty()
-        && choices.is_empty()
-    {
-        return Err(CommandError::local(format!("{} holds no configs", directory.display()))
-            .hint("write PROJECT/ENVIRONMENT.json in it, for example shop/production.json"));
+
+    pub(super) fn projects(&self) -> BTreeSet<String> {
+        self.projects.iter().map(name).collect()
     }
-    configs.sort_by_cached_key(|file: &ConfigFile| file.environment.to_string());
-    lists.sort_by(|one, other| one.list.cmp(&other.list));
-    limits.sort_by(|(one, _), (other, _)| one.cmp(other));
-    choices.sort_by_cached_key(|(environment, _)| environment.to_string());
-    if let Some(twice) = configs.windows(2).find(|pair| pair[0].environment == pair[1].environment) {
-        let [first, second] = [&twice[0], &twice[1]].map(|file| file.path.display());
-        return Err(CommandError::local(format!("{first} and {second} are for the same environment"))
-            .hint("remove one of them"));
+
+    pub(super) fn skip(&mut self, projects: BTreeSet<String>) {
+        self.projects.retain(|project| !projects.contains(&name(project)));
+        self.left_out.skipped_projects = projects;
     }
-    Ok(Directory { configs, lists, limits, policies, choices })
+
+    /// Reads file names and settings, but not the documents.
+    pub(super) fn read_projects(self) -> Result<Directory, CommandError> {
+        let projects = self.projects();
+        let mut found =
+            Directory { projects, policies: self.policies, left_out: self.left_out, ..Directory::default() };
+        for project in &self.projects {
+            for file in entries(&project.path())? {
+                found.add(project, &file)?;
+            }
+        }
+        let Directory { configs, lists, limits, policies, choices, .. } = &mut found;
+        if configs.len() + lists.len() + limits.len() + policies.len() + choices.len() == 0 {
+            return Err(CommandError::local(format!("{} holds no configs", self.path.display()))
+                .hint("write PROJECT/ENVIRONMENT.json in it, for example shop/production.json"));
+        }
+        configs.sort_by_cached_key(|file| file.environment.to_string());
+        lists.sort_by_cached_key(|file| (file.environment(), file.list.name.clone()));
+        limits.sort_by(|(one, _), (other, _)| one.cmp(other));
+        choices.sort_by_cached_key(|(environment, _)| environment.to_string());
+        if let Some(twice) = configs.windows(2).find(|pair| pair[0].environment == pair[1].environment) {
+            let [first, second] = [&twice[0], &twice[1]].map(|file| file.path.display());
+            return Err(CommandError::local(format!("{first} and {second} are for the same environment"))
+                .hint("remove one of them"));
+        }
+        Ok(found)
+    }
+}
+
+impl Directory {
+    /// Each `project/environment` that has a document or a list.
+    pub(super) fn environments(&self) -> BTreeSet<String> {
+        let configs = self.configs.iter().map(|file| file.environment.to_string());
+        configs.chain(self.lists.iter().map(ListFile::environment)).collect()
+    }
+
+    fn add(&mut self, project: &DirEntry, file: &DirEntry) -> Result<(), CommandError> {
+        if file.file_name() == PROJECT_FILE {
+            let Project { limit, rollout } = settings(&file.path(), PROJECT_HINT)?;
+            if let Some(limit) = limit {
+                self.limits.push((name(project), checked(limit).map_err(|why| invalid(&file.path(), why))?));
+            }
+            for (environment, policy) in rollout {
+                let named = format!("{}/{environment}", name(project)).parse::<EnvironmentName>();
+                self.choices
+                    .push((named.map_err(|error| invalid(&file.path(), &error.to_string()))?, policy));
+            }
+        } else if let Some(environment) = name(file).strip_suffix(".lists") {
+            for list in entries(&file.path())? {
+                self.lists.push(list_file(project, environment, &list)?);
+            }
+        } else {
+            self.configs.push(config(project, file)?);
+        }
+        Ok(())
+    }
+}
+
+impl ListFile {
+    pub(super) fn environment(&self) -> String {
+        format!("{}/{}", self.list.project, self.list.environment)
+    }
+}
+
+impl LeftOut {
+    pub(super) fn lines(&self) -> Vec<String> {
+        /// A repository may have thousands of projects.
+        const MAX_NAMED: usize = 20;
+        let line = |names: &BTreeSet<String>, verb: &str, why: &str| {
+            let named = Vec::from_iter(names.iter().take(MAX_NAMED).map(|name| clean(name))).join(", ");
+            match names.len() {
+                0 => None,
+                1..=MAX_NAMED => Some(format!("{verb} {named}, because {why}")),
+                count => Some(format!("{verb} {named} and {} more, because {why}", count - MAX_NAMED)),
+            }
+        };
+        let ignored =
+            line(&self.ignored, "warning: ignored", "a config belongs in the directory of its project");
+        ignored
+            .into_iter()
+            .chain(line(&self.skipped_projects, "skipped", "the token is for other projects"))
+            .collect()
+    }
+}
+
+/// Ignoring such a file would send each release to all regions at once.
+fn resembles_policies(file: &DirEntry) -> bool {
+    let name = name(file).to_lowercase();
+    let has_stages = || {
+        let tables = settings::<toml::Table>(&file.path(), "").unwrap_or_default();
+        tables.values().any(|table| table.get("stages").is_some())
+    };
+    let stem = name.split('.').next().unwrap_or_default();
+    ["rollout", "rollouts"].contains(&stem) || name.ends_with(".toml") && has_stages()
+}
+
+/// The cluster has no dry run for a limit, and keeps thousandths of a rate.
+fn checked(mut limit: Quota) -> Result<Quota, &'static str> {
+    limit.requests_per_second = (limit.requests_per_second * 1_000.0).round() / 1_000.0;
+    if !(0.001..=1_000_000.0).contains(&limit.requests_per_second) {
+        return Err("requests_per_second must be from 0.001 to 1000000");
+    }
+    if !(1..=1_000_000).contains(&limit.burst) {
+        return Err("burst must be from 1 to 1000000");
+    }
+    Ok(limit)
 }
 
 fn policies(path: &Path) -> Result<Vec<RolloutPolicy>, CommandError> {
-    if !path.exists() {
-        return Ok(Vec::new());
-    }
     let policy = |(name, table): (String, Settings)| {
         // The cluster would choose the stages anew at each run.
         let policy =
@@ -185,6 +299,10 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
+    fn read(path: &Path) -> Result<Directory, CommandError> {
+        TopLevel::read(path)?.read_projects()
+    }
+
     fn found(files: &[&str]) -> Result<Vec<String>, String> {
         let directory = tempfile::tempdir().unwrap();
         for file in files {
@@ -222,6 +340,8 @@ mod tests {
             (&["shop/live.lists/beta.xlsx"], "name it LIST.txt"),
             (&["shop/.json", "shop/a b.json"], "spaces, slashes"),
             (&["shop/live.json", "shop/live.flagd.json"], "for the same environment"),
+            (&["shop/live.json", "rollout.toml"], "rollout.toml: looks like rollout policies"),
+            (&["shop/live.json", "Rollouts.yaml"], "name it rollouts.toml"),
             (&["README.md"], "holds no configs"),
         ] {
             let problem = found(files).unwrap_err();
@@ -247,6 +367,18 @@ mod tests {
     }
 
     #[test]
+    fn directory_names_other_top_level_files_and_refuses_those_with_stages() {
+        let directory = tempfile::tempdir().unwrap();
+        for file in ["mise.toml", "live.json", "README.md"] {
+            fs::write(directory.path().join(file), "[tools]").unwrap();
+        }
+        let lines = TopLevel::read(directory.path()).unwrap().left_out.lines();
+        assert!(lines[0].starts_with("warning: ignored live.json, mise.toml, because"), "{lines:?}");
+        fs::write(directory.path().join("rolouts.toml"), "[default]\nstages = ['a']").unwrap();
+        assert!(read(directory.path()).unwrap_err().text().contains("rolouts.toml: looks like"));
+    }
+
+    #[test]
     fn directory_reads_project_quota() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("shop").join(PROJECT_FILE);
@@ -255,6 +387,8 @@ mod tests {
         let Directory { configs, limits, .. } = read(directory.path()).unwrap();
         assert!(configs.is_empty());
         assert_eq!(limits, [("shop".to_owned(), Quota { requests_per_second: 500.0, burst: 1_000 })]);
+        fs::write(&file, "limit = { requests_per_second = 500, burst = 0 }").unwrap();
+        assert!(read(directory.path()).unwrap_err().text().contains("project.toml: burst must be"));
         fs::write(&file, "limit = { rate = 500 }").unwrap();
         let problem = read(directory.path()).unwrap_err().text();
         assert!(problem.contains("shop/project.toml") && problem.contains("unknown field"), "{problem}");

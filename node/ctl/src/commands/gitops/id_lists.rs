@@ -1,81 +1,143 @@
 //! Compares the ID lists of a directory with the cluster. Lists without a file are left alone.
 
-use meridian_client::proto::admin::ListIdListsRequest;
+use meridian_client::proto::admin::{IdList, ListIdListsRequest};
+use meridian_client::proto::admin_v2::write_request::What;
+use meridian_client::proto::admin_v2::{ListChange, Mode, Options, WriteRequest};
 use meridian_client::{Client, Error};
+use serde::{Deserialize, Serialize};
 
+use super::cluster::ClusterState;
 use super::directory::ListFile;
-use super::report::PlannedRelease;
-use crate::commands::id_lists::difference::{Difference, ListName};
-use crate::error::{CommandError, Kind};
+use super::pins::Stop;
+use super::writes;
+use crate::commands::id_lists::difference::{Difference, ListName, Summary};
+use crate::error::CommandError;
 use crate::id_file;
 
-/// Returns the lists that differ from their files, and the number that match.
+pub(super) enum Compared {
+    Equal { checksum: u64 },
+    Different(Box<PlannedList>),
+}
+
+/// A list that differs from its file.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct PlannedList {
+    #[serde(flatten)]
+    pub(super) difference: Difference,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) pins: Vec<Stop>,
+    /// The environment has a policy with stages, which the list does not follow.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) skips_stages: bool,
+}
+
+/// What the change of a list adds to the cluster.
+pub(super) struct Growth {
+    pub(super) environment: String,
+    pub(super) is_new: bool,
+    pub(super) ids: isize,
+}
+
+/// The fields of a [`Difference`] that only its JSON form shows.
+#[derive(Deserialize)]
+struct Details {
+    ids_now: Option<usize>,
+    to_add: isize,
+    to_remove: isize,
+    replace: bool,
+    added_hashes: String,
+    removed_hashes: String,
+}
+
 pub(super) async fn compare(
     client: &Client,
-    files: &[ListFile],
-) -> Result<(Vec<Difference>, usize), CommandError> {
-    let mut differences = Vec::new();
-    for ListFile { list, path } in files {
-        let path = path.to_string_lossy();
-        let wanted = id_file::read(&path)?;
-        if checksum(client, list).await.map_err(|error| error.about(&path))? != Some(wanted.checksum()) {
-            let difference = Difference::of(client, list.clone(), &wanted).await;
-            differences.push(difference.map_err(|error| error.about(&path))?);
-        }
+    state: &ClusterState,
+    ListFile { list, path }: &ListFile,
+) -> Result<Compared, CommandError> {
+    let path = path.to_string_lossy();
+    let about = |error: CommandError| error.about(&path);
+    let wanted = id_file::read(&path)?;
+    if checksum(client, list).await.map_err(about)? == Some(wanted.checksum()) {
+        return Ok(Compared::Equal { checksum: wanted.checksum() });
     }
-    let unchanged = files.len() - differences.len();
-    Ok((differences, unchanged))
+    let difference = Difference::of(client, list.clone(), &wanted).await.map_err(about)?;
+    let mut planned = PlannedList { difference, pins: Vec::new(), skips_stages: false };
+    planned.find_pins(client, state).await.map_err(about)?;
+    Ok(Compared::Different(Box::new(planned)))
 }
 
-/// Drops the warnings about missing lists that the same plan creates.
-pub(super) fn without_settled_warnings(
-    mut release: PlannedRelease,
-    planned: &[Difference],
-) -> PlannedRelease {
-    for ListName { project, environment, name } in planned.iter().map(|it| &it.summary.list) {
-        if (project, environment) == (&release.project, &release.environment) {
-            let missing = format!("list {name:?} does not exist");
-            release.warnings.retain(|warning| !warning.contains(&missing));
-        }
+impl PlannedList {
+    pub(super) fn summary(&self) -> &Summary {
+        &self.difference.summary
     }
-    release
+
+    pub(super) fn name(&self) -> &ListName {
+        &self.summary().list
+    }
+
+    /// `project/environment`.
+    pub(super) fn environment(&self) -> String {
+        format!("{}/{}", self.name().project, self.name().environment)
+    }
+
+    pub(super) fn growth(&self) -> Result<Growth, CommandError> {
+        let Details { ids_now, to_add, to_remove, .. } = self.details()?;
+        Ok(Growth { environment: self.environment(), is_new: ids_now.is_none(), ids: to_add - to_remove })
+    }
+
+    /// Asks the cluster which pins stop the change now.
+    pub(super) async fn find_pins(
+        &mut self,
+        client: &Client,
+        state: &ClusterState,
+    ) -> Result<(), CommandError> {
+        self.pins.clear();
+        if state.has_pins(&self.environment()) {
+            let mut options = writes::from_source();
+            options.set_mode(Mode::Plan);
+            self.pins = Stop::all_of(&client.write(self.request(options)?).await.map_err(writes::failed)?);
+        }
+        Ok(())
+    }
+
+    pub(super) fn request(&self, options: Options) -> Result<WriteRequest, CommandError> {
+        let Details { replace, added_hashes, removed_hashes, .. } = self.details()?;
+        let ListName { project, environment, name } = self.name();
+        let mut change = ListChange::default();
+        change.name.clone_from(name);
+        change.added = hex::decode(added_hashes).map_err(|_| self.damaged())?.into();
+        change.removed = hex::decode(removed_hashes).map_err(|_| self.damaged())?.into();
+        change.replace = replace;
+        change.expect_checksum = Some(self.difference.expect_checksum.parse().map_err(|_| self.damaged())?);
+        Ok(writes::request(project, environment, What::List(change), options))
+    }
+
+    fn details(&self) -> Result<Details, CommandError> {
+        serde_json::to_value(&self.difference).and_then(serde_json::from_value).map_err(|_| self.damaged())
+    }
+
+    fn damaged(&self) -> CommandError {
+        CommandError::local(format!("the plan is damaged at {}", self.name())).hint("plan again")
+    }
 }
 
-/// Drops the changes that an earlier run has applied. Checks the others before the first is made, because the
-/// cluster would refuse only midway.
-pub(super) async fn pending(
-    client: &Client,
-    planned: Vec<Difference>,
-    accept_removal: bool,
-) -> Result<Vec<Difference>, CommandError> {
-    let mut pending = Vec::new();
-    for difference in planned {
-        let summary = &difference.summary;
-        let now = checksum(client, &summary.list).await?;
-        if now.is_some_and(|now| now.to_string() == difference.checksum) {
-            continue;
-        }
-        if now.unwrap_or(0).to_string() != difference.expect_checksum {
-            let message = format!("nothing was changed, because {} has changed since the plan", summary.list);
-            return Err(CommandError::new(Kind::VersionConflict, message)
-                .hint("look at it with `meridian drift`, then plan again"));
-        }
-        if summary.removes_most() && !accept_removal {
-            let message = format!("nothing was changed, because most of a list would be removed: {summary}");
-            return Err(CommandError::new(Kind::DocumentRefused, message)
-                .reason("mass-removal")
-                .hint("`--accept removed` accepts it"));
-        }
-        pending.push(difference);
-    }
-    Ok(pending)
+/// The id under which a list is pinned.
+pub(super) fn pin_id(list: &str) -> String {
+    format!("list/{list}")
 }
 
 /// `None` if the list or its environment does not exist.
-async fn checksum(client: &Client, list: &ListName) -> Result<Option<u64>, CommandError> {
-    let ListName { project, environment, name } = list.clone();
-    match client.id_lists(ListIdListsRequest { project, environment }).await {
-        Err(Error::NotFound { .. }) => Ok(None),
-        lists => Ok(lists?.iter().find(|list| list.name == name).map(|list| list.checksum)),
+pub(super) async fn checksum(client: &Client, list: &ListName) -> Result<Option<u64>, CommandError> {
+    let lists = of_environment(client, &format!("{}/{}", list.project, list.environment)).await?;
+    Ok(lists.iter().find(|it| it.name == list.name).map(|it| it.checksum))
+}
+
+/// The lists of `project/environment`, which need not exist.
+pub(super) async fn of_environment(client: &Client, name: &str) -> Result<Vec<IdList>, CommandError> {
+    let (project, environment) = name.split_once('/').unwrap_or_default();
+    let request = ListIdListsRequest { project: project.to_owned(), environment: environment.to_owned() };
+    match client.id_lists(request).await {
+        Err(Error::NotFound { .. }) => Ok(Vec::new()),
+        lists => Ok(lists?),
     }
 }

@@ -1,38 +1,40 @@
 //! The refusals that an operator overrides. A saved plan has them, so that approving it approves them too.
 
 use clap::Args;
-use meridian_client::{Accept, PublishOptions};
+use meridian_client::Accept;
+use meridian_client::proto::admin_v2::Options;
 use serde::{Deserialize, Serialize};
 
+use super::pins::Stop;
+use super::writes;
 use crate::commands::publish;
 
 #[derive(Clone, Debug, Args)]
 pub struct OverrideArgs {
     #[command(flatten)]
     pub publish: publish::Overrides,
-    /// Undo what was changed by hand in these objects, e.g. checkout,config/limits
+    /// Undo what is pinned or was changed by hand in these objects and lists, e.g. checkout,list/blocked
     #[arg(long, value_name = "OBJECTS")]
     pub over: Vec<String>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Overrides {
+pub(super) struct Overrides {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     accepted: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    reason: Option<String>,
+    pub(super) reason: Option<String>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) again: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(super) over: Vec<String>,
+    over: Vec<String>,
 }
 
 impl From<OverrideArgs> for Overrides {
     fn from(OverrideArgs { publish, over }: OverrideArgs) -> Self {
-        let publish::Overrides { accepted, reason, again } = publish;
-        let accepted = accepted.accept.iter().map(|accept| accept.as_str().to_owned()).collect();
-        Self { accepted, reason, again, over }
+        let accepted = publish.accepted.accept.iter().map(|accept| accept.as_str().to_owned()).collect();
+        Self { accepted, reason: publish.reason, again: publish.again, over }
     }
 }
 
@@ -48,6 +50,27 @@ impl Overrides {
         self.accepted.iter().any(|name| name == accept.as_str())
     }
 
+    pub(super) fn accepts_removal(&self) -> bool {
+        self.has(Accept::Removed) || self.has(Accept::Removal)
+    }
+
+    /// Whether `--over` has this id or its name.
+    pub(super) fn is_over(&self, id: &str) -> bool {
+        // A value is also tried whole, because a name may have a comma.
+        self.over.iter().flat_map(|value| value.split(',').chain([value.as_str()])).any(|it| names(it, id))
+    }
+
+    pub(super) fn lifts(&self, stop: &Stop) -> bool {
+        self.is_over(&stop.id) || stop.taken_back && self.again
+    }
+
+    /// The names in `--over` that stand for none of these ids.
+    pub(super) fn unused_over(&self, ids: &[&str]) -> Vec<String> {
+        let is_unused = |given: &&str| !ids.iter().any(|id| names(given, id));
+        let values = self.over.iter().map(String::as_str).filter(is_unused);
+        values.flat_map(|value| value.split(',')).filter(is_unused).map(str::to_owned).collect()
+    }
+
     /// The flags that accept all of `needs`, unless they are given.
     pub(super) fn missing(&self, needs: &[String]) -> Option<String> {
         let needs_reason = needs.iter().filter_map(|name| Accept::of_rule(name)).any(Accept::is_policy_check);
@@ -56,11 +79,23 @@ impl Overrides {
         (!is_given).then(|| format!("--accept {}{reason}", needs.join(",")))
     }
 
-    pub(super) fn options(&self) -> PublishOptions {
-        let mut options = PublishOptions::default();
-        options.accept.extend(Accept::ALL.iter().filter(|accept| self.has(**accept)));
+    /// The options of a list that these pins stop. `--over` is for the whole directory, so a write gets only its part.
+    pub(super) fn list_options(&self, stops: &[Stop]) -> Options {
+        let mut options = writes::from_source();
+        options.accept.extend(self.accepts_removal().then(|| Accept::Removal.as_str().to_owned()));
         options.reason = self.reason.clone().unwrap_or_default();
+        options.over = stops.iter().map(|stop| stop.id.clone()).filter(|id| self.is_over(id)).collect();
+        options
+    }
+
+    pub(super) fn document_options(&self, stops: &[Stop]) -> Options {
+        let mut options = self.list_options(stops);
+        options.accept.clone_from(&self.accepted);
         options.again = self.again;
         options
     }
+}
+
+fn names(given: &str, id: &str) -> bool {
+    given == id || id.split_once('/').is_some_and(|(_, name)| given == name)
 }

@@ -1,188 +1,320 @@
 //! Makes a plan, by reads and dry runs alone.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
-use meridian_client::proto::admin::{Environment, ListKeysRequest, PublishRequest, RolloutPolicy};
+use meridian_client::Client;
+use meridian_client::proto::admin::Quota;
 use meridian_client::proto::config::Format;
-use meridian_client::{Accept, Client, Error, PublishOptions, Published};
-use sha2::{Digest as _, Sha256};
-use uuid::Uuid;
+use serde::{Deserialize, Serialize};
 
-use super::by_hand::{self, MAX_HISTORY};
+use super::agreement::{Agreement, Subject};
+use super::bounds;
 use super::cluster::ClusterState;
-use super::directory::{ConfigFile, Directory};
-use super::id_lists;
+use super::directory::{ConfigFile, Directory, LeftOut, ListFile};
+use super::id_lists::{self, Compared, PlannedList};
 use super::overrides::Overrides;
-use super::policies::{self, PolicyChanges};
-use super::report::{ChangedQuota, OnItsWay, Plan, PlannedRelease, Readers};
-use crate::commands::history::{self, unified};
-use crate::error::{CommandError, FindingView, Kind};
-use crate::format::format_name;
+use super::pins::OtherPin;
+use super::policies::PolicyChanges;
+use super::release::{self, Candidate, PlannedRelease, digest};
+use super::token::{Right, Token};
+use super::undone::{Item, Ledger, is_about_one_write};
+use crate::error::{CommandError, Kind};
 use crate::input;
-use crate::output::{Exit, Output};
 
-/// Reports every invalid document, not only the first.
+/// The JSON form is also the input of `apply --plan`, so it includes the documents.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Plan {
+    pub(super) cluster_id: String,
+    /// The message for each new release.
+    pub(super) message: String,
+    #[serde(flatten)]
+    pub(super) overrides: Overrides,
+    pub(super) changes: Vec<PlannedRelease>,
+    #[serde(default)]
+    pub(super) lists: Vec<PlannedList>,
+    pub(super) limits: Vec<ChangedQuota>,
+    #[serde(flatten)]
+    pub(super) rollouts: PolicyChanges,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) on_its_way: Vec<OnItsWay>,
+    /// The unchanged files that `apply` sends all the same.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) agreements: Vec<Agreement>,
+    /// All projects that were compared, also the unchanged ones.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) projects: BTreeSet<String>,
+    /// The projects and environments that do not exist yet.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) creates: Vec<String>,
+    /// The changes for which the planning token's role is too low, unless it is a reader's.
+    #[serde(skip_deserializing, skip_serializing_if = "Vec::is_empty")]
+    pub(super) not_allowed: Vec<String>,
+    #[serde(skip_deserializing, skip_serializing_if = "Vec::is_empty")]
+    pub(super) other_pins: Vec<OtherPin>,
+    #[serde(flatten)]
+    pub(super) left_out: LeftOut,
+    /// The number of environments, lists, quotas and policies that match the directory.
+    pub(super) unchanged: usize,
+}
+
+/// An environment whose running rollout has the directory's document.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct OnItsWay {
+    pub(super) project: String,
+    pub(super) environment: String,
+    pub(super) rollout: String,
+    /// The version that began the rollout. Plans from older versions lack this field.
+    pub(super) version: Option<u64>,
+    /// Objects were changed in the middle of the rollout, and the file lacks that.
+    pub(super) changed_by_hand: bool,
+}
+
+/// A project whose quota differs from the directory.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct ChangedQuota {
+    pub(super) project: String,
+    /// `None` if the default quota applies.
+    pub(super) now: Option<Quota>,
+    pub(super) directory: Quota,
+}
+
+/// Goes on after an invalid file, so that all are reported and an abort is still found. The ledger lists them, and
+/// the plan must not be applied unless that is empty.
 pub(super) async fn make_plan(
     client: &Client,
+    token: &Token,
     directory: Directory,
     message: String,
     overrides: Overrides,
-    output: Output,
-) -> Result<Plan, Exit> {
+) -> Result<(Plan, Ledger), CommandError> {
     let state = ClusterState::of(client).await?;
-    let (rollouts, mut unchanged) = PolicyChanges::of(client, &state, &directory).await?;
-    let Directory { configs, lists, limits, .. } = directory;
-    let (lists, same) = id_lists::compare(client, &lists).await?;
-    let (mut changes, mut on_its_way, mut refused) = (Vec::new(), Vec::new(), None);
-    for file in configs {
-        let document = input::document(&file.path.to_string_lossy(), file.format)?;
-        let head = state.head(&file.environment);
-        let (name, digest) = (file.environment.to_string(), digest(&document));
+    let mut plan = Plan { cluster_id: state.cluster_id.clone(), message, overrides, ..Plan::default() };
+    let mut invalid = Ledger::default();
+    let mut refuse = |item, error: CommandError| {
+        if !is_about_one_write(&error) {
+            return Err(error);
+        }
+        invalid.fail(item, error);
+        Ok(())
+    };
+    match PolicyChanges::of(client, &state, &directory).await {
+        Ok((rollouts, unchanged)) => {
+            plan.rollouts = rollouts;
+            plan.unchanged = unchanged;
+        }
+        Err(error) => refuse(Item::default(), error)?,
+    }
+    let environments = directory.environments();
+    let Directory { configs, lists, limits, left_out, projects, .. } = directory;
+    for file in &lists {
+        if let Err(error) = plan.add_list(client, &state, file).await {
+            let list = &file.list;
+            refuse(Item::of(&list.project, &list.environment, id_lists::pin_id(&list.name)), error)?;
+        }
+    }
+    for file in &configs {
+        if let Err(error) = plan.add_document(client, &state, file).await {
+            let (project, environment) = file.environment.parts();
+            refuse(Item::of(&project, &environment, "document".to_owned()), error)?;
+        }
+    }
+    plan.unchanged += limits.len();
+    plan.limits = ChangedQuota::between(&state.limits, limits);
+    plan.unchanged -= plan.limits.len();
+    for limit in plan.limits.iter().filter(|limit| !state.projects.contains(&limit.project)) {
+        // Only the cluster knows which names are valid, and this call checks the name first.
+        if let Err(error) = id_lists::of_environment(client, &format!("{}/live", limit.project)).await {
+            refuse(Item::limit(&limit.project), error.about(&format!("{}/project.toml", limit.project)))?;
+        }
+    }
+    if let Err(error) = plan.check_bounds(client, &state).await {
+        refuse(Item::default(), error)?;
+    }
+    plan.left_out = left_out;
+    plan.projects = projects;
+    plan.creates = plan.new_projects(&state).into_iter().chain(plan.new_environments(&state)).collect();
+    plan.not_allowed = plan.missing_rights(&state, token);
+    let stopping = plan.stopping_pins();
+    plan.other_pins = state.other_pins(client, &environments, &stopping).await?;
+    Ok((plan, invalid))
+}
+
+impl Plan {
+    pub(super) fn count(&self) -> usize {
+        self.changes.len() + self.lists.len() + self.limits.len() + self.rollouts.count()
+    }
+
+    pub(super) async fn check_bounds(
+        &self,
+        client: &Client,
+        state: &ClusterState,
+    ) -> Result<(), CommandError> {
+        if !self.changes.is_empty() || !self.lists.is_empty() {
+            bounds::check_message(&self.message)?;
+        }
+        bounds::check(client, state, self).await
+    }
+
+    pub(super) fn new_projects(&self, state: &ClusterState) -> BTreeSet<String> {
+        let mut projects = self.changed_projects();
+        projects.retain(|project| !state.projects.contains(project));
+        projects
+    }
+
+    pub(super) fn new_environments(&self, state: &ClusterState) -> BTreeSet<String> {
+        let lists = self.lists.iter().map(PlannedList::environment);
+        let names = self.changes.iter().map(PlannedRelease::name).chain(lists);
+        names.filter(|name| !state.environments.contains_key(name)).collect()
+    }
+
+    /// Drops the projects that are not the token's, so that each team's pipeline can apply its part of one plan.
+    pub(super) fn keep_projects_of(&mut self, token: &Token) -> Result<(), CommandError> {
+        let mut named = self.changed_projects();
+        named.extend(self.projects.iter().cloned());
+        let others = token.other_projects(named)?;
+        self.changes.retain(|it| !others.contains(&it.project));
+        self.lists.retain(|it| !others.contains(&it.name().project));
+        self.limits.retain(|it| !others.contains(&it.project));
+        self.rollouts.policy_choices.retain(|it| !others.contains(&it.project));
+        self.on_its_way.retain(|it| !others.contains(&it.project));
+        self.agreements.retain(|it| !others.contains(&it.project));
+        self.left_out.skipped_projects.extend(others);
+        Ok(())
+    }
+
+    /// The names in `--over` that lift nothing.
+    pub(super) fn unused_over(&self) -> Vec<String> {
+        let of_documents = self.changes.iter().flat_map(|it| &it.undoes.pins);
+        let pinned = of_documents.chain(self.lists.iter().flat_map(|it| &it.pins)).map(|pin| &*pin.id);
+        let unpinned = self.changes.iter().flat_map(|it| it.undoes.unpinned()).map(|object| &*object.id);
+        self.overrides.unused_over(&Vec::from_iter(pinned.chain(unpinned)))
+    }
+
+    async fn add_list(
+        &mut self,
+        client: &Client,
+        state: &ClusterState,
+        file: &ListFile,
+    ) -> Result<(), CommandError> {
+        let name = file.environment();
+        match id_lists::compare(client, state, file).await? {
+            Compared::Different(mut list) => {
+                list.skips_stages =
+                    self.rollouts.policy_of(state, &name).is_some_and(|it| !it.stages.is_empty());
+                self.lists.push(*list);
+            }
+            Compared::Equal { checksum } => {
+                self.unchanged += 1;
+                self.agree(
+                    state,
+                    &name,
+                    Subject::List { list: file.list.name.clone(), checksum: checksum.to_string() },
+                );
+            }
+        }
+        Ok(())
+    }
+
+    async fn add_document(
+        &mut self,
+        client: &Client,
+        state: &ClusterState,
+        file: &ConfigFile,
+    ) -> Result<(), CommandError> {
+        let path = file.path.to_string_lossy();
+        let document = input::document(&path, file.format)?;
+        let name = file.environment.to_string();
+        let head = state.head(&name);
+        let digest = digest(&document);
         let has_format = head.format() == Format::from(file.format);
+        let is_newest = head.digest == digest && has_format;
+        let agreed = Subject::Document { version: head.version };
         if let Some(rollout) = state.rolling_out(&name, &digest).filter(|_| has_format) {
             let (project, environment) = file.environment.parts();
-            on_its_way.push(OnItsWay {
+            let version = state.running_version(&name);
+            self.on_its_way.push(OnItsWay {
                 project,
                 environment,
                 rollout,
-                changed_by_hand: head.digest != digest,
+                version,
+                changed_by_hand: !is_newest,
             });
-            continue;
-        }
-        let is_served = head.digest == digest && has_format;
-        // After a restore, clients may hold a lost version until the environment's next publish.
-        if is_served && !state.was_restored {
-            unchanged += 1;
-            continue;
-        }
-        let policy = rollouts.policy_of(&state, &name).filter(|_| head.version > 0);
-        match plan_release(client, &state, file, document, &head, policy, &overrides).await {
-            Ok(None) => unchanged += 1,
-            Err(problem) if is_served && problem.code == Kind::DocumentRefused => unchanged += 1,
-            Ok(Some(change)) => changes.push(id_lists::without_settled_warnings(change, &lists)),
-            Err(problem) => {
-                if let Some(earlier) = refused.replace(problem) {
-                    output.error(&earlier);
-                }
+            if is_newest {
+                self.agree(state, &name, agreed);
             }
+            return Ok(());
+        }
+        let mut planned = None;
+        // After a restore, clients may hold a lost version until the environment's next publish.
+        if !is_newest || state.was_restored {
+            let candidate = Candidate { at: &file.environment, format: file.format, document, path: &path };
+            let policy = self.rollouts.policy_of(state, &name);
+            planned = match release::plan(client, state, candidate, policy, &self.overrides).await {
+                Err(problem) if is_newest && problem.code == Kind::DocumentRefused => None,
+                planned => planned?,
+            };
+        }
+        let Some(mut change) = planned else {
+            self.unchanged += 1;
+            self.agree(state, &name, agreed);
+            return Ok(());
+        };
+        for list in self.lists.iter().filter(|list| list.environment() == name) {
+            // The same plan creates this list.
+            let missing = format!("list {:?} does not exist", list.name().name);
+            change.warnings.retain(|warning| !warning.contains(&missing));
+        }
+        self.changes.push(change);
+        Ok(())
+    }
+
+    fn agree(&mut self, state: &ClusterState, name: &str, on: Subject) {
+        if let Some((project, environment)) = name.split_once('/').filter(|_| state.needs_agreement(name)) {
+            self.agreements.push(Agreement {
+                project: project.to_owned(),
+                environment: environment.to_owned(),
+                on,
+            });
         }
     }
-    if let Some(problem) = refused {
-        return Err(problem.into());
-    }
-    let (limits, kept) = ChangedQuota::between(&state.limits, limits);
-    Ok(Plan {
-        cluster_id: state.cluster_id,
-        message,
-        overrides,
-        rollouts,
-        on_its_way,
-        changes,
-        lists,
-        limits,
-        unchanged: unchanged + same + kept,
-    })
-}
 
-/// `None` if the publish would make no version.
-async fn plan_release(
-    client: &Client,
-    state: &ClusterState,
-    ConfigFile { environment, format, path }: ConfigFile,
-    document: Bytes,
-    head: &Environment,
-    policy: Option<RolloutPolicy>,
-    overrides: &Overrides,
-) -> Result<Option<PlannedRelease>, CommandError> {
-    let path = path.display().to_string();
-    let about = |error: Error| CommandError::from(error).about(&path);
-    let (project, name) = environment.parts();
-    let dry_run = PublishRequest {
-        project: project.clone(),
-        environment: name.clone(),
-        format: Format::from(format).into(),
-        document: document.clone(),
-        expect_version: Some(head.version),
-        validate_only: true,
-        ..PublishRequest::default()
-    };
-    let is_there = state.environments.contains_key(&environment.to_string());
-    let options = dry_run_options(state, policy.as_ref(), overrides);
-    let mut warnings = match client.publish_with(dry_run, options).await {
-        Ok(published) => published.warnings,
-        // Nodes validate first, so the document is valid. `apply` creates the environment.
-        Err(Error::NotFound { .. }) if !is_there => Vec::new(),
-        Err(error) => return Err(about(error)),
-    };
-    if warnings.iter().any(|finding| finding.rule == Published::UNCHANGED) {
-        return Ok(None);
+    fn changed_projects(&self) -> BTreeSet<String> {
+        let projects = self.changes.iter().map(|it| &it.project);
+        let projects = projects.chain(self.lists.iter().map(|it| &it.name().project));
+        let projects = projects.chain(self.limits.iter().map(|it| &it.project));
+        projects.chain(self.rollouts.policy_choices.iter().map(|it| &it.project)).cloned().collect()
     }
-    // The plan may change the policy, so it names the stages itself.
-    warnings.retain(|finding| finding.rule != Published::SCHEDULE);
-    let needs = warnings.iter().filter_map(|finding| Accept::of_rule(&finding.rule));
-    let needs: BTreeSet<_> =
-        needs.filter(|accept| policy.is_some() || !accept.is_policy_check()).map(Accept::as_str).collect();
-    let keys = match is_there {
-        true => {
-            let message = ListKeysRequest { project: project.clone(), environment: name.clone() };
-            client.keys(message).await.map_err(about)?.len()
+
+    /// A reader's token only ever plans, so it lacks nothing.
+    fn missing_rights(&self, state: &ClusterState, token: &Token) -> Vec<String> {
+        if !token.has(Right::Publisher) {
+            return Vec::new();
         }
-        false => 0,
-    };
-    let (mut before, mut history, mut changed_by_hand) = (Bytes::new(), Vec::new(), None);
-    if head.version > 0 {
-        before = history::release(client, &environment, head.version).await.map_err(about)?.document;
-        history = history::releases(client, &environment, MAX_HISTORY).await.map_err(about)?;
-        // A lagging node may lack a kill switch.
-        if history.first().map(|newest| newest.version) != Some(head.version) {
-            let message = format!("{environment} changed while the plan was made");
-            return Err(CommandError::new(Kind::VersionConflict, message).hint("repeat the command"));
-        }
-        changed_by_hand =
-            by_hand::undone_by(client, &environment, &history, format.into(), &document).await?;
+        let created = self.new_environments(state);
+        let created = created.iter().filter_map(|name| state.lacks_to_create(token, name));
+        let chosen = self.rollouts.policy_choices.iter().filter_map(|choice| choice.lacks(token));
+        created.chain(chosen).chain(self.limits.iter().filter_map(|limit| limit.lacks(token))).collect()
     }
-    let shown = format!("{environment} version {}", head.version);
-    let diff = unified((&shown, &before), (&path, &document));
-    let digest = digest(&document);
-    let document = String::from_utf8(document.into())
-        .map_err(|_| CommandError::local("is not UTF-8, which JSON has to be").about(&path))?;
-    Ok(Some(PlannedRelease {
-        project,
-        environment: name,
-        expect_version: head.version,
-        format,
-        format_now: (head.version > 0 && head.format() != format.into())
-            .then(|| format_name(head.format).to_owned()),
-        needs: needs.into_iter().map(str::to_owned).collect(),
-        stages: policy.as_ref().map(policies::describe),
-        waits_for: state.running(&environment.to_string()),
-        reverted: state.reverted(&environment.to_string(), &digest, &history),
-        changed_by_hand,
-        digest,
-        document,
-        request_id: Uuid::new_v4().to_string(),
-        readers: Readers { regions: state.regions.clone(), sdk_keys: keys },
-        diff,
-        warnings: warnings.into_iter().map(|finding| FindingView::from(finding).text()).collect(),
-    }))
+
+    /// Each as its environment and its id.
+    fn stopping_pins(&self) -> BTreeSet<(String, String)> {
+        let of_documents = self.changes.iter().map(|it| (it.name(), &it.undoes.pins));
+        let all = of_documents.chain(self.lists.iter().map(|it| (it.environment(), &it.pins)));
+        all.flat_map(|(name, pins)| pins.iter().map(move |pin| (name.clone(), pin.id.clone()))).collect()
+    }
 }
 
-/// Overrides all that the plan reports instead of failing on it.
-fn dry_run_options(
-    state: &ClusterState,
-    policy: Option<&RolloutPolicy>,
-    overrides: &Overrides,
-) -> PublishOptions {
-    let mut options = PublishOptions::accepting(Accept::ALL);
-    options.accept.retain(|accept| *accept != Accept::UnknownEvaluator || overrides.has(*accept));
-    (options.reason, options.again, options.replace) = ("plan".to_owned(), true, true);
-    if let Some(policy) = policy.filter(|policy| state.policies.contains_key(&policy.name)) {
-        options.policy.clone_from(&policy.name);
+impl ChangedQuota {
+    /// The quotas that differ from the directory.
+    pub(super) fn between(cluster: &BTreeMap<String, Quota>, limits: Vec<(String, Quota)>) -> Vec<Self> {
+        let changed = limits.into_iter().filter_map(|(project, directory)| {
+            let now = cluster.get(&project).copied();
+            (now != Some(directory)).then_some(Self { project, now, directory })
+        });
+        changed.collect()
     }
-    options
-}
 
-pub(super) fn digest(document: &[u8]) -> String {
-    hex::encode(Sha256::digest(document))
+    pub(super) fn lacks(&self, token: &Token) -> Option<String> {
+        token.lacks(Right::ClusterAdmin, &format!("setting the limit of {}", self.project))
+    }
 }

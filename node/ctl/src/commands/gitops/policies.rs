@@ -8,35 +8,37 @@ use meridian_client::proto::admin::rollout_policy::Stage;
 use meridian_client::proto::admin::{RolloutPolicy, SetRolloutPolicyRequest, UseRolloutPolicyRequest};
 use serde::{Deserialize, Serialize};
 
-use super::cluster::{ClusterState, retry_hint};
+use super::cluster::ClusterState;
+use super::diff::unified;
 use super::directory::{Directory, POLICY_FILE};
-use crate::commands::history::unified;
+use super::token::{Right, Token};
+use super::writes;
 use crate::commands::rollout::policy::summary;
 use crate::error::{CommandError, Kind};
-use crate::output::{Exit, Output};
-use crate::view::line;
+use crate::output::Output;
+use crate::view::{View, line};
 
 /// The built-in policy without stages.
 const NOW: &str = "now";
 
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct PolicyChanges {
+pub(super) struct PolicyChanges {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) policies: Vec<ChangedPolicy>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    policy_choices: Vec<ChangedChoice>,
+    pub(super) policy_choices: Vec<ChangedChoice>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct ChangedPolicy {
-    name: String,
+    pub(super) name: String,
     now: Option<SavedPolicy>,
     directory: SavedPolicy,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
-struct ChangedChoice {
-    project: String,
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct ChangedChoice {
+    pub(super) project: String,
     environment: String,
     now: String,
     directory: String,
@@ -115,49 +117,20 @@ impl PolicyChanges {
         self.policy(state, choice.map_or(state.choice(environment), |choice| &choice.directory))
     }
 
-    /// Drops what an earlier run has applied, and returns what else has changed since the plan.
-    pub(super) fn retain_pending(&mut self, state: &ClusterState) -> Vec<String> {
-        let now = |policy: &ChangedPolicy| state.policies.get(&policy.name).map(SavedPolicy::of);
-        self.policies.retain(|policy| now(policy).as_ref() != Some(&policy.directory));
-        self.policy_choices.retain(|choice| state.choice(&choice.name()) != choice.directory);
-        let policies = self.policies.iter().filter(|policy| now(policy) != policy.now);
-        let choices = self.policy_choices.iter().filter(|choice| state.choice(&choice.name()) != choice.now);
-        let choices = choices.map(|choice| format!("{} has chosen another policy", choice.name()));
-        policies.map(|policy| format!("policy {} was changed", policy.name)).chain(choices).collect()
+    pub(super) fn new_policies(&self) -> usize {
+        self.policies.iter().filter(|policy| policy.now.is_none()).count()
     }
 
-    pub(super) async fn apply(
-        self,
-        client: &Client,
-        state: &mut ClusterState,
-        output: Output,
-    ) -> Result<(), Exit> {
-        for choice in &self.policy_choices {
-            self.must_know(state, &choice.name(), &choice.directory)?;
-        }
-        for policy in self.policies {
-            // The plan has checked the regions.
-            let request =
-                SetRolloutPolicyRequest { policy: Some(policy.wanted()), force: true, ..Default::default() };
-            for warning in client.set_rollout_policy(request).await.map_err(retry_hint)?.warnings {
-                output.note(&format!("warning: {warning}"));
-            }
-            output.show(&line(policy, |policy, _| describe(&policy.wanted())))?;
-        }
-        for choice in self.policy_choices {
-            state.create_environment(client, &choice.project, &choice.environment).await?;
-            let request = UseRolloutPolicyRequest {
-                project: choice.project.clone(),
-                environment: choice.environment.clone(),
-                policy: choice.directory.clone(),
-                request_id: String::new(),
-            };
-            client.use_rollout_policy(request).await.map_err(retry_hint)?;
-            output.show(&line(choice, |choice, _| {
-                format!("{} uses policy {}", choice.name(), choice.directory)
-            }))?;
-        }
-        Ok(())
+    /// Drops what an earlier run has applied.
+    pub(super) fn retain_pending(&mut self, state: &ClusterState) {
+        self.policies.retain(|policy| policy.in_cluster(state).as_ref() != Some(&policy.directory));
+        self.policy_choices.retain(|choice| state.choice(&choice.name()) != choice.directory);
+    }
+
+    pub(super) fn must_know_choices(&self, state: &ClusterState) -> Result<(), CommandError> {
+        self.policy_choices
+            .iter()
+            .try_for_each(|choice| self.must_know(state, &choice.name(), &choice.directory))
     }
 
     pub(super) fn text(&self, to: &mut dyn Write) -> io::Result<()> {
@@ -200,8 +173,27 @@ fn regions(policy: &RolloutPolicy) -> BTreeSet<&String> {
 }
 
 impl ChangedChoice {
-    fn name(&self) -> String {
+    pub(super) fn name(&self) -> String {
         format!("{}/{}", self.project, self.environment)
+    }
+
+    pub(super) fn lacks(&self, token: &Token) -> Option<String> {
+        token.lacks(Right::Admin, &format!("choosing the policy of {}", self.name()))
+    }
+
+    pub(super) fn is_outdated(&self, state: &ClusterState) -> bool {
+        state.choice(&self.name()) != self.now
+    }
+
+    pub(super) async fn apply(&self, client: &Client) -> Result<impl View, CommandError> {
+        let request = UseRolloutPolicyRequest {
+            project: self.project.clone(),
+            environment: self.environment.clone(),
+            policy: self.directory.clone(),
+            request_id: String::new(),
+        };
+        client.use_rollout_policy(request).await.map_err(writes::failed)?;
+        Ok(line(self, |choice, _| format!("{} uses policy {}", choice.name(), choice.directory)))
     }
 }
 
@@ -216,6 +208,24 @@ impl SavedPolicy {
 }
 
 impl ChangedPolicy {
+    pub(super) fn is_outdated(&self, state: &ClusterState) -> bool {
+        self.in_cluster(state) != self.now
+    }
+
+    pub(super) async fn apply(&self, client: &Client, output: Output) -> Result<impl View, CommandError> {
+        // The plan has checked the regions.
+        let request =
+            SetRolloutPolicyRequest { policy: Some(self.wanted()), force: true, ..Default::default() };
+        for warning in client.set_rollout_policy(request).await.map_err(writes::failed)?.warnings {
+            output.note(&format!("warning: {warning}"));
+        }
+        Ok(line(self, |policy, _| describe(&policy.wanted())))
+    }
+
+    fn in_cluster(&self, state: &ClusterState) -> Option<SavedPolicy> {
+        state.policies.get(&self.name).map(SavedPolicy::of)
+    }
+
     fn wanted(&self) -> RolloutPolicy {
         let SavedPolicy { stages, bake_ms, confirm, guards, switches_now, limits } = self.directory.clone();
         let stages = stages.into_iter().map(|regions| Stage { regions }).collect();

@@ -1,0 +1,70 @@
+//! Tells the cluster that files equal what it has. That makes no release, but it makes the files the source of an
+//! environment, and ends the pins of changes that were copied into them.
+
+use meridian_client::proto::admin_v2::write_request::What;
+use meridian_client::proto::admin_v2::{ListChange, PinEffect, WriteRequest};
+use meridian_client::{Client, Error};
+use serde::{Deserialize, Serialize};
+
+use super::writes;
+use crate::commands::history;
+use crate::commands::pins::view::Pin;
+use crate::error::CommandError;
+use crate::format::DocumentFormat;
+use crate::names::EnvironmentName;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Agreement {
+    pub(super) project: String,
+    pub(super) environment: String,
+    #[serde(flatten)]
+    pub(super) on: Subject,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(untagged)]
+pub(super) enum Subject {
+    /// The file has the bytes of this release, so a saved plan need not repeat them.
+    Document { version: u64 },
+    /// The checksum is text, because JSON tools round large numbers.
+    List { list: String, checksum: String },
+}
+
+impl Subject {
+    /// Returns the pins that have ended. A refusal means that the environment has changed since the plan, and then
+    /// its pins rightly stay.
+    pub(super) async fn send(&self, client: &Client, at: &EnvironmentName) -> Result<Vec<Pin>, CommandError> {
+        let Some(request) = self.request(client, at).await? else { return Ok(Vec::new()) };
+        let pins = match client.write(request).await {
+            Ok(response) => response.pins,
+            Err(Error::Refused { .. }) => Vec::new(),
+            Err(error) => return Err(writes::failed(error)),
+        };
+        let adopted = pins.into_iter().filter(|met| met.effect() == PinEffect::Adopted);
+        Ok(adopted.filter_map(|met| met.pin).map(Pin::from).collect())
+    }
+
+    async fn request(
+        &self,
+        client: &Client,
+        at: &EnvironmentName,
+    ) -> Result<Option<WriteRequest>, CommandError> {
+        let mut options = writes::from_source();
+        let what = match self {
+            Self::Document { version } => {
+                let stored = history::release(client, at, *version).await?;
+                let Some(format) = DocumentFormat::from_proto(stored.release.format) else { return Ok(None) };
+                options.expect_version = Some(*version);
+                writes::document(format, stored.document)
+            }
+            Self::List { list, checksum } => {
+                let Ok(checksum) = checksum.parse() else { return Ok(None) };
+                let mut change = ListChange::default();
+                change.name.clone_from(list);
+                change.expect_checksum = Some(checksum);
+                What::List(change)
+            }
+        };
+        Ok(Some(writes::request(at.project.as_str(), at.environment.as_str(), what, options)))
+    }
+}

@@ -1,0 +1,192 @@
+//! Finds all that stands against the changes of an environment before the first is made, because the cluster would
+//! refuse only midway. It looks at the cluster again, because that changes while a saved plan awaits its approval.
+
+use meridian_client::Accept;
+
+use super::apply::Applier;
+use super::id_lists::{self, PlannedList};
+use super::overrides::Overrides;
+use super::pins::Stop;
+use super::release::{self, PlannedRelease};
+use super::token::Right;
+use super::undone::{Cause, Problem};
+use super::work::Work;
+use super::writes;
+use crate::error::{CommandError, Kind};
+use crate::names::EnvironmentName;
+use crate::text::shell_word;
+
+/// For one error. A take-back may pin 500 objects.
+const MAX_NAMED: usize = 20;
+
+/// Also drops the lists that an earlier run has applied.
+pub(super) async fn problems(applier: &Applier<'_>, work: &mut Work) -> Result<Vec<Problem>, CommandError> {
+    let Applier { run, state, overrides, .. } = applier;
+    let name = work.at.to_string();
+    let mut problems = Vec::new();
+    if work.choice.as_ref().is_some_and(|choice| choice.is_outdated(state)) {
+        problems.push(outdated(format!("{name} has chosen another policy")));
+    }
+    if let Some(release) = &mut work.release {
+        problems.extend(of_release(applier, &work.at, release).await?);
+    }
+    let mut place = 0;
+    while let Some(list) = work.lists.get_mut(place) {
+        let now = id_lists::checksum(run.client, list.name()).await?;
+        if now.is_some_and(|now| now.to_string() == list.difference.checksum) {
+            work.lists.remove(place);
+            continue;
+        }
+        if now.unwrap_or(0).to_string() == list.difference.expect_checksum {
+            list.find_pins(run.client, state).await?;
+            problems.extend(of_list(list, overrides));
+        } else {
+            problems.push(outdated(format!("{} has changed since the plan", list.name())));
+        }
+        place += 1;
+    }
+    if work.has_changes() {
+        let lacks = state.lacks_to_create(&run.token, &name);
+        let lacks = lacks.or_else(|| work.choice.as_ref()?.lacks(&run.token));
+        problems.extend(
+            lacks.or_else(|| run.token.lacks(Right::Publisher, &format!("changing {name}"))).map(not_allowed),
+        );
+    }
+    Ok(problems)
+}
+
+pub(super) fn outdated(message: String) -> Problem {
+    let hint = "the plan is out of date: look at it with `meridian drift`, then plan again";
+    problem(Cause::Outdated, Kind::VersionConflict, "", message, hint)
+}
+
+pub(super) fn not_allowed(message: String) -> Problem {
+    problem(
+        Cause::NotAllowed,
+        Kind::NotAllowed,
+        "",
+        message,
+        "apply it with such a token; `meridian whoami` shows the role",
+    )
+}
+
+async fn of_release(
+    Applier { run, state, overrides, .. }: &Applier<'_>,
+    at: &EnvironmentName,
+    release: &mut PlannedRelease,
+) -> Result<Vec<Problem>, CommandError> {
+    let name = at.to_string();
+    let mut problems = Vec::new();
+    let version = state.head(&name).version;
+    let is_as_planned = version == release.expect_version;
+    if !is_as_planned {
+        problems.push(outdated(format!(
+            "{name} is at version {version}, no longer at {}",
+            release.expect_version
+        )));
+    }
+    if let Some(rollout) = state.running(&name) {
+        let message = format!("{name} has a running rollout of {rollout}");
+        let hint = "`meridian apply --wait` waits for it, and `meridian rollout abort` takes it back";
+        problems.push(problem(
+            Cause::RolloutRunning,
+            Kind::VersionConflict,
+            "rollout-running",
+            message,
+            hint,
+        ));
+    }
+    // A kill switch that changes nothing makes a pin without a version, and an older plan has no pins.
+    if run.is_saved && is_as_planned && state.has_pins(&name) {
+        let candidate = release.candidate(at);
+        let dry_run = release::dry_run(run.client, state, &candidate, None, overrides).await;
+        for stop in dry_run.map_err(|error| writes::failed(error).about(&name))?.stops {
+            if !release.undoes.pins.iter().any(|it| it.id == stop.id && it.taken_back == stop.taken_back) {
+                release.undoes.pins.push(stop);
+            }
+        }
+    }
+    // The document may have been reverted since the plan.
+    if run.is_saved && !is_as_planned && release.undoes.reverted.is_none() {
+        release.undoes.reverted = state.reverted(&name, &release.digest, &[]);
+    }
+    problems.extend(taken_back(&name, release, overrides));
+    let unpinned = release.undoes.unpinned().filter(|object| !overrides.is_over(&object.id));
+    let unpinned = unpinned.map(|object| Undoing { id: &object.id, text: object.to_string() });
+    let pins = release.undoes.pins.iter().filter(|pin| !pin.taken_back);
+    problems.extend(pinned(&name, unlifted(pins, overrides).chain(unpinned).collect()));
+    problems.extend(unaccepted(&name, release, overrides));
+    Ok(problems)
+}
+
+fn of_list(list: &PlannedList, overrides: &Overrides) -> Vec<Problem> {
+    let mut problems =
+        Vec::from_iter(pinned(&list.environment(), unlifted(list.pins.iter(), overrides).collect()));
+    if list.summary().removes_most() && !overrides.accepts_removal() {
+        let message = format!("most of a list would be removed: {}", list.summary());
+        let hint = "`--accept removed` accepts it";
+        problems.push(problem(Cause::Unaccepted, Kind::DocumentRefused, "mass-removal", message, hint));
+    }
+    problems
+}
+
+/// An emergency change that a file would undo.
+struct Undoing<'a> {
+    id: &'a str,
+    text: String,
+}
+
+fn unlifted<'a>(
+    pins: impl Iterator<Item = &'a Stop>,
+    overrides: &Overrides,
+) -> impl Iterator<Item = Undoing<'a>> {
+    pins.filter(|pin| !overrides.lifts(pin)).map(|pin| Undoing { id: &pin.id, text: pin.text.clone() })
+}
+
+fn taken_back(name: &str, release: &PlannedRelease, overrides: &Overrides) -> Option<Problem> {
+    let undone = Vec::from_iter(unlifted(release.undoes.pins.iter().filter(|pin| pin.taken_back), overrides));
+    let message = match release.undoes.unpinned_revert() {
+        Some(why) if !overrides.again => format!("the document for {name} was {why}"),
+        _ if undone.is_empty() => return None,
+        _ => format!("the file for {name} has what was taken back: {}", texts(&undone)),
+    };
+    let hint = "change the file, or publish it once more with `--again`";
+    Some(problem(Cause::TakenBack, Kind::DocumentRefused, "reverted-before", message, hint))
+}
+
+fn pinned(name: &str, undone: Vec<Undoing<'_>>) -> Option<Problem> {
+    if undone.is_empty() {
+        return None;
+    }
+    let flags = undone.iter().take(MAX_NAMED).map(|it| format!("--over {}", shell_word(it.id)));
+    let hint =
+        format!("make the same change in the file, or undo it with `{}`", Vec::from_iter(flags).join(" "));
+    let message = format!("a file for {name} would undo a change: {}", texts(&undone));
+    Some(problem(Cause::Pinned, Kind::VersionConflict, "object-conflict", message, &hint))
+}
+
+fn texts(undone: &[Undoing<'_>]) -> String {
+    let named = Vec::from_iter(undone.iter().take(MAX_NAMED).map(|it| it.text.as_str())).join("; ");
+    match undone.len().saturating_sub(MAX_NAMED) {
+        0 => named,
+        more => format!("{named}; and {more} more, which `meridian plan --full` lists"),
+    }
+}
+
+fn unaccepted(name: &str, release: &mut PlannedRelease, overrides: &Overrides) -> Option<Problem> {
+    // Plans from older versions have only `format_now`.
+    if release.format_now.is_some() && release.needs.is_empty() {
+        release.needs.push(Accept::Format.as_str().to_owned());
+    }
+    let message = format!("{name} needs `{}`", overrides.missing(&release.needs)?);
+    if release.format_now.is_some() && !overrides.has(Accept::Format) {
+        let hint = "the ending of a file is its format, as in production.statsig.json";
+        return Some(problem(Cause::Format, Kind::Failed, "format-change", message, hint));
+    }
+    let hint = "`meridian plan` shows why";
+    Some(problem(Cause::Unaccepted, Kind::DocumentRefused, "unaccepted-change", message, hint))
+}
+
+fn problem(cause: Cause, kind: Kind, reason: &str, message: String, hint: &str) -> Problem {
+    Problem { cause, error: CommandError::new(kind, message).reason(reason).hint(hint) }
+}

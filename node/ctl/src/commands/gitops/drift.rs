@@ -1,0 +1,223 @@
+//! `meridian drift`: what was changed outside the directory.
+
+use std::collections::BTreeSet;
+use std::io::{self, Write};
+
+use meridian_client::proto::config::{self, Format};
+use meridian_client::{Client, Error};
+use serde::Serialize;
+
+use super::Configs;
+use super::by_hand::MAX_HISTORY;
+use super::cluster::ClusterState;
+use super::directory::{ConfigFile, LeftOut};
+use super::id_lists::{self, Compared};
+use super::overrides::Overrides;
+use super::pins::{OtherPin, Stop};
+use super::plan::ChangedQuota;
+use super::policies::PolicyChanges;
+use super::release::{self, Candidate, DryRun, Undoes, digest};
+use crate::commands::history::{self, Release};
+use crate::commands::id_lists::difference::Summary;
+use crate::error::CommandError;
+use crate::format::DocumentFormat;
+use crate::names::EnvironmentName;
+use crate::output::{Exit, Output};
+use crate::text::clean;
+use crate::view::View;
+use crate::{exit, input};
+
+pub(crate) async fn drift(client: &Client, args: Configs, output: Output) -> Result<(), Exit> {
+    let (_, directory) = super::read(client, &args.directory).await?;
+    let state = ClusterState::of(client).await?;
+    let (rollouts, unchanged) = PolicyChanges::of(client, &state, &directory).await?;
+    let mut drift = Drift { rollouts, unchanged, ..Drift::default() };
+    let mut stopping = BTreeSet::new();
+    for file in &directory.configs {
+        let Some(drifted) = Drifted::of(client, &state, file).await? else { continue };
+        stopping.extend(drifted.undoes.pins.iter().map(|pin| (file.environment.to_string(), pin.id.clone())));
+        drift.environments.push(drifted);
+    }
+    for file in &directory.lists {
+        let Compared::Different(list) = id_lists::compare(client, &state, file).await? else { continue };
+        stopping.extend(list.pins.iter().map(|pin| (file.environment(), pin.id.clone())));
+        drift.lists.push(DriftedList { summary: list.difference.summary, pins: list.pins });
+    }
+    drift.other_pins = state.other_pins(client, &directory.environments(), &stopping).await?;
+    drift.unchanged += directory.configs.len() + directory.lists.len() + directory.limits.len();
+    drift.limits = ChangedQuota::between(&state.limits, directory.limits);
+    drift.unchanged -= drift.environments.len() + drift.lists.len() + drift.limits.len();
+    drift.left_out = directory.left_out;
+    output.show(&drift)?;
+    if drift.count() == 0 { Ok(()) } else { Err(Exit::Code(exit::DIFFERENT)) }
+}
+
+#[derive(Default, Serialize)]
+struct Drift {
+    environments: Vec<Drifted>,
+    lists: Vec<DriftedList>,
+    limits: Vec<ChangedQuota>,
+    #[serde(flatten)]
+    rollouts: PolicyChanges,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    other_pins: Vec<OtherPin>,
+    #[serde(flatten)]
+    left_out: LeftOut,
+    unchanged: usize,
+}
+
+#[derive(Serialize)]
+struct Drifted {
+    project: String,
+    environment: String,
+    /// The newest version that matches the directory, if any.
+    directory_version: Option<u64>,
+    /// The later releases, newest first.
+    since: Vec<Release>,
+    #[serde(flatten)]
+    undoes: Undoes,
+}
+
+#[derive(Serialize)]
+struct DriftedList {
+    #[serde(flatten)]
+    summary: Summary,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pins: Vec<Stop>,
+}
+
+impl Drift {
+    fn count(&self) -> usize {
+        self.environments.len() + self.lists.len() + self.limits.len() + self.rollouts.count()
+    }
+}
+
+impl Drifted {
+    /// `None` if the file has the newest document.
+    async fn of(
+        client: &Client,
+        state: &ClusterState,
+        file: &ConfigFile,
+    ) -> Result<Option<Self>, CommandError> {
+        let ConfigFile { environment: at, format, path } = file;
+        let path = path.to_string_lossy();
+        let candidate =
+            Candidate { at, format: *format, document: input::document(&path, *format)?, path: &path };
+        let name = at.to_string();
+        let digest = digest(&candidate.document);
+        let head = state.head(&name);
+        if head.digest == digest && head.format() == Format::from(*format) {
+            return Ok(None);
+        }
+        let history = match history::releases(client, at, MAX_HISTORY).await {
+            Err(Error::NotFound { .. }) => Vec::new(),
+            history => history?,
+        };
+        let mut dry_run = DryRun::default();
+        if state.has_source(&name) || state.has_pins(&name) {
+            match release::dry_run(client, state, &candidate, None, &Overrides::default()).await {
+                Ok(answer) => dry_run = answer,
+                // An invalid file differs too. `plan` reports its faults.
+                Err(Error::Refused { .. }) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        let mut undoes = Undoes::of(client, state, &candidate, &history, &dry_run).await?;
+        undoes.changed_by_hand.take_if(|objects| objects.is_empty());
+        Ok(Some(Self { undoes, ..Self::new(at, &digest, *format, history) }))
+    }
+
+    /// Finds the directory's document in a history that is sorted newest first.
+    fn new(
+        named: &EnvironmentName,
+        digest: &str,
+        format: DocumentFormat,
+        history: Vec<config::Release>,
+    ) -> Self {
+        let place = history
+            .iter()
+            .position(|release| release.digest == digest && release.format() == Format::from(format));
+        let directory_version = place.map(|place| history[place].version);
+        let since = history.into_iter().take(place.unwrap_or(0)).map(Release::from).collect();
+        let (project, environment) = named.parts();
+        Self { project, environment, directory_version, since, undoes: Undoes::default() }
+    }
+}
+
+impl View for Drift {
+    fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+        self.left_out.lines().iter().try_for_each(|line| writeln!(to, "{line}"))?;
+        for Drifted { project, environment, directory_version, since, undoes } in &self.environments {
+            match directory_version {
+                None => writeln!(to, "{project}/{environment}: what the directory has was never published")?,
+                Some(version) => {
+                    writeln!(to, "{project}/{environment}: the directory has version {version}; since then")?;
+                }
+            }
+            since.iter().try_for_each(|release| writeln!(to, "  {}", release.line(now_ms)))?;
+            if let Some(why) = undoes.unpinned_revert() {
+                writeln!(to, "  the directory's document was {}", clean(why))?;
+            }
+            undoes.pins.iter().try_for_each(|pin| writeln!(to, "  {}", pin.line(now_ms)))?;
+            undoes.unpinned().try_for_each(|object| writeln!(to, "  {object}"))?;
+        }
+        for limit in &self.limits {
+            writeln!(to, "{}", limit.text())?;
+        }
+        for DriftedList { summary, pins } in &self.lists {
+            writeln!(to, "{summary}")?;
+            pins.iter().try_for_each(|pin| writeln!(to, "  {}", pin.line(now_ms)))?;
+        }
+        self.rollouts.text(to)?;
+        OtherPin::write_all(&self.other_pins, to)?;
+        writeln!(to, "{} changed, {} as they should be", self.count(), self.unchanged)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use meridian_client::proto::admin::Quota;
+
+    use super::*;
+    use crate::view::golden::{NOW_MS, check};
+
+    fn quota(requests_per_second: u32) -> Quota {
+        Quota { requests_per_second: requests_per_second.into(), burst: 9 }
+    }
+
+    #[test]
+    fn drift_lists_later_releases() {
+        let release = |version, digest: &str| config::Release {
+            version,
+            digest: digest.into(),
+            format: config::Format::Json.into(),
+            size_bytes: 2,
+            author: "ann".into(),
+            message: "by hand".into(),
+            time_ms: NOW_MS - 5_000,
+            rollback_of: 0,
+        };
+        let history = || vec![release(3, "cc"), release(2, "bb"), release(1, "aa"), release(0, "bb")];
+        let drifted =
+            |name: &str, digest, format| Drifted::new(&name.parse().unwrap(), digest, format, history());
+        let drift = Drift {
+            environments: vec![
+                drifted("shop/live", "bb", DocumentFormat::Json),
+                drifted("shop/test", "cc", DocumentFormat::Flagd),
+            ],
+            limits: vec![ChangedQuota { project: "shop".into(), now: Some(quota(6)), directory: quota(5) }],
+            unchanged: 1,
+            ..Drift::default()
+        };
+        check(
+            &drift,
+            "shop/live: the directory has version 2; since then\n  \
+               version 3 (json, 2 B, cc), published 5s ago by ann: by hand\n\
+             shop/test: what the directory has was never published\n\
+             limit of shop: 5 requests a second, 9 at once, on each node; now 6 requests a second, 9 at once, on each node\n\
+             3 changed, 1 as they should be\n",
+            r#"{"environments":[{"project":"shop","environment":"live","directory_version":2,"since":[{"version":3,"digest":"cc","format":"json","size_bytes":2,"author":"ann","message":"by hand","time_ms":1727999995000,"rollback_of":0}]},{"project":"shop","environment":"test","directory_version":null,"since":[]}],"lists":[],"limits":[{"project":"shop","now":{"requests_per_second":6.0,"burst":9},"directory":{"requests_per_second":5.0,"burst":9}}],"unchanged":1}"#,
+        );
+    }
+}

@@ -1,0 +1,69 @@
+//! The pins that stop a file, and the other pins of its environment.
+
+use std::io::{self, Write};
+
+use meridian_client::proto::admin_v2::{self, Cause, PinEffect, WriteResponse};
+use serde::{Deserialize, Serialize};
+
+use crate::commands::pins::view::Pin;
+use crate::text::{age, clean};
+
+/// A pin whose change a file would undo.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Stop {
+    pub(super) id: String,
+    /// The pin is of a rollback, an abort or a revert, so `--again` lifts it too.
+    pub(super) taken_back: bool,
+    pub(super) version: u64,
+    pub(super) by: String,
+    pub(super) reason: String,
+    time_ms: u64,
+    pub(super) text: String,
+}
+
+/// A pin that stops nothing in the directory.
+#[derive(Debug, Serialize)]
+pub(super) struct OtherPin {
+    pub(super) project: String,
+    pub(super) environment: String,
+    #[serde(flatten)]
+    pub(super) pin: Pin,
+}
+
+impl Stop {
+    /// The pins that stop a dry run.
+    pub(super) fn all_of(response: &WriteResponse) -> Vec<Self> {
+        let stopping = response.pins.iter().filter(|met| met.effect() == PinEffect::Stops);
+        stopping.filter_map(|met| met.pin.clone()).map(Self::from).collect()
+    }
+
+    pub(super) fn line(&self, now_ms: u64) -> String {
+        format!("pinned {}: {}", age(now_ms, self.time_ms), clean(&self.text))
+    }
+}
+
+impl From<admin_v2::Pin> for Stop {
+    fn from(pin: admin_v2::Pin) -> Self {
+        let taken_back = pin.cause() == Cause::TakenBack;
+        let admin_v2::Pin { id, version, by, reason, time_ms, text, .. } = pin;
+        Self { id, taken_back, version, by, reason, time_ms, text }
+    }
+}
+
+impl OtherPin {
+    /// One line for each environment.
+    pub(super) fn write_all(pins: &[Self], to: &mut dyn Write) -> io::Result<()> {
+        /// `pin list` has the rest.
+        const MAX_NAMED: usize = 5;
+        for pins in pins.chunk_by(|a, b| (&a.project, &a.environment) == (&b.project, &b.environment)) {
+            let name = format!("{}/{}", pins[0].project, pins[0].environment);
+            let named = pins.iter().take(MAX_NAMED).map(|it| format!("{} ({})", it.pin.id, it.pin.summary));
+            write!(to, "{name} has pins that stop no file: {}", clean(&Vec::from_iter(named).join(", ")))?;
+            match pins.len().saturating_sub(MAX_NAMED) {
+                0 => writeln!(to)?,
+                more => writeln!(to, " and {more} more: see `meridian pin list {name}`")?,
+            }
+        }
+        Ok(())
+    }
+}

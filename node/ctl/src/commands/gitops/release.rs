@@ -1,0 +1,314 @@
+//! Plans the release of one document, by reads and dry runs alone.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use meridian_client::proto::admin::{ListKeysRequest, RolloutPolicy};
+use meridian_client::proto::admin_v2::options::Pace;
+use meridian_client::proto::admin_v2::{Cause, Effect, Mode, PinEffect, WhenBusy, WriteResponse};
+use meridian_client::proto::config::Release;
+use meridian_client::{Accept, Client, Error};
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+use uuid::Uuid;
+
+use super::by_hand::{self, ChangedByHand, MAX_HISTORY};
+use super::cluster::ClusterState;
+use super::diff::unified;
+use super::overrides::Overrides;
+use super::pins::Stop;
+use super::{policies, writes};
+use crate::commands::history;
+use crate::error::{CommandError, FindingView, Kind};
+use crate::format::{DocumentFormat, format_name};
+use crate::names::EnvironmentName;
+
+/// An environment that differs from the directory.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct PlannedRelease {
+    pub(super) project: String,
+    pub(super) environment: String,
+    /// The newest version at planning time, or 0. The release is published only on top of it.
+    pub(super) expect_version: u64,
+    #[serde(with = "crate::format")]
+    pub(super) format: DocumentFormat,
+    /// The current format, if it changes.
+    pub(super) format_now: Option<String>,
+    /// The values of `--accept` that this change needs. Plans from older versions lack this field.
+    #[serde(default)]
+    pub(super) needs: Vec<String>,
+    /// The policy that the release follows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) stages: Option<String>,
+    /// The rollout that has to end first.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) waits_for: Option<String>,
+    /// The running rollout of an earlier `apply`, if the document has none of its changes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) aborts: Option<PlannedAbort>,
+    #[serde(flatten)]
+    pub(super) undoes: Undoes,
+    /// SHA-256 of the document.
+    pub(super) digest: String,
+    pub(super) document: String,
+    /// Makes a repeated `apply` publish only once.
+    pub(super) request_id: String,
+    pub(super) readers: Readers,
+    /// Unified; empty where only the layout or the order of keys differ, or nothing but the format.
+    pub(super) diff: String,
+    pub(super) warnings: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct PlannedAbort {
+    pub(super) version: u64,
+    /// The abort brings this document back, so no release follows.
+    pub(super) suffices: bool,
+}
+
+/// The emergency changes that a document would undo. The first two fields include the pins, because an older
+/// `apply` reads only those.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Undoes {
+    /// Why this document, or a part of it, was taken away before.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) reverted: Option<String>,
+    /// Absent if no object was changed by hand since the last `apply`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) changed_by_hand: Option<Vec<ChangedByHand>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) pins: Vec<Stop>,
+}
+
+/// The reach of a release.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Readers {
+    pub(super) regions: Vec<String>,
+    pub(super) sdk_keys: usize,
+}
+
+/// The document of a file.
+pub(super) struct Candidate<'a> {
+    pub(super) at: &'a EnvironmentName,
+    pub(super) format: DocumentFormat,
+    pub(super) document: Bytes,
+    pub(super) path: &'a str,
+}
+
+/// The cluster's answer about a candidate.
+#[derive(Default)]
+pub(super) struct DryRun {
+    response: WriteResponse,
+    pub(super) stops: Vec<Stop>,
+    /// The log refuses these very bytes without `--again`.
+    is_reverted: bool,
+}
+
+impl PlannedRelease {
+    pub(super) fn name(&self) -> String {
+        format!("{}/{}", self.project, self.environment)
+    }
+
+    pub(super) fn candidate<'a>(&self, at: &'a EnvironmentName) -> Candidate<'a> {
+        Candidate { at, format: self.format, document: self.document.clone().into(), path: "the file" }
+    }
+}
+
+impl Undoes {
+    /// The changes by hand that only the history tells of.
+    pub(super) fn unpinned(&self) -> impl Iterator<Item = &ChangedByHand> {
+        let is_pinned = |id: &str| self.pins.iter().any(|pin| pin.id == id && !pin.taken_back);
+        self.changed_by_hand.iter().flatten().filter(move |object| !is_pinned(&object.id))
+    }
+
+    /// Why the document was taken away, unless a pin says that.
+    pub(super) fn unpinned_revert(&self) -> Option<&String> {
+        self.reverted.as_ref().filter(|_| !self.pins.iter().any(|pin| pin.taken_back))
+    }
+
+    /// `history` begins with the newest release. Without a source, the cluster may have older changes that no pin
+    /// protects, so the history is searched too.
+    pub(super) async fn of(
+        client: &Client,
+        state: &ClusterState,
+        candidate: &Candidate<'_>,
+        history: &[Release],
+        dry_run: &DryRun,
+    ) -> Result<Self, CommandError> {
+        let Candidate { at, format, document, .. } = candidate;
+        let name = at.to_string();
+        let digest = digest(document);
+        let mut undoes = Self { pins: dry_run.stops.clone(), ..Self::default() };
+        if state.has_source(&name) {
+            undoes.reverted = state.superseded(&name, &digest);
+            undoes.changed_by_hand = by_hand::has_any(history).then(Vec::new);
+        } else {
+            undoes.reverted = state.reverted(&name, &digest, history);
+            undoes.changed_by_hand =
+                by_hand::undone_by(client, at, history, (*format).into(), document).await?;
+        }
+        if dry_run.is_reverted && undoes.reverted.is_none() {
+            undoes.reverted = state.reverted(&name, &digest, &[]).or(Some("reverted".to_owned()));
+        }
+        for pin in &dry_run.stops {
+            if pin.taken_back {
+                undoes.reverted.get_or_insert_with(|| format!("taken back in part: {}", pin.text));
+                continue;
+            }
+            let objects = undoes.changed_by_hand.get_or_insert_default();
+            if objects.iter().all(|object| object.id != pin.id) {
+                objects.push(ChangedByHand::pinned(pin, history));
+            }
+        }
+        Ok(undoes)
+    }
+}
+
+/// `None` if the write would make no version. `policy` is that of the environment after the plan.
+pub(super) async fn plan(
+    client: &Client,
+    state: &ClusterState,
+    candidate: Candidate<'_>,
+    policy: Option<RolloutPolicy>,
+    overrides: &Overrides,
+) -> Result<Option<PlannedRelease>, CommandError> {
+    let Candidate { at, format, path, .. } = candidate;
+    let about = |error: Error| writes::failed(error).about(path);
+    let name = at.to_string();
+    let (project, environment) = at.parts();
+    let head = state.head(&name);
+    let policy = policy.filter(|_| head.version > 0);
+    let dry_run = dry_run(client, state, &candidate, policy.as_ref(), overrides).await.map_err(about)?;
+    let response = &dry_run.response;
+    let aborts = (response.reverts_rollout > 0)
+        .then_some(PlannedAbort { version: response.reverts_rollout, suffices: response.abort_suffices });
+    if response.effect() == Effect::Unchanged && aborts.is_none() {
+        return Ok(None);
+    }
+    let needs = response.warnings.iter().filter_map(|finding| Accept::of_rule(&finding.rule));
+    let needs: BTreeSet<_> =
+        needs.filter(|accept| policy.is_some() || !accept.is_policy_check()).map(Accept::as_str).collect();
+    let mut sdk_keys = 0;
+    if state.environments.contains_key(&name) {
+        let message = ListKeysRequest { project: project.clone(), environment: environment.clone() };
+        sdk_keys = client.keys(message).await.map_err(about)?.len();
+    }
+    let mut before = Bytes::new();
+    let mut history = Vec::new();
+    if head.version > 0 {
+        before = history::release(client, at, head.version).await.map_err(about)?.document;
+        history = history::releases(client, at, MAX_HISTORY).await.map_err(about)?;
+        // A lagging node may lack a kill switch.
+        if history.first().map(|newest| newest.version) != Some(head.version) {
+            let message = format!("{at} changed while the plan was made");
+            return Err(CommandError::new(Kind::VersionConflict, message).hint("repeat the command"));
+        }
+    }
+    let is_abort_alone = aborts.is_some_and(|abort| abort.suffices);
+    let undoes = match is_abort_alone {
+        true => Undoes::default(),
+        false => Undoes::of(client, state, &candidate, &history, &dry_run).await?,
+    };
+    // The plan shows these pins itself.
+    let warnings = response.warnings.iter().filter(|it| !dry_run.is_reverted || it.rule != "pin/ended");
+    let shown = format!("{at} version {}", head.version);
+    Ok(Some(PlannedRelease {
+        project,
+        environment,
+        expect_version: head.version,
+        format,
+        format_now: (head.version > 0 && head.format() != format.into())
+            .then(|| format_name(head.format).to_owned()),
+        needs: needs.into_iter().map(str::to_owned).collect(),
+        stages: policy.as_ref().filter(|_| !is_abort_alone).map(policies::describe),
+        waits_for: state.running(&name).filter(|_| aborts.is_none()),
+        aborts,
+        undoes,
+        digest: digest(&candidate.document),
+        diff: unified((&shown, &before), (path, &candidate.document)),
+        document: String::from_utf8(candidate.document.into())
+            .map_err(|_| CommandError::local("is not UTF-8, which JSON has to be").about(path))?,
+        request_id: Uuid::new_v4().to_string(),
+        readers: Readers { regions: state.regions.clone(), sdk_keys },
+        warnings: warnings.map(|finding| FindingView::from(finding.clone()).text()).collect(),
+    }))
+}
+
+/// Overrides all that a plan reports instead of failing on it.
+pub(super) async fn dry_run(
+    client: &Client,
+    state: &ClusterState,
+    candidate: &Candidate<'_>,
+    policy: Option<&RolloutPolicy>,
+    overrides: &Overrides,
+) -> Result<DryRun, Error> {
+    let name = candidate.at.to_string();
+    let (project, environment) = candidate.at.parts();
+    let mut options = writes::from_source();
+    options.set_mode(Mode::Plan);
+    options.expect_version = Some(state.head(&name).version);
+    options.reason = "plan".to_owned();
+    let accepted = Accept::ALL.iter().filter(|it| **it != Accept::UnknownEvaluator || overrides.has(**it));
+    options.accept = accepted.map(|accept| accept.as_str().to_owned()).collect();
+    let known = policy.filter(|policy| state.policies.contains_key(&policy.name));
+    options.pace = known.map(|policy| Pace::Policy(policy.name.clone()));
+    // Each option is added only after its refusal, because it hides what the plan has to report.
+    let response = loop {
+        let what = writes::document(candidate.format, candidate.document.clone());
+        match client.write(writes::request(&project, &environment, what, options.clone())).await {
+            Ok(response) => break response,
+            Err(error) if writes::is_refused_as(&error, &["reverted-before"]) && !options.again => {
+                options.again = true;
+            }
+            Err(error)
+                if writes::is_refused_as(&error, &["rollout-running"])
+                    && options.when_busy() != WhenBusy::Replace =>
+            {
+                options.set_when_busy(WhenBusy::Replace);
+            }
+            // Nodes validate first, so the document is valid. `apply` creates the environment.
+            Err(Error::NotFound { .. }) if !state.environments.contains_key(&name) => {
+                return Ok(DryRun::default());
+            }
+            Err(error) => return Err(error),
+        }
+    };
+    let mut stops = Stop::all_of(&response);
+    if options.again {
+        let undone = response.pins.iter().filter(|met| met.effect() == PinEffect::Undone);
+        let taken_back =
+            undone.filter_map(|met| met.pin.clone()).filter(|pin| pin.cause() == Cause::TakenBack);
+        stops.extend(taken_back.map(Stop::from));
+    }
+    Ok(DryRun { response, stops, is_reverted: options.again })
+}
+
+pub(super) fn digest(document: &[u8]) -> String {
+    hex::encode(Sha256::digest(document))
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+
+    pub(crate) fn release(environment: &str, expect_version: u64) -> PlannedRelease {
+        PlannedRelease {
+            project: "shop".into(),
+            environment: environment.into(),
+            expect_version,
+            format: DocumentFormat::Json,
+            format_now: None,
+            needs: Vec::new(),
+            stages: None,
+            waits_for: None,
+            aborts: None,
+            undoes: Undoes::default(),
+            digest: "9f86".into(),
+            document: "[ ]".into(),
+            request_id: "r".into(),
+            readers: Readers { regions: vec!["a".into(), "b".into()], sdk_keys: 1 },
+            diff: String::new(),
+            warnings: vec!["warning: $: odd".into()],
+        }
+    }
+}

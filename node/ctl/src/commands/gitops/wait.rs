@@ -1,0 +1,340 @@
+//! `apply --wait`: applies each waiting environment once its rollout has ended, and awaits the rollouts of the files.
+//!
+//! One poll covers all running rollouts. It goes to any member, so the wait outlasts a change of leader.
+
+use std::collections::BTreeMap;
+use std::mem;
+use std::time::Duration;
+
+use meridian_client::Error;
+use meridian_client::proto::admin::rollout::State;
+use meridian_client::proto::admin::{ListRolloutsRequest, Rollout};
+use meridian_client::proto::admin_v2::{Cause as PinCause, HistoryRequest, Origin};
+use meridian_client::proto::config::Release;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::apply::{Applier, OnRefusal, Stopped};
+use super::by_hand::MAX_HISTORY;
+use super::cluster::{ClusterState, position};
+use super::policies::PolicyChanges;
+use super::undone::{Cause, Item, Problem};
+use super::work::Work;
+use super::{check, release, writes};
+use crate::commands::history;
+use crate::error::{CommandError, Kind};
+use crate::names::EnvironmentName;
+use crate::text::clean;
+use crate::view::line;
+
+/// The default wait beyond the bake times, for elections and short holds.
+const GRACE: Duration = Duration::from_secs(600);
+
+/// Stages move on ticks, which come once a second.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// One environment's wait.
+struct Waiter {
+    at: EnvironmentName,
+    goal: Goal,
+    began: Instant,
+    /// The bake times of the first rollout that it has seen.
+    bake: Option<Duration>,
+    noted: Option<Step>,
+    /// For the error after a timeout.
+    last_seen: String,
+}
+
+enum Goal {
+    /// No rollout runs, so that these changes can be made.
+    Idle(Box<Work>),
+    /// The rollout of this version is done.
+    Done(u64),
+}
+
+/// The part of a rollout whose change is worth a line of progress.
+#[derive(PartialEq)]
+struct Step {
+    version: u64,
+    state: State,
+    stage: u32,
+    is_held: bool,
+}
+
+pub(super) async fn run(
+    applier: &mut Applier<'_>,
+    waiting: Vec<Work>,
+    limit: Option<Duration>,
+) -> Result<(), Stopped> {
+    let began = Instant::now();
+    let mut waiters = Vec::from_iter(
+        waiting.into_iter().map(|work| Waiter::new(work.at.clone(), Goal::Idle(Box::new(work)))),
+    );
+    let mut result = Ok(());
+    while result.is_ok() {
+        waiters.extend(applier.rollouts.drain(..).map(|(at, version)| Waiter::new(at, Goal::Done(version))));
+        if waiters.is_empty() {
+            break;
+        }
+        result = poll(applier, &mut waiters).await;
+        let is_late = |waiter: &mut Waiter| match limit {
+            Some(limit) => began.elapsed() >= limit,
+            None => waiter.began.elapsed() >= waiter.patience(),
+        };
+        for late in waiters.extract_if(.., is_late) {
+            applier.ledger.add(late.item(), vec![late.not_in_time()]);
+        }
+        if !waiters.is_empty() {
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+    waiters.iter().for_each(|waiter| applier.ledger.add(waiter.item(), Vec::new()));
+    result
+}
+
+/// Whether a document met a rollout or a release that began after the check, as a queued change does.
+pub(super) fn may_retry(applier: &Applier<'_>, work: &mut Work, error: &CommandError) -> bool {
+    /// Such a race is over within seconds. A conflict that lasts is reported.
+    const MAX_FAILURES: u32 = 20;
+    work.failures += 1;
+    let only_document_is_left = work.choice.is_none() && work.lists.is_empty() && work.release.is_some();
+    matches!(applier.run.on_refusal, OnRefusal::Wait { .. })
+        && only_document_is_left
+        && work.failures < MAX_FAILURES
+        && error.code == Kind::VersionConflict
+}
+
+/// Leaves in `waiters` those that go on waiting.
+async fn poll(applier: &mut Applier<'_>, waiters: &mut Vec<Waiter>) -> Result<(), Stopped> {
+    let request = ListRolloutsRequest { running: true, ..Default::default() };
+    let listed = match applier.run.client.rollouts(request).await {
+        Ok(listed) if listed.may_be_stale => return Ok(()),
+        Ok(listed) => listed.environments.into_iter(),
+        Err(error) if error.is_retryable() => {
+            applier.run.output.note(&clean(&format!("still waiting: {error}")));
+            return Ok(());
+        }
+        Err(error) => return applier.failed(Item::default(), error.into()).and(Err(Stopped)),
+    };
+    let running: BTreeMap<_, _> =
+        listed.filter_map(|it| Some((format!("{}/{}", it.project, it.environment), it.rollout?))).collect();
+    let mut result = Ok(());
+    let mut is_state_fresh = false;
+    for mut waiter in mem::take(waiters) {
+        let rollout = running.get(&waiter.at.to_string()).filter(|rollout| match waiter.goal {
+            Goal::Idle(_) => true,
+            Goal::Done(version) => (rollout.version..=rollout.newest_version).contains(&version),
+        });
+        let outcome = match (rollout, &mut waiter.goal) {
+            _ if result.is_err() => Ok(Outcome::Waits),
+            (Some(rollout), _) => {
+                waiter.see(rollout, applier);
+                Ok(Outcome::Waits)
+            }
+            (None, Goal::Idle(work)) => resume(applier, work, &mut is_state_fresh).await,
+            (None, Goal::Done(version)) => ending(applier, &waiter.at, *version, &mut waiter.last_seen).await,
+        };
+        match outcome {
+            Ok(Outcome::Reached) => {}
+            Ok(Outcome::Waits) => waiters.push(waiter),
+            Ok(Outcome::Refused(problems)) => applier.ledger.add(waiter.item(), problems),
+            Err(error) if matches!(error.code, Kind::Unavailable | Kind::Busy) => {
+                applier.run.output.note(&format!("still waiting after an {}", error.text()));
+                waiters.push(waiter);
+            }
+            Err(error) => result = applier.failed(waiter.item(), error.about(&waiter.at.to_string())),
+        }
+    }
+    result
+}
+
+enum Outcome {
+    Reached,
+    Waits,
+    Refused(Vec<Problem>),
+}
+
+/// Checks and applies the changes of an environment whose rollout has ended.
+async fn resume(
+    applier: &mut Applier<'_>,
+    work: &mut Work,
+    is_state_fresh: &mut bool,
+) -> Result<Outcome, CommandError> {
+    let client = applier.run.client;
+    let name = work.at.to_string();
+    if !*is_state_fresh {
+        applier.state = ClusterState::of(client).await?;
+        *is_state_fresh = true;
+    }
+    if applier.state.running(&name).is_some() {
+        return Ok(Outcome::Waits);
+    }
+    if let Some(planned) = work.release.as_ref().filter(|_| !applier.run.is_saved) {
+        if let Some(Release { version, author, .. }) =
+            later_apply(applier, &work.at, planned.expect_version).await?
+        {
+            let message = format!("{author} made version {version} of {name} while this apply waited");
+            let error = CommandError::new(Kind::VersionConflict, message)
+                .reason("version-conflict")
+                .hint("that may be a later commit, so apply the newest one");
+            return Ok(Outcome::Refused(vec![Problem { cause: Cause::Outdated, error }]));
+        }
+        let choices =
+            PolicyChanges { policy_choices: work.choice.iter().cloned().collect(), policies: Vec::new() };
+        let policy = choices.policy_of(&applier.state, &name);
+        match release::plan(client, &applier.state, planned.candidate(&work.at), policy, &applier.overrides)
+            .await
+        {
+            // A queued change has begun in this moment.
+            Err(error) if error.code == Kind::VersionConflict => return Ok(Outcome::Waits),
+            planned => work.release = planned?,
+        }
+    }
+    let problems = check::problems(applier, work).await?;
+    if !problems.is_empty() {
+        return Ok(Outcome::Refused(problems));
+    }
+    match work.apply(applier).await {
+        Err(error) if may_retry(applier, work, &error) => Ok(Outcome::Waits),
+        applied => applied.map(|()| Outcome::Reached),
+    }
+}
+
+/// A release after `planned` that another `apply` made, or may have made. Publishing on top of it could put an older
+/// commit over a newer one.
+async fn later_apply(
+    applier: &Applier<'_>,
+    at: &EnvironmentName,
+    planned: u64,
+) -> Result<Option<Release>, CommandError> {
+    let client = applier.run.client;
+    let newest = applier.state.head(&at.to_string()).version;
+    // Without origins, only a rollback is known not to be an `apply`.
+    let may_be_apply = |release: &Release| release.version > planned && release.rollback_of == 0;
+    let pins = applier.state.pins(client, &at.to_string()).await?;
+    let mut request = HistoryRequest::default();
+    (request.project, request.environment) = at.parts();
+    request.before_version = newest + 1;
+    while request.before_version > planned + 1 {
+        let page = match client.history(request.clone()).await {
+            Err(error) if writes::is_refused_as(&error, &["upgrade-needed"]) => {
+                return Ok(history::releases(client, at, MAX_HISTORY).await?.into_iter().find(may_be_apply));
+            }
+            page => page?,
+        };
+        for entry in page.entries {
+            let origin = entry.origin();
+            let Some(release) = entry.release.filter(|release| release.version > planned) else {
+                return Ok(None);
+            };
+            let is_apply = match origin {
+                Origin::Apply => true,
+                // An operator's abort leaves pins, and that of a revert in git does not.
+                Origin::Abort => {
+                    !pins.iter().any(|it| it.cause() == PinCause::TakenBack && it.version == release.version)
+                }
+                Origin::Unspecified => may_be_apply(&release),
+                _ => false,
+            };
+            if is_apply {
+                return Ok(Some(release));
+            }
+        }
+        request.before_version = page.next_before_version;
+    }
+    Ok(None)
+}
+
+/// Asks how a rollout of the files has ended.
+async fn ending(
+    applier: &mut Applier<'_>,
+    at: &EnvironmentName,
+    version: u64,
+    last_seen: &mut String,
+) -> Result<Outcome, CommandError> {
+    let (project, environment) = at.parts();
+    let done = json!({ "project": project, "environment": environment, "version": version, "state": "done" });
+    let listed = applier
+        .run
+        .client
+        .rollouts(ListRolloutsRequest { project, environment, running: false, version })
+        .await?;
+    let progress = listed.progress.ok_or(Error::Malformed { missing: "progress" })?;
+    let ended = match progress.state() {
+        State::Done if progress.in_all_regions => {
+            applier.show(&line(done, |_, _| format!("done: all regions serve {at} version {version}")));
+            return Ok(Outcome::Reached);
+        }
+        State::Done | State::Baking | State::Paused => {
+            *last_seen = format!("not all regions are known to serve version {version}");
+            return Ok(Outcome::Waits);
+        }
+        State::Unspecified => {
+            let message =
+                format!("it has had two rollouts since version {version}, so its end is no longer kept");
+            return Err(CommandError::local(message).hint("`meridian audit tail` shows it"));
+        }
+        State::Reverted => "reverted",
+        State::Aborted => "aborted",
+        State::Superseded => "superseded",
+    };
+    let error = CommandError::new(
+        Kind::RolloutEnded,
+        format!("{at} version {version} was {ended}: {}", progress.reason),
+    )
+    .reason(ended)
+    .hint(format!("`meridian history {at}` shows what is served now"));
+    Ok(Outcome::Refused(vec![Problem { cause: Cause::RolloutEnded, error }]))
+}
+
+impl Waiter {
+    fn new(at: EnvironmentName, goal: Goal) -> Self {
+        let last_seen = "its progress is unknown".to_owned();
+        Self { at, goal, began: Instant::now(), bake: None, noted: None, last_seen }
+    }
+
+    fn see(&mut self, rollout: &Rollout, applier: &Applier<'_>) {
+        self.bake.get_or_insert(Duration::from_millis(
+            rollout.bake_ms.saturating_mul(rollout.stages.len() as u64),
+        ));
+        let verb = if matches!(self.goal, Goal::Idle(_)) { "waits for" } else { "rolls out" };
+        self.last_seen = format!("it {verb} {}", position(rollout));
+        let is_held = !rollout.hold.is_empty();
+        let step =
+            Some(Step { version: rollout.version, state: rollout.state(), stage: rollout.stage, is_held });
+        if step != self.noted {
+            applier.run.output.note(&clean(&format!("{} {verb} {}", self.at, position(rollout))));
+        }
+        self.noted = step;
+    }
+
+    fn patience(&self) -> Duration {
+        // The rollout of the queue may come between.
+        let rollouts = if matches!(self.goal, Goal::Idle(_)) { 2 } else { 1 };
+        GRACE + self.bake.unwrap_or_default() * rollouts
+    }
+
+    fn item(&self) -> Item {
+        match &self.goal {
+            Goal::Idle(work) => work.item(),
+            Goal::Done(version) => {
+                Item::of(self.at.project.as_str(), self.at.environment.as_str(), format!("rollout/{version}"))
+            }
+        }
+    }
+
+    fn not_in_time(&self) -> Problem {
+        let Self { at, last_seen, .. } = self;
+        let hint = match self.goal {
+            Goal::Idle(_) => "its files are not applied; repeat the command".to_owned(),
+            Goal::Done(version) => {
+                format!(
+                    "the version stays published; `meridian rollout wait {at} --version {version}` waits again"
+                )
+            }
+        };
+        let error =
+            CommandError::new(Kind::NotInTime, format!("{at} is not in time: {last_seen}")).hint(hint);
+        Problem { cause: Cause::NotInTime, error }
+    }
+}

@@ -1,0 +1,184 @@
+//! The changes of one environment, which are checked together and made in their order.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, VecDeque};
+use std::mem;
+
+use meridian_client::proto::admin_v2::{Origin, WriteResponse};
+use serde_json::json;
+
+use super::agreement::Subject;
+use super::apply::Applier;
+use super::bounds::MAX_TEXT_BYTES;
+use super::by_hand::{self, MAX_HISTORY, RECONCILED};
+use super::id_lists::{PlannedList, pin_id};
+use super::plan::Plan;
+use super::policies::ChangedChoice;
+use super::release::PlannedRelease;
+use super::token::Right;
+use super::undone::Item;
+use super::writes;
+use crate::commands::history;
+use crate::commands::id_lists::changed;
+use crate::commands::publish::{Change, ChangeKind};
+use crate::error::CommandError;
+use crate::names::EnvironmentName;
+use crate::view::line;
+
+/// A change leaves it once it is made.
+pub(super) struct Work {
+    pub(super) at: EnvironmentName,
+    pub(super) choice: Option<ChangedChoice>,
+    pub(super) lists: VecDeque<PlannedList>,
+    pub(super) release: Option<PlannedRelease>,
+    agreements: Vec<Subject>,
+    /// The attempts of `--wait` that have failed.
+    pub(super) failures: u32,
+}
+
+impl Work {
+    /// Takes the changes of environments out of a plan, sorted by name.
+    pub(super) fn take_all(plan: &mut Plan) -> Result<Vec<Self>, CommandError> {
+        let mut works = BTreeMap::new();
+        for choice in mem::take(&mut plan.rollouts.policy_choices) {
+            let work = Self::entry(&mut works, choice.name())?;
+            work.choice = Some(choice);
+        }
+        for list in mem::take(&mut plan.lists) {
+            Self::entry(&mut works, list.environment())?.lists.push_back(list);
+        }
+        for release in mem::take(&mut plan.changes) {
+            let work = Self::entry(&mut works, release.name())?;
+            work.release = Some(release);
+        }
+        for it in mem::take(&mut plan.agreements) {
+            Self::entry(&mut works, format!("{}/{}", it.project, it.environment))?.agreements.push(it.on);
+        }
+        Ok(works.into_values().collect())
+    }
+
+    /// What is left to do.
+    pub(super) fn item(&self) -> Item {
+        let choice = self.choice.iter().map(|_| "policy".to_owned());
+        let lists = self.lists.iter().map(|list| pin_id(&list.name().name));
+        let changes = choice.chain(lists).chain(self.release.iter().map(|_| "document".to_owned())).collect();
+        let (project, environment) = self.at.parts();
+        Item { project: Some(project), environment: Some(environment), changes }
+    }
+
+    pub(super) fn has_changes(&self) -> bool {
+        self.choice.is_some() || !self.lists.is_empty() || self.release.is_some()
+    }
+
+    pub(super) async fn apply(&mut self, applier: &mut Applier<'_>) -> Result<(), CommandError> {
+        let client = applier.run.client;
+        let name = self.at.to_string();
+        if self.has_changes() {
+            applier.state.create_environment(client, &self.at).await?;
+        }
+        let version = applier.state.head(&name).version;
+        self.agreements
+            .retain(|on| !matches!(on, Subject::Document { version: planned } if *planned != version));
+        let may_be_source = self.lists_may_be_source(applier).await?;
+        if let Some(choice) = &self.choice {
+            applier.made(&choice.apply(client).await?);
+            self.choice = None;
+        }
+        // Lists precede the document, because a new rule would take a missing list for an empty one.
+        while let Some(list) = self.lists.front() {
+            let mut options = applier.overrides.list_options(&list.pins);
+            options.message.clone_from(&applier.message);
+            if !may_be_source {
+                options.set_origin(Origin::Unspecified);
+            }
+            let response = client.write(list.request(options)?).await.map_err(writes::failed)?;
+            applier.made(&changed(list.name().clone(), response.list.unwrap_or_default()));
+            self.lists.pop_front();
+        }
+        if let Some(release) = &self.release {
+            let response = publish(applier, release).await?;
+            let rollout = response.schedule.as_ref().map(|schedule| schedule.version);
+            applier.rollouts.extend(rollout.map(|version| (self.at.clone(), version)));
+            applier.made(&Change::written(ChangeKind::Publish, &self.at, response));
+            self.release = None;
+        }
+        if may_be_source && applier.run.token.has(Right::Publisher) {
+            self.agree(applier).await?;
+        }
+        Ok(())
+    }
+
+    /// A source ends the protection by the history. So a list makes the files the source only together with a
+    /// document, which has passed that protection, or where that has nothing to protect.
+    async fn lists_may_be_source(&self, applier: &Applier<'_>) -> Result<bool, CommandError> {
+        let name = self.at.to_string();
+        let has_document =
+            self.release.is_some() || self.agreements.iter().any(|on| matches!(on, Subject::Document { .. }));
+        if has_document || applier.state.has_source(&name) || applier.state.head(&name).version == 0 {
+            return Ok(true);
+        }
+        Ok(!by_hand::has_any(&history::releases(applier.run.client, &self.at, MAX_HISTORY).await?))
+    }
+
+    async fn agree(&mut self, applier: &mut Applier<'_>) -> Result<(), CommandError> {
+        let client = applier.run.client;
+        let name = self.at.to_string();
+        let pins = applier.state.pins(client, &name).await?;
+        let mut has_source = applier.state.has_source(&name);
+        for on in mem::take(&mut self.agreements) {
+            // One list is enough to set the source, and only a pinned one has more to say.
+            if let Subject::List { list, .. } = &on
+                && has_source
+                && pins.iter().all(|pin| pin.id != pin_id(list))
+            {
+                continue;
+            }
+            for pin in on.send(client, &self.at).await? {
+                let (project, environment) = self.at.parts();
+                let text =
+                    format!("{name}: the pin of {} has ended, because the file has its change", pin.id);
+                let ended = json!({ "project": project, "environment": environment, "ended_pin": pin });
+                applier.made(&line(ended, |_, _| text.clone()));
+            }
+            has_source = true;
+        }
+        Ok(())
+    }
+
+    fn entry(works: &mut BTreeMap<String, Self>, name: String) -> Result<&mut Self, CommandError> {
+        match works.entry(name) {
+            Entry::Occupied(known) => Ok(known.into_mut()),
+            Entry::Vacant(new) => {
+                let at = parse(new.key())?;
+                Ok(new.insert(Self {
+                    at,
+                    choice: None,
+                    lists: VecDeque::new(),
+                    release: None,
+                    agreements: Vec::new(),
+                    failures: 0,
+                }))
+            }
+        }
+    }
+}
+
+/// Parses the name of an environment in a plan.
+pub(super) fn parse(name: &str) -> Result<EnvironmentName, CommandError> {
+    name.parse().map_err(|error| CommandError::local(format!("the plan is damaged: {error}")))
+}
+
+async fn publish(applier: &Applier<'_>, release: &PlannedRelease) -> Result<WriteResponse, CommandError> {
+    let mut options = applier.overrides.document_options(&release.undoes.pins);
+    options.expect_version = Some(release.expect_version);
+    options.message.clone_from(&applier.message);
+    // For an older `apply`, the mark also keeps a commit's subject from passing for a change of objects.
+    if release.undoes.changed_by_hand.is_some() || by_hand::is_change_of_objects(&options.message) {
+        let marked = format!("{RECONCILED} {}", options.message);
+        marked[..marked.floor_char_boundary(MAX_TEXT_BYTES)].trim_end().clone_into(&mut options.message);
+    }
+    let what = writes::document(release.format, release.document.clone().into());
+    let mut request = writes::request(&release.project, &release.environment, what, options);
+    request.request_id.clone_from(&release.request_id);
+    applier.run.client.write(request).await.map_err(writes::failed)
+}

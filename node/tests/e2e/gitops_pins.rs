@@ -1,0 +1,146 @@
+//! `plan`, `apply` and `drift` beside emergency changes.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use crate::support::Staged;
+
+pub(super) fn shop(price: u32, title: u32) -> Value {
+    json!({"cart": {"enabled": true}, "shop": {"price": price, "title": title}})
+}
+
+/// An environment whose source is its directory, at version 1.
+pub(super) fn applied(project: &str) -> Staged {
+    let at = Staged::new(project, "json", &shop(10, 1).to_string());
+    assert_eq!(commit(&at, shop(10, 1)).run("apply DIR").ok(), "");
+    at
+}
+
+pub(super) fn commit(at: &Staged, document: Value) -> &Staged {
+    at.write("ENV.json", document);
+    at
+}
+
+fn without_cart(mut document: Value) -> Value {
+    document["cart"]["enabled"] = false.into();
+    document
+}
+
+fn pins(at: &Staged) -> Vec<Value> {
+    let drift: Value = serde_json::from_str(&at.run("drift DIR --output json").stdout).unwrap();
+    let all = [&drift["other_pins"], &drift["environments"][0]["pins"], &drift["lists"][0]["pins"]];
+    all.into_iter().filter_map(Value::as_array).flatten().map(|pin| pin["id"].clone()).collect()
+}
+
+#[test]
+fn aborted_value_stops_later_commits_until_it_is_corrected() {
+    let at = applied("aborted");
+    commit(&at, shop(0, 1)).run("apply DIR").ok();
+    at.run("rollout abort ENV --reason free").ok();
+    commit(&at, shop(0, 2)).says("plan DIR", 2, &["entry/shop", "free", "needs --again"]);
+    at.run("apply DIR --output json").fails(5, &["reverted-before", "free"]);
+    commit(&at, shop(12, 2)).run("apply DIR").ok();
+}
+
+#[test]
+fn rollback_without_policy_stops_next_apply() {
+    let at = applied("rolled");
+    at.run("rollout use ENV now").ok();
+    commit(&at, shop(0, 1)).run("apply DIR").ok();
+    at.run("rollback ENV --message free").ok();
+    at.run("apply DIR").fails(5, &["free", "--again"]);
+    at.says("apply DIR --over shop", 0, &["version 4"]);
+}
+
+#[test]
+fn git_revert_aborts_rollout_whatever_else_is_refused() {
+    let at = applied("undo");
+    commit(&at, shop(0, 1)).run("apply DIR").ok();
+    commit(&at, shop(10, 1)).says("plan DIR", 2, &["undo/live: aborts the rollout of version 2\n"]);
+    at.write("undo/broken.json", "{");
+    at.says("apply DIR", 5, &["aborted the rollout of undo/live version 2"]);
+    assert_eq!((at.served(), pins(&at)), (shop(10, 1), vec![]));
+    fs::remove_file(at.path("undo/broken.json")).unwrap();
+
+    // The same commit needs no `--again`, and a revert may come with another change.
+    commit(&at, shop(0, 1)).says("apply DIR", 0, &["version 4"]);
+    at.write("plan.json", commit(&at, shop(10, 2)).run("plan DIR --output json").stdout);
+    at.says("apply --plan DIR/plan.json", 0, &["aborted the rollout of undo/live version 4", "published"]);
+    assert_eq!(at.run("apply --plan DIR/plan.json").ok(), "");
+
+    at.run("flag disable ENV cart --now --reason INC-1").ok();
+    commit(&at, shop(10, 1)).says("apply DIR", 4, &["aborted the rollout of undo/live version 6"]);
+    assert_eq!((at.served(), pins(&at)), (without_cart(shop(10, 1)), vec![json!("entry/cart")]));
+}
+
+#[test]
+fn rollout_of_change_by_hand_is_not_aborted() {
+    let at = applied("foreign");
+    at.run("flag disable ENV cart").ok();
+    commit(&at, shop(10, 2)).run("apply DIR --over cart").fails(4, &["has a running rollout of version 2"]);
+}
+
+#[test]
+fn id_added_by_hand_stops_its_environment_with_its_document() {
+    let at = applied("listed");
+    at.run("rollout use ENV now").ok();
+    fs::create_dir(at.path("ENV.lists")).unwrap();
+    at.write("ENV.lists/b.txt", "1\n2\n3\n");
+    at.run("apply DIR").ok();
+    at.write(".id", "7");
+    at.run("list add ENV b DIR/.id").ok();
+    commit(&at, shop(10, 2)).write("listed/other.json", "[1]");
+    at.says("plan DIR", 2, &["needs --over list/b"]);
+    at.run("apply DIR")
+        .fails(4, &["--over list/b", "listed/live: list/b, document\n  listed/other: document"]);
+
+    let skipped = at.run("apply DIR --keep-going --output json");
+    assert!(skipped.code == 4 && skipped.stdout.contains(r#""environment":"other""#), "{skipped:#?}");
+    let told: Value = serde_json::from_str(&skipped.stderr).unwrap();
+    assert_eq!(told["error"]["reason"], "object-conflict");
+    assert_eq!(told["undone"].as_array().unwrap().len(), 1);
+    assert_eq!(told["undone"][0]["changes"], json!(["list/b", "document"]));
+    assert_eq!(at.served(), shop(10, 1));
+
+    at.write("ENV.lists/b.txt", "1\n2\n3\n7\n");
+    at.says("apply DIR", 0, &["the pin of list/b has ended"]);
+    at.write("ENV.lists/b.txt", "1\n2\n3\n");
+    at.says("apply DIR", 0, &["1 removed"]);
+    at.run("list add ENV b DIR/.id").ok();
+    at.says("apply DIR --over b", 0, &["1 removed"]);
+}
+
+#[test]
+fn only_agreement_of_files_ends_kill_switch() {
+    let at = applied("agreed");
+    at.run("rollout use ENV now").ok();
+    at.run("flag disable ENV cart --message INC-1").ok();
+    at.write(".fix", without_cart(shop(10, 2)));
+    at.run("publish ENV DIR/.fix --format json --message [reconciled]").ok();
+    at.run("apply DIR").fails(4, &["entry/cart", "INC-1"]);
+
+    commit(&at, without_cart(shop(10, 2))).says("plan DIR", 0, &["pins that stop no file: entry/cart (off)"]);
+    at.says("apply DIR", 0, &["the pin of entry/cart has ended"]);
+    commit(&at, shop(10, 2)).says("apply DIR", 0, &["version 4"]);
+}
+
+/// No pin records this edit, because the environment has no source yet.
+#[test]
+fn history_protects_until_document_becomes_source() {
+    let name = "a $(b)";
+    let at = Staged::new("first", "json", &json!({name: 1}).to_string());
+    at.run("rollout use ENV now").ok();
+    at.write(".edit", json!({format!("entry/{name}"): 2}));
+    at.run("object set ENV DIR/.edit").ok();
+    fs::create_dir(at.path("ENV.lists")).unwrap();
+    at.write("ENV.lists/b.txt", "1");
+    at.run("apply DIR").ok();
+    commit(&at, json!({name: 1})).says(
+        "plan DIR",
+        2,
+        &["by hand (version 2", "needs --over 'entry/a $(b)'\n"],
+    );
+    at.run("apply DIR").fails(4, &["--over 'entry/a $(b)'"]);
+    commit(&at, json!({name: 2, "c": 1})).says("apply DIR --output json", 0, &["[reconciled]"]);
+}

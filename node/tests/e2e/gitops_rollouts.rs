@@ -106,23 +106,25 @@ fn gitops_recognizes_each_kind_of_change() {
     let at = Staged::new("kinds", "json", r#"{"a":0}"#);
     at.run("rollout use ENV now").ok();
     at.write("ENV.json", document);
-    at.run("apply DIR").ok();
+    // An `apply` would become the source, and end the search of the history.
+    let reconcile = || at.run("publish ENV DIR/ENV.json --format json --message [reconciled]").ok();
+    reconcile();
     at.write("edit.json", json!({"entry/a": {"limit": 1}}));
     for (change, name) in [
         ("enable ENV b", "b"),
-        ("disable ENV c,→", "c,→"),
+        ("delete ENV c,→", "c,→"),
         ("set ENV DIR/edit.json", "a"),
         ("set ENV DIR/edit.json --merge", "a"),
-        ("delete ENV a", "a"),
         ("rollback ENV a --to 1", "a"),
         // These leave room for one id, and for none.
-        (&*format!("disable ENV a {long} --message {message}"), &*long),
-        (&*format!("disable ENV {long} --message {message}"), &*long),
+        (&*format!("delete ENV a {long} --message {message}"), &*long),
+        (&*format!("delete ENV {long} --message {message}"), &*long),
     ] {
         at.run(&format!("object {change}")).ok();
-        let said = at.run("apply DIR").fails(4, &[&format!("entry/{name}"), "--over"]);
-        assert!(said.contains("version"), "{said}");
-        at.run(&format!("apply DIR --over a --over {name}")).ok();
+        let said = at.run("apply DIR").fails(4, &[&format!("entry/{name} was changed by hand")]);
+        assert!(name == long || said.contains("by hand (version"), "{said}");
+        at.says(&format!("plan DIR --over {name}"), 2, &["has --over"]);
+        reconcile();
     }
 }
 

@@ -78,7 +78,7 @@ fn wait_never_plans_saved_plan_again() {
 fn wait_yields_to_later_apply() {
     let at = behind_rollout("ordered");
     let said = waiting(&at, "apply DIR", || _ = commit(&at, shop(10, 1)).run("apply DIR").ok());
-    assert!(said.code == 4 && said.stderr.contains("version 3 of ordered/live while"), "{said:#?}");
+    assert!(said.code == 4 && said.stderr.contains("ordered/live got version 3 while"), "{said:#?}");
     assert_eq!(at.served(), shop(10, 1));
 }
 

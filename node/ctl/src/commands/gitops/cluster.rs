@@ -41,7 +41,8 @@ pub(super) struct ClusterState {
     pub(super) policies: BTreeMap<String, RolloutPolicy>,
     /// By `project/environment`.
     rollouts: BTreeMap<String, EnvironmentRollout>,
-    keeps_pins: bool,
+    /// Releases have origins too.
+    pub(super) keeps_pins: bool,
     /// The sources and the numbers of pins, by `project/environment`.
     pinning: BTreeMap<String, admin_v2::Environment>,
 }

@@ -10,18 +10,15 @@ use meridian_client::Error;
 use meridian_client::proto::admin::rollout::State;
 use meridian_client::proto::admin::{ListRolloutsRequest, Rollout};
 use meridian_client::proto::admin_v2::{Cause as PinCause, HistoryRequest, Origin};
-use meridian_client::proto::config::Release;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::apply::{Applier, OnRefusal, Stopped};
-use super::by_hand::MAX_HISTORY;
 use super::cluster::{ClusterState, position};
 use super::policies::PolicyChanges;
 use super::undone::{Cause, Item, Problem};
 use super::work::Work;
-use super::{check, release, writes};
-use crate::commands::history;
+use super::{check, release};
 use crate::error::{CommandError, Kind};
 use crate::names::EnvironmentName;
 use crate::text::clean;
@@ -170,13 +167,11 @@ async fn resume(
         return Ok(Outcome::Waits);
     }
     if let Some(planned) = work.release.as_ref().filter(|_| !applier.run.is_saved) {
-        if let Some(Release { version, author, .. }) =
-            later_apply(applier, &work.at, planned.expect_version).await?
-        {
-            let message = format!("{author} made version {version} of {name} while this apply waited");
+        if let Some(version) = later_apply(applier, &work.at, planned.expect_version).await? {
+            let message = format!("{name} got version {version} while this apply waited");
             let error = CommandError::new(Kind::VersionConflict, message)
                 .reason("version-conflict")
-                .hint("that may be a later commit, so apply the newest one");
+                .hint("it may come from a later commit: apply the newest commit again");
             return Ok(Outcome::Refused(vec![Problem { cause: Cause::Outdated, error }]));
         }
         let choices =
@@ -200,44 +195,35 @@ async fn resume(
     }
 }
 
-/// A release after `planned` that another `apply` made, or may have made. Publishing on top of it could put an older
+/// A version after `planned` that another `apply` made, or may have made. Publishing on top of it could put an older
 /// commit over a newer one.
 async fn later_apply(
     applier: &Applier<'_>,
     at: &EnvironmentName,
     planned: u64,
-) -> Result<Option<Release>, CommandError> {
+) -> Result<Option<u64>, CommandError> {
     let client = applier.run.client;
     let newest = applier.state.head(&at.to_string()).version;
-    // Without origins, only a rollback is known not to be an `apply`.
-    let may_be_apply = |release: &Release| release.version > planned && release.rollback_of == 0;
+    // Such a cluster has no origins, and no pin would keep an aborted change from returning.
+    if !applier.state.keeps_pins {
+        return Ok((newest > planned).then_some(newest));
+    }
     let pins = applier.state.pins(client, &at.to_string()).await?;
+    let is_pinned =
+        |version| pins.iter().any(|pin| pin.cause() == PinCause::TakenBack && pin.version == version);
     let mut request = HistoryRequest::default();
     (request.project, request.environment) = at.parts();
     request.before_version = newest + 1;
     while request.before_version > planned + 1 {
-        let page = match client.history(request.clone()).await {
-            Err(error) if writes::is_refused_as(&error, &["upgrade-needed"]) => {
-                return Ok(history::releases(client, at, MAX_HISTORY).await?.into_iter().find(may_be_apply));
-            }
-            page => page?,
-        };
+        let page = client.history(request.clone()).await?;
         for entry in page.entries {
-            let origin = entry.origin();
-            let Some(release) = entry.release.filter(|release| release.version > planned) else {
-                return Ok(None);
-            };
-            let is_apply = match origin {
-                Origin::Apply => true,
+            let version = entry.release.as_ref().map_or(0, |release| release.version);
+            match entry.origin() {
+                _ if version <= planned => return Ok(None),
                 // An operator's abort leaves pins, and that of a revert in git does not.
-                Origin::Abort => {
-                    !pins.iter().any(|it| it.cause() == PinCause::TakenBack && it.version == release.version)
-                }
-                Origin::Unspecified => may_be_apply(&release),
-                _ => false,
-            };
-            if is_apply {
-                return Ok(Some(release));
+                Origin::Abort if is_pinned(version) => {}
+                Origin::Apply | Origin::Abort | Origin::Unspecified => return Ok(Some(version)),
+                _ => {}
             }
         }
         request.before_version = page.next_before_version;

@@ -6,6 +6,7 @@ use std::collections::{HashMap, HashSet};
 use super::{Selection, filter};
 use crate::document::Format;
 use crate::formats::json::{Kind, Node, find};
+use crate::formats::slips::{Stray, resembles};
 use crate::formats::statsig::project::{CONDITIONS, OVERRIDE_RULES, Rule};
 use crate::objects::Type;
 use crate::objects::text::{quoted, rewrite};
@@ -57,18 +58,19 @@ pub(super) fn payload<'a>(selection: &Selection<'_>, root: Node<'a>) -> String {
             OVERRIDE_RULES => filter(part, |name, _| override_rules.contains(name)),
             "experiment_to_layer" => filter(part, |name, _| selection.has(Type::Config, name)),
             "id_lists" => filter(part, |name, _| id_lists.contains(name)),
-            "sdk_keys_to_app_ids" | "hashed_sdk_keys_to_app_ids" => {
-                filter(part, |_, app| app.string().is_some_and(|app| targets.contains(&app)))
-            }
+            "sdk_keys_to_app_ids" | "hashed_sdk_keys_to_app_ids" => filter(part, |_, app| {
+                app.string().is_some_and(|app| targets.iter().any(|target| *target == app))
+            }),
             "hashed_sdk_keys_to_entities" => keep_listed(part, &names),
             "session_replay_info" => map_values(part, |key, value| match key {
-                "session_recording_exposure_triggers" => by_name(value),
+                _ if resembles(key, "session_recording_exposure_triggers") => by_name(value),
                 _ => value.text().to_owned(),
             }),
+            _ if Stray::of(Format::Statsig, key, part).is_some() => return None,
             _ => filtered.remove(key).unwrap_or_else(|| part.text().to_owned()),
         }))
     };
-    match targets.names() {
+    match targets {
         [target] => rewrite(root, select, &[("app_id".to_owned(), quoted(target))]),
         _ => rewrite(root, select, &[]),
     }

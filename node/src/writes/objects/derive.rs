@@ -1,0 +1,177 @@
+//! Derives the documents of a change of objects from those of releases.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use meridian_model::formats::Options;
+use meridian_model::objects::{Change, Id, Index, ObjectError};
+use meridian_model::queue::ObjectChange;
+use meridian_model::state::Directory;
+use meridian_model::{Format, Release, Version};
+use serde_json::Value;
+
+use crate::objects;
+use crate::objects::draft::{Draft, Edited};
+use crate::writes::pipeline::Job;
+use crate::writes::request::old_versions;
+use crate::writes::targets::Keys;
+use crate::writes::validation::run;
+use crate::writes::{Conflict, NamedChange, WriteError};
+
+/// The releases that a change is made on.
+#[derive(Clone, Copy)]
+pub(in crate::writes) struct Bases<'a> {
+    /// `None` before the first release.
+    pub(super) newest: Option<&'a Arc<Release>>,
+    /// During a rollout, the release of the regions that it has not reached.
+    pub(super) settled: Option<&'a Arc<Release>>,
+    /// The version in which the named objects must be as in the newest.
+    pub(super) compared: Option<Version>,
+}
+
+pub(in crate::writes) struct Derived {
+    pub(in crate::writes) draft: Draft,
+    /// The id of each change in the request.
+    pub(in crate::writes) ids: Vec<Id>,
+}
+
+impl Job<'_> {
+    pub(super) async fn derive(
+        &self,
+        directory: &Directory,
+        changes: &[NamedChange],
+        format: Option<Format>,
+        bases: Bases<'_>,
+    ) -> Result<Derived, WriteError> {
+        let at = &self.write.at;
+        let newest = match (self.base_index(bases.newest).await?, format) {
+            (Some(index), Some(format)) if format != index.format() => {
+                let text =
+                    format!("{at} has the format {}, not {format}: leave the format out", index.format());
+                return Err(WriteError::Invalid(text));
+            }
+            (Some(index), _) => index,
+            (None, Some(format)) => Arc::new(Index::empty(format)),
+            (None, None) => return Err(Conflict::NothingPublished(at.clone()).into()),
+        };
+        let settled = self.base_index(bases.settled).await?;
+        let compared =
+            self.base_index(bases.compared.and_then(|version| directory.release(at, version))).await?;
+        let mut old = BTreeMap::new();
+        for version in old_versions(changes) {
+            let release = directory.find_release(at, version)?;
+            old.extend(self.base_index(Some(&release)).await?.map(|index| (version, index)));
+        }
+        let [newest_name, settled_name] =
+            bases.newest.zip(bases.settled).map_or_else(Default::default, |(newest, settled)| {
+                [
+                    format!("in version {}, which is being rolled out: ", newest.version),
+                    format!("in version {}, from before the rollout: ", settled.version),
+                ]
+            });
+        let id_lists = self.id_lists(directory);
+        let changes = changes.to_vec();
+        let based_on = bases.compared;
+        let accepted = self.write.options.accepted.clone();
+        let keys = Keys::of(directory, at);
+        // This future is dropped when the client leaves or its deadline passes.
+        let waiting = Arc::new(());
+        let call = Arc::downgrade(&waiting);
+        run(self.turn().await?, move || {
+            // With `compared`, an object that was deleted meanwhile is a conflict and not unknown.
+            let known: Vec<&Index> =
+                [&newest].into_iter().chain(&settled).chain(&compared).map(Arc::as_ref).collect();
+            let changes = resolve(changes, &known, &old)
+                .map_err(|error| WriteError::Object { error, document: String::new() })?;
+            if let Some(version) = based_on {
+                must_be_unchanged(&changes, version, compared.as_deref(), &newest)?;
+            }
+            let mut until_cancelled = changes.iter().take_while(|_| call.strong_count() > 0);
+            if let Some(settled) = &settled
+                && let Some((id, _)) =
+                    until_cancelled.find(|(id, change)| is_untested(id, change, &newest, settled))
+            {
+                return Err(Conflict::UntestedObject(id.clone()).into());
+            }
+            let options = Options {
+                accepted: &accepted,
+                id_lists: &id_lists,
+                is_cancelled: &|| call.strong_count() == 0,
+            };
+            let edit = |index, document| {
+                Edited::new(index, &changes, options).map_err(|error| WriteError::Object { error, document })
+            };
+            let newest = edit(newest, newest_name)?;
+            let mut draft =
+                Draft::new(newest, settled.map(|index| edit(index, settled_name)).transpose()?, &changes);
+            keys.review(&mut draft);
+            Ok(Derived { draft, ids: changes.into_iter().map(|(id, _)| id).collect() })
+        })
+        .await
+    }
+
+    async fn base_index(&self, release: Option<&Arc<Release>>) -> Result<Option<Arc<Index>>, WriteError> {
+        let Some(release) = release else { return Ok(None) };
+        Ok(Some(self.index_of(release).await?.map_err(objects::Error::from)?))
+    }
+}
+
+fn resolve(
+    changes: Vec<NamedChange>,
+    known: &[&Index],
+    old: &BTreeMap<Version, Arc<Index>>,
+) -> Result<Vec<(Id, Change)>, ObjectError> {
+    let resolved = changes.into_iter().map(|NamedChange { name, change }| {
+        let change = match change {
+            ObjectChange::Put(json) => Change::Put(json),
+            ObjectChange::Merge(json) => Change::Merge(json),
+            ObjectChange::Switch(on) => Change::Switch(on),
+            ObjectChange::Delete => Change::Delete,
+            ObjectChange::AsInVersion(version) => Change::AsIn(old[&version].clone()),
+        };
+        Ok((change.resolve(&name, known)?, change))
+    });
+    resolved.collect()
+}
+
+/// Refuses if an object differs from the version that the change is based on. `then` is `None` if that is not kept.
+fn must_be_unchanged(
+    changes: &[(Id, Change)],
+    based_on: Version,
+    then: Option<&Index>,
+    newest: &Index,
+) -> Result<(), Conflict> {
+    let differs = |id: &&Id| then.is_none_or(|then| then.differs(newest, id));
+    let ids = Vec::from_iter(changes.iter().map(|(id, _)| id).filter(differs).cloned());
+    let problem = match then {
+        Some(_) => format!("changed after version {based_on}"),
+        None => format!("cannot be compared with version {based_on}, which is not in the history"),
+    };
+    if ids.is_empty() { Ok(()) } else { Err(Conflict::Objects { ids, problem }) }
+}
+
+/// Whether a change may carry text of the document that is being rolled out into all regions.
+fn is_untested(id: &str, change: &Change, newest: &Index, settled: &Index) -> bool {
+    let value = |index: &Index| serde_json::from_str::<Value>(&index.text(index.get(id)?)).ok();
+    match change {
+        _ if !settled.differs(newest, id) => false,
+        Change::Put(json) => json.trim_ascii() != b"null",
+        Change::AsIn(_) => true,
+        Change::Merge(json) => match (serde_json::from_slice(json), value(newest), value(settled)) {
+            (Ok(patch), Some(newest), Some(settled)) => replaces_changed_list(&patch, &newest, &settled),
+            _ => false,
+        },
+        Change::Switch(_) | Change::Delete => false,
+    }
+}
+
+/// A merge replaces a list, such as `rules`, as a whole.
+fn replaces_changed_list(patch: &Value, newest: &Value, settled: &Value) -> bool {
+    match patch {
+        Value::Array(items) => !items.is_empty() && newest != settled && patch != settled,
+        Value::Object(members) => {
+            members.iter().any(|(key, patch)| replaces_changed_list(patch, &newest[key], &settled[key]))
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => false,
+    }
+}

@@ -13,3 +13,5 @@ pub(crate) mod publish_options;
 pub(crate) mod quota;
 mod rollouts;
 mod targets;
+mod v1_fallback;
+mod writes;

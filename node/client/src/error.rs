@@ -27,6 +27,7 @@ const REFUSED_BEFORE_LOG: &[&str] = &[
     "unknown-node",
     "unknown-object",
     "unknown-region",
+    "upgrade-needed",
 ];
 
 /// The failure of a call.

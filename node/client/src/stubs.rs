@@ -1,6 +1,7 @@
 //! The gRPC stubs of an open connection.
 
 use meridian_proto::admin::admin_service_client::AdminServiceClient;
+use meridian_proto::admin_v2::admin_service_client::AdminServiceClient as AdminV2Client;
 use meridian_proto::codec::Prost;
 use meridian_proto::config::config_service_client::ConfigServiceClient;
 use meridian_proto::config::{WatchConfigRequest, WatchConfigUpdate};
@@ -18,6 +19,7 @@ use crate::peer::Connection;
 pub(crate) const MAX_MESSAGE_BYTES: usize = 16 << 20;
 
 /// A connection, with the headers for each request on it.
+#[derive(Clone)]
 pub(crate) struct Stubs {
     pub(crate) connection: Connection,
     pub(crate) authorization: Option<MetadataValue<Ascii>>,
@@ -27,6 +29,10 @@ pub(crate) struct Stubs {
 impl Stubs {
     pub(crate) fn admin(self) -> AdminServiceClient<Channel> {
         AdminServiceClient::new(self.connection.channel).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    }
+
+    pub(crate) fn admin_v2(self) -> AdminV2Client<Channel> {
+        AdminV2Client::new(self.connection.channel).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
     pub(crate) fn config(self) -> ConfigServiceClient<Channel> {

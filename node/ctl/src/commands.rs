@@ -17,6 +17,7 @@ pub(crate) mod members;
 pub(crate) mod objects;
 pub(crate) mod operators;
 pub(crate) mod outcome;
+pub(crate) mod pins;
 pub(crate) mod placement;
 pub(crate) mod projects;
 pub(crate) mod publish;

@@ -25,6 +25,25 @@ pub(crate) fn clean_json(json: &str) -> String {
     cleaned
 }
 
+/// Quotes a word for a shell, so that an operator can paste it. A plain word stays as it is.
+#[allow(dead_code)]
+pub(crate) fn shell_word(word: &str) -> Cow<'_, str> {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-:@+,".contains(c);
+    if !word.is_empty() && word.chars().all(is_plain) {
+        return Cow::Borrowed(word);
+    }
+    if !word.contains(is_unsafe) {
+        return Cow::Owned(format!("'{}'", word.replace('\'', r"'\''")));
+    }
+    // Only `$'…'` can name a character that must not reach the terminal.
+    let escaped = |c: char| match c {
+        '\'' | '\\' => format!("\\{c}"),
+        _ if is_unsafe(c) => c.to_string().bytes().map(|byte| format!("\\x{byte:02x}")).collect(),
+        _ => c.to_string(),
+    };
+    Cow::Owned(format!("$'{}'", String::from_iter(word.chars().map(escaped))))
+}
+
 /// Control characters, Unicode's `Bidi_Control`, and the separators of lines and paragraphs.
 fn is_unsafe(c: char) -> bool {
     c.is_control()
@@ -164,6 +183,19 @@ mod tests {
     fn sizes_are_short() {
         for (bytes, shown) in [(0, "0 B"), (999, "999 B"), (430_123, "430 KB"), (4_190_000, "4.1 MB")] {
             assert_eq!(size(bytes), shown);
+        }
+    }
+
+    #[test]
+    fn shell_word_quotes_all_but_plain_words() {
+        for (word, quoted) in [
+            ("gate/check_out-2", "gate/check_out-2"),
+            ("", "''"),
+            ("a b;$(c)", "'a b;$(c)'"),
+            ("it's", r"'it'\''s'"),
+            ("a\n'\\\u{202e}", r"$'a\x0a\'\\\xe2\x80\xae'"),
+        ] {
+            assert_eq!(shell_word(word), quoted);
         }
     }
 

@@ -7,7 +7,7 @@ use meridian_proto::admin::{
 };
 use prost::Message as _;
 use tonic::Request;
-use tonic::metadata::MetadataValue;
+use tonic::metadata::{MetadataMap, MetadataValue};
 
 use super::publish_options::PublishOptions;
 use crate::change::Effect;
@@ -146,12 +146,7 @@ impl Client {
                 options.add_to(&mut request);
                 async move {
                     let response = stubs.admin().rollback(request).await?;
-                    let warnings: Vec<Finding> = response
-                        .metadata()
-                        .get_all_bin(WARNING)
-                        .iter()
-                        .filter_map(|warning| Finding::decode(warning.to_bytes().ok()?).ok())
-                        .collect();
+                    let warnings = rollback_warnings(response.metadata());
                     Ok::<_, tonic::Status>(response.map(|response| (response, warnings)))
                 }
             };
@@ -159,6 +154,11 @@ impl Client {
             Ok(Published { warnings, ..Published::try_from(response)? })
         })
     }
+}
+
+pub(super) fn rollback_warnings(metadata: &MetadataMap) -> Vec<Finding> {
+    let warnings = metadata.get_all_bin(WARNING).iter();
+    warnings.filter_map(|warning| Finding::decode(warning.to_bytes().ok()?).ok()).collect()
 }
 
 /// Returns the request id of a change, after generating one if the field is empty.

@@ -12,7 +12,7 @@ use tonic::Request;
 use tonic::metadata::MetadataValue;
 
 use super::catalog::{DRY_RUN, request_id};
-use crate::call::{any_request, downcast};
+use crate::call::{AnyRequest, AnyResponse, any_request, downcast};
 use crate::change::Effect;
 use crate::read::ReadMode;
 use crate::response::Answer;
@@ -56,27 +56,36 @@ impl Client {
             stubs.admin().change_objects(request).await
         };
         Box::pin(async move {
-            let (started, mut repeats) = (Instant::now(), 0..MAX_REPEATS);
-            let time_left = || self.caller.deadline.saturating_sub(started.elapsed());
-            loop {
-                let id = request_id(&mut message.request_id);
-                let effect = if message.validate_only { Effect::None } else { Effect::Change(&id) };
-                match self
-                    .caller
-                    .follow_leader(effect, time_left(), TURN_TIME, any_request(message.clone(), send))
-                    .await
-                {
-                    Err(Error::Refused { reason, .. })
-                        if matches!(&*reason, "version-conflict" | "rollout-moved")
-                            && repeats.next().is_some()
-                            && !time_left().is_zero() =>
-                    {
-                        message.request_id = next_request_id(&id);
-                    }
-                    answer => return answer.map(downcast),
-                }
-            }
+            let id = request_id(&mut message.request_id);
+            let with_id =
+                |request_id| any_request(ChangeObjectsRequest { request_id, ..message.clone() }, send);
+            self.repeat_if_overtaken(id, message.validate_only, with_id).await.map(downcast)
         })
+    }
+
+    /// Sends a change of objects, and sends it again with the next request id if another write overtakes it.
+    pub(super) async fn repeat_if_overtaken(
+        &self,
+        mut id: String,
+        is_dry_run: bool,
+        with_id: impl Fn(String) -> AnyRequest,
+    ) -> Result<AnyResponse, Error> {
+        let started = Instant::now();
+        let mut repeats = 0..MAX_REPEATS;
+        let time_left = || self.caller.deadline.saturating_sub(started.elapsed());
+        loop {
+            let effect = if is_dry_run { Effect::None } else { Effect::Change(&id) };
+            match self.caller.follow_leader(effect, time_left(), TURN_TIME, with_id(id.clone())).await {
+                Err(Error::Refused { reason, .. })
+                    if matches!(&*reason, "version-conflict" | "rollout-moved")
+                        && repeats.next().is_some()
+                        && !time_left().is_zero() =>
+                {
+                    id = next_request_id(&id);
+                }
+                answer => return answer,
+            }
+        }
     }
 }
 

@@ -5,11 +5,13 @@ use std::io::{self, Write};
 use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use meridian_client::proto::admin::{ListRolloutsRequest, PublishRequest, RollbackRequest};
+use meridian_client::proto::admin_v2::{Effect, WriteResponse};
 use meridian_client::proto::config::Format;
 use meridian_client::{Accept, Client, Error, Options, PublishOptions, Published};
 use serde::Serialize;
 
 use super::history::Release;
+use super::pins::view::MetPin;
 use super::rollout::wait::WaitArgs;
 use crate::error::FindingView;
 use crate::flags::{self, Retry, or_empty};
@@ -21,6 +23,8 @@ use crate::output::{Exit, Output};
 use crate::text::clean;
 use crate::trace::Trace;
 use crate::view::View;
+
+const NO_POLICY_HINT: &str = "hint: all regions get a publish at once; `meridian rollout policy set default` takes it region by region";
 
 #[derive(Clone, Debug, Args)]
 pub struct Publish {
@@ -195,7 +199,7 @@ pub(crate) struct Change {
     #[serde(skip)]
     version: u64,
     #[serde(skip)]
-    hint: Option<String>,
+    needs_policy_hint: bool,
     project: String,
     environment: String,
     #[serde(flatten)]
@@ -206,6 +210,9 @@ pub(crate) struct Change {
     /// The document was served already, so the release is the existing one.
     unchanged: bool,
     warnings: Vec<FindingView>,
+    /// The pins that the write meets.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pins: Vec<MetPin>,
     /// When each stage gets the version. Absent if all regions get it at once.
     #[serde(skip_serializing_if = "Option::is_none")]
     schedule: Option<String>,
@@ -225,8 +232,25 @@ impl Change {
         let Published { release, mut warnings, revision } = published;
         let mut take =
             |rule: &str| Some(warnings.extract_if(.., |warning| warning.rule == rule).last()?.message);
-        let unchanged = take(Published::UNCHANGED).is_some();
-        let (schedule, hint) = (take(Published::SCHEDULE), take(Published::NO_POLICY));
+        let mut response = WriteResponse::default();
+        if take(Published::UNCHANGED).is_some() {
+            response.set_effect(Effect::Unchanged);
+        }
+        if let Some(text) = take(Published::SCHEDULE) {
+            response.schedule.get_or_insert_default().text = text;
+        }
+        response.has_no_policy = take(Published::NO_POLICY).is_some();
+        response.release = Some(release);
+        response.warnings = warnings;
+        response.revision = revision;
+        Self::written(kind, named, response)
+    }
+
+    pub(crate) fn written(kind: ChangeKind, named: &EnvironmentName, response: WriteResponse) -> Self {
+        let unchanged = response.effect() == Effect::Unchanged;
+        let WriteResponse { release, warnings, revision, schedule, has_no_policy, pins, .. } = response;
+        let release = release.unwrap_or_default();
+        let schedule = schedule.map(|schedule| schedule.text);
         let (version, rollback_of) = (release.version, release.rollback_of);
         let headline = match kind {
             _ if unchanged && schedule.is_some() => {
@@ -240,7 +264,7 @@ impl Change {
         Self {
             headline,
             version,
-            hint,
+            needs_policy_hint: has_no_policy && kind == ChangeKind::Publish,
             project: named.project.to_string(),
             environment: named.environment.to_string(),
             release: release.into(),
@@ -248,6 +272,7 @@ impl Change {
             validate_only: kind == ChangeKind::DryRun,
             unchanged,
             warnings: warnings.into_iter().map(FindingView::from).collect(),
+            pins: pins.into_iter().map(MetPin::from).collect(),
             schedule,
             trace_id: None,
         }
@@ -260,8 +285,8 @@ impl Change {
         wait: WaitArgs,
         output: Output,
     ) -> Result<(), Exit> {
-        if let Some(hint) = &self.hint {
-            output.note(&format!("hint: {}", clean(hint)));
+        if self.needs_policy_hint {
+            output.note(NO_POLICY_HINT);
         }
         wait.show_and_wait(client, at, self.version, &self, output).await
     }

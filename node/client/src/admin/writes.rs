@@ -1,0 +1,151 @@
+//! The calls of `meridian.admin.v2`: writes with their options, history, pins and the queue.
+
+use meridian_proto::admin_v2::write_request::What;
+use meridian_proto::admin_v2::{
+    AmendRequest, AmendResponse, FinishUpgradeRequest, FinishUpgradeResponse, HistoryRequest,
+    HistoryResponse, ListEnvironmentsRequest, ListEnvironmentsResponse, Mode, WriteRequest, WriteResponse,
+};
+use prost::Message as _;
+use tonic::metadata::MetadataValue;
+use tonic::{Code, Request, Response, Status};
+
+use super::catalog::{DRY_RUN, request_id};
+use super::v1_fallback::{OldNode, upgrade_needed};
+use crate::Client;
+use crate::call::{any_request, downcast};
+use crate::change::Effect;
+use crate::read::ReadMode;
+use crate::response::Answer;
+use crate::stubs::Stubs;
+
+/// All fields of the contract are of this revision. A later field raises `needs` only in a request that uses it.
+const NEEDS: u32 = 1;
+
+impl Client {
+    /// Publishes a document, changes objects or an ID list, rolls back, or aborts a rollout.
+    ///
+    /// An older node gets the same write as a call of `meridian.admin.v1`, with the same request id. It has no
+    /// pins, so the options about them are dropped, and a dry run of a list passes. Queueing, and a dry run of a
+    /// rollback or an abort, are refused there as `upgrade-needed`.
+    ///
+    /// An overtaken change of objects is repeated, as in [`Client::change_objects`].
+    ///
+    /// ```no_run
+    /// # async fn example(client: meridian_client::Client) -> Result<(), meridian_client::Error> {
+    /// use meridian_client::proto::admin_v2::{Rollback, WriteRequest, write_request::What};
+    ///
+    /// let mut request = WriteRequest::default();
+    /// request.project = "shop".to_owned();
+    /// request.environment = "live".to_owned();
+    /// request.what = Some(What::Rollback(Rollback::default()));
+    /// request.options.get_or_insert_default().keep_pins = true;
+    /// println!("version {}", client.write(request).await?.newest_version);
+    /// # Ok(()) }
+    /// ```
+    pub fn write(&self, mut message: WriteRequest) -> Answer<'_, WriteResponse> {
+        Box::pin(async move {
+            message.needs = message.needs.max(NEEDS);
+            let id = request_id(&mut message.request_id);
+            let is_dry_run = is_dry_run(&message);
+            if let Some(What::Objects(_)) = message.what {
+                let with_id = |request_id| {
+                    let mut message = message.clone();
+                    message.request_id = request_id;
+                    any_request(message, send_write)
+                };
+                return self.repeat_if_overtaken(id, is_dry_run, with_id).await.map(downcast);
+            }
+            let effect = if is_dry_run { Effect::None } else { Effect::Change(&id) };
+            self.caller.upload(effect, message.encoded_len(), message, send_write).await
+        })
+    }
+
+    /// One page of an environment's releases with their origins, or of those that changed one object. An older
+    /// node refuses it as `upgrade-needed`.
+    pub fn history(&self, mut message: HistoryRequest) -> Answer<'_, HistoryResponse> {
+        message.needs = message.needs.max(NEEDS);
+        let send = |stubs: Stubs, request| async move {
+            stubs.admin_v2().history(request).await.map_err(|status| if_old(status, "the history of objects"))
+        };
+        Box::pin(self.caller.read(ReadMode::Patient, message, send))
+    }
+
+    /// The pins and the queues of environments. An older node refuses it as `upgrade-needed`.
+    pub fn environments(&self, mut message: ListEnvironmentsRequest) -> Answer<'_, ListEnvironmentsResponse> {
+        message.needs = message.needs.max(NEEDS);
+        let send = |stubs: Stubs, request| async move {
+            stubs
+                .admin_v2()
+                .list_environments(request)
+                .await
+                .map_err(|status| if_old(status, "pins and queues"))
+        };
+        Box::pin(self.caller.read(ReadMode::Plain, message, send))
+    }
+
+    /// Changes the pins or the queue of an environment. An older leader refuses it as `upgrade-needed`.
+    pub fn amend(&self, mut message: AmendRequest) -> Answer<'_, AmendResponse> {
+        Box::pin(async move {
+            message.needs = message.needs.max(NEEDS);
+            let id = request_id(&mut message.request_id);
+            let send = |stubs: Stubs, request: Request<AmendRequest>| async move {
+                let old = OldNode::new(stubs.clone(), request.metadata());
+                match stubs.admin_v2().amend(request).await {
+                    Err(status) if status.code() == Code::Unimplemented => {
+                        Err(old.lacks("pins and queues").await)
+                    }
+                    answer => answer,
+                }
+            };
+            self.caller.change(Effect::Change(&id), message, send).await
+        })
+    }
+
+    /// Raises the cluster's state version. Older programs cannot run the cluster afterwards. It is refused as
+    /// `upgrade-needed` while a node is older.
+    pub fn finish_upgrade(&self) -> Answer<'_, FinishUpgradeResponse> {
+        let mut message = FinishUpgradeRequest::default();
+        message.needs = NEEDS;
+        let send = |stubs: Stubs, request: Request<FinishUpgradeRequest>| async move {
+            let old = OldNode::new(stubs.clone(), request.metadata());
+            match stubs.admin_v2().finish_upgrade(request).await {
+                Err(status) if status.code() == Code::Unimplemented => {
+                    Err(old.lacks("state version 4").await)
+                }
+                answer => answer,
+            }
+        };
+        Box::pin(self.caller.change(Effect::State, message, send))
+    }
+}
+
+/// A mode that this client does not know counts as a dry run, so that an old node never makes the write.
+pub(super) fn is_dry_run(message: &WriteRequest) -> bool {
+    message.options.as_ref().is_some_and(|options| options.mode != Mode::Unspecified as i32)
+}
+
+async fn send_write(
+    stubs: Stubs,
+    mut request: Request<WriteRequest>,
+) -> Result<Response<WriteResponse>, Status> {
+    if is_dry_run(request.get_ref()) {
+        request.metadata_mut().insert(DRY_RUN, MetadataValue::from_static("true"));
+    }
+    let old = OldNode::new(stubs.clone(), request.metadata());
+    let message = request.get_ref().clone();
+    match stubs.admin_v2().write(request).await {
+        Err(status) if status.code() == Code::Unimplemented && message.needs == NEEDS => {
+            Box::pin(old.write(message)).await.map(Response::new)
+        }
+        answer => answer,
+    }
+}
+
+/// A node that lacks the service gives no message. A port for SDKs gives one, which names the right port.
+fn if_old(status: Status, what: &str) -> Status {
+    if status.code() == Code::Unimplemented && status.message().is_empty() {
+        upgrade_needed(what)
+    } else {
+        status
+    }
+}

@@ -1,0 +1,3 @@
+//! `meridian pin`.
+
+pub(crate) mod view;

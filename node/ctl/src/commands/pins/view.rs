@@ -1,0 +1,63 @@
+//! Pins as the commands print them.
+
+use meridian_client::proto::admin_v2::{self, Cause, PinEffect};
+use serde::Serialize;
+
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Pin {
+    pub(crate) id: String,
+    cause: &'static str,
+    /// The release that took the value away. 0 for a list.
+    pub(crate) version: u64,
+    pub(crate) by: String,
+    pub(crate) reason: String,
+    pub(crate) time_ms: u64,
+    emergency: bool,
+    /// The version whose rollout ends the pin when it is done.
+    pub(crate) ends_with: Option<u64>,
+    pub(crate) summary: String,
+    pub(crate) text: String,
+}
+
+impl From<admin_v2::Pin> for Pin {
+    fn from(pin: admin_v2::Pin) -> Self {
+        Self {
+            cause: match pin.cause() {
+                Cause::Off => "off",
+                Cause::TakenBack => "taken_back",
+                Cause::ByHand => "by_hand",
+                _ => "unknown",
+            },
+            id: pin.id,
+            version: pin.version,
+            by: pin.by,
+            reason: pin.reason,
+            time_ms: pin.time_ms,
+            emergency: pin.is_emergency,
+            ends_with: Some(pin.ends_with).filter(|version| *version > 0),
+            summary: pin.summary,
+            text: pin.text,
+        }
+    }
+}
+
+/// A pin, and what a write does with it.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct MetPin {
+    #[serde(flatten)]
+    pub(crate) pin: Pin,
+    effect: &'static str,
+}
+
+impl From<admin_v2::MetPin> for MetPin {
+    fn from(met: admin_v2::MetPin) -> Self {
+        let effect = match met.effect() {
+            PinEffect::Stops => "stops",
+            PinEffect::Kept => "kept",
+            PinEffect::Undone => "undone",
+            PinEffect::Adopted => "adopted",
+            _ => "unknown",
+        };
+        Self { pin: met.pin.unwrap_or_default().into(), effect }
+    }
+}

@@ -8,7 +8,7 @@ use clap::Subcommand;
 use crate::commands::drain::Goal;
 use crate::commands::{
     drain, drill, events, expired, follow, get, gitops, history, id_lists, journal, keys, members, objects,
-    operators, outcome, placement, projects, publish, quota, rollout, slo, status,
+    operators, outcome, pins, placement, projects, publish, queue, quota, rollout, slo, status, upgrade,
 };
 use crate::exit::examples;
 use crate::global::Global;
@@ -125,6 +125,16 @@ pub enum Command {
     #[command(subcommand, visible_alias = "flag")]
     Object(objects::ObjectCommand),
 
+    /// List and remove pins, which keep a kill switch, a rollback or a change by hand in place
+    ///
+    /// `meridian help pins` says what a pin stops, and when it ends.
+    #[command(subcommand)]
+    Pin(pins::PinCommand),
+
+    /// List, remove and resume the changes of flags that wait for a rollout
+    #[command(subcommand)]
+    Queue(queue::QueueCommand),
+
     /// Change and show the ID lists that Statsig's rules refer to
     #[command(subcommand)]
     List(id_lists::ListCommand),
@@ -213,6 +223,10 @@ pub enum Command {
     #[command(after_help = examples!("meridian undrain 2", "meridian undrain --region us-east"))]
     Undrain(drain::DrainArgs),
 
+    /// Finish an upgrade of the cluster
+    #[command(subcommand)]
+    Upgrade(upgrade::UpgradeCommand),
+
     /// Inject a controlled fault into the live cluster and report client errors
     ///
     /// Probe clients read in every region during the fault. The command undoes the fault at the end, when the
@@ -254,15 +268,16 @@ async fn dispatch(global: Global, command: Command, output: Output) -> Result<()
         Command::Get(args) => get::get(client, args, output).await,
         Command::Watch(args) => get::watch(client, args, global.deadline, output).await,
         Command::Follow(args) => follow::run(client, args, output).await,
-        Command::History { environment, limit } => {
-            output.show(&history::listed(history::releases(client, &environment, limit).await?))
-        }
+        Command::History { environment, limit } => history::run(client, &environment, limit, output).await,
         Command::Diff { environment, from, to } => {
             history::diff(client, &environment, from, to, output).await
         }
         Command::Rollback(args) => publish::rollback(client, args, output).await,
         Command::Rollout(command) => rollout::run(client, command, output).await,
         Command::Object(command) => objects::run(client, command, output).await,
+        Command::Pin(command) => pins::run(client, command, output).await,
+        Command::Queue(command) => queue::run(client, command, output).await,
+        Command::Upgrade(command) => upgrade::run(client, command, output).await,
         Command::List(command) => id_lists::run(client, command, output).await,
         Command::Plan(args) => gitops::plan(client, args, output).await,
         Command::Apply(args) => gitops::apply(client, args, output).await,

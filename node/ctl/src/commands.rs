@@ -3,6 +3,7 @@
 pub(crate) mod doctor;
 pub(crate) mod drain;
 pub(crate) mod drill;
+mod environments;
 pub(crate) mod events;
 pub(crate) mod expired;
 pub(crate) mod follow;
@@ -21,7 +22,10 @@ pub(crate) mod pins;
 pub(crate) mod placement;
 pub(crate) mod projects;
 pub(crate) mod publish;
+pub(crate) mod queue;
 pub(crate) mod quota;
 pub(crate) mod rollout;
 pub(crate) mod slo;
 pub(crate) mod status;
+pub(crate) mod upgrade;
+mod write;

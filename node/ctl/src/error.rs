@@ -216,6 +216,7 @@ impl From<Error> for CommandError {
                         (kind, format!("if that is intended, add `--accept {names}{why}`"))
                     }
                     "rollout-running" | "rollout-moved" => (Kind::VersionConflict, String::new()),
+                    "queue-dropped" => (Kind::RolloutEnded, String::new()),
                     "reverted-before" => (Kind::DocumentRefused, String::new()),
                     "lifetime-over" => (Kind::Failed, "pass a lifetime, such as `--expires 7d`".to_owned()),
                     "no-earlier-version" => {

@@ -27,7 +27,7 @@ pub const UNHEALTHY: u8 = 10;
 pub const NOT_IN_TIME: u8 = 11;
 /// A rate limit refused the call, which had no effect. Stderr has the retry-after.
 pub const BUSY: u8 = 12;
-/// The awaited rollout was reverted, aborted or superseded.
+/// The awaited rollout was reverted, aborted or superseded, or the awaited change was dropped from the queue.
 pub const ROLLOUT_ENDED: u8 = 13;
 
 /// Builds the end of a command's help: its examples and the exit codes.

@@ -62,6 +62,14 @@ impl Output {
         Ok(())
     }
 
+    /// Prints the text of a change at once. Its JSON comes after the wait, in one line with the result.
+    pub(crate) fn show_before_wait(self, change: &impl View) {
+        if self.is_text() {
+            // The wait decides the exit code, even if stdout is closed.
+            let _ = self.show(change);
+        }
+    }
+
     /// Starts to print the warnings of the client library. Only the first call in a process has an effect.
     pub(crate) fn show_warnings(self) {
         let _ = tracing::subscriber::set_global_default(Warnings(self.format));

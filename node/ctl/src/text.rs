@@ -26,7 +26,6 @@ pub(crate) fn clean_json(json: &str) -> String {
 }
 
 /// Quotes a word for a shell, so that an operator can paste it. A plain word stays as it is.
-#[allow(dead_code)]
 pub(crate) fn shell_word(word: &str) -> Cow<'_, str> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-:@+,".contains(c);
     if !word.is_empty() && word.chars().all(is_plain) {
@@ -91,6 +90,20 @@ pub(crate) fn span(ms: u64) -> String {
         7_200_000..172_800_000 => format!("{}h", ms / 3_600_000),
         _ => format!("{}d", ms / 86_400_000),
     }
+}
+
+/// A time to come, rounded up, as nodes write it in a schedule.
+pub(crate) fn time_left(ms: u64) -> String {
+    match ms.div_ceil(1_000) {
+        seconds @ 0..120 => format!("{seconds} s"),
+        seconds @ 120..10_800 => format!("{} min", seconds.div_ceil(60)),
+        seconds => format!("{} h", seconds.div_ceil(3_600)),
+    }
+}
+
+/// `1 pin`, or `2 pins`.
+pub(crate) fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// A size with three digits at most.

@@ -5,7 +5,7 @@
 
 use meridian_proto::admin::change_rollout_request::Action;
 use meridian_proto::admin::{
-    ChangeIdListRequest, ChangeObjectsRequest, ChangeRolloutRequest, DeleteIdListRequest, GetOutcomeRequest,
+    ChangeIdListRequest, ChangeObjectsRequest, ChangeRolloutRequest, DeleteIdListRequest,
     ListReleasesRequest, ListRolloutsRequest, PublishRequest, RollbackRequest,
 };
 use meridian_proto::admin_v2::options::Pace;
@@ -25,6 +25,7 @@ use crate::retry_policy::refusal;
 use crate::stubs::Stubs;
 use crate::{Accept, PublishOptions, Published};
 
+/// Asking another node does not help, because one old member keeps the whole cluster at an old state version.
 pub(super) fn upgrade_needed(what: &str) -> Status {
     let text =
         format!("the node is too old for {what}: upgrade all nodes, then run `meridian upgrade finish`");
@@ -51,15 +52,6 @@ impl OldNode {
         Self { stubs, metadata: metadata.clone() }
     }
 
-    /// Refuses what only a newer node can do. A follower names its leader instead, because that may be newer.
-    pub(super) async fn lacks(&self, what: &str) -> Status {
-        let probe = GetOutcomeRequest { request_id: uuid::Uuid::new_v4().to_string(), settle: false };
-        match self.stubs.clone().admin().get_outcome(self.request(probe)).await {
-            Err(status) if matches!(status.code(), Code::Unavailable | Code::Unimplemented) => status,
-            _ => upgrade_needed(what),
-        }
-    }
-
     pub(super) async fn write(self, message: WriteRequest) -> Result<WriteResponse, Status> {
         let terms = Terms {
             is_dry_run: is_dry_run(&message),
@@ -75,14 +67,14 @@ impl OldNode {
             )));
         }
         match what {
-            _ if terms.options.when_busy() == WhenBusy::Queue => Err(self.lacks("the queue").await),
+            _ if terms.options.when_busy() == WhenBusy::Queue => Err(upgrade_needed("the queue")),
             What::Document(document) => self.publish(terms, document).await,
             What::Objects(objects) => self.change_objects(terms, objects).await,
             What::List(list) => self.change_list(terms, list).await,
-            _ if terms.is_dry_run => Err(self.lacks("a dry run of a rollback or an abort").await),
+            _ if terms.is_dry_run => Err(upgrade_needed("a dry run of a rollback or an abort")),
             What::Rollback(rollback) => self.rollback(terms, rollback).await,
             What::Abort(abort) => self.abort(terms, abort).await,
-            _ => Err(self.lacks("this write").await),
+            _ => Err(upgrade_needed("this write")),
         }
     }
 

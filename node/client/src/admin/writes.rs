@@ -83,19 +83,13 @@ impl Client {
         Box::pin(self.caller.read(ReadMode::Plain, message, send))
     }
 
-    /// Changes the pins or the queue of an environment. An older leader refuses it as `upgrade-needed`.
+    /// Changes the pins or the queue of an environment. An older node refuses it as `upgrade-needed`.
     pub fn amend(&self, mut message: AmendRequest) -> Answer<'_, AmendResponse> {
         Box::pin(async move {
             message.needs = message.needs.max(NEEDS);
             let id = request_id(&mut message.request_id);
-            let send = |stubs: Stubs, request: Request<AmendRequest>| async move {
-                let old = OldNode::new(stubs.clone(), request.metadata());
-                match stubs.admin_v2().amend(request).await {
-                    Err(status) if status.code() == Code::Unimplemented => {
-                        Err(old.lacks("pins and queues").await)
-                    }
-                    answer => answer,
-                }
+            let send = |stubs: Stubs, request| async move {
+                stubs.admin_v2().amend(request).await.map_err(|status| if_old(status, "pins and queues"))
             };
             self.caller.change(Effect::Change(&id), message, send).await
         })
@@ -106,14 +100,8 @@ impl Client {
     pub fn finish_upgrade(&self) -> Answer<'_, FinishUpgradeResponse> {
         let mut message = FinishUpgradeRequest::default();
         message.needs = NEEDS;
-        let send = |stubs: Stubs, request: Request<FinishUpgradeRequest>| async move {
-            let old = OldNode::new(stubs.clone(), request.metadata());
-            match stubs.admin_v2().finish_upgrade(request).await {
-                Err(status) if status.code() == Code::Unimplemented => {
-                    Err(old.lacks("state version 4").await)
-                }
-                answer => answer,
-            }
+        let send = |stubs: Stubs, request| async move {
+            stubs.admin_v2().finish_upgrade(request).await.map_err(|status| if_old(status, "state version 4"))
         };
         Box::pin(self.caller.change(Effect::State, message, send))
     }

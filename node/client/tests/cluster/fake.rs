@@ -61,6 +61,8 @@ struct State {
     asked: Mutex<Vec<Asked>>,
     since: Mutex<Vec<u64>>,
     reports: Mutex<Vec<(u64, Option<String>)>>,
+    last_publish: Mutex<Option<Request<PublishRequest>>>,
+    warnings: Mutex<Vec<Finding>>,
     patch: Mutex<Bytes>,
     connections: AtomicUsize,
     config: Mutex<(u64, Bytes)>,
@@ -118,6 +120,20 @@ impl Node {
 
     pub(crate) fn sends_backup(&self, parts: Vec<Result<BackupPart, Status>>) {
         *self.state.backup.lock().unwrap() = parts;
+    }
+
+    /// Answers each publish with a warning of each rule.
+    pub(crate) fn warns(&self, rules: &[&str]) {
+        let warning = |rule: &&str| Finding {
+            rule: (*rule).into(),
+            message: format!("about {rule}"),
+            ..Finding::default()
+        };
+        *self.state.warnings.lock().unwrap() = rules.iter().map(warning).collect();
+    }
+
+    pub(crate) fn take_publish(&self) -> Request<PublishRequest> {
+        self.state.last_publish.lock().unwrap().take().unwrap()
     }
 
     pub(crate) fn will(&self, act: Act) {
@@ -314,6 +330,13 @@ macro_rules! admin_service {
                 Ok(Response::new($make))
             })*
 
+            async fn publish(&self, request: Request<PublishRequest>) -> Result<Response<PublishResponse>, Status> {
+                self.act("publish", &request, request.get_ref().request_id.clone()).await?;
+                *self.last_publish.lock().unwrap() = Some(request);
+                let warnings = self.warnings.lock().unwrap().clone();
+                Ok(Response::new(PublishResponse { release: Some(release(1)), warnings, revision: 0 }))
+            }
+
             type BackupStream = tokio_stream::Iter<std::vec::IntoIter<Result<BackupPart, Status>>>;
 
             async fn backup(
@@ -371,8 +394,6 @@ admin_service! {
     list_keys(ListKeysRequest) -> ListKeysResponse = Default::default();
     revoke_key(RevokeKeyRequest, id request_id) -> RevokeKeyResponse =
         RevokeKeyResponse { key: Some(SdkKey::default()) };
-    publish(PublishRequest, id request_id) -> PublishResponse =
-        PublishResponse { release: Some(release(1)), ..Default::default() };
     list_releases(ListReleasesRequest) -> ListReleasesResponse = Default::default();
     get_release(GetReleaseRequest) -> GetReleaseResponse = Default::default();
     rollback(RollbackRequest, id request_id) -> RollbackResponse = Default::default();

@@ -16,3 +16,4 @@ mod reports;
 mod subscriptions;
 mod tls;
 mod watches;
+mod writes;

@@ -52,7 +52,7 @@ fn help_examples_parse() {
     }
     let mut taught = 0;
     visit(&Cli::command(), &mut taught);
-    assert_eq!(taught, 72);
+    assert_eq!(taught, 80);
 }
 
 #[test]
@@ -162,6 +162,13 @@ fn invalid_arguments_give_advice() {
         ("limit set shop --rate 1e300 --burst 1", "0.001 to 1000000"),
         ("limit set shop --rate 1 --burst 0", "1..=1000000"),
         ("limit set shop --rate 1 --burst -1", "1..=1000000"),
+        ("flag disable shop/live a --queue --now --reason why", "cannot be used with"),
+        ("pin remove shop/live a", "--reason"),
+        ("pin remove shop/live --reason why", "<ID>"),
+        ("pin remove shop/live a --all --reason why", "cannot be used with"),
+        ("pin mode warn", "<PROJECT/ENV>"),
+        ("pin mode off shop/live", "[possible values: strict, default, warn]"),
+        ("queue remove shop/live", "<ID>"),
         ("limit clear", "<PROJECT|--key <ID>>"),
     ] {
         let error = parse(line).unwrap_err();

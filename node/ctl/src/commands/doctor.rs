@@ -8,6 +8,7 @@ use meridian_client::proto::admin::diagnosis::Severity;
 use meridian_client::proto::admin::{ClusterStatusResponse, Diagnosis as Message};
 use serde::Serialize;
 
+use super::environments;
 use super::status::status_error;
 use crate::exit;
 use crate::global::Global;
@@ -29,7 +30,17 @@ pub fn diagnosed(diagnoses: Vec<Message>, format: OutputFormat) -> ExitCode {
 
 async fn examine(global: &Global, output: Output) -> Result<(), Exit> {
     let client = global.client()?;
-    show(client.cluster_status().await.map_err(status_error)?.into(), output)
+    let mut diagnoses = Diagnoses::from(client.cluster_status().await.map_err(status_error)?);
+    if environments::pins_are_off(&client).await {
+        diagnoses.warn(Message {
+            subject: "pins".to_owned(),
+            severity: Severity::Warning.into(),
+            seen: "pins are off, so a publish or a rollback can undo a kill switch".to_owned(),
+            advice: "when all nodes and edges are upgraded, run `meridian upgrade finish`".to_owned(),
+            runbook: "upgrading.md#state-version".to_owned(),
+        });
+    }
+    show(diagnoses, output)
 }
 
 fn show(diagnoses: Diagnoses, output: Output) -> Result<(), Exit> {
@@ -43,6 +54,13 @@ pub(crate) struct Diagnoses {
     warnings: usize,
     /// The most pressing first.
     diagnoses: Vec<Diagnosis>,
+}
+
+impl Diagnoses {
+    fn warn(&mut self, warning: Message) {
+        self.diagnoses.insert(self.need_a_human + self.warnings, warning.into());
+        self.warnings += 1;
+    }
 }
 
 #[derive(Serialize)]

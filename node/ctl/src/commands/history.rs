@@ -1,5 +1,7 @@
 //! `meridian history` and `meridian diff`, and the form in which all commands print a release.
 
+mod entries;
+
 use std::io::{self, Write};
 use std::time::Duration;
 
@@ -11,9 +13,10 @@ use serde::Serialize;
 use crate::format::format_name;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
-use crate::table::Column;
 use crate::text::{age, clean, clean_json, short, size};
-use crate::view::{View, list};
+use crate::view::View;
+
+pub(crate) use entries::{of_object, run};
 
 const MAX_PAGE_RELEASES: u32 = 1_000;
 
@@ -120,19 +123,6 @@ impl Release {
     }
 }
 
-pub(crate) fn listed(releases: Vec<config::Release>) -> impl View {
-    const COLUMNS: &[Column<Release>] = &[
-        ("VERSION", |release, _| release.version.to_string()),
-        ("PUBLISHED", |release, now_ms| age(now_ms, release.time_ms)),
-        ("AUTHOR", |release, _| release.author.clone()),
-        ("FORMAT", |release, _| release.format.into()),
-        ("SIZE", |release, _| size(release.size_bytes)),
-        ("DIGEST", |release, _| short(&release.digest).into()),
-        ("MESSAGE", |release, _| release.remark()),
-    ];
-    list("releases", releases.into_iter().map(Release::from).collect(), COLUMNS)
-}
-
 #[derive(Serialize)]
 pub(crate) struct Diff {
     from: u64,
@@ -214,17 +204,6 @@ pub(super) mod tests {
 
     pub(crate) fn stored(version: u64, document: &str) -> StoredRelease {
         StoredRelease { release: release(version, 0, ""), document: document.to_owned().into() }
-    }
-
-    #[test]
-    fn history_matches_golden() {
-        check(
-            &listed(vec![release(2, 1, "broke\n"), release(1, 0, "")]),
-            "VERSION  PUBLISHED  AUTHOR  FORMAT   SIZE    DIGEST        MESSAGE\n\
-             2        5s ago     alice   statsig  430 KB  9f86d081884c  broke\\n (rollback to 1)\n\
-             1        5s ago     alice   statsig  430 KB  9f86d081884c\n",
-            r#"{"releases":[{"version":2,"digest":"9f86d081884c7d659a2feaa0c55ad015","format":"statsig","size_bytes":430000,"author":"alice","message":"broke\n","time_ms":1727999995000,"rollback_of":1},{"version":1,"digest":"9f86d081884c7d659a2feaa0c55ad015","format":"statsig","size_bytes":430000,"author":"alice","message":"","time_ms":1727999995000,"rollback_of":0}]}"#,
-        );
     }
 
     #[test]

@@ -26,6 +26,19 @@ pub enum ObjectCommand {
     /// Show what refers to an object, and what it refers to
     #[command(after_help = examples!("meridian object refs shop/live segment:staff --indirect", "meridian object refs shop/live target/web"))]
     Refs(questions::Refs),
+    /// List the versions that changed an object, newest first
+    #[command(after_help = examples!("meridian flag history shop/live checkout"))]
+    History {
+        /// The environment
+        #[arg(value_name = "PROJECT/ENV")]
+        environment: EnvironmentName,
+        /// TYPE/NAME, or a NAME that only one object has
+        #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+        id: String,
+        /// Maximum number of versions
+        #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+        limit: u32,
+    },
     /// Add, replace or delete the objects in a file, in one release
     ///
     /// The file is a JSON object with an id for each key; null deletes. If it has a "version", the command exits
@@ -51,7 +64,10 @@ pub enum ObjectCommand {
         terms: change::Terms,
     },
     /// Switch objects on
-    #[command(after_help = examples!("meridian flag enable shop/live checkout new_search"))]
+    #[command(after_help = examples!(
+        "meridian flag enable shop/live checkout new_search",
+        "meridian flag enable shop/live banner --queue --wait"
+    ))]
     Enable(Named),
     /// Switch objects off
     #[command(after_help = examples!(
@@ -90,6 +106,9 @@ pub(crate) async fn run(client: &Client, command: ObjectCommand, output: Output)
         ObjectCommand::List(list) => return questions::list(client, list, output).await,
         ObjectCommand::Get(get) => return questions::get(client, get, output).await,
         ObjectCommand::Refs(refs) => return questions::refs(client, refs, output).await,
+        ObjectCommand::History { environment, id, limit } => {
+            return super::history::of_object(client, &environment, id, limit, output).await;
+        }
         ObjectCommand::Set { environment, file, merge, format, terms } => {
             let format = format.map_or(0, |format| Format::from(format).into());
             let request = ChangeObjectsRequest {

@@ -4,15 +4,16 @@ use std::io::{self, Write};
 
 use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
-use meridian_client::proto::admin::{ListRolloutsRequest, PublishRequest, RollbackRequest};
-use meridian_client::proto::admin_v2::{Effect, WriteResponse};
-use meridian_client::proto::config::Format;
-use meridian_client::{Accept, Client, Error, Options, PublishOptions, Published};
+use meridian_client::proto::admin_v2::options::Pace;
+use meridian_client::proto::admin_v2::write_request::What;
+use meridian_client::proto::admin_v2::{self, Effect, Mode, WhenBusy, WriteResponse};
+use meridian_client::{Accept, Client, Options, Published};
 use serde::Serialize;
 
 use super::history::Release;
 use super::pins::view::MetPin;
 use super::rollout::wait::WaitArgs;
+use super::write::{self, PinArgs};
 use crate::error::FindingView;
 use crate::flags::{self, Retry, or_empty};
 use crate::format::DocumentFormat;
@@ -37,7 +38,8 @@ pub struct Publish {
     /// The document's format, which selects its validation rules
     #[arg(long, value_parser = crate::format::parser())]
     pub format: DocumentFormat,
-    /// Require this to be the newest version; 0 requires an empty environment
+    /// Require this to be the newest version; 0 requires an empty environment. Pins up to this version do not stop
+    /// the publish
     #[arg(long, value_name = "N")]
     pub expect_version: Option<u64>,
     /// A message for the history
@@ -45,7 +47,9 @@ pub struct Publish {
     pub message: String,
     #[command(flatten)]
     pub overrides: Overrides,
-    /// Follow this rollout policy instead of the environment's
+    #[command(flatten)]
+    pub pins: PinArgs,
+    /// Follow this rollout policy instead of the environment's. A publisher needs --reason if it asks less
     #[arg(long, value_name = "POLICY", value_parser = staged_policy)]
     pub rollout: Option<Name>,
     /// Emergency: publish to all regions at once, and end a running rollout. Needs --reason
@@ -78,7 +82,7 @@ pub struct Rollback {
     /// back]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub to: Option<u64>,
-    /// Require this to be the newest version
+    /// Require this to be the newest version. Pins up to this version do not stop the rollback
     #[arg(long, value_name = "N")]
     pub expect_version: Option<u64>,
     /// A message for the history
@@ -86,6 +90,8 @@ pub struct Rollback {
     pub message: String,
     #[command(flatten)]
     pub overrides: Overrides,
+    #[command(flatten)]
+    pub pins: PinArgs,
     #[command(flatten)]
     pub wait: WaitArgs,
     #[command(flatten)]
@@ -96,7 +102,7 @@ pub struct Rollback {
 pub struct Overrides {
     #[command(flatten)]
     pub accepted: Accepted,
-    /// Allow a document that the last revert or abort took away
+    /// Allow what a rollback, an abort or a revert took away
     #[arg(long)]
     pub again: bool,
     /// Why a check or the rollout policy is overridden, for the audit log
@@ -105,9 +111,12 @@ pub struct Overrides {
 }
 
 impl Overrides {
-    pub(crate) fn options(&self) -> PublishOptions {
-        let mut options = PublishOptions::accepting(&self.accepted.accept);
-        (options.again, options.reason) = (self.again, or_empty(self.reason.as_ref()));
+    pub(super) fn options(&self, message: String) -> admin_v2::Options {
+        let mut options = admin_v2::Options::default();
+        options.message = message;
+        options.accept = self.accepted.accept.iter().map(|accept| accept.as_str().to_owned()).collect();
+        options.again = self.again;
+        options.reason = or_empty(self.reason.as_ref());
         options
     }
 }
@@ -135,61 +144,45 @@ fn staged_policy(text: &str) -> Result<Name, String> {
 }
 
 pub(crate) async fn publish(global: &Global, publish: Publish, output: Output) -> Result<(), Exit> {
-    let Publish {
-        environment, file, format, expect_version, message, overrides, validate_only, retry, ..
-    } = publish;
     let trace = Trace::given_or_new(publish.traceparent);
     let client = Client::new(Options { traceparent: Some(trace.traceparent()), ..global.options()? })?;
-    let message = PublishRequest {
-        project: environment.project.to_string(),
-        environment: environment.environment.to_string(),
-        format: Format::from(format).into(),
-        document: input::document(&file, format)?,
-        expect_version,
-        message,
-        validate_only,
-        request_id: retry.id(),
-    };
-    let kind = if validate_only { ChangeKind::DryRun } else { ChangeKind::Publish };
+    let mut document = admin_v2::Document::default();
+    document.format = publish.format.to_string();
+    document.content = input::document(&publish.file, publish.format)?;
     // Printed first, because the trace matters most when the publish fails.
     if publish.show_trace {
         output.note(&format!("trace {}", trace.id()));
     }
-    // A leader without rollouts would ignore the policy, and publish to all regions.
-    if let Some(name) = &publish.rollout {
-        let (project, environment) = environment.parts();
-        if client
-            .rollouts(ListRolloutsRequest { project, environment, ..Default::default() })
-            .await?
-            .policies
-            .is_empty()
-        {
-            let message = format!("there is no policy {name}");
-            return Err(Error::NotFound { reason: "unknown-policy".to_owned(), message }.into());
-        }
+    let mut options = publish.overrides.options(publish.message);
+    publish.pins.add_to(&mut options, publish.expect_version);
+    options.pace = match publish.rollout {
+        Some(policy) => Some(Pace::Policy(policy.to_string())),
+        None => publish.now.then_some(Pace::Now(true)),
+    };
+    if publish.replace {
+        options.set_when_busy(WhenBusy::Replace);
     }
-    let mut options = overrides.options();
-    options.policy = or_empty(publish.rollout);
-    (options.now, options.replace, options.hint) = (publish.now, publish.replace, !validate_only);
-    let change = Change::new(kind, &environment, client.publish_with(message, options).await?);
-    let change = Change { trace_id: Some(trace.id().to_owned()), ..change };
-    change.show_and_wait(&client, &environment, publish.wait, output).await
+    if publish.validate_only {
+        options.set_mode(Mode::DryRun);
+    }
+    let at = &publish.environment;
+    let request = write::request(at, What::Document(document), options, &publish.retry);
+    let response = client.write(request).await.map_err(write::with_pin_hint)?;
+    let kind = if publish.validate_only { ChangeKind::DryRun } else { ChangeKind::Publish };
+    let change = Change { trace_id: Some(trace.id().to_owned()), ..Change::written(kind, at, response) };
+    change.show_and_wait(&client, at, publish.wait, output).await
 }
 
 pub(crate) async fn rollback(client: &Client, rollback: Rollback, output: Output) -> Result<(), Exit> {
-    let Rollback { environment, to, expect_version, message, overrides, wait, retry } = rollback;
-    let message = RollbackRequest {
-        project: environment.project.to_string(),
-        environment: environment.environment.to_string(),
-        to_version: to.unwrap_or_default(),
-        expect_version,
-        message,
-        request_id: retry.id(),
-    };
-    let published = client.rollback_with(message, overrides.options()).await?;
-    Change::new(ChangeKind::Rollback, &environment, published)
-        .show_and_wait(client, &environment, wait, output)
-        .await
+    let Rollback { environment, to, expect_version, message, overrides, pins, wait, retry } = rollback;
+    let mut target = admin_v2::Rollback::default();
+    target.to_version = to.unwrap_or_default();
+    let mut options = overrides.options(message);
+    pins.add_to(&mut options, expect_version);
+    let request = write::request(&environment, What::Rollback(target), options, &retry);
+    let response = client.write(request).await.map_err(write::with_pin_hint)?;
+    let change = Change::written(ChangeKind::Rollback, &environment, response);
+    change.show_and_wait(client, &environment, wait, output).await
 }
 
 #[derive(Serialize)]
@@ -317,12 +310,14 @@ mod tests {
             message: "looks odd".into(),
             severity: Severity::Warning.into(),
         };
-        let made = |rollback_of, warnings| Published {
-            release: release(43, rollback_of, ""),
-            warnings,
-            revision: 99,
+        let made = |rollback_of, warnings| {
+            let mut response = WriteResponse::default();
+            response.release = Some(release(43, rollback_of, ""));
+            response.warnings = warnings;
+            response.revision = 99;
+            response
         };
-        let change = |kind, made| Change::new(kind, &"shop/live".parse().unwrap(), made);
+        let change = |kind, made| Change::written(kind, &"shop/live".parse().unwrap(), made);
         check(
             &change(ChangeKind::Publish, made(0, vec![warning])),
             "published shop/live version 43 (statsig, 430 KB, 9f86d081884c)\n\

@@ -1,5 +1,6 @@
 //! `meridian rollout`: its subcommands, and the steps that an operator takes in a running rollout.
 
+mod abort;
 mod goal;
 pub(crate) mod policy;
 pub(crate) mod status;
@@ -112,7 +113,7 @@ pub(crate) async fn run(client: &Client, command: RolloutCommand, output: Output
         RolloutCommand::Advance(step) => (Action::Advance, step),
         RolloutCommand::Pause(step) => (Action::Pause, step),
         RolloutCommand::Resume(step) => (Action::Resume, step),
-        RolloutCommand::Abort(step) => (Action::Abort, StageStep { step, stage: None }),
+        RolloutCommand::Abort(step) => return abort::run(client, step, output).await,
     };
     let (project, environment) = step.environment.parts();
     let request = ChangeRolloutRequest {

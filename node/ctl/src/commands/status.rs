@@ -14,6 +14,7 @@ use meridian_client::{Client, Error};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
+use super::environments::{self, Environment};
 use crate::error::CommandError;
 use crate::exit;
 use crate::flags::up_to_an_hour;
@@ -81,7 +82,8 @@ pub(crate) async fn run(client: &Client, args: StatusArgs, output: Output) -> Re
         }
         sleep(POLL_INTERVAL).await;
     };
-    output.show(&status.map_err(status_error)?)?;
+    let status = status.map_err(status_error)?;
+    output.show(&Status { environments: environments::glance(client, None).await, ..status })?;
     match (is_healthy, wait.is_some(), check) {
         (true, _, _) | (false, false, false) => Ok(()),
         (false, true, _) => Err(Exit::Code(exit::NOT_IN_TIME)),
@@ -108,6 +110,9 @@ pub(crate) struct Status {
     /// Rollouts that have been held for long. They do not make the cluster unhealthy.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     held_rollouts: Vec<String>,
+    /// Those with pins or queued changes. They do not make the cluster unhealthy either.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    environments: Vec<Environment>,
     placement: Placement,
 }
 
@@ -163,6 +168,7 @@ impl From<ClusterStatusResponse> for Status {
             nodes,
             problems,
             held_rollouts,
+            environments: Vec::new(),
             placement: placement.unwrap_or_default(),
         }
     }
@@ -255,6 +261,7 @@ impl View for Status {
         if self.placement.version > 0 {
             self.placement.text(now_ms, to)?;
         }
+        environments::write_counts(&self.environments, to)?;
         writeln!(to, "cluster {}, answered by node {}", clean(&self.cluster_id), self.answered_by)
     }
 }

@@ -38,6 +38,13 @@ impl CommandOutput {
         self.stdout
     }
 
+    /// Asserts success, and each of `parts` on stdout.
+    #[track_caller]
+    pub(crate) fn says(self, parts: &[&str]) -> String {
+        assert!(parts.iter().all(|part| self.stdout.contains(part)), "{parts:?} is not told: {self:#?}");
+        self.ok()
+    }
+
     /// Asserts success and parses the single line of stdout.
     #[track_caller]
     pub(crate) fn json(self) -> Value {

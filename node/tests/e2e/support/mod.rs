@@ -10,6 +10,7 @@ mod grpc;
 mod manual_cluster;
 mod process;
 mod staged;
+mod team;
 mod wire;
 
 use std::time::{Duration, Instant};
@@ -22,6 +23,7 @@ pub(crate) use grpc::{admin, bearer, statsig};
 pub(crate) use manual_cluster::{JOIN_TOKEN, ManualCluster, Node, OPERATOR_TOKEN};
 pub(crate) use process::{Process, command, is_alive, signal};
 pub(crate) use staged::Staged;
+pub(crate) use team::Team;
 pub(crate) use wire::{http_exchange, http_get, http_get_with, http_post_with, send_garbage};
 
 /// A deadline that only a failing test reaches, even on a busy machine.

@@ -5,16 +5,23 @@ use std::io::{self, Write};
 use clap::Args;
 use meridian_client::proto::admin::object_change::Change;
 use meridian_client::proto::admin::{ChangeObjectsRequest, ChangeObjectsResponse};
+use meridian_client::proto::admin_v2::options::Pace;
+use meridian_client::proto::admin_v2::write_request::What;
+use meridian_client::proto::admin_v2::{Effect, Mode, Objects, WhenBusy, WriteResponse};
 use meridian_client::proto::config;
 use meridian_client::{Client, Error};
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::commands::history::Release;
+use crate::commands::pins::view::MetPin;
 use crate::commands::publish::Overrides;
+use crate::commands::queue::ticket::Queued;
 use crate::commands::rollout::wait::WaitArgs;
+use crate::commands::write;
 use crate::error::{CommandError, FindingView};
 use crate::flags::{Retry, or_empty};
+use crate::format::DocumentFormat;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::text::clean;
@@ -29,6 +36,9 @@ pub struct Terms {
     /// Emergency: change all regions at once. A running rollout goes on with the change. Needs --reason
     #[arg(long, requires = "reason")]
     now: bool,
+    /// If a rollout is running, make the change when that is done. With --wait, exits with 13 if the change is dropped
+    #[arg(long, conflicts_with = "now")]
+    queue: bool,
     #[command(flatten)]
     overrides: Overrides,
     #[command(flatten)]
@@ -47,35 +57,48 @@ pub(super) async fn send(
     terms: Terms,
     output: Output,
 ) -> Result<(), Exit> {
-    let Terms { message, now, overrides, wait, validate_only, retry } = terms;
-    let ((project, environment), reason) = (at.parts(), or_empty(overrides.reason));
-    let request = ChangeObjectsRequest {
-        project,
-        environment,
-        message,
-        validate_only,
-        request_id: retry.id(),
-        now_reason: if now { reason.clone() } else { String::new() },
-        reason,
-        accept: overrides.accepted.accept.iter().map(|accept| accept.as_str().to_owned()).collect(),
-        again: overrides.again,
-        ..changes
+    let Terms { message, now, queue, overrides, wait, validate_only, retry } = terms;
+    let mut objects = Objects::default();
+    objects.changes.clone_from(&changes.changes);
+    objects.format = or_empty(DocumentFormat::from_proto(changes.format));
+    let mut options = overrides.options(message);
+    options.based_on = changes.based_on_version;
+    options.pace = now.then_some(Pace::Now(true));
+    if queue {
+        options.set_when_busy(WhenBusy::Queue);
+    }
+    if validate_only {
+        options.set_mode(Mode::DryRun);
+    }
+    let request = write::request(at, What::Objects(objects), options, &retry);
+    let response = client.write(request).await.map_err(|error| with_hint(error, now))?;
+    let version = response.release.as_ref().map_or(response.newest_version, |release| release.version);
+    let (project, environment) = at.parts();
+    let asked = ChangeObjectsRequest { project, environment, validate_only, ..changes };
+    let mut answer = Answer::written(&asked, response);
+    let (Some(queued), Some(mut wait)) = (&answer.queued, wait.requested()) else {
+        return wait.show_and_wait(client, at, version, &answer, output).await;
     };
-    let answer = client.change_objects(request.clone()).await.map_err(|error| with_hint(error, now))?;
-    let version = answer.release.as_ref().map_or(answer.newest_version, |release| release.version);
-    let answer = Answer::new(&request, answer);
-    wait.show_and_wait(client, at, version, &answer, output).await
+    output.show_before_wait(&answer);
+    let release = queued.follow(client, at, &mut wait, output).await?;
+    let version = release.version;
+    answer.newest_version = version;
+    answer.published = release.clone().into();
+    answer.release = Some(release.into());
+    wait.finish(client, at, version, &answer, output).await
 }
 
-/// Replaces the hints that name options of `meridian publish`.
-fn with_hint(error: Error, is_now: bool) -> CommandError {
-    let (Error::Refused { reason, .. } | Error::NotFound { reason, .. }) = &error else {
+/// Replaces the advice that names options of `meridian publish`.
+fn with_hint(mut error: Error, is_now: bool) -> CommandError {
+    let (Error::Refused { reason, message, .. } | Error::NotFound { reason, message }) = &mut error else {
         return error.into();
     };
     let hint = match reason.as_str() {
         "rollout-running" if is_now => "use `meridian flag disable` or `meridian object set --merge`",
         "rollout-running" => {
-            "wait with `meridian rollout wait`, or add `--now --reason TEXT` to change all regions at once"
+            // The log's text offers --replace. It cannot change, because refusals are part of the hashed state.
+            message.truncate(message.find(": wait with ").unwrap_or(message.len()));
+            "add `--queue` to make the change after the rollout, or `--now --reason TEXT` to change all regions at once"
         }
         "version-conflict" => {
             "whole publishes kept overtaking this change: repeat the command without --request-id"
@@ -109,9 +132,40 @@ pub(crate) struct Answer {
     everywhere_in_ms: u64,
     blocks_for_ms: u64,
     rollout: String,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pins: Vec<MetPin>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    queued: Option<Queued>,
 }
 
 impl Answer {
+    fn written(request: &ChangeObjectsRequest, response: WriteResponse) -> Self {
+        let effect = response.effect();
+        let schedule = response.schedule.unwrap_or_default();
+        let fields = ChangeObjectsResponse {
+            release: response.release,
+            changed: response.changed,
+            warnings: response.warnings,
+            diff: response.diff,
+            revision: response.revision,
+            targets: response.targets,
+            newest_version: response.newest_version,
+            everywhere_in_ms: schedule.everywhere_in_ms,
+            blocks_for_ms: schedule.blocks_for_ms,
+            rollout: schedule.text,
+        };
+        let mut answer = Self::new(request, fields);
+        answer.pins = response.pins.into_iter().map(MetPin::from).collect();
+        if effect == Effect::Queued {
+            let queued = Queued::from(response.queued.unwrap_or_default());
+            let would = if request.validate_only { "valid: would be " } else { "" };
+            answer.lines = vec![format!("{would}{queued}")];
+            answer.unchanged = false;
+            answer.queued = Some(queued);
+        }
+        answer
+    }
+
     pub(crate) fn new(request: &ChangeObjectsRequest, answer: ChangeObjectsResponse) -> Self {
         let newest = config::Release { version: answer.newest_version, ..Default::default() };
         Self {
@@ -139,6 +193,8 @@ impl Answer {
             everywhere_in_ms: answer.everywhere_in_ms,
             blocks_for_ms: answer.blocks_for_ms,
             rollout: answer.rollout,
+            pins: Vec::new(),
+            queued: None,
         }
     }
 }

@@ -8,6 +8,7 @@ use meridian_client::proto::admin::{self, ListRolloutsRequest};
 use serde::{Serialize, Serializer};
 
 use super::time_unit::time_unit;
+use crate::commands::environments::{self, Environment};
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::table::Table;
@@ -24,7 +25,11 @@ pub(super) async fn run(client: &Client, at: Option<EnvironmentName>, output: Ou
     }
     let policy = at.as_ref().map(|_| next_policy(&listed).to_owned());
     let rollouts = listed.environments.into_iter().filter_map(|it| it.rollout).map(Rollout::from).collect();
-    output.show(&Status { at, rollouts, policy, may_be_stale: listed.may_be_stale })
+    let environment = match &at {
+        Some(at) => environments::glance(client, Some(at)).await.pop(),
+        None => None,
+    };
+    output.show(&Status { at, rollouts, policy, may_be_stale: listed.may_be_stale, environment })
 }
 
 /// The policy that the next publish to the one listed environment follows.
@@ -45,10 +50,20 @@ struct Status {
     /// The policy of the named environment.
     policy: Option<String>,
     may_be_stale: bool,
+    /// The pins and the queue of the named environment.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    environment: Option<Environment>,
 }
 
 impl View for Status {
     fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+        self.write_rollouts(now_ms, to)?;
+        self.environment.iter().try_for_each(|environment| environment.write_briefly(to))
+    }
+}
+
+impl Status {
+    fn write_rollouts(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         let Some((first, others)) = self.rollouts.split_first() else {
             return match self.at.as_ref().zip(self.policy.as_ref()) {
                 Some((at, policy)) => {

@@ -25,10 +25,10 @@ use crate::text::clean;
 use crate::view::{View, line};
 
 /// The default wait beyond the bake times, for elections and short holds.
-const GRACE: Duration = Duration::from_secs(600);
+pub(crate) const GRACE: Duration = Duration::from_secs(600);
 
 /// Stages move on ticks, which come once a second.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, Args)]
 pub struct WaitArgs {
@@ -59,14 +59,8 @@ impl WaitArgs {
         output: Output,
     ) -> Result<(), Exit> {
         let Some(wait) = self.requested() else { return output.show(change) };
-        if output.is_text() {
-            // The wait decides the exit code, even if stdout is closed.
-            let _ = output.show(change);
-        }
-        let published = format!("{at} version {version} is published, but the wait failed");
-        let waited =
-            wait.follow(client, at, version, output).await.map_err(|error| error.about(&published))?;
-        waited.show_as(&AwaitedChange { change, wait: &waited }, output)
+        output.show_before_wait(change);
+        wait.finish(client, at, version, change, output).await
     }
 }
 
@@ -112,10 +106,25 @@ pub(super) async fn run(
 #[derive(Clone, Copy)]
 pub(crate) struct Wait {
     pub(super) goal: Goal,
-    pub(super) limit: Option<Duration>,
+    pub(crate) limit: Option<Duration>,
 }
 
 impl Wait {
+    /// Waits for the version that a change has made, and prints the result.
+    pub(crate) async fn finish(
+        self,
+        client: &Client,
+        at: &EnvironmentName,
+        version: u64,
+        change: &impl View,
+        output: Output,
+    ) -> Result<(), Exit> {
+        let published = format!("{at} version {version} is published, but the wait failed");
+        let waited =
+            self.follow(client, at, version, output).await.map_err(|error| error.about(&published))?;
+        waited.show_as(&AwaitedChange { change, wait: &waited }, output)
+    }
+
     /// Polls until the goal is reached or lost, or the time is over. Notes each step of the rollout.
     pub(crate) async fn follow(
         self,

@@ -1,0 +1,230 @@
+//! Reads and amends the pins and queues of environments, for the commands that show or change them.
+
+use std::io::{self, Write};
+use std::time::Duration;
+
+use clap::Args;
+use meridian_client::proto::admin_v2::amend_request::Amendment;
+use meridian_client::proto::admin_v2::{
+    self, AmendRequest, ListEnvironmentsRequest, ListEnvironmentsResponse, Origin, Selection,
+};
+use meridian_client::{Client, Error};
+use serde::Serialize;
+use tokio::time::timeout;
+
+use super::pins::Mode;
+use super::pins::view::Pin;
+use super::queue::QueuedChange;
+use crate::error::CommandError;
+use crate::flags::Retry;
+use crate::names::EnvironmentName;
+use crate::text::{clean, counted};
+
+/// The first state version with pins and queues.
+pub(super) const PINS_STATE_VERSION: u32 = 4;
+
+/// `status` and `doctor` must answer soon in a broken cluster, where pins are not what the operator looks for.
+const GLANCE_TIME: Duration = Duration::from_secs(2);
+
+/// The lines of one kind in a brief view.
+const MAX_LINES: usize = 5;
+
+#[derive(Serialize)]
+pub(super) struct Environment {
+    pub(super) project: String,
+    pub(super) environment: String,
+    /// The origin whose files the environment follows.
+    pub(super) source: Option<String>,
+    pub(super) pin_mode: Mode,
+    pub(super) pin_count: usize,
+    pub(super) queued_count: usize,
+    /// This list and the next are absent where only the counts are known.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) pins: Vec<Pin>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) queue: Vec<QueuedChange>,
+}
+
+impl From<admin_v2::Environment> for Environment {
+    fn from(environment: admin_v2::Environment) -> Self {
+        Self {
+            source: origin_name(environment.source()),
+            pin_mode: environment.pin_mode().into(),
+            project: environment.project,
+            environment: environment.environment,
+            pin_count: environment.pin_count as usize,
+            queued_count: environment.queued_count as usize,
+            pins: environment.pins.into_iter().map(Pin::from).collect(),
+            queue: environment.queue.into_iter().map(QueuedChange::from).collect(),
+        }
+    }
+}
+
+impl Environment {
+    pub(super) fn name(&self) -> String {
+        format!("{}/{}", self.project, self.environment)
+    }
+
+    /// A line for each of the newest pins, and of the first queued changes.
+    pub(super) fn write_briefly(&self, to: &mut dyn Write) -> io::Result<()> {
+        let pins = self.pins.iter().rev().map(|pin| format!("pinned: {}", pin.text));
+        write_first(pins.collect(), &format!("pin list {}", self.name()), to)?;
+        let queue = self.queue.iter().map(|change| {
+            format!(
+                "queued by {}{}: {}",
+                change.by,
+                if change.paused { ", paused" } else { "" },
+                change.message
+            )
+        });
+        write_first(queue.collect(), &format!("queue list {}", self.name()), to)
+    }
+}
+
+/// A line for each of the first environments, with its counts.
+pub(super) fn write_counts(environments: &[Environment], to: &mut dyn Write) -> io::Result<()> {
+    let line = |environment: &Environment| {
+        let counts = [(environment.pin_count, "pin"), (environment.queued_count, "queued change")];
+        let counts =
+            counts.into_iter().filter(|(count, _)| *count > 0).map(|(count, noun)| counted(count, noun));
+        format!("{} has {}", environment.name(), Vec::from_iter(counts).join(" and "))
+    };
+    write_first(environments.iter().map(line).collect(), "pin list` and `meridian queue list", to)
+}
+
+fn write_first(mut lines: Vec<String>, command: &str, to: &mut dyn Write) -> io::Result<()> {
+    if let Some(more @ 1..) = lines.len().checked_sub(MAX_LINES) {
+        lines.truncate(MAX_LINES);
+        lines.push(format!("and {more} more: see `meridian {command}`"));
+    }
+    lines.iter().try_for_each(|line| writeln!(to, "{}", clean(line)))
+}
+
+pub(super) fn origin_name(origin: Origin) -> Option<String> {
+    (origin != Origin::Unspecified).then(|| origin.as_str_name().trim_start_matches("ORIGIN_").to_lowercase())
+}
+
+pub(super) async fn list(
+    client: &Client,
+    at: Option<&EnvironmentName>,
+) -> Result<ListEnvironmentsResponse, Error> {
+    let mut request = ListEnvironmentsRequest::default();
+    (request.project, request.environment) = at.map(EnvironmentName::parts).unwrap_or_default();
+    client.environments(request).await
+}
+
+/// The environments that have pins or queued changes. Empty if the node is old or slow, or does not answer.
+pub(super) async fn glance(client: &Client, at: Option<&EnvironmentName>) -> Vec<Environment> {
+    let Ok(Ok(listed)) = timeout(GLANCE_TIME, list(client, at)).await else { return Vec::new() };
+    let environments = listed.environments.into_iter().map(Environment::from);
+    environments.filter(|environment| environment.pin_count + environment.queued_count > 0).collect()
+}
+
+/// False if that is not known, and in an empty cluster, which turns them on with its first project.
+pub(super) async fn pins_are_off(client: &Client) -> bool {
+    let look = async {
+        let is_old = match list(client, None).await {
+            Ok(listed) => listed.state_version < PINS_STATE_VERSION,
+            Err(error) => is_upgrade_needed(&error),
+        };
+        is_old && client.projects().await.is_ok_and(|projects| !projects.is_empty())
+    };
+    timeout(GLANCE_TIME, look).await.unwrap_or(false)
+}
+
+pub(super) fn is_upgrade_needed(error: &Error) -> bool {
+    matches!(error, Error::Refused { reason, .. } if reason == "upgrade-needed")
+}
+
+/// Environments with their pins and queues.
+pub(super) struct Details {
+    pub(super) state_version: u32,
+    pub(super) environments: Vec<Environment>,
+}
+
+/// The named environment, or else all that are wanted.
+pub(super) async fn details(
+    client: &Client,
+    at: Option<&EnvironmentName>,
+    is_wanted: fn(&admin_v2::Environment) -> bool,
+) -> Result<Details, Error> {
+    let mut listed = list(client, at).await?;
+    if at.is_none() {
+        for counted in std::mem::take(&mut listed.environments).into_iter().filter(is_wanted) {
+            let mut request = ListEnvironmentsRequest::default();
+            request.project = counted.project;
+            request.environment = counted.environment;
+            listed.environments.extend(client.environments(request).await?.environments);
+        }
+    }
+    let environments = listed.environments.into_iter().map(Environment::from).collect();
+    Ok(Details { state_version: listed.state_version, environments })
+}
+
+/// A row of a list that may span environments.
+#[derive(Serialize)]
+pub(super) struct Located<T> {
+    pub(super) project: String,
+    pub(super) environment: String,
+    #[serde(flatten)]
+    pub(super) item: T,
+}
+
+impl Details {
+    /// Moves the pins or the queued changes out of their environments.
+    pub(super) fn take<T>(&mut self, items: fn(&mut Environment) -> &mut Vec<T>) -> Vec<Located<T>> {
+        let mut rows = Vec::new();
+        for at in &mut self.environments {
+            for item in std::mem::take(items(at)) {
+                rows.push(Located { project: at.project.clone(), environment: at.environment.clone(), item });
+            }
+        }
+        rows
+    }
+}
+
+/// Some objects of an environment, or all.
+#[derive(Clone, Debug, Args)]
+pub struct Selected {
+    /// The environment
+    #[arg(value_name = "PROJECT/ENV")]
+    pub(super) environment: EnvironmentName,
+    /// TYPE/NAME, or a NAME that only one object has
+    #[arg(value_name = "ID", required_unless_present = "all")]
+    ids: Vec<String>,
+    /// All of the environment
+    #[arg(long, conflicts_with = "ids")]
+    all: bool,
+}
+
+impl Selected {
+    pub(super) fn selection(&self) -> Selection {
+        let mut selection = Selection::default();
+        selection.objects.clone_from(&self.ids);
+        selection.all = self.all;
+        selection
+    }
+}
+
+/// Returns the environment as it is afterwards.
+pub(super) async fn amend(
+    client: &Client,
+    at: &EnvironmentName,
+    amendment: Amendment,
+    reason: String,
+    retry: &Retry,
+) -> Result<Environment, CommandError> {
+    let noun = if matches!(amendment, Amendment::RemoveQueued(_)) { "queue" } else { "pin" };
+    let mut request = AmendRequest::default();
+    (request.project, request.environment) = at.parts();
+    request.request_id = retry.id();
+    request.reason = reason;
+    request.amendment = Some(amendment);
+    match client.amend(request).await {
+        Ok(response) => Ok(response.environment.unwrap_or_default().into()),
+        Err(error) if matches!(&error, Error::NotFound { reason, .. } if reason == "unknown-object") => {
+            Err(CommandError::from(error).hint(format!("`meridian {noun} list {at}` shows what there is")))
+        }
+        Err(error) => Err(error.into()),
+    }
+}

@@ -1,0 +1,190 @@
+//! `meridian history` and `meridian flag history`: releases, with their origins where the node has them.
+
+use std::io::{self, Write};
+use std::time::Duration;
+
+use meridian_client::proto::admin_v2::{HistoryEntry, HistoryRequest};
+use meridian_client::proto::config;
+use meridian_client::{Client, Error};
+use serde::Serialize;
+use tokio::time::Instant;
+
+use super::{MAX_PAGE_RELEASES, Release};
+use crate::commands::environments::{is_upgrade_needed, origin_name};
+use crate::names::EnvironmentName;
+use crate::output::{Exit, Output};
+use crate::table::{Column, write_table};
+use crate::text::{age, clean, short, size};
+use crate::view::View;
+
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+
+pub(crate) async fn run(
+    client: &Client,
+    at: &EnvironmentName,
+    limit: u32,
+    output: Output,
+) -> Result<(), Exit> {
+    let history = match fetch(client, at, None, limit, output).await {
+        Err(error) if is_upgrade_needed(&error) => {
+            let releases = super::releases(client, at, limit).await?;
+            History { id: None, releases: releases.into_iter().map(Entry::from).collect() }
+        }
+        history => history?,
+    };
+    output.show(&history)
+}
+
+pub(crate) async fn of_object(
+    client: &Client,
+    at: &EnvironmentName,
+    id: String,
+    limit: u32,
+    output: Output,
+) -> Result<(), Exit> {
+    output.show(&fetch(client, at, Some(id), limit, output).await?)
+}
+
+/// Follows the pages. One may be empty although more follow.
+async fn fetch(
+    client: &Client,
+    at: &EnvironmentName,
+    id: Option<String>,
+    limit: u32,
+    output: Output,
+) -> Result<History, Error> {
+    let mut history = History { id, releases: Vec::new() };
+    let mut request = HistoryRequest::default();
+    (request.project, request.environment) = at.parts();
+    let mut noted = Instant::now();
+    loop {
+        let missing = limit.saturating_sub(history.releases.len() as u32);
+        request.limit = missing.min(MAX_PAGE_RELEASES);
+        request.object = history.id.clone().unwrap_or_default();
+        let page = client.history(request.clone()).await?;
+        history.id = history.id.and(Some(page.id));
+        history.releases.extend(page.entries.into_iter().take(missing as usize).map(Entry::from));
+        if page.next_before_version == 0 || history.releases.len() as u32 >= limit {
+            return Ok(history);
+        }
+        request.before_version = page.next_before_version;
+        if noted.elapsed() >= PROGRESS_INTERVAL {
+            output.note(&format!("read back to version {}", page.next_before_version));
+            noted = Instant::now();
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct History {
+    /// The object that the releases changed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    id: Option<String>,
+    releases: Vec<Entry>,
+}
+
+#[derive(Serialize)]
+struct Entry {
+    #[serde(flatten)]
+    release: Release,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    origin: Option<String>,
+    /// The other release of a switch during a rollout.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    twin: Option<u64>,
+    /// The first of the changed ids.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    changed: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    changed_total: Option<u32>,
+    /// What the release did with the one object.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    change: String,
+}
+
+impl From<HistoryEntry> for Entry {
+    fn from(entry: HistoryEntry) -> Self {
+        Self {
+            origin: origin_name(entry.origin()),
+            release: entry.release.unwrap_or_default().into(),
+            twin: Some(entry.twin).filter(|twin| *twin > 0),
+            changed: entry.changed,
+            changed_total: entry.changed_total,
+            change: entry.change,
+        }
+    }
+}
+
+impl From<config::Release> for Entry {
+    fn from(release: config::Release) -> Self {
+        let mut entry = HistoryEntry::default();
+        entry.release = Some(release);
+        entry.into()
+    }
+}
+
+impl View for History {
+    fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+        let mut columns: Vec<Column<Entry>> = vec![
+            ("VERSION", |it, _| it.release.version.to_string()),
+            ("PUBLISHED", |it, now_ms| age(now_ms, it.release.time_ms)),
+            ("AUTHOR", |it, _| it.release.author.clone()),
+        ];
+        match &self.id {
+            Some(id) if self.releases.is_empty() => {
+                return writeln!(to, "no kept version changed {}", clean(id));
+            }
+            Some(_) => columns.push(("CHANGE", |it, _| it.change.clone())),
+            None => {
+                columns.push(("FORMAT", |it, _| it.release.format.into()));
+                columns.push(("SIZE", |it, _| size(it.release.size_bytes)));
+                columns.push(("DIGEST", |it, _| short(&it.release.digest).into()));
+            }
+        }
+        if self.releases.iter().any(|entry| entry.origin.is_some()) {
+            columns.push(("ORIGIN", |it, _| it.origin.as_deref().unwrap_or("-").to_owned()));
+        }
+        columns.push(("MESSAGE", |it, _| it.release.remark()));
+        write_table(&columns, &self.releases, now_ms, to)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use meridian_client::proto::admin_v2::Origin;
+
+    use super::*;
+    use crate::commands::history::tests::release;
+    use crate::view::OutputFormat;
+    use crate::view::golden::{check, written};
+
+    #[test]
+    fn history_matches_golden() {
+        check(
+            &History { id: None, releases: vec![release(2, 1, "broke\n").into(), release(1, 0, "").into()] },
+            "VERSION  PUBLISHED  AUTHOR  FORMAT   SIZE    DIGEST        MESSAGE\n\
+             2        5s ago     alice   statsig  430 KB  9f86d081884c  broke\\n (rollback to 1)\n\
+             1        5s ago     alice   statsig  430 KB  9f86d081884c\n",
+            r#"{"releases":[{"version":2,"digest":"9f86d081884c7d659a2feaa0c55ad015","format":"statsig","size_bytes":430000,"author":"alice","message":"broke\n","time_ms":1727999995000,"rollback_of":1},{"version":1,"digest":"9f86d081884c7d659a2feaa0c55ad015","format":"statsig","size_bytes":430000,"author":"alice","message":"","time_ms":1727999995000,"rollback_of":0}]}"#,
+        );
+    }
+
+    #[test]
+    fn history_of_object_shows_change_and_origin() {
+        let entry = |version, origin, change: &str, message| {
+            let mut entry = HistoryEntry::default();
+            entry.release = Some(release(version, 0, message));
+            entry.set_origin(origin);
+            entry.change = change.to_owned();
+            Entry::from(entry)
+        };
+        let releases =
+            vec![entry(43, Origin::Objects, "off", "INC-812"), entry(7, Origin::Unspecified, "added", "")];
+        assert_eq!(
+            written(&History { id: Some("gate/checkout".into()), releases }, OutputFormat::Text),
+            "VERSION  PUBLISHED  AUTHOR  CHANGE  ORIGIN   MESSAGE\n\
+             43       5s ago     alice   off     objects  INC-812\n\
+             7        5s ago     alice   added   -\n"
+        );
+    }
+}

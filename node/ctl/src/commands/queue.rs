@@ -1,0 +1,124 @@
+//! `meridian queue`: the changes of objects that wait for a rollout.
+
+pub(crate) mod ticket;
+
+use std::io::{self, Write};
+
+use clap::Subcommand;
+use meridian_client::Client;
+use meridian_client::proto::admin_v2::{self, amend_request::Amendment};
+use serde::Serialize;
+
+use super::environments::{self, Located, Selected, amend};
+use crate::exit::examples;
+use crate::flags::{self, Retry, or_empty};
+use crate::names::EnvironmentName;
+use crate::output::{Exit, Output};
+use crate::table::{Column, write_table};
+use crate::text::{age, counted};
+use crate::view::{View, line};
+
+#[derive(Clone, Debug, Subcommand)]
+pub enum QueueCommand {
+    /// List the queued changes of an environment, or of all
+    #[command(after_help = examples!("meridian queue list shop/live", "meridian queue list"))]
+    List {
+        /// The environment
+        #[arg(value_name = "PROJECT/ENV")]
+        environment: Option<EnvironmentName>,
+    },
+    /// Drop each queued change that has one of these objects
+    #[command(after_help = examples!("meridian queue remove shop/live banner", "meridian queue remove shop/live --all"))]
+    Remove {
+        #[command(flatten)]
+        selected: Selected,
+        /// The reason, for the audit log
+        #[arg(long, value_name = "TEXT", value_parser = flags::reason)]
+        reason: Option<String>,
+        #[command(flatten)]
+        retry: Retry,
+    },
+    /// Let paused changes go on
+    ///
+    /// A change is paused if the rollout that it waited for did not finish, or if the cluster was restored.
+    #[command(after_help = examples!("meridian queue resume shop/live"))]
+    Resume {
+        /// The environment
+        #[arg(value_name = "PROJECT/ENV")]
+        environment: EnvironmentName,
+        /// The reason, for the audit log
+        #[arg(long, value_name = "TEXT", value_parser = flags::reason)]
+        reason: Option<String>,
+        #[command(flatten)]
+        retry: Retry,
+    },
+}
+
+pub(crate) async fn run(client: &Client, command: QueueCommand, output: Output) -> Result<(), Exit> {
+    match command {
+        QueueCommand::List { environment } => {
+            let mut details =
+                environments::details(client, environment.as_ref(), |it| it.queued_count > 0).await?;
+            let queue = details.take(|environment| &mut environment.queue);
+            output.show(&Queue { is_one_environment: environment.is_some(), queue })
+        }
+        QueueCommand::Remove { selected, reason, retry } => {
+            let amendment = Amendment::RemoveQueued(selected.selection());
+            let after = amend(client, &selected.environment, amendment, or_empty(reason), &retry).await?;
+            output.show(&line(after, |it, _| {
+                format!("removed; {} has {} left", it.name(), counted(it.queued_count, "queued change"))
+            }))
+        }
+        QueueCommand::Resume { environment, reason, retry } => {
+            let after =
+                amend(client, &environment, Amendment::ResumeQueue(true), or_empty(reason), &retry).await?;
+            output.show(&line(after, |it, _| format!("no change of {} is paused", it.name())))
+        }
+    }
+}
+
+#[derive(Serialize)]
+pub(super) struct QueuedChange {
+    ids: Vec<String>,
+    pub(super) by: String,
+    pub(super) message: String,
+    time_ms: u64,
+    pub(super) paused: bool,
+    /// A request id for `meridian outcome`.
+    ticket: String,
+}
+
+impl From<admin_v2::QueuedChange> for QueuedChange {
+    fn from(change: admin_v2::QueuedChange) -> Self {
+        let admin_v2::QueuedChange { ids, by, message, time_ms, is_paused, ticket, .. } = change;
+        Self { ids, by, message, time_ms, paused: is_paused, ticket }
+    }
+}
+
+#[derive(Serialize)]
+struct Queue {
+    #[serde(skip)]
+    is_one_environment: bool,
+    queue: Vec<Located<QueuedChange>>,
+}
+
+const COLUMNS: &[Column<Located<QueuedChange>>] = &[
+    ("ENVIRONMENT", |row, _| format!("{}/{}", row.project, row.environment)),
+    ("STATE", |row, _| if row.item.paused { "paused" } else { "waits" }.to_owned()),
+    ("BY", |row, _| row.item.by.clone()),
+    ("QUEUED", |row, now_ms| age(now_ms, row.item.time_ms)),
+    ("CHANGE", |row, _| row.item.message.clone()),
+];
+
+impl View for Queue {
+    fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+        if self.queue.is_empty() {
+            return writeln!(to, "no change is queued");
+        }
+        write_table(&COLUMNS[usize::from(self.is_one_environment)..], &self.queue, now_ms, to)?;
+        if self.queue.iter().any(|row| row.item.paused) {
+            writeln!(to, "a paused change waits for `meridian queue resume` or `meridian queue remove`")?;
+        }
+        Ok(())
+    }
+}

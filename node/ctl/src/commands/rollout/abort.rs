@@ -1,0 +1,76 @@
+//! `meridian rollout abort`.
+
+use std::io::{self, Write};
+
+use meridian_client::Client;
+use meridian_client::proto::admin::rollout::State;
+use meridian_client::proto::admin::{self, ListRolloutsRequest};
+use meridian_client::proto::admin_v2::write_request::What;
+use meridian_client::proto::admin_v2::{Abort, Options};
+use serde::Serialize;
+
+use super::Step;
+use super::status::Rollout;
+use crate::commands::pins::view::MetPin;
+use crate::commands::write;
+use crate::error::FindingView;
+use crate::output::{Exit, Output};
+use crate::text::clean;
+use crate::view::View;
+
+pub(super) async fn run(client: &Client, step: Step, output: Output) -> Result<(), Exit> {
+    let at = &step.environment;
+    let mut abort = Abort::default();
+    abort.version = step.version.unwrap_or_default();
+    let mut options = Options::default();
+    options.reason.clone_from(&step.reason);
+    let response = client.write(write::request(at, What::Abort(abort), options, &step.retry)).await?;
+
+    // The abort is committed. A look-up that fails, or finds a later rollout, only shortens the answer.
+    let (project, environment) = at.parts();
+    let listed = client.rollouts(ListRolloutsRequest { project, environment, ..Default::default() }).await;
+    let last = listed.ok().and_then(|mut listed| listed.environments.pop()?.rollout);
+    let is_this = |last: &admin::Rollout| {
+        last.state() == State::Aborted && step.version.is_none_or(|it| it == last.version)
+    };
+    let (headline, rollout) = match last.filter(is_this).map(Rollout::from) {
+        Some(rollout) => (rollout.headline(), rollout),
+        None => {
+            let (project, environment) = at.parts();
+            let known = admin::Rollout {
+                project,
+                environment,
+                version: step.version.unwrap_or_default(),
+                state: State::Aborted.into(),
+                reason: step.reason,
+                ..Default::default()
+            };
+            (format!("aborted the rollout of {at}"), known.into())
+        }
+    };
+    output.show(&Aborted {
+        headline,
+        rollout,
+        warnings: response.warnings.into_iter().map(FindingView::from).collect(),
+        pins: response.pins.into_iter().map(MetPin::from).collect(),
+    })
+}
+
+#[derive(Serialize)]
+struct Aborted {
+    #[serde(skip)]
+    headline: String,
+    #[serde(flatten)]
+    rollout: Rollout,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<FindingView>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pins: Vec<MetPin>,
+}
+
+impl View for Aborted {
+    fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+        writeln!(to, "{}", clean(&self.headline))?;
+        self.warnings.iter().try_for_each(|warning| writeln!(to, "{}", warning.text()))
+    }
+}

@@ -1,0 +1,43 @@
+//! `meridian upgrade`.
+
+use clap::Subcommand;
+use meridian_client::Client;
+use serde::Serialize;
+
+use super::environments::PINS_STATE_VERSION;
+use crate::exit::examples;
+use crate::output::{Exit, Output};
+use crate::view::line;
+
+#[derive(Clone, Copy, Debug, Subcommand)]
+pub enum UpgradeCommand {
+    /// Raise the cluster's state version, which turns on pins. Older programs cannot run the cluster afterwards
+    ///
+    /// Run it when all nodes and edges are upgraded. It needs an admin, and is safe to repeat.
+    #[command(after_help = examples!("meridian upgrade finish"))]
+    Finish,
+}
+
+#[derive(Serialize)]
+struct Finished {
+    state_version_before: u32,
+    state_version: u32,
+}
+
+pub(crate) async fn run(client: &Client, command: UpgradeCommand, output: Output) -> Result<(), Exit> {
+    let UpgradeCommand::Finish = command;
+    let response = client.finish_upgrade().await?;
+    let finished = Finished {
+        state_version_before: response.state_version_before,
+        state_version: response.state_version,
+    };
+    output.show(&line(finished, |&Finished { state_version_before: before, state_version: now }, _| {
+        let pins =
+            if now >= PINS_STATE_VERSION { "on" } else { "off, because of the leader's max_state_version" };
+        if before == now {
+            format!("unchanged: the cluster is at state version {now}; pins are {pins}")
+        } else {
+            format!("raised the state version from {before} to {now}; pins are {pins}")
+        }
+    }))
+}

@@ -1,0 +1,94 @@
+//! What the commands that send a write share: its request, and the options and hints about pins.
+
+use clap::Args;
+use meridian_client::Error;
+use meridian_client::proto::admin_v2::write_request::What;
+use meridian_client::proto::admin_v2::{Options, WriteRequest};
+
+use crate::error::CommandError;
+use crate::flags::Retry;
+use crate::names::EnvironmentName;
+use crate::text::shell_word;
+
+/// A longer line is no longer read before it is pasted.
+const MAX_IDS_IN_HINT: usize = 10;
+
+#[derive(Clone, Debug, Args)]
+pub struct PinArgs {
+    /// Undo the pinned change of this object, such as a kill switch. May be repeated
+    #[arg(long, value_name = "ID")]
+    pub over: Vec<String>,
+    /// Leave each pinned switch or object as it is now, and write the rest
+    #[arg(long)]
+    pub keep_pins: bool,
+}
+
+impl PinArgs {
+    /// An operator who names the newest version has seen its pins, so they do not stop the write.
+    pub(super) fn add_to(self, options: &mut Options, expect_version: Option<u64>) {
+        options.over = self.over;
+        options.keep_pins = self.keep_pins;
+        options.expect_version = expect_version;
+        options.based_on = expect_version.unwrap_or_default();
+    }
+}
+
+pub(super) fn request(at: &EnvironmentName, what: What, options: Options, retry: &Retry) -> WriteRequest {
+    let mut request = WriteRequest::default();
+    (request.project, request.environment) = at.parts();
+    request.request_id = retry.id();
+    request.options = Some(options);
+    request.what = Some(what);
+    request
+}
+
+/// Gives a refusal by pins the options that get past them. They end the line, so that they are easy to paste.
+pub(super) fn with_pin_hint(error: Error) -> CommandError {
+    let Error::Refused { reason, findings, .. } = &error else { return error.into() };
+    let stops = findings.iter().filter(|finding| finding.rule == "pin/stops");
+    let mut ids = Vec::from_iter(stops.map(|finding| finding.path.as_str()));
+    ids.sort_unstable();
+    ids.dedup();
+    let hint = match ids.len() {
+        0 => return error.into(),
+        _ if reason == "reverted-before" => {
+            "--keep-pins leaves out what was taken back; to serve it again, add: --again".to_owned()
+        }
+        1..=MAX_IDS_IN_HINT => {
+            let over = String::from_iter(ids.iter().map(|id| format!(" --over {}", shell_word(id))));
+            format!("--keep-pins leaves what is pinned as it is; to undo it, add:{over}")
+        }
+        _ => "--keep-pins leaves what is pinned as it is; to undo it, add --over ID for each object, or remove the \
+              pins with `meridian pin remove`"
+            .to_owned(),
+    };
+    CommandError::from(error).hint(hint)
+}
+
+#[cfg(test)]
+mod tests {
+    use meridian_client::proto::admin::Finding;
+
+    use super::*;
+
+    #[test]
+    fn pin_hint_names_each_object_once_and_quoted() {
+        for (reason, rule, ids, end) in [
+            (
+                "object-conflict",
+                "pin/stops",
+                &["gate/a", "gate/b c;", "gate/a"][..],
+                "add: --over gate/a --over 'gate/b c;'",
+            ),
+            ("reverted-before", "pin/stops", &["gate/a"], "add: --again"),
+            ("object-conflict", "objects/conflict", &["gate/a"], "and redo the edit"),
+        ] {
+            let finding = |id: &&str| Finding { path: (*id).into(), rule: rule.into(), ..Finding::default() };
+            let findings = ids.iter().map(finding).collect();
+            let error =
+                Error::Refused { reason: reason.into(), message: "no".into(), findings, current_version: 0 };
+            let text = with_pin_hint(error).text();
+            assert!(text.ends_with(end), "{text}");
+        }
+    }
+}

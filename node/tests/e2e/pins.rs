@@ -1,0 +1,211 @@
+//! Pins and the history of objects, as two operators meet them with `publish`, `rollback` and `flag`.
+
+use serde_json::{Value, json};
+
+use super::support::{Cluster, ManualCluster, Team};
+
+const KILL: &str = "flag disable ENV cart --now --reason INC-812";
+const NO_PINS: [&str; 0] = [];
+
+#[test]
+fn publish_stops_at_emergency_switch_of_another_operator() {
+    let team = Team::new("pins-publish");
+    team.bob.run(KILL).ok();
+    let refused = team.ann.publish(11, 1, "").fails(4, &["pins-publish-bob", "INC-812", "--keep-pins"]);
+    team.ann.publish(11, 1, "--dry-run --output json").fails(4, &["object-conflict", "pin/stops"]);
+    team.ann.run("pin list").says(&["pins-publish/live", "entry/cart", "pins-publish-bob", "INC-812"]);
+    team.ann.run("rollout status ENV").says(&["pinned: ", "INC-812"]);
+    assert_eq!(team.ann.json("status")["environments"][0]["pin_count"], 1);
+
+    team.ann.publish(11, 1, "--keep-pins").says(&["pin/kept"]);
+    assert_eq!(team.cart_and_price(), (false, 11));
+    assert_eq!(team.pins(), ["entry/cart off"]);
+
+    let advice = refused.trim_end().rsplit_once("add: ").unwrap().1;
+    let published = team.ann.publish(12, 1, &format!("{advice} --output json")).json();
+    assert_eq!(published["pins"][0]["effect"], "undone");
+    assert_eq!(team.cart_and_price(), (true, 12));
+    assert_eq!(team.pins(), NO_PINS);
+    team.ann.publish(13, 1, "--over entry/cart").says(&["pin/unused"]);
+}
+
+#[test]
+fn pin_mode_decides_between_refusal_and_warning() {
+    let team = Team::new("pins-modes");
+    let ended = ["pin/ended", "entry/cart"];
+    team.ann.run(KILL).ok();
+    team.ann.publish(11, 1, "").says(&ended);
+    team.bob.run("flag disable ENV cart").ok();
+    team.ann.publish(12, 1, "").says(&ended);
+
+    team.ann.run("pin mode strict ENV").fails(6, &[]);
+    team.admin.run("pin mode strict ENV").says(&["strict"]);
+    let version = team.ann.json("flag disable ENV cart")["version"].take();
+    team.ann.publish(13, 1, "").fails(4, &["--over entry/cart"]);
+    team.ann.publish(13, 1, &format!("--expect-version {version}")).says(&ended);
+
+    team.admin.run("pin mode warn ENV").ok();
+    team.bob.run(KILL).ok();
+    team.ann.publish(14, 1, "").says(&ended);
+    assert_eq!(team.cart_and_price(), (true, 14));
+}
+
+#[test]
+fn pin_ends_by_name() {
+    let team = Team::new("pins-end");
+    team.bob.run(KILL).ok();
+    team.ann.run("flag enable ENV cart").ok();
+    assert_eq!(team.pins(), NO_PINS);
+
+    team.bob.run(KILL).ok();
+    team.ann.run("pin remove ENV shop --reason closed").fails(3, &["shop", "meridian pin list"]);
+    team.ann.run("pin remove ENV cart --reason closed").says(&["0 pins left"]);
+    assert_eq!(team.cart_and_price(), (false, 10));
+    team.ann.publish(11, 1, "").ok();
+
+    team.bob.run(KILL).ok();
+    team.ann.run("pin remove ENV --all --reason closed").ok();
+    assert_eq!(team.ann.run("pin list ENV").ok(), "no pins\n");
+}
+
+#[test]
+fn rollback_keeps_a_kill_switch_or_names_it() {
+    let team = Team::new("pins-rollback");
+    team.ann.publish(11, 1, "").ok();
+    team.bob.run(KILL).ok();
+    team.ann.run("rollback ENV --to 1").says(&["back to 1", "pin/kept", "entry/cart"]);
+    assert_eq!(team.cart_and_price(), (false, 10));
+    team.bob.run("rollback ENV --to 1").says(&["pin/ended", "entry/cart"]);
+    assert_eq!(team.cart_and_price(), (true, 10));
+
+    let team = Team::new("pins-rollback-strict");
+    team.admin.run("pin mode strict ENV").ok();
+    team.ann.publish(11, 1, "").ok();
+    team.ann.run("flag disable ENV cart").ok();
+    team.ann.run("rollback ENV --to 1").says(&["pin/kept"]);
+    assert_eq!(team.cart_and_price(), (false, 10));
+}
+
+#[test]
+fn rollback_of_only_a_kill_switch_is_refused_to_a_colleague() {
+    let team = Team::new("pins-only-switch");
+    team.ann.publish(11, 1, "").ok();
+    team.bob.run(KILL).ok();
+    team.ann.run("rollback ENV").fails(4, &["INC-812", "--keep-pins"]);
+    team.ann.run("rollback ENV --keep-pins").ok();
+    assert_eq!(team.cart_and_price(), (false, 10));
+
+    let team = Team::new("pins-own-switch");
+    team.bob.run(KILL).ok();
+    team.bob.run("rollback ENV").ok();
+    assert_eq!(team.cart_and_price(), (true, 10));
+    assert_eq!(team.pins(), NO_PINS);
+}
+
+#[test]
+fn aborted_change_does_not_return_with_another() {
+    let team = Team::staged("pins-abort");
+    team.ann.publish(0, 1, "").ok();
+    assert_eq!(team.bob.json("rollout abort ENV --reason free")["state"], "aborted");
+    assert_eq!(team.pins(), ["entry/shop taken_back"]);
+    let mut with_banner = Team::document(0, 1);
+    with_banner["banner"]["enabled"] = true.into();
+    let publish =
+        |options| team.ann.with_file(&format!("publish ENV FILE --format json {options}"), &with_banner);
+    publish("").fails(5, &["free", "pins-abort-bob", "add: --again"]);
+    publish("--again --dry-run").ok();
+    publish("--keep-pins").ok();
+    assert_eq!(team.cart_and_price(), (true, 10));
+    assert_eq!(team.served()["banner"]["enabled"], true);
+}
+
+#[test]
+fn rollback_to_an_earlier_aborted_version_needs_again() {
+    let team = Team::staged("pins-aborted");
+    for price in [666, 777] {
+        team.ann.publish(price, 1, "").ok();
+        team.ann.run("rollout abort ENV --reason bad").ok();
+    }
+    team.ann.run("rollback ENV --to 2").fails(5, &["--again"]);
+    team.ann.run("rollback ENV --to 2 --again").ok();
+    assert_eq!(team.cart_and_price(), (true, 666));
+}
+
+#[test]
+fn kill_switch_outlasts_abort_and_late_rollback() {
+    let team = Team::staged("pins-late");
+    team.ann.publish(11, 1, "").ok();
+    team.admin.run(KILL).ok();
+    team.ann.run("rollout abort ENV --reason alert").says(&["aborted in stage 1"]);
+    team.bob.run("rollback ENV --output json").fails(4, &["rollout-moved"]);
+    assert_eq!(team.cart_and_price(), (false, 10));
+    assert!(team.pins().contains(&"entry/cart off".to_owned()));
+}
+
+#[test]
+fn staged_enable_ends_the_pin_only_when_it_is_done() {
+    let team = Team::staged("pins-enable");
+    team.bob.run(KILL).ok();
+    team.ann.run("flag enable ENV cart").ok();
+    team.ann.run("pin list ENV").says(&["until version 3 is rolled out"]);
+    team.ann.run("rollout abort ENV --reason still-broken").ok();
+    assert!(team.pins().contains(&"entry/cart off".to_owned()));
+    team.ann.publish(11, 1, "").fails(4, &["INC-812"]);
+
+    team.ann.run("flag enable ENV cart --again").ok();
+    team.finish_rollout();
+    assert_eq!(team.pins(), NO_PINS);
+}
+
+#[test]
+fn publisher_needs_a_reason_for_a_laxer_policy() {
+    let team = Team::staged("pins-policy");
+    team.admin.run("rollout policy set lax --stages solo --bake 1h --guard off").ok();
+    let refused = team.ann.publish(11, 1, "--rollout lax");
+    assert!(refused.code != 0 && refused.stderr.contains("--reason"), "{refused:#?}");
+    team.ann.publish(11, 1, "--rollout lax --reason agreed").ok();
+}
+
+#[test]
+fn flag_history_finds_each_flag_of_a_large_change() {
+    let team = Team::new("pins-history");
+    let names = Vec::from_iter((0..80).map(|number| format!("step-{number:02}")));
+    let added =
+        Value::from_iter(names.iter().map(|name| (format!("entry/{name}"), json!({"enabled": true}))));
+    team.ann.with_file("object set ENV FILE", &added).ok();
+    team.bob.run(&format!("flag disable ENV {} --message incident", names.join(" "))).ok();
+    team.ann.run("flag enable ENV banner").ok();
+
+    let history = team.ann.json("flag history ENV step-79");
+    assert_eq!(history["id"], "entry/step-79");
+    let releases = history["releases"].as_array().unwrap();
+    let rows = Value::from_iter(releases.iter().map(|it| json!([it["version"], it["change"], it["origin"]])));
+    assert_eq!(rows, json!([[3, "off", "objects"], [2, "added", "objects"]]));
+    let newest = team.ann.run("flag history ENV step-79 --limit 1").says(&["pins-history-bob", "incident"]);
+    assert_eq!(newest.lines().count(), 2);
+    team.ann.run("flag history ENV step-80").fails(3, &["step-80"]);
+
+    let releases = team.ann.json("history ENV")["releases"].take();
+    assert_eq!((&releases[1]["changed_total"], &releases[3]["origin"]), (&json!(80), &json!("publish")));
+}
+
+#[test]
+fn pin_mode_for_all_reaches_each_environment() {
+    let cluster = Cluster::start(&["--regions", "solo"]);
+    cluster.environment("shop");
+    cluster.meridian(&["pin", "mode", "warn", "--all"]).ok();
+    cluster.meridian(&["pin", "list"]).says(&["demo/production is in the pin mode warn", "shop/live is in"]);
+    cluster.meridian(&["upgrade", "finish"]).says(&["unchanged", "pins are on"]);
+}
+
+#[test]
+fn doctor_says_that_pins_are_off_below_state_version_4() {
+    let cluster = ManualCluster::new(1).start_with(&[("MERIDIAN_MAX_STATE_VERSION", "3")]);
+    let empty = cluster.meridian(&["doctor"]);
+    assert!(!empty.stdout.contains("pins"), "{empty:#?}");
+    cluster.seed_release("1");
+    let doctor = cluster.meridian(&["doctor"]);
+    assert!(doctor.stdout.contains("pins are off") && doctor.stdout.contains("meridian upgrade finish"));
+    assert_eq!(doctor.code, empty.code);
+    cluster.meridian(&["pin", "list"]).says(&["pins are off"]);
+}

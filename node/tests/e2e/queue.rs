@@ -1,0 +1,102 @@
+//! Changes of flags that wait for a running rollout.
+
+use serde_json::{Value, json};
+
+use super::support::{Process, Team, until};
+
+/// Version 2, with the price 11, is in its first stage.
+fn rolling_out(project: &str) -> Team {
+    let team = Team::staged(project);
+    team.ann.publish(11, 1, "").ok();
+    team
+}
+
+/// Returns when the change is queued.
+fn queue_and_wait(team: &Team, line: &str) -> Process {
+    let mut waiting = team.bob.start(&format!("{line} --queue --wait stage"));
+    assert!(waiting.line().unwrap().starts_with("queued behind version 2"));
+    waiting
+}
+
+fn queue(team: &Team) -> Vec<Value> {
+    team.ann.json("queue list ENV")["queue"].as_array().unwrap().clone()
+}
+
+#[test]
+fn queued_changes_become_one_release_after_the_rollout() {
+    let team = rolling_out("queue-one");
+    let refused = team.bob.run("flag disable ENV cart").fails(4, &["version 2", "--queue", "--now"]);
+    assert!(!refused.contains("--replace"), "{refused}");
+    team.bob
+        .run("flag disable ENV cart --queue --dry-run")
+        .says(&["valid: would be queued behind version 2"]);
+    assert_eq!(team.bob.run("queue list ENV").ok(), "no change is queued\n");
+
+    let waiting = queue_and_wait(&team, "flag disable ENV cart");
+    team.ann
+        .run("flag enable ENV banner --queue --message winter")
+        .says(&["with 1 other change; begins in 120 min"]);
+    team.ann.run("queue list").says(&["queue-one/live", "queue-one-bob", "entry/banner on", "winter"]);
+    team.ann.run("rollout status ENV").says(&["queued by queue-one-bob"]);
+    team.ann.run("status").says(&["queue-one/live has 2 queued changes"]);
+    assert_eq!(team.cart_and_price(), (true, 11));
+
+    team.finish_rollout();
+    let (code, said) = waiting.finish();
+    assert!(code == 0 && said.contains("version 3"), "{said}");
+    assert_eq!(team.cart_and_price(), (false, 11));
+    assert_eq!(team.served()["banner"]["enabled"], true);
+    let newest = team.ann.json("flag history ENV cart")["releases"][0].take();
+    assert_eq!((&newest["version"], &newest["origin"]), (&json!(3), &json!("queue")));
+}
+
+#[test]
+fn queue_without_a_rollout_makes_the_change_at_once() {
+    let team = Team::new("queue-idle");
+    let answer = team.bob.json("flag disable ENV cart --queue --wait");
+    assert_eq!((&answer["version"], &answer["queued"]), (&json!(2), &Value::Null));
+}
+
+#[test]
+fn kill_switch_that_changes_nothing_drops_a_queued_enable() {
+    let team = rolling_out("queue-kill");
+    let waiting = queue_and_wait(&team, "flag enable ENV banner");
+    team.ann.run("flag disable ENV banner --now --reason INC-1").says(&["unchanged"]);
+    let (code, said) = waiting.finish();
+    assert_eq!(code, 13, "{said}");
+    assert!(queue(&team).is_empty());
+}
+
+#[test]
+fn abort_pauses_the_queue_and_resume_drops_untested_text() {
+    let team = rolling_out("queue-abort");
+    let waiting = queue_and_wait(&team, "flag enable ENV banner");
+    let edit = json!({"entry/shop": {"price": 11, "title": 2}});
+    let queued = team.bob.with_file("object set ENV FILE --queue --output json", &edit).json();
+    assert_eq!((&queued["unchanged"], &queued["queued"]["others"]), (&json!(false), &json!(1)));
+    team.ann.run("rollout abort ENV --reason bad").ok();
+    assert_eq!(queue(&team)[0]["paused"], true);
+    team.bob.run("queue list ENV").says(&["paused", "meridian queue resume"]);
+
+    team.bob.run("queue resume ENV").ok();
+    let (code, said) = waiting.finish();
+    assert_eq!(code, 0, "{said}");
+    until("the queue is empty", || queue(&team).is_empty());
+    let outcome =
+        team.bob.run(&format!("outcome {} --output json", queued["queued"]["ticket"].as_str().unwrap()));
+    assert!(outcome.stdout.contains("queue-dropped"), "{outcome:#?}");
+    assert_eq!(team.served()["shop"], json!({"price": 10, "title": 1}));
+    assert_eq!(team.served()["banner"]["enabled"], true);
+}
+
+#[test]
+fn removed_change_ends_its_wait_with_13() {
+    let team = rolling_out("queue-remove");
+    let late = team.bob.run("flag disable ENV cart --queue --wait-for 1ms");
+    assert!(late.code == 11 && late.stderr.contains("meridian queue list"), "{late:#?}");
+    let waiting = queue_and_wait(&team, "flag enable ENV banner");
+    team.ann.run("queue remove ENV shop").fails(3, &["shop", "meridian queue list"]);
+    team.ann.run("queue remove ENV banner").says(&["1 queued change left"]);
+    assert_eq!(waiting.finish().0, 13);
+    team.ann.run("queue remove ENV --all").says(&["0 queued changes left"]);
+}

@@ -91,13 +91,14 @@ impl OldNode {
                 environment: terms.environment.clone(),
                 ..Default::default()
             };
-            match self.stubs.clone().admin().list_rollouts(self.request(request)).await {
-                Err(status) if status.code() == Code::Unimplemented => {
-                    let text = format!("there is no policy {}", options.policy);
-                    return Err(refusal(Code::NotFound, "unknown-policy", text));
-                }
-                answer => answer?,
+            let policies = match self.stubs.clone().admin().list_rollouts(self.request(request)).await {
+                Err(status) if status.code() == Code::Unimplemented => Vec::new(),
+                answer => answer?.into_inner().policies,
             };
+            if policies.is_empty() {
+                let text = format!("there is no policy {}", options.policy);
+                return Err(refusal(Code::NotFound, "unknown-policy", text));
+            }
         }
         let mut request = self.request(PublishRequest {
             project: terms.project,

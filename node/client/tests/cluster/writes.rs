@@ -177,6 +177,10 @@ async fn old_node_gets_nothing_that_it_would_misread() {
     assert!(matches!(misplaced, Err(Error::Invalid { .. })), "{misplaced:?}");
     client.write(request(list(true), dry_run)).await.unwrap();
     assert_eq!(old.asked(), []);
+
+    let staged = request(document(), |options| options.pace = Some(Pace::Policy("slow".to_owned())));
+    assert!(matches!(client.write(staged).await, Err(Error::NotFound { .. })));
+    assert_eq!(Vec::from_iter(old.asked().iter().map(|asked| asked.call)), ["list_rollouts"]);
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::support::Staged;
+use crate::support::{ManualCluster, Staged};
 
 pub(super) fn shop(price: u32, title: u32) -> Value {
     json!({"cart": {"enabled": true}, "shop": {"price": price, "title": title}})
@@ -123,6 +123,40 @@ fn only_agreement_of_files_ends_kill_switch() {
     commit(&at, without_cart(shop(10, 2))).says("plan DIR", 0, &["pins that stop no file: entry/cart (off)"]);
     at.says("apply DIR", 0, &["the pin of entry/cart has ended"]);
     commit(&at, shop(10, 2)).says("apply DIR", 0, &["version 4"]);
+}
+
+#[test]
+fn kill_switch_outlasts_aborted_apply_over_it() {
+    let at = applied("outlast");
+    at.run("flag disable ENV cart --now --reason INC-1").ok();
+    at.run("apply DIR --over cart").ok();
+    at.run("rollout abort ENV --reason early").ok();
+    at.run("apply DIR --again").fails(4, &["INC-1", "--over entry/cart"]);
+}
+
+#[test]
+fn warn_mode_lets_take_back_pass_and_still_stops_at_switch() {
+    let at = applied("warned");
+    at.run("pin mode warn ENV").ok();
+    commit(&at, shop(0, 1)).run("apply DIR").ok();
+    at.run("rollout abort ENV --reason free").ok();
+    at.run("apply DIR").fails(5, &["free"]);
+    at.run("flag disable ENV cart --now --reason INC-1").ok();
+    commit(&at, shop(0, 2)).run("apply DIR").fails(4, &["INC-1"]);
+    at.says("apply DIR --over cart", 0, &["free", "pin/ended"]);
+}
+
+#[test]
+fn history_protects_below_state_version_4() {
+    let cluster = ManualCluster::new(1).start_with(&[("MERIDIAN_MAX_STATE_VERSION", "3")]);
+    let files = tempfile::tempdir().unwrap();
+    fs::create_dir(files.path().join("shop")).unwrap();
+    fs::write(files.path().join("shop/live.json"), shop(10, 1).to_string()).unwrap();
+    let apply = ["apply", files.path().to_str().unwrap(), "--deadline", "1m"];
+    cluster.meridian(&apply).ok();
+    cluster.meridian(&["flag", "disable", "shop/live", "cart"]).ok();
+    cluster.meridian(&apply).fails(4, &["entry/cart was changed by hand (version 2"]);
+    cluster.meridian(&[&apply[..], &["--over", "cart"]].concat()).ok();
 }
 
 /// No pin records this edit, because the environment has no source yet.

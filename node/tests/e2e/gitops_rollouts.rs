@@ -44,7 +44,7 @@ fn gitops_document_needs_again_after_second_abort_and_after_replacement() {
     at.run("apply DIR --again").ok();
     at.run("publish ENV DIR/fix.json --format json --replace --again").ok();
     at.finish_rollout();
-    at.run("apply DIR").fails(5, &["replaced by version 8", "--again"]);
+    at.run("apply DIR").fails(5, &["--again", "by hand in version 8", "--over entry/v"]);
 }
 
 #[test]

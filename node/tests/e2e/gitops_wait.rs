@@ -10,7 +10,7 @@ use crate::support::{CommandOutput, Staged, until};
 /// Runs `meanwhile` once the command has published `PROJECT/free`, which shows that it has checked its plan.
 fn waiting(at: &Staged, line: &str, meanwhile: impl FnOnce()) -> CommandOutput {
     thread::scope(|scope| {
-        let apply = scope.spawn(|| at.run(&format!("{line} --wait-for 1m")));
+        let apply = scope.spawn(|| at.run(&format!("{line} --wait-for 30s")));
         let free = at.environment.replace("/live", "/free");
         until("the free environment is published", || {
             apply.is_finished() || at.run(&format!("get {free}")).code == 0
@@ -60,6 +60,18 @@ fn wait_plans_directory_again_and_fails_with_its_rollout() {
         at.run("rollout abort ENV --reason wrong").ok();
     });
     assert!(said.code == 13 && said.stderr.contains("version 5 was aborted: wrong"), "{said:#?}");
+}
+
+#[test]
+fn wait_lets_queue_go_first_and_keeps_its_change() {
+    let at = behind_rollout("queued");
+    at.run("flag disable ENV cart --queue").ok();
+    let said = waiting(&at, "apply DIR", || {
+        at.finish_rollout();
+        await_version(&at, 3);
+        at.finish_rollout();
+    });
+    assert!(said.code == 4 && said.stderr.contains("--over entry/cart"), "{said:#?}");
 }
 
 #[test]

@@ -204,8 +204,8 @@ fn id_list_in_directory_is_planned_applied_and_watched() {
     write("alpha.txt", "a");
     for (ids, cause) in [("a\n=======", "beta.txt: line 2"), ("a", "--accept removed")] {
         write("beta.txt", ids);
-        cluster.meridian(&["apply", directory]).fails(5, &[cause]);
+        cluster.meridian(&["apply", directory, "--over", "beta"]).fails(5, &[cause]);
     }
-    let said = cluster.meridian(&["apply", directory, "--accept", "removal"]).ok();
+    let said = cluster.meridian(&["apply", directory, "--over", "beta", "--accept", "removal"]).ok();
     assert!(said.contains("alpha of shop/live: 1 added") && said.contains("3 removed, 1 in"), "{said}");
 }

@@ -18,7 +18,7 @@ use super::release::{PlannedAbort, PlannedRelease};
 use super::token::Token;
 use super::undone::{Cause, Item, Ledger, is_about_one_write};
 use super::work::{self, Work};
-use super::{bounds, check, report, wait, writes};
+use super::{bounds, check, pins, report, wait, writes};
 use crate::commands::quota::QuotaOverride;
 use crate::error::CommandError;
 use crate::names::EnvironmentName;
@@ -76,7 +76,6 @@ pub(super) async fn run(run: Run<'_>, mut plan: Plan, invalid: Ledger) -> Result
     let output = run.output;
     plan.left_out.lines().iter().for_each(|line| output.note(line));
     plan.on_its_way.iter().for_each(|release| output.note(&release.text()));
-    plan.unused_over().iter().for_each(|name| output.note(&report::unused_over(name)));
     let mut applier = Applier {
         run,
         state,
@@ -265,6 +264,7 @@ impl Applier<'_> {
                 rest.policies.push_back(policy);
             }
         }
+        let mut undone_ids = Vec::new();
         for _ in 0..rest.free.len() {
             let Some(mut work) = rest.free.pop_front() else { break };
             let mut problems = match check::problems(self, &mut work).await {
@@ -274,6 +274,7 @@ impl Applier<'_> {
                     continue;
                 }
             };
+            undone_ids.extend(pins::undone_ids(&work.release, &work.lists).map(str::to_owned));
             let is_busy =
                 waits && problems.extract_if(.., |it| it.cause == Cause::RolloutRunning).count() > 0;
             is_outdated |= problems.iter().any(|it| it.cause == Cause::Outdated);
@@ -282,6 +283,9 @@ impl Applier<'_> {
                 (true, true) => rest.waiting.push(work),
                 (true, false) => rest.free.push_back(work),
             }
+        }
+        for name in self.overrides.unused_over(&undone_ids) {
+            self.run.output.note(&report::unused_over(&name));
         }
         for limit in mem::take(&mut rest.limits) {
             let mut problems = Vec::from_iter(limit.lacks(&self.run.token).map(check::not_allowed));

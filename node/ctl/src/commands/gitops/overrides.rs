@@ -65,7 +65,7 @@ impl Overrides {
     }
 
     /// The names in `--over` that stand for none of these ids.
-    pub(super) fn unused_over(&self, ids: &[&str]) -> Vec<String> {
+    pub(super) fn unused_over(&self, ids: &[String]) -> Vec<String> {
         let is_unused = |given: &&str| !ids.iter().any(|id| names(given, id));
         let values = self.over.iter().map(String::as_str).filter(is_unused);
         values.flat_map(|value| value.split(',')).filter(is_unused).map(str::to_owned).collect()

@@ -5,6 +5,8 @@ use std::io::{self, Write};
 use meridian_client::proto::admin_v2::{self, Cause, PinEffect, WriteResponse};
 use serde::{Deserialize, Serialize};
 
+use super::id_lists::PlannedList;
+use super::release::PlannedRelease;
 use crate::commands::pins::view::Pin;
 use crate::text::{age, clean};
 
@@ -28,6 +30,17 @@ pub(super) struct OtherPin {
     pub(super) environment: String,
     #[serde(flatten)]
     pub(super) pin: Pin,
+}
+
+/// The objects and lists whose emergency changes these files would undo.
+pub(super) fn undone_ids<'a>(
+    releases: impl IntoIterator<Item = &'a PlannedRelease>,
+    lists: impl IntoIterator<Item = &'a PlannedList>,
+) -> impl Iterator<Item = &'a str> {
+    let of_documents = releases.into_iter().flat_map(|PlannedRelease { undoes, .. }| {
+        undoes.pins.iter().map(|pin| &*pin.id).chain(undoes.unpinned().map(|object| &*object.id))
+    });
+    of_documents.chain(lists.into_iter().flat_map(|list| &list.pins).map(|pin| &*pin.id))
 }
 
 impl Stop {

@@ -13,7 +13,7 @@ use super::cluster::ClusterState;
 use super::directory::{ConfigFile, Directory, LeftOut, ListFile};
 use super::id_lists::{self, Compared, PlannedList};
 use super::overrides::Overrides;
-use super::pins::OtherPin;
+use super::pins::{self, OtherPin};
 use super::policies::PolicyChanges;
 use super::release::{self, Candidate, PlannedRelease, digest};
 use super::token::{Right, Token};
@@ -184,10 +184,8 @@ impl Plan {
 
     /// The names in `--over` that lift nothing.
     pub(super) fn unused_over(&self) -> Vec<String> {
-        let of_documents = self.changes.iter().flat_map(|it| &it.undoes.pins);
-        let pinned = of_documents.chain(self.lists.iter().flat_map(|it| &it.pins)).map(|pin| &*pin.id);
-        let unpinned = self.changes.iter().flat_map(|it| it.undoes.unpinned()).map(|object| &*object.id);
-        self.overrides.unused_over(&Vec::from_iter(pinned.chain(unpinned)))
+        self.overrides
+            .unused_over(&Vec::from_iter(pins::undone_ids(&self.changes, &self.lists).map(str::to_owned)))
     }
 
     async fn add_list(

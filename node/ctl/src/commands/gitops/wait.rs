@@ -9,7 +9,7 @@ use std::time::Duration;
 use meridian_client::Error;
 use meridian_client::proto::admin::rollout::State;
 use meridian_client::proto::admin::{ListRolloutsRequest, Rollout};
-use meridian_client::proto::admin_v2::{HistoryRequest, Origin};
+use meridian_client::proto::admin_v2::{Cause as PinCause, HistoryRequest, Origin};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -208,6 +208,9 @@ async fn later_apply(
     if !applier.state.keeps_pins {
         return Ok((newest > planned).then_some(newest));
     }
+    let pins = applier.state.pins(client, &at.to_string()).await?;
+    let is_pinned =
+        |version| pins.iter().any(|pin| pin.cause() == PinCause::TakenBack && pin.version == version);
     let mut request = HistoryRequest::default();
     (request.project, request.environment) = at.parts();
     request.before_version = newest + 1;
@@ -217,8 +220,9 @@ async fn later_apply(
             let version = entry.release.as_ref().map_or(0, |release| release.version);
             match entry.origin() {
                 _ if version <= planned => return Ok(None),
-                // The abort of a revert in git has this origin too.
-                Origin::Apply | Origin::Unspecified => return Ok(Some(version)),
+                // An operator's abort leaves pins, and that of a revert in git does not.
+                Origin::Abort if is_pinned(version) => {}
+                Origin::Apply | Origin::Abort | Origin::Unspecified => return Ok(Some(version)),
                 _ => {}
             }
         }

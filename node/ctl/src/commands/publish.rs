@@ -7,7 +7,7 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use meridian_client::proto::admin_v2::options::Pace;
 use meridian_client::proto::admin_v2::write_request::What;
 use meridian_client::proto::admin_v2::{self, Effect, Mode, WhenBusy, WriteResponse};
-use meridian_client::{Accept, Client, Options, Published};
+use meridian_client::{Accept, Client, Options};
 use serde::Serialize;
 
 use super::history::Release;
@@ -221,24 +221,6 @@ pub(crate) enum ChangeKind {
 }
 
 impl Change {
-    pub(crate) fn new(kind: ChangeKind, named: &EnvironmentName, published: Published) -> Self {
-        let Published { release, mut warnings, revision } = published;
-        let mut take =
-            |rule: &str| Some(warnings.extract_if(.., |warning| warning.rule == rule).last()?.message);
-        let mut response = WriteResponse::default();
-        if take(Published::UNCHANGED).is_some() {
-            response.set_effect(Effect::Unchanged);
-        }
-        if let Some(text) = take(Published::SCHEDULE) {
-            response.schedule.get_or_insert_default().text = text;
-        }
-        response.has_no_policy = take(Published::NO_POLICY).is_some();
-        response.release = Some(release);
-        response.warnings = warnings;
-        response.revision = revision;
-        Self::written(kind, named, response)
-    }
-
     pub(crate) fn written(kind: ChangeKind, named: &EnvironmentName, response: WriteResponse) -> Self {
         let unchanged = response.effect() == Effect::Unchanged;
         let WriteResponse { release, warnings, revision, schedule, has_no_policy, pins, .. } = response;

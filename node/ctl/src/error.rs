@@ -154,8 +154,14 @@ impl CommandError {
     /// The text form, without a line end.
     pub(crate) fn text(&self) -> String {
         let mut text = format!("error: {}", clean(&self.message));
-        // Findings without a path are already in the message.
-        let findings = || self.findings.iter().filter(|finding| !finding.path.is_empty());
+        // Findings without a path are already in the message, and so is a single pin.
+        let is_told = |finding: &FindingView| {
+            finding.path.is_empty()
+                || finding.rule == "pin/stops"
+                    && self.findings.len() == 1
+                    && self.message.contains(&finding.message)
+        };
+        let findings = || self.findings.iter().filter(|finding| !is_told(finding));
         for finding in findings().take(MAX_FINDINGS_SHOWN) {
             let _ = write!(text, "\n  {}", finding.text());
         }

@@ -22,7 +22,7 @@ fn metrics_go_out(protocol: &str) {
         node(&[(METRICS_URL, &url), EVERY_SECOND, ("MERIDIAN_METRICS__OTLP_PROTOCOL", protocol)]);
     let published = |least: u64| {
         let Data::Histogram(took) = collector.metric("meridian_grpc_answer_seconds")?.data? else { panic!() };
-        let method = ("method".to_owned(), "meridian.admin.v1.AdminService/Publish".to_owned());
+        let method = ("method".to_owned(), "meridian.admin.v2.AdminService/Write".to_owned());
         let point = took.data_points.into_iter().find(|point| texts(&point.attributes).contains(&method))?;
         assert_eq!(point.bucket_counts.iter().sum::<u64>(), point.count);
         assert_eq!(point.bucket_counts.len(), point.explicit_bounds.len() + 1);

@@ -38,7 +38,7 @@ fn named<'a>(trace: &'a [Span], name: &str) -> BTreeMap<&'a str, &'a Span> {
 
 #[test]
 fn publish_is_one_trace_from_operator_to_watchers() {
-    const PUBLISH: &str = "meridian.admin.v1.AdminService/Publish";
+    const PUBLISH: &str = "meridian.admin.v2.AdminService/Write";
     let collector = Collector::start(Behavior::Accepts);
     let variables = [("MERIDIAN_LOG__FORMAT", "json"), ("MERIDIAN_TELEMETRY__LOG_REQUESTS", "true")];
     let mut cluster = cluster(3, &format!("http://{}", collector.address), &variables);

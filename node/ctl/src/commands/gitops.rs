@@ -7,7 +7,7 @@ mod bounds;
 mod by_hand;
 mod check;
 mod cluster;
-mod diff;
+pub(super) mod diff;
 mod directory;
 mod drift;
 mod id_lists;

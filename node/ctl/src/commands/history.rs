@@ -3,17 +3,17 @@
 mod entries;
 
 use std::io::{self, Write};
-use std::time::Duration;
 
 use meridian_client::proto::admin::{GetReleaseRequest, ListReleasesRequest};
 use meridian_client::proto::config;
 use meridian_client::{Client, Error, StoredRelease};
 use serde::Serialize;
 
+use super::gitops::diff::unified;
 use crate::format::format_name;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
-use crate::text::{age, clean, clean_json, short, size};
+use crate::text::{age, clean, short, size};
 use crate::view::View;
 
 pub(crate) use entries::{of_object, run};
@@ -161,26 +161,6 @@ impl View for Diff {
     fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         to.write_all(self.diff.as_bytes())
     }
-}
-
-/// Diffs two named documents, ignoring layout and key order.
-pub(crate) fn unified(from: (&str, &[u8]), to: (&str, &[u8])) -> String {
-    /// Unrelated documents take quadratic time. After the timeout the diff is correct but not minimal.
-    const DIFF_TIMEOUT: Duration = Duration::from_secs(2);
-    similar::TextDiff::configure()
-        .timeout(DIFF_TIMEOUT)
-        .diff_lines(formatted(from.1), formatted(to.1))
-        .unified_diff()
-        .header(from.0, to.0)
-        .to_string()
-}
-
-/// Formatted JSON with sorted keys, so that a diff shows what changed in meaning; other bytes as they are.
-fn formatted(document: &[u8]) -> String {
-    let formatted = serde_json::from_slice::<serde_json::Value>(document)
-        .and_then(|value| serde_json::to_string_pretty(&value))
-        .map(|text| clean_json(&text) + "\n");
-    formatted.unwrap_or_else(|_| String::from_utf8_lossy(document).into_owned())
 }
 
 #[cfg(test)]

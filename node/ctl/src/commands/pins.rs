@@ -111,7 +111,7 @@ pub(crate) async fn run(client: &Client, command: PinCommand, output: Output) ->
             let amendment = Amendment::RemovePins(selected.selection());
             let after = amend(client, &selected.environment, amendment, reason, &retry).await?;
             output.show(&line(after, |it, _| {
-                format!("removed; {} has {} left", it.name(), counted(it.pin_count, "pin"))
+                format!("{} has {} left", it.name(), counted(it.pin_count, "pin"))
             }))
         }
         PinCommand::Mode { mode, environment, all: _, reason, retry } => {

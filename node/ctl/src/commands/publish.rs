@@ -25,6 +25,9 @@ use crate::text::clean;
 use crate::trace::Trace;
 use crate::view::View;
 
+/// What `--keep-pins` does.
+const KEEPS: &str = "leaves what is pinned as it is";
+
 const NO_POLICY_HINT: &str = "hint: all regions get a publish at once; `meridian rollout policy set default` takes it region by region";
 
 #[derive(Clone, Debug, Args)]
@@ -167,7 +170,7 @@ pub(crate) async fn publish(global: &Global, publish: Publish, output: Output) -
     }
     let at = &publish.environment;
     let request = write::request(at, What::Document(document), options, &publish.retry);
-    let response = client.write(request).await.map_err(write::with_pin_hint)?;
+    let response = client.write(request).await.map_err(|error| write::with_pin_hint(error, KEEPS))?;
     let kind = if publish.validate_only { ChangeKind::DryRun } else { ChangeKind::Publish };
     let change = Change { trace_id: Some(trace.id().to_owned()), ..Change::written(kind, at, response) };
     change.show_and_wait(&client, at, publish.wait, output).await
@@ -180,7 +183,12 @@ pub(crate) async fn rollback(client: &Client, rollback: Rollback, output: Output
     let mut options = overrides.options(message);
     pins.add_to(&mut options, expect_version);
     let request = write::request(&environment, What::Rollback(target), options, &retry);
-    let response = client.write(request).await.map_err(write::with_pin_hint)?;
+    let keeps = if to.is_some() {
+        KEEPS
+    } else {
+        "leaves what is pinned as it is, and goes one release further back"
+    };
+    let response = client.write(request).await.map_err(|error| write::with_pin_hint(error, keeps))?;
     let change = Change::written(ChangeKind::Rollback, &environment, response);
     change.show_and_wait(client, &environment, wait, output).await
 }

@@ -66,7 +66,7 @@ pub(crate) async fn run(client: &Client, command: QueueCommand, output: Output) 
             let amendment = Amendment::RemoveQueued(selected.selection());
             let after = amend(client, &selected.environment, amendment, or_empty(reason), &retry).await?;
             output.show(&line(after, |it, _| {
-                format!("removed; {} has {} left", it.name(), counted(it.queued_count, "queued change"))
+                format!("{} has {} left", it.name(), counted(it.queued_count, "queued change"))
             }))
         }
         QueueCommand::Resume { environment, reason, retry } => {

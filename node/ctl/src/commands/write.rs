@@ -43,7 +43,7 @@ pub(super) fn request(at: &EnvironmentName, what: What, options: Options, retry:
 }
 
 /// Gives a refusal by pins the options that get past them. They end the line, so that they are easy to paste.
-pub(super) fn with_pin_hint(error: Error) -> CommandError {
+pub(super) fn with_pin_hint(error: Error, keep_pins_does: &str) -> CommandError {
     let Error::Refused { reason, findings, .. } = &error else { return error.into() };
     let stops = findings.iter().filter(|finding| finding.rule == "pin/stops");
     let mut ids = Vec::from_iter(stops.map(|finding| finding.path.as_str()));
@@ -56,11 +56,12 @@ pub(super) fn with_pin_hint(error: Error) -> CommandError {
         }
         1..=MAX_IDS_IN_HINT => {
             let over = String::from_iter(ids.iter().map(|id| format!(" --over {}", shell_word(id))));
-            format!("--keep-pins leaves what is pinned as it is; to undo it, add:{over}")
+            format!("--keep-pins {keep_pins_does}; to undo the pinned change, add:{over}")
         }
-        _ => "--keep-pins leaves what is pinned as it is; to undo it, add --over ID for each object, or remove the \
-              pins with `meridian pin remove`"
-            .to_owned(),
+        _ => format!(
+            "--keep-pins {keep_pins_does}; to undo the pinned changes, add --over ID for each object, or end the pins \
+             with `meridian pin remove`"
+        ),
     };
     CommandError::from(error).hint(hint)
 }
@@ -87,7 +88,7 @@ mod tests {
             let findings = ids.iter().map(finding).collect();
             let error =
                 Error::Refused { reason: reason.into(), message: "no".into(), findings, current_version: 0 };
-            let text = with_pin_hint(error).text();
+            let text = with_pin_hint(error, "keeps").text();
             assert!(text.ends_with(end), "{text}");
         }
     }

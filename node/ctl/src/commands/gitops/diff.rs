@@ -24,7 +24,7 @@ const MAX_LINE_BYTES: usize = 400;
 const MAX_BYTES: usize = 256 << 10;
 
 /// Diffs two named documents.
-pub(super) fn unified(from: (&str, &[u8]), to: (&str, &[u8])) -> String {
+pub(crate) fn unified(from: (&str, &[u8]), to: (&str, &[u8])) -> String {
     similar::TextDiff::configure()
         .timeout(DIFF_TIMEOUT)
         .diff_lines(formatted(from.1), formatted(to.1))

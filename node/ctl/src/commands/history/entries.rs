@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 use std::time::Duration;
 
+use meridian_client::proto::admin::GetObjectsRequest;
 use meridian_client::proto::admin_v2::{HistoryEntry, HistoryRequest};
 use meridian_client::proto::config;
 use meridian_client::{Client, Error};
@@ -42,7 +43,13 @@ pub(crate) async fn of_object(
     limit: u32,
     output: Output,
 ) -> Result<(), Exit> {
-    output.show(&fetch(client, at, Some(id), limit, output).await?)
+    let history = fetch(client, at, Some(id.clone()), limit, output).await?;
+    if history.releases.is_empty() {
+        // Tells a misspelt name from an object whose last change is no longer kept.
+        let (project, environment) = at.parts();
+        client.get_objects(GetObjectsRequest { project, environment, version: 0, ids: vec![id] }).await?;
+    }
+    output.show(&history)
 }
 
 /// Follows the pages. One may be empty although more follow.

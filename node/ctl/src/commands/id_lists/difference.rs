@@ -25,10 +25,10 @@ pub(crate) struct Difference {
     /// The checksum after the change.
     pub(crate) checksum: String,
     /// Whether `added_hashes` is the whole list, which is chosen if that is smaller than the difference.
-    replace: bool,
+    pub(crate) replace: bool,
     /// In hex.
-    added_hashes: String,
-    removed_hashes: String,
+    pub(crate) added_hashes: String,
+    pub(crate) removed_hashes: String,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -36,9 +36,9 @@ pub(crate) struct Summary {
     #[serde(flatten)]
     pub(crate) list: ListName,
     /// `None` if the list does not exist.
-    ids_now: Option<usize>,
-    to_add: usize,
-    to_remove: usize,
+    pub(crate) ids_now: Option<usize>,
+    pub(crate) to_add: usize,
+    pub(crate) to_remove: usize,
 }
 
 impl Difference {

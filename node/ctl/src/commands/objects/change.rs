@@ -71,7 +71,7 @@ pub(super) async fn send(
         options.set_mode(Mode::DryRun);
     }
     let request = write::request(at, What::Objects(objects), options, &retry);
-    let response = client.write(request).await.map_err(|error| with_hint(error, now))?;
+    let response = client.write(request).await.map_err(|error| with_hint(error, now, queue))?;
     let version = response.release.as_ref().map_or(response.newest_version, |release| release.version);
     let (project, environment) = at.parts();
     let asked = ChangeObjectsRequest { project, environment, validate_only, ..changes };
@@ -89,7 +89,7 @@ pub(super) async fn send(
 }
 
 /// Replaces the advice that names options of `meridian publish`.
-fn with_hint(mut error: Error, is_now: bool) -> CommandError {
+fn with_hint(mut error: Error, is_now: bool, may_queue: bool) -> CommandError {
     let (Error::Refused { reason, message, .. } | Error::NotFound { reason, message }) = &mut error else {
         return error.into();
     };
@@ -99,6 +99,9 @@ fn with_hint(mut error: Error, is_now: bool) -> CommandError {
             // The log's text offers --replace. It cannot change, because refusals are part of the hashed state.
             message.truncate(message.find(": wait with ").unwrap_or(message.len()));
             "add `--queue` to make the change after the rollout, or `--now --reason TEXT` to change all regions at once"
+        }
+        "object-conflict" if may_queue => {
+            "`meridian queue list` shows the queued changes, and `meridian object get` the newest objects"
         }
         "version-conflict" => {
             "whole publishes kept overtaking this change: repeat the command without --request-id"

@@ -75,6 +75,22 @@ fn wait_lets_queue_go_first_and_keeps_its_change() {
 }
 
 #[test]
+fn wait_checks_document_against_end_of_rollout() {
+    let entries = |count: u32| Value::from_iter((0..count).map(|number| (format!("k{number}"), json!(1))));
+    let at = Staged::new("shrunk", "json", &entries(40).to_string());
+    commit(&at, entries(20)).run("apply DIR --accept removed,changed --reason closed").ok();
+    commit(&at, entries(19)).write("shrunk/free.json", "[1]");
+    at.says("plan DIR", 2, &["needs --accept"]);
+    at.write("plan.json", at.run("plan DIR --output json").stdout);
+    let said = waiting(&at, "apply --plan DIR/plan.json", || {
+        at.finish_rollout();
+        await_version(&at, 3);
+        at.finish_rollout();
+    });
+    said.ok();
+}
+
+#[test]
 fn wait_never_plans_saved_plan_again() {
     let at = behind_rollout("saved");
     at.write("plan.json", at.run("plan DIR --over cart --output json").stdout);

@@ -97,10 +97,16 @@ async fn of_release(
         ));
     }
     // A kill switch that changes nothing makes a pin without a version, and an older plan has no pins.
-    if run.is_saved && is_as_planned && state.has_pins(&name) {
-        let candidate = release.candidate(at);
-        let dry_run = release::dry_run(run.client, state, &candidate, None, overrides).await;
-        for stop in dry_run.map_err(|error| writes::failed(error).about(&name))?.stops {
+    // The checks of a plan that waited compared with the document from before the rollout.
+    let is_idle = state.running(&name).is_none();
+    let has_waited = is_idle && release.waits_for.is_some();
+    if run.is_saved && is_as_planned && (state.has_pins(&name) || has_waited) {
+        let dry_run = release::dry_run(run.client, state, &release.candidate(at), None, overrides).await;
+        let dry_run = dry_run.map_err(|error| writes::failed(error).about(&name))?;
+        if has_waited {
+            release.needs = dry_run.needs(release.stages.is_some());
+        }
+        for stop in dry_run.stops {
             if !release.undoes.pins.iter().any(|it| it.id == stop.id && it.taken_back == stop.taken_back) {
                 release.undoes.pins.push(stop);
             }
@@ -115,7 +121,7 @@ async fn of_release(
     let unpinned = unpinned.map(|object| Undoing { id: &object.id, text: object.to_string() });
     let pins = release.undoes.pins.iter().filter(|pin| !pin.taken_back);
     problems.extend(pinned(&name, unlifted(pins, overrides).chain(unpinned).collect()));
-    problems.extend(unaccepted(&name, release, overrides));
+    problems.extend(unaccepted(&name, release, overrides).filter(|_| is_idle));
     Ok(problems)
 }
 

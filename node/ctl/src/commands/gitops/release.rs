@@ -114,6 +114,15 @@ impl PlannedRelease {
     }
 }
 
+impl DryRun {
+    /// The values of `--accept` that the write needs.
+    pub(super) fn needs(&self, has_policy: bool) -> Vec<String> {
+        let needs = self.response.warnings.iter().filter_map(|finding| Accept::of_rule(&finding.rule));
+        let needs = needs.filter(|accept| has_policy || !accept.is_policy_check());
+        BTreeSet::from_iter(needs.map(Accept::as_str)).into_iter().map(str::to_owned).collect()
+    }
+}
+
 impl Undoes {
     /// The changes by hand that only the history tells of.
     pub(super) fn unpinned(&self) -> impl Iterator<Item = &ChangedByHand> {
@@ -185,9 +194,6 @@ pub(super) async fn plan(
     if response.effect() == Effect::Unchanged && aborts.is_none() {
         return Ok(None);
     }
-    let needs = response.warnings.iter().filter_map(|finding| Accept::of_rule(&finding.rule));
-    let needs: BTreeSet<_> =
-        needs.filter(|accept| policy.is_some() || !accept.is_policy_check()).map(Accept::as_str).collect();
     let mut sdk_keys = 0;
     if state.environments.contains_key(&name) {
         let message = ListKeysRequest { project: project.clone(), environment: environment.clone() };
@@ -219,7 +225,7 @@ pub(super) async fn plan(
         format,
         format_now: (head.version > 0 && head.format() != format.into())
             .then(|| format_name(head.format).to_owned()),
-        needs: needs.into_iter().map(str::to_owned).collect(),
+        needs: dry_run.needs(policy.is_some()),
         stages: policy.as_ref().filter(|_| !is_abort_alone).map(policies::describe),
         waits_for: state.running(&name).filter(|_| aborts.is_none()),
         aborts,

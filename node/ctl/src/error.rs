@@ -154,8 +154,14 @@ impl CommandError {
     /// The text form, without a line end.
     pub(crate) fn text(&self) -> String {
         let mut text = format!("error: {}", clean(&self.message));
-        // Findings without a path are already in the message.
-        let findings = || self.findings.iter().filter(|finding| !finding.path.is_empty());
+        // Findings without a path are already in the message, and so is a single pin.
+        let is_told = |finding: &FindingView| {
+            finding.path.is_empty()
+                || finding.rule == "pin/stops"
+                    && self.findings.len() == 1
+                    && self.message.contains(&finding.message)
+        };
+        let findings = || self.findings.iter().filter(|finding| !is_told(finding));
         for finding in findings().take(MAX_FINDINGS_SHOWN) {
             let _ = write!(text, "\n  {}", finding.text());
         }
@@ -216,6 +222,7 @@ impl From<Error> for CommandError {
                         (kind, format!("if that is intended, add `--accept {names}{why}`"))
                     }
                     "rollout-running" | "rollout-moved" => (Kind::VersionConflict, String::new()),
+                    "queue-dropped" => (Kind::RolloutEnded, String::new()),
                     "reverted-before" => (Kind::DocumentRefused, String::new()),
                     "lifetime-over" => (Kind::Failed, "pass a lifetime, such as `--expires 7d`".to_owned()),
                     "no-earlier-version" => {

@@ -37,6 +37,7 @@ fn history() -> Vec<Command> {
             prefix: "secret-1".into(),
             label: "web".into(),
             targets: None,
+            kind: meridian_model::KeyKind::Service,
             valid_for_ms: Some(86_400_000),
         },
         Mutation::RotateKey {

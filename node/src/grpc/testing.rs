@@ -35,6 +35,7 @@ impl Shop {
             prefix: secret[..8].to_owned(),
             label: String::new(),
             targets: None,
+            kind: meridian_model::KeyKind::Service,
             valid_for_ms: None,
         });
     }

@@ -146,8 +146,7 @@ impl Controller {
                 Evidence { at, rollout, ticks: directory.ticks(), survey: &survey, levels: &memory.levels };
             let is_compared = memory.removed.contains_key(&(at.clone(), rollout.newest));
             let key = (at.clone(), version, stage);
-            let (before, bake) =
-                (watched_before.get(&key).copied(), Duration::from_secs(rollout.policy.bake_s));
+            let (before, bake) = (watched_before.get(&key).copied(), Duration::from_secs(rollout.bake_s()));
             let until = watched_until(before, memory.has_led, evidence.has_arrived(), bake);
             memory.watched_until.insert(key.clone(), until);
             let left = until.map_or(Duration::ZERO, |until| until.saturating_duration_since(Instant::now()));

@@ -67,6 +67,10 @@ impl Evidence<'_> {
         if Signal::ALL.into_iter().any(|signal| signal.reverts() && guards.mode(signal) == GuardMode::On) {
             hold = hold.or_else(|| self.flapping(&begun)).or_else(|| self.untested(&current));
         }
+        let missing = Vec::from_iter(rollout.missing_checks().into_iter().map(|name| name.as_str()));
+        if hold.is_none() && !missing.is_empty() && rollout.has_baked(self.ticks) {
+            hold = Some(format!("waits for {}", missing.join(", ")));
+        }
         match hold {
             Some(reason) => Decision::Hold(reason),
             None if rollout.may_advance(self.ticks) || planted("advance-unbaked") => {

@@ -133,6 +133,9 @@ pub struct CreateKey {
     /// Only in `create_bound_key`.
     #[prost(string, repeated, tag = "7")]
     pub targets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The number of a `KeyKind`.
+    #[prost(uint32, tag = "8")]
+    pub kind: u32,
 }
 /// A new key with the same environment, label, targets and quota. The old one expires after the overlap.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -465,6 +468,13 @@ pub struct RolloutPolicy {
     pub changed_objects: u64,
     #[prost(uint64, tag = "12")]
     pub blank_objects: u64,
+    #[prost(bool, tag = "13")]
+    pub has_canary_stage: bool,
+    /// The stages that have a bake time of their own, in rising order.
+    #[prost(message, repeated, tag = "14")]
+    pub stage_bakes: ::prost::alloc::vec::Vec<rollout_policy::Bake>,
+    #[prost(string, repeated, tag = "15")]
+    pub required_checks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Nested message and enum types in `RolloutPolicy`.
 pub mod rollout_policy {
@@ -472,6 +482,13 @@ pub mod rollout_policy {
     pub struct Stage {
         #[prost(string, repeated, tag = "1")]
         pub regions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    }
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Bake {
+        #[prost(uint32, tag = "1")]
+        pub stage: u32,
+        #[prost(uint64, tag = "2")]
+        pub bake_s: u64,
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -495,14 +512,21 @@ pub struct StepRollout {
     pub version: u64,
     #[prost(string, tag = "4")]
     pub reason: ::prost::alloc::string::String,
-    /// The first four name the current stage, and the last two a signal.
-    #[prost(oneof = "step_rollout::Step", tags = "5, 6, 7, 8, 9, 10, 11")]
+    /// The first four name the current stage, and `revert` and `verdict` a signal.
+    #[prost(oneof = "step_rollout::Step", tags = "5, 6, 7, 8, 9, 10, 11, 12")]
     pub step: ::core::option::Option<step_rollout::Step>,
 }
 /// Nested message and enum types in `StepRollout`.
 pub mod step_rollout {
-    /// The first four name the current stage, and the last two a signal.
-    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Passed {
+        #[prost(uint32, tag = "1")]
+        pub stage: u32,
+        #[prost(string, tag = "2")]
+        pub name: ::prost::alloc::string::String,
+    }
+    /// The first four name the current stage, and `revert` and `verdict` a signal.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Step {
         #[prost(uint32, tag = "5")]
         Baked(u32),
@@ -518,6 +542,8 @@ pub mod step_rollout {
         Revert(u32),
         #[prost(uint32, tag = "11")]
         Verdict(u32),
+        #[prost(message, tag = "12")]
+        Passed(Passed),
     }
 }
 /// Lets the named regions serve a kept version.
@@ -894,6 +920,8 @@ pub struct Rollout {
     pub verdicts: ::prost::alloc::vec::Vec<rollout::Verdict>,
     #[prost(bytes = "bytes", repeated, tag = "15")]
     pub digests: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    #[prost(string, repeated, tag = "16")]
+    pub passed_checks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Nested message and enum types in `Rollout`.
 pub mod rollout {
@@ -983,6 +1011,9 @@ pub struct KeyRow {
     /// Only in a bound key. Its row key is of another kind, because an older program would ignore this field.
     #[prost(string, repeated, tag = "7")]
     pub targets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The number of a `KeyKind`.
+    #[prost(uint32, tag = "8")]
+    pub kind: u32,
 }
 /// An operator's token.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

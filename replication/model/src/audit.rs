@@ -62,7 +62,8 @@ pub mod action {
         REVOKE_KEY = "revoke-key";
         REVOKE_OPERATOR = "revoke-operator";
         ROLLBACK = "rollback";
-        ROLLOUT_VERDICT = "rollout-verdict";
+        PASS_CHECK = "pass-check";
+    ROLLOUT_VERDICT = "rollout-verdict";
         ROTATE_KEY = "rotate-key";
         ROTATE_OPERATOR = "rotate-operator";
         SET_LIMIT = "set-limit";

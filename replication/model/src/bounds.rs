@@ -108,6 +108,9 @@ pub const MAX_POLICIES: usize = 100;
 /// The stages that a policy names. A rollout's row keeps a text for each.
 pub const MAX_STAGES: usize = 16;
 
+/// The required checks of one policy. Each one is a step in the log for each stage.
+pub const MAX_REQUIRED_CHECKS: usize = 8;
+
 /// A week shows every pattern of traffic.
 pub const MAX_BAKE_S: u64 = 7 * 24 * 3_600;
 

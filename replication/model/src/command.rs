@@ -1,6 +1,6 @@
 //! Log commands. A decision depends only on the command and the state.
 
-use crate::credential::{Role, Targets};
+use crate::credential::{KeyKind, Role, Targets};
 use crate::document::Document;
 use crate::facts::Facts;
 use crate::fleet::NodeId;
@@ -56,8 +56,9 @@ pub enum Mutation {
         /// `None` means until revoked. Durations are relative, so that a retry is an identical request.
         valid_for_ms: Option<u64>,
         targets: Option<Targets>,
+        kind: KeyKind,
     },
-    /// Replaces the key `id` with a new one that has the same environment, label, targets and quota.
+    /// Replaces the key `id` with a new one that has the same environment, label, targets, kind and quota.
     RotateKey {
         id: KeyId,
         hash: KeyHash,
@@ -252,6 +253,9 @@ impl Mutation {
     pub fn state_version(&self) -> u32 {
         match self {
             Self::Amend { .. } | Self::Rollback { kept: Some(_), .. } => 4,
+            Self::CreateKey { kind: KeyKind::Canary | KeyKind::Job, .. } => 4,
+            Self::StepRollout { step: Step::Passed { .. }, .. } => 4,
+            Self::SetRolloutPolicy { policy: Some(policy), .. } if policy.has_additions() => 4,
             Self::SetRolloutPolicy { .. } | Self::UseRolloutPolicy { .. } | Self::StepRollout { .. } => 3,
             Self::Publish { pace: Pace::Named(_) | Pace::Now | Pace::Switch(_), .. } => 3,
             Self::Publish { overrides, .. } | Self::Rollback { overrides, .. } if !overrides.is_empty() => 3,

@@ -23,6 +23,31 @@ pub struct SdkKey {
     pub expires_at_ms: Option<u64>,
     /// `None` for a key that reads whole documents.
     pub targets: Option<Targets>,
+    pub kind: KeyKind,
+}
+
+/// What the clients of a key are to a rollout. The numbers are stored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum KeyKind {
+    /// They get the version of their region, and the guards count them.
+    #[default]
+    Service = 0,
+    /// They get a version in the canary stage, before any region does.
+    Canary = 1,
+    /// They end by design, so the guards do not count them.
+    Job = 2,
+}
+
+impl KeyKind {
+    pub const ALL: [Self; 3] = [Self::Service, Self::Canary, Self::Job];
+
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Service => "service",
+            Self::Canary => "canary",
+            Self::Job => "job",
+        }
+    }
 }
 
 impl SdkKey {

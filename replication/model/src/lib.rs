@@ -46,7 +46,7 @@ pub mod state;
 pub mod wire;
 
 pub use command::{Command, Mutation};
-pub use credential::{Operator, Role, SdkKey, Targets};
+pub use credential::{KeyKind, Operator, Role, SdkKey, Targets};
 pub use document::{Document, Format};
 pub use fleet::{Event, Fleet, NodeId, Placement};
 pub use ids::{Digest, EnvironmentRef, KeyHash, KeyId, Name, RequestId, Version};

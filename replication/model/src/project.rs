@@ -63,7 +63,7 @@ impl Environment {
             None => {}
             Some(running) if running.is_last_stage() => self.served.move_everywhere(running.newest),
             Some(running) => {
-                let reached = running.policy.stages.iter().take(running.stages.len()).flatten();
+                let reached = (1..=running.stage()).flat_map(|stage| running.policy.regions(stage));
                 let by_region = reached.map(|region| (region.clone(), running.newest)).collect();
                 self.served = ServedPointer { everywhere: running.from, by_region };
             }

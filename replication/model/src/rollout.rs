@@ -9,7 +9,7 @@ use crate::ids::{Digest, Name, Version};
 
 mod policy;
 
-pub use policy::{DEFAULT_POLICY, GuardMode, Guards, Limits, NOW_POLICY, Policy, Signal};
+pub use policy::{CANARY_STAGE, DEFAULT_POLICY, GuardMode, Guards, Limits, NOW_POLICY, Policy, Signal};
 
 /// A rollout that runs or has ended. `ticks` is always [`Directory::ticks`](crate::state::Directory::ticks).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,6 +42,8 @@ pub struct Rollout {
     pub verdicts: Vec<Verdict>,
     /// Its first document, and the newest ones that switches made of it.
     pub digests: Vec<Digest>,
+    /// The required checks that the current stage has passed.
+    pub passed_checks: Vec<Name>,
 }
 
 impl Rollout {
@@ -52,6 +54,11 @@ impl Rollout {
 
     pub fn is_last_stage(&self) -> bool {
         self.stage() >= self.policy.stage_count()
+    }
+
+    /// Whether only canary keys have the version.
+    pub fn is_canary_stage(&self) -> bool {
+        self.policy.is_canary_stage(self.stage())
     }
 
     pub fn is_running(&self) -> bool {
@@ -67,19 +74,32 @@ impl Rollout {
         self.policy.stage_of(region) <= self.stage()
     }
 
+    /// The bake time of the current stage.
+    pub fn bake_s(&self) -> u64 {
+        self.policy.bake_s_of(self.stage())
+    }
+
     /// The part of the bake time that the current stage has behind it.
     pub fn baked_s(&self, ticks: u64) -> u64 {
-        self.stage_ticks(ticks).min(self.policy.bake_s)
+        self.stage_ticks(ticks).min(self.bake_s())
     }
 
     /// Needs one tick more than the bake time has seconds, because the first tick may come at once.
     pub fn has_baked(&self, ticks: u64) -> bool {
-        self.stage_ticks(ticks) > self.policy.bake_s
+        self.stage_ticks(ticks) > self.bake_s()
     }
 
     /// Whether the log lets the controller end the current stage.
     pub fn may_advance(&self, ticks: u64) -> bool {
-        !self.waits_for_operator() && self.is_running() && self.has_baked(ticks)
+        !self.waits_for_operator()
+            && self.is_running()
+            && self.has_baked(ticks)
+            && self.missing_checks().is_empty()
+    }
+
+    /// The required checks that the current stage has not passed.
+    pub fn missing_checks(&self) -> Vec<&Name> {
+        self.policy.required_checks.iter().filter(|name| !self.passed_checks.contains(name)).collect()
     }
 
     /// Whether time alone does not end the current stage.
@@ -89,8 +109,7 @@ impl Rollout {
 
     /// The bake time that is left before a stage begins. 0 if it has begun.
     pub fn until_stage_s(&self, stage: u32, ticks: u64) -> u64 {
-        let stages = u64::from(stage.saturating_sub(self.stage()));
-        stages.saturating_mul(self.policy.bake_s).saturating_sub(self.baked_s(ticks))
+        self.policy.bake_s_between(self.stage(), stage).saturating_sub(self.baked_s(ticks))
     }
 
     /// The bake time that is left before the rollout is done.
@@ -219,7 +238,7 @@ impl Overrides {
 }
 
 /// One step of a running rollout.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// The controller ends a stage. Refused unless [`Rollout::may_advance`].
     Baked {
@@ -234,6 +253,11 @@ pub enum Step {
     },
     Resume {
         stage: u32,
+    },
+    /// A required check has passed. Refused before the stage has baked.
+    Passed {
+        stage: u32,
+        name: Name,
     },
     Abort,
     Revert(Signal),

@@ -197,7 +197,7 @@ impl State {
                 self.put_environment(environment, created, changes);
                 Ok(Outcome::Done)
             }
-            Mutation::CreateKey { environment, hash, prefix, label, valid_for_ms, targets } => {
+            Mutation::CreateKey { environment, hash, prefix, label, valid_for_ms, targets, kind } => {
                 let expires_at_ms = expires_at(time_ms, valid_for_ms);
                 let key = SdkKey {
                     hash,
@@ -207,6 +207,7 @@ impl State {
                     created_at_ms: time_ms,
                     expires_at_ms,
                     targets,
+                    kind,
                 };
                 self.create_key(key, changes)
             }

@@ -7,7 +7,7 @@ use prost::Message as _;
 
 use crate::checksum;
 use crate::command::{Command, Mutation};
-use crate::credential::{Role, Targets};
+use crate::credential::{KeyKind, Role, Targets};
 use crate::document::{Document, Encoding, Format};
 use crate::ids::{Digest, EnvironmentRef, KeyHash, KeyId, Name, NameError, RequestId};
 use crate::quota::{QuotaOverride, QuotaTarget};
@@ -154,7 +154,7 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
         Mutation::CreateEnvironment { .. } => {
             To::CreateEnvironment(pb::CreateEnvironment { project, environment })
         }
-        Mutation::CreateKey { hash, prefix, label, valid_for_ms, targets, .. } => {
+        Mutation::CreateKey { hash, prefix, label, valid_for_ms, targets, kind, .. } => {
             let key = pb::CreateKey {
                 project,
                 environment,
@@ -163,6 +163,7 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
                 label: label.clone(),
                 valid_for_ms: *valid_for_ms,
                 targets: targets.iter().flat_map(Targets::names).cloned().collect(),
+                kind: *kind as u32,
             };
             if targets.is_some() { To::CreateBoundKey(key) } else { To::CreateKey(key) }
         }
@@ -255,7 +256,7 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
             environment,
             version: *version,
             reason: reason.clone(),
-            step: Some(rollouts::step_to_proto(*step)),
+            step: Some(rollouts::step_to_proto(step)),
         }),
         Mutation::MovePointer { version, regions, .. } => To::MovePointer(pb::MovePointer {
             project,
@@ -296,6 +297,7 @@ fn mutation_from_proto(mutation: pb::command::Mutation) -> Result<Mutation, Deco
             prefix: m.prefix,
             label: m.label,
             targets: targets_from_proto(m.targets)?,
+            kind: rollouts::nth(&KeyKind::ALL, m.kind, "kind")?,
             valid_for_ms: m.valid_for_ms,
         },
         From::RotateKey(m) => Mutation::RotateKey {

@@ -114,6 +114,7 @@ async fn chained_edges_match_member() {
         prefix: "secret".to_owned(),
         label: String::new(),
         targets: None,
+        kind: meridian_model::KeyKind::Service,
         valid_for_ms: None,
     };
     let operator = Mutation::CreateOperator {
@@ -278,6 +279,7 @@ async fn secret_imported_with_other_targets_replaces_its_key_in_one_change() {
             label,
             valid_for_ms: None,
             targets: targets.clone(),
+            kind: meridian_model::KeyKind::Service,
         };
         catch_up(&mut sender, &mut receiver, member.apply(key).await).await;
         assert_eq!(edge.catalog().view().directory.key(&hash).unwrap().targets, targets);

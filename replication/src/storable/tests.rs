@@ -60,6 +60,7 @@ fn proposal() -> impl Strategy<Value = Option<EntryPayload>> {
                     prefix,
                     label: text,
                     targets: None,
+                    kind: meridian_model::KeyKind::Service,
                     valid_for_ms,
                 },
                 2 => Mutation::RotateKey { id, hash, prefix, overlap_ms: 1, valid_for_ms },
@@ -150,9 +151,10 @@ fn largest_rollouts_are_stored() {
     let region = |number| format!("r{number:063}").parse().unwrap();
     let regions = Vec::from_iter((0..bounds::MAX_REGION_POINTERS).map(region));
     let stages = regions.chunks(regions.len() / bounds::MAX_STAGES).map(<[_]>::to_vec).collect();
-    let policy = Some(Policy { stages, bake_s: 1, ..Policy::default() });
+    let required_checks = regions[..bounds::MAX_REQUIRED_CHECKS].to_vec();
+    let policy = Some(Policy { stages, bake_s: 1, required_checks, ..Policy::default() });
     let mut mutations = vec![
-        Mutation::RaiseStateVersion { version: 3 },
+        Mutation::RaiseStateVersion { version: 4 },
         Mutation::SetRolloutPolicy { name: "default".parse().unwrap(), policy },
         publish(1, text()),
     ];

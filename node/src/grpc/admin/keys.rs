@@ -1,6 +1,6 @@
 //! SDK keys. The client generates a secret, and the node keeps only its hash and prefix.
 
-use meridian_model::{KeyHash, KeyId, Mutation, SdkKey, Targets};
+use meridian_model::{KeyHash, KeyId, KeyKind, Mutation, SdkKey, Targets};
 use meridian_proto::admin::{
     self, CreateKeyRequest, CreateKeyResponse, KeyTargets, ListKeyTargetsResponse, ListKeysRequest,
     ListKeysResponse, RevokeKeyRequest, RevokeKeyResponse, RotateKeyRequest, RotateKeyResponse,
@@ -24,7 +24,15 @@ impl Caller {
         let valid_for_ms = validity(request.valid_for_ms)?;
         let (hash, prefix) = self.new_secret(&request.secret)?;
         change
-            .commit(Mutation::CreateKey { environment, hash, prefix, label, valid_for_ms, targets })
+            .commit(Mutation::CreateKey {
+                environment,
+                hash,
+                prefix,
+                label,
+                valid_for_ms,
+                targets,
+                kind: KeyKind::Service,
+            })
             .await?;
         // The key is missing only for a retry after its revocation.
         let key = self.sdk_key(&hash).unwrap_or_else(|| only_id(hash.id()));

@@ -83,7 +83,7 @@ impl Caller {
     /// The stage that an advance means. It is the one before if the cluster or another operator has only just
     /// begun this one, which would otherwise end unbaked.
     fn seen_stage(&self, rollout: &Rollout, ticks: u64) -> u32 {
-        let is_new = rollout.baked_s(ticks) < REACTION_S.min(rollout.policy.bake_s / 10);
+        let is_new = rollout.baked_s(ticks) < REACTION_S.min(rollout.bake_s() / 10);
         let is_unseen =
             rollout.state == RolloutState::Baking && is_new && rollout.operator != self.operator.to_string();
         (rollout.stage() - u32::from(is_unseen)).max(1)

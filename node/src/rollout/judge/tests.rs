@@ -23,6 +23,7 @@ impl Case {
         let policy =
             Policy { stages: vec![vec!["canary".parse().unwrap()]], bake_s: 10, ..Policy::default() };
         let rollout = Rollout {
+            passed_checks: Vec::new(),
             version: 42,
             newest: 42,
             from: 41,

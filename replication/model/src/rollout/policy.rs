@@ -1,9 +1,9 @@
 //! Rollout policies: stages, bake time, guards, and the limits of the checks at publish.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use crate::bounds::{MAX_BAKE_S, MAX_REGION_POINTERS, MAX_STAGES};
+use crate::bounds::{MAX_BAKE_S, MAX_REGION_POINTERS, MAX_REQUIRED_CHECKS, MAX_STAGES};
 use crate::ids::Name;
 
 /// The policy of each environment that has chosen no other.
@@ -12,11 +12,22 @@ pub const DEFAULT_POLICY: &str = "default";
 /// The built-in policy: all regions at once, as without any policy.
 pub const NOW_POLICY: &str = "now";
 
+/// How operators write the stage of the canary keys. It is not a [`Name`], so no region can have it.
+pub const CANARY_STAGE: &str = "@canary";
+
+/// Stages count from 1: the canary stage if there is one, then `stages`, then all other regions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Policy {
-    /// The regions of each stage but the last, which is always "all other regions". Empty: all at once.
+    /// The first stage is that of the canary keys, in all regions. It moves no pointer.
+    pub has_canary_stage: bool,
+    /// The regions of each stage that names any.
     pub stages: Vec<Vec<Name>>,
+    /// The bake time of each stage that is not in `stage_bakes_s`.
     pub bake_s: u64,
+    /// Bake times by the number of the stage. The last stage has none of its own.
+    pub stage_bakes_s: BTreeMap<u32, u64>,
+    /// The checks that each stage must pass after its bake time.
+    pub required_checks: Vec<Name>,
     pub guards: Guards,
     /// Only an operator ends a stage.
     pub confirm: bool,
@@ -26,25 +37,61 @@ pub struct Policy {
 }
 
 impl Policy {
-    /// Includes the last stage.
+    /// Without stages, all regions get a version at once.
+    pub fn has_stages(&self) -> bool {
+        self.stage_count() > 1
+    }
+
+    /// Whether it has parts that state version 3 and `meridian.admin.v1` cannot express.
+    pub fn has_additions(&self) -> bool {
+        self.has_canary_stage || !self.stage_bakes_s.is_empty() || !self.required_checks.is_empty()
+    }
+
+    /// Includes the canary stage and the last stage.
     pub fn stage_count(&self) -> u32 {
-        self.stages.len() as u32 + 1
+        self.first_region_stage() + self.stages.len() as u32
     }
 
-    /// The stage in which a region gets a version. Stages count from 1.
+    pub fn is_canary_stage(&self, stage: u32) -> bool {
+        self.has_canary_stage && stage == 1
+    }
+
+    /// The first stage that moves a pointer.
+    pub fn first_region_stage(&self) -> u32 {
+        1 + u32::from(self.has_canary_stage)
+    }
+
+    /// The stage in which a region gets a version.
     pub fn stage_of(&self, region: &Name) -> u32 {
-        self.stages.iter().take_while(|regions| !regions.contains(region)).count() as u32 + 1
+        let before = self.stages.iter().take_while(|regions| !regions.contains(region)).count();
+        self.first_region_stage() + before as u32
     }
 
-    /// The regions of a stage. Empty for the last one.
+    /// The regions of a stage. Empty for the canary stage and the last one.
     pub fn regions(&self, stage: u32) -> &[Name] {
-        stage.checked_sub(1).and_then(|index| self.stages.get(index as usize)).map_or(&[], Vec::as_slice)
+        let index = stage.checked_sub(self.first_region_stage());
+        index.and_then(|index| self.stages.get(index as usize)).map_or(&[], Vec::as_slice)
     }
 
-    /// Whether a publish under this policy escapes a confirmation, a guard or a limit of `other`.
+    /// A stage as an operator writes it, such as `@canary` or `eu+us`. Empty for the last one.
+    pub fn stage_name(&self, stage: u32) -> String {
+        if self.is_canary_stage(stage) { CANARY_STAGE.to_owned() } else { self.regions(stage).join("+") }
+    }
+
+    pub fn bake_s_of(&self, stage: u32) -> u64 {
+        self.stage_bakes_s.get(&stage).copied().unwrap_or(self.bake_s)
+    }
+
+    /// The bake time from the beginning of one stage to the beginning of a later one.
+    pub fn bake_s_between(&self, from: u32, until: u32) -> u64 {
+        (from..until).map(|stage| self.bake_s_of(stage)).fold(0, u64::saturating_add)
+    }
+
+    /// Whether a publish under this policy escapes a confirmation, a check, a guard or a limit of `other`.
     pub fn asks_less_than(&self, other: &Self) -> bool {
         let is_on = |policy: &Self, signal| policy.guards.mode(signal) == GuardMode::On;
         other.confirm && !self.confirm
+            || other.required_checks.iter().any(|name| !self.required_checks.contains(name))
             || Signal::ALL.into_iter().any(|signal| is_on(other, signal) && !is_on(self, signal))
             || self.limits.all().into_iter().zip(other.limits.all()).any(|(own, other)| own > other)
     }
@@ -52,20 +99,32 @@ impl Policy {
     /// Says why the policy cannot be stored under this name. The texts are hashed state.
     pub fn check(&self, name: &Name) -> Result<(), String> {
         let mut seen = BTreeSet::new();
+        let mut checks = BTreeSet::new();
+        let is_bake_time = |bake_s: &u64| (1..=MAX_BAKE_S).contains(bake_s);
         Err(if name.as_str() == NOW_POLICY {
             format!("policy {name} is built in: choose another name")
-        } else if self.stages.len() > MAX_STAGES {
+        } else if self.stage_count() as usize - 1 > MAX_STAGES {
             format!("policy {name} names more than {MAX_STAGES} stages: join regions with `+`")
         } else if let Some(index) = self.stages.iter().position(Vec::is_empty) {
-            format!("stage {} of policy {name} is empty: name a region, or leave the stage out", index + 1)
+            let stage = self.first_region_stage() as usize + index;
+            format!("stage {stage} of policy {name} is empty: name a region, or leave the stage out")
         } else if let Some(region) = self.stages.iter().flatten().find(|region| !seen.insert(*region)) {
             format!("policy {name} names region {region} twice: put it into one stage")
         } else if seen.len() > MAX_REGION_POINTERS {
             format!(
                 "policy {name} names more than {MAX_REGION_POINTERS} regions: leave some to the last stage"
             )
-        } else if !self.stages.is_empty() && !(1..=MAX_BAKE_S).contains(&self.bake_s) {
+        } else if self.has_stages() && !is_bake_time(&self.bake_s) {
             format!("policy {name} has a bake time of {} s: give 1 s to 7 days", self.bake_s)
+        } else if let Some((stage, bake_s)) = self.stage_bakes_s.iter().find(|(_, it)| !is_bake_time(it)) {
+            format!("stage {stage} of policy {name} has a bake time of {bake_s} s: give 1 s to 7 days")
+        } else if let Some(stage) = self.stage_bakes_s.keys().find(|it| !(1..self.stage_count()).contains(it))
+        {
+            format!("policy {name} has a bake time for stage {stage}, which it does not name: leave that out")
+        } else if self.required_checks.len() > MAX_REQUIRED_CHECKS {
+            format!("policy {name} requires more than {MAX_REQUIRED_CHECKS} checks: join some in one command")
+        } else if let Some(check) = self.required_checks.iter().find(|check| !checks.insert(*check)) {
+            format!("policy {name} requires check {check} twice: name it once")
         } else {
             return Ok(());
         })

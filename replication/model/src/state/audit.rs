@@ -7,7 +7,7 @@ use super::expiry::Credential;
 use super::{Changes, State, queue};
 use crate::audit::{self, DONE, Record, action};
 use crate::command::{Amendment, Command, Mutation};
-use crate::credential::{Operator, Role, SdkKey, Targets};
+use crate::credential::{KeyKind, Operator, Role, SdkKey, Targets};
 use crate::ids::{EnvironmentRef, KeyId, Name, Version};
 use crate::outcome::Outcome;
 use crate::quota::QuotaTarget;
@@ -100,12 +100,12 @@ impl State {
                 ..plain(action::CREATE_PROJECT, project.to_string(), "")
             },
             Mutation::CreateEnvironment { environment } => at(action::CREATE_ENVIRONMENT, environment, ""),
-            Mutation::CreateKey { environment, hash, prefix, label, valid_for_ms, targets } => Record {
+            Mutation::CreateKey { environment, hash, prefix, label, valid_for_ms, targets, kind } => Record {
                 subject: hash.id().to_string(),
                 ..at(
                     action::CREATE_KEY,
                     environment,
-                    key_detail(environment, prefix, &validity(*valid_for_ms), targets.as_ref(), label),
+                    key_detail(environment, prefix, &validity(*valid_for_ms), targets.as_ref(), *kind, label),
                 )
             },
             Mutation::RotateKey { id, hash, overlap_ms, valid_for_ms, .. } => {
@@ -178,12 +178,12 @@ impl State {
                 at(action::USE_ROLLOUT_POLICY, environment, policy.as_ref().map_or("", Name::as_str))
             }
             Mutation::StepRollout { environment, version, step, reason } => {
-                self.about_step(environment, *version, *step, reason)
+                self.about_step(environment, *version, step, reason)
             }
             Mutation::Rollback { environment, to_version, message, overrides, .. } => {
                 if let (0, Some(last)) = (to_version, self.directory.last_rollout(environment)) {
                     let reason = joined([&overrides.describe(), message]);
-                    return Some(self.about_step(environment, last.version, Step::Abort, &reason));
+                    return Some(self.about_step(environment, last.version, &Step::Abort, &reason));
                 }
                 let newest = self.directory.environment(environment).map_or(0, |head| head.head);
                 let version = if *to_version == 0 { newest.saturating_sub(1) } else { *to_version };
@@ -231,12 +231,19 @@ impl State {
         })
     }
 
-    fn about_step(&self, environment: &EnvironmentRef, version: Version, step: Step, reason: &str) -> Record {
+    fn about_step(
+        &self,
+        environment: &EnvironmentRef,
+        version: Version,
+        step: &Step,
+        reason: &str,
+    ) -> Record {
         let (action, what) = match step {
             Step::Baked { .. } => (action::ADVANCE_ROLLOUT, "baked".to_owned()),
             Step::Advance { .. } => (action::ADVANCE_ROLLOUT, String::new()),
             Step::Pause { .. } => (action::PAUSE_ROLLOUT, String::new()),
             Step::Resume { .. } => (action::RESUME_ROLLOUT, String::new()),
+            Step::Passed { stage, name } => (action::PASS_CHECK, format!("check {name} in stage {stage}")),
             Step::Abort => (action::ABORT_ROLLOUT, String::new()),
             Step::Revert(signal) => (action::REVERT_ROLLOUT, signal.to_string()),
             Step::Verdict(signal) => {
@@ -260,12 +267,12 @@ impl State {
 
     fn about_key(&self, action: &str, id: KeyId, detail: &str) -> Record {
         match self.directory.known_key(id) {
-            Some(SdkKey { environment, prefix, label, targets, .. }) => Record {
+            Some(SdkKey { environment, prefix, label, targets, kind, .. }) => Record {
                 subject: id.to_string(),
                 ..at(
                     action,
                     environment,
-                    joined([detail, &key_detail(environment, prefix, "", targets.as_ref(), label)]),
+                    joined([detail, &key_detail(environment, prefix, "", targets.as_ref(), *kind, label)]),
                 )
             },
             None => plain(action, id.to_string(), detail),
@@ -298,10 +305,12 @@ fn key_detail(
     prefix: &str,
     validity: &str,
     targets: Option<&Targets>,
+    kind: KeyKind,
     label: &str,
 ) -> String {
     let bound = targets.map_or_else(String::new, |targets| format!("bound to {targets}"));
-    joined([&format!("{prefix}… of {environment}"), validity, &bound, label])
+    let kind = if kind == KeyKind::Service { "" } else { kind.as_str() };
+    joined([&format!("{prefix}… of {environment}"), kind, validity, &bound, label])
 }
 
 fn operator_detail(role: Role, prefix: &str, name: &str, projects: &[Name]) -> String {
@@ -317,13 +326,21 @@ fn operator_detail(role: Role, prefix: &str, name: &str, projects: &[Name]) -> S
 }
 
 fn policy_detail(policy: &Policy) -> String {
+    // Another `Signal` would change this hashed text for the policies of released logs.
     let guards = Signal::ALL.map(|signal| format!("{signal}={}", policy.guards.mode(signal).as_str()));
-    let stages: Vec<String> = policy.stages.iter().map(|regions| regions.join("+")).collect();
+    let stages =
+        Vec::from_iter((1..policy.stage_count()).map(|stage| match policy.stage_bakes_s.get(&stage) {
+            Some(bake_s) => format!("{}:{bake_s}s", policy.stage_name(stage)),
+            None => policy.stage_name(stage),
+        }));
+    let checks = &policy.required_checks;
+    let checks = if checks.is_empty() { String::new() } else { format!("requires {}", checks.join(", ")) };
     joined([
         &format!("bake {} s", policy.bake_s),
         if policy.confirm { "confirm" } else { "" },
         if policy.switches_now { "switches now" } else { "" },
         &guards.join(", "),
+        &checks,
         &format!("stages [{}]", stages.join(", ")),
     ])
 }

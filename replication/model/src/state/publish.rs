@@ -85,7 +85,7 @@ impl Directory {
         // A first version has nothing to go back to, and the settled document nothing to test.
         let is_change =
             || self.settled(at).is_some_and(|settled| (settled.digest, settled.format) != (digest, format));
-        let has_stages = |(_, policy): &(_, &Arc<Policy>)| !policy.stages.is_empty() && is_change();
+        let has_stages = |(_, policy): &(_, &Arc<Policy>)| policy.has_stages() && is_change();
         let policy = self.policy_for(at, pace)?.filter(has_stages);
         let next = head.next_version();
         let (version, policy, is_repeat) = match (pace, self.running_rollout(at)) {

@@ -101,6 +101,7 @@ impl State {
             signal: None,
             verdicts: Vec::new(),
             digests: vec![digest],
+            passed_checks: Vec::new(),
         };
         begin_stage(edit, &mut rollout);
         self.edit_rollouts(&edit.at, edit.changes, |row| row.previous = row.last.replace(Arc::new(rollout)));
@@ -118,6 +119,11 @@ impl State {
             Step::Advance { stage } | Step::Pause { stage } | Step::Resume { stage } => {
                 stage == running.stage()
             }
+            Step::Passed { stage, ref name } => {
+                stage == running.stage()
+                    && running.has_baked(self.directory.ticks)
+                    && running.policy.required_checks.contains(name)
+            }
             Step::Abort | Step::Revert(_) | Step::Verdict(_) => true,
         };
         let running = self.directory.running_rollout(&edit.at).cloned();
@@ -133,6 +139,13 @@ impl State {
             }
             Step::Pause { .. } => self.turned(&running, RolloutState::Paused, &edit.by, &reason),
             Step::Resume { .. } => self.turned(&running, RolloutState::Baking, &edit.by, &reason),
+            Step::Passed { name, .. } => {
+                let mut rollout = Rollout::clone(&running);
+                if !rollout.passed_checks.contains(&name) {
+                    rollout.passed_checks.push(name);
+                }
+                rollout
+            }
             Step::Verdict(signal) => {
                 let mut rollout = Rollout::clone(&running);
                 if rollout.verdicts.iter().all(|verdict| verdict.signal != signal) {
@@ -280,11 +293,13 @@ impl State {
 
 fn begin_stage(edit: &mut Edit<'_>, rollout: &mut Rollout) {
     rollout.baked_ticks = 0;
+    rollout.passed_checks.clear();
     rollout.stages.push(Stage { began_at_ms: edit.by.time_ms, result: String::new() });
     let (stage, count, version) = (rollout.stage(), rollout.policy.stage_count(), rollout.newest);
     let detail = |regions: &str| format!("stage {stage} of {count}: {regions} may serve version {version}");
     let regions: Vec<&str> = rollout.policy.regions(stage).iter().map(Name::as_str).collect();
     let details = match detail(&regions.join(", ")) {
+        _ if rollout.is_canary_stage() => vec![detail("canary keys")],
         _ if regions.is_empty() => vec![detail("all other regions")],
         together if together.len() <= MAX_AUDIT_TEXT_BYTES => vec![together],
         _ => regions.into_iter().map(detail).collect(),

@@ -43,13 +43,16 @@ pub(super) fn overrides_from_proto(overrides: Option<pb::Overrides>) -> Override
     Overrides { replace, again, accepted, reason }
 }
 
-pub(super) fn step_to_proto(step: Step) -> pb::step_rollout::Step {
+pub(super) fn step_to_proto(step: &Step) -> pb::step_rollout::Step {
     use pb::step_rollout::Step as To;
-    match step {
+    match *step {
         Step::Baked { stage } => To::Baked(stage),
         Step::Advance { stage } => To::Advance(stage),
         Step::Pause { stage } => To::Pause(stage),
         Step::Resume { stage } => To::Resume(stage),
+        Step::Passed { stage, ref name } => {
+            To::Passed(pb::step_rollout::Passed { stage, name: name.to_string() })
+        }
         Step::Abort => To::Abort(true),
         Step::Revert(signal) => To::Revert(signal as u32),
         Step::Verdict(signal) => To::Verdict(signal as u32),
@@ -63,6 +66,7 @@ pub(super) fn step_from_proto(step: Option<pb::step_rollout::Step>) -> Result<St
         From::Advance(stage) => Step::Advance { stage },
         From::Pause(stage) => Step::Pause { stage },
         From::Resume(stage) => Step::Resume { stage },
+        From::Passed(passed) => Step::Passed { stage: passed.stage, name: passed.name.parse()? },
         From::Abort(_) => Step::Abort,
         From::Revert(number) => Step::Revert(signal(number)?),
         From::Verdict(number) => Step::Verdict(signal(number)?),
@@ -70,13 +74,30 @@ pub(super) fn step_from_proto(step: Option<pb::step_rollout::Step>) -> Result<St
 }
 
 pub(super) fn policy_to_proto(policy: &Policy) -> pb::RolloutPolicy {
-    let Policy { ref stages, bake_s, guards, confirm, switches_now, limits } = *policy;
+    let Policy {
+        has_canary_stage,
+        ref stages,
+        bake_s,
+        ref stage_bakes_s,
+        ref required_checks,
+        guards,
+        confirm,
+        switches_now,
+        limits,
+    } = *policy;
     let stage = |regions: &Vec<Name>| pb::rollout_policy::Stage {
         regions: regions.iter().map(Name::to_string).collect(),
     };
     pb::RolloutPolicy {
         stages: stages.iter().map(stage).collect(),
         bake_s,
+        has_canary_stage,
+        stage_bakes: stage_bakes_s
+            .iter()
+            .map(|(&stage, &bake_s)| pb::rollout_policy::Bake { stage, bake_s })
+            .collect(),
+        required_checks: required_checks.iter().map(Name::to_string).collect(),
+        // Another `Signal` would change the bytes of every stored policy, and so the digests of released logs.
         guards: Signal::ALL.map(|signal| guards.mode(signal) as u32).into(),
         confirm,
         switches_now,
@@ -98,6 +119,9 @@ pub(super) fn policy_from_proto(policy: pb::RolloutPolicy) -> Result<Policy, Dec
     Ok(Policy {
         stages: policy.stages.iter().map(|stage| names(&stage.regions)).collect::<Result<_, _>>()?,
         bake_s: policy.bake_s,
+        has_canary_stage: policy.has_canary_stage,
+        stage_bakes_s: policy.stage_bakes.iter().map(|bake| (bake.stage, bake.bake_s)).collect(),
+        required_checks: names(&policy.required_checks)?,
         guards,
         confirm: policy.confirm,
         switches_now: policy.switches_now,
@@ -160,6 +184,7 @@ fn rollout_to_proto(rollout: &Rollout) -> pb::Rollout {
         signal: rollout.signal.map(|signal| signal as u32),
         verdicts: rollout.verdicts.iter().cloned().map(verdict).collect(),
         digests: rollout.digests.iter().map(|digest| Bytes::copy_from_slice(&digest.0)).collect(),
+        passed_checks: rollout.passed_checks.iter().map(Name::to_string).collect(),
     }
 }
 
@@ -185,6 +210,7 @@ fn rollout_from_proto(rollout: pb::Rollout) -> Result<Arc<Rollout>, DecodeError>
         signal: rollout.signal.map(signal).transpose()?,
         verdicts: rollout.verdicts.into_iter().map(verdict).collect::<Result<_, _>>()?,
         digests: digests.collect::<Result<_, _>>()?,
+        passed_checks: names(&rollout.passed_checks)?,
     }))
 }
 

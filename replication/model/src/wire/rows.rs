@@ -15,7 +15,7 @@ use super::{
     request_id_from_proto, request_id_to_proto, role_from_proto, role_to_proto, targets_from_proto,
 };
 use crate::audit::{Head, Link, Record};
-use crate::credential::{Expired, ExpiredCredential, Operator, SdkKey};
+use crate::credential::{Expired, ExpiredCredential, KeyKind, Operator, SdkKey};
 use crate::facts::Provenance;
 use crate::fleet::{Event, Placement};
 use crate::ids::{Digest, EnvironmentRef, KeyHash, KeyId, Name, RequestId, Version};
@@ -147,6 +147,7 @@ pub(crate) fn key_row(key: &SdkKey) -> Vec<u8> {
         created_at_ms: key.created_at_ms,
         expires_at_ms: key.expires_at_ms,
         targets: key.target_names().to_vec(),
+        kind: key.kind as u32,
     }
     .encode_to_vec()
 }
@@ -159,6 +160,7 @@ pub(crate) fn read_key_row(hash: KeyHash, row: &[u8]) -> Result<SdkKey, DecodeEr
         prefix: row.prefix,
         label: row.label,
         targets: targets_from_proto(row.targets)?,
+        kind: super::rollouts::nth(&KeyKind::ALL, row.kind, "kind")?,
         created_at_ms: row.created_at_ms,
         expires_at_ms: row.expires_at_ms,
     })

@@ -135,6 +135,7 @@ fn audit_detail_keeps_facts_despite_long_texts() {
             prefix: prefix(),
             label,
             targets: None,
+            kind: meridian_model::KeyKind::Service,
             valid_for_ms,
         },
         &["visible-… of shop/live", "valid for 8 ms"],

@@ -12,6 +12,20 @@ fn set_policy(name: &str, stages: &[&[&str]], bake_s: u64) -> Mutation {
     Mutation::SetRolloutPolicy { name: name.parse().unwrap(), policy: Some(policy) }
 }
 
+/// The canary keys bake for 1 s, `ap` for 4 s and the other regions for 2 s.
+fn careful(change: impl FnOnce(&mut Policy)) -> Mutation {
+    let mut policy = Policy {
+        has_canary_stage: true,
+        stages: vec![names(&["ap"])],
+        bake_s: 2,
+        stage_bakes_s: [(1, 1), (2, 4)].into(),
+        required_checks: names(&["errors", "latency"]),
+        ..Policy::default()
+    };
+    change(&mut policy);
+    Mutation::SetRolloutPolicy { name: "careful".parse().unwrap(), policy: Some(policy) }
+}
+
 /// `B` publishes that document. A suffix is `:now`, `:again`, `:replace`, the name of a policy, or the other
 /// document of a switch.
 fn publish(environment: EnvironmentRef, word: &str) -> Mutation {
@@ -43,6 +57,7 @@ impl Cluster {
         let mut cluster = Self::with_shop();
         cluster.done(set_policy("default", &[&["ap"], &["eu"]], 2));
         cluster.done(set_policy("manual", &[&["eu", "us"]], 2));
+        cluster.done(careful(|_| ()));
         cluster.run("A");
         cluster
     }
@@ -66,6 +81,7 @@ impl Cluster {
                 ("baked", _) => about(version, Step::Baked { stage }),
                 ("advance", _) => about(version, Step::Advance { stage }),
                 ("late-advance", _) => about(version, Step::Advance { stage: stage - 1 }),
+                ("pass", name) => about(version, Step::Passed { stage, name: name.parse().unwrap() }),
                 ("pause", _) => about(version, Step::Pause { stage }),
                 ("resume", _) => about(version, Step::Resume { stage }),
                 ("abort", named) => about(named.parse().unwrap_or(version), Step::Abort),
@@ -135,6 +151,12 @@ fn rollout_follows_its_transitions() {
         ("B C:now", "3C 3C 3C superseded"),
         ("B 0", "3A 3A 3A aborted"),
         ("B 1", "3A 3A 3A superseded"),
+        // A canary stage, bake times and required checks.
+        ("B:careful", "1A 1A 1A baking"),
+        ("B:careful .. pass=errors pass=errors pass=latency baked", "2B 1A 1A baking"),
+        ("B:careful .. pass=errors b:a pass=latency baked", "4b 3a 3a baking"),
+        ("B:careful advance advance", "2B 2B 2B baking"),
+        ("B:careful abort", "3A 3A 3A aborted"),
         // Switches in the middle.
         ("B b:a", "4b 3a 3a baking"),
         ("B pause b:a B b", "4b 3a 3a paused"),
@@ -168,6 +190,12 @@ fn refused_command_leaves_the_rollout_as_it_was() {
     const MOVED: &str = "has moved on or ended";
     for (script, word, says) in [
         ("B .", "C", "version 2, which has 5 s left"),
+        ("B:careful .", "C", "which has 6 s left"),
+        ("B:careful .", "pass=errors", MOVED),
+        ("B:careful ..", "pass=other", MOVED),
+        ("B:careful .. pass=errors", "baked", MOVED),
+        ("B:careful advance ....", "pass=errors", MOVED),
+        ("B:careful .. pass=errors pass=latency baked .....", "baked", MOVED),
         ("B pause", "C", "waits for an operator"),
         ("B restore", "B", "waits for an operator"),
         ("B", "pointer", "is rolling out"),
@@ -209,6 +237,13 @@ fn invalid_policy_is_refused_with_its_fault() {
         (set_policy("p", &[&["ap"], &[]], 1), "stage 2 of policy p is empty"),
         (set_policy("p", &[&["ap"], &["eu", "ap"]], 1), "region ap twice"),
         (set_policy("p", &[&["ap"]], 0), "bake time of 0 s"),
+        (
+            careful(|it| it.stage_bakes_s = [(2, 0)].into()),
+            "stage 2 of policy careful has a bake time of 0 s",
+        ),
+        (careful(|it| it.stage_bakes_s = [(3, 1)].into()), "stage 3, which it does not name"),
+        (careful(|it| it.required_checks = names(&many[..9])), "more than 8 checks"),
+        (careful(|it| it.required_checks = names(&["a", "a"])), "check a twice"),
         (set_policy("p", &[&many], 1), "64 regions"),
         (set_policy("p", &Vec::from_iter(many[..17].chunks(1)), 1), "16 stages"),
     ] {
@@ -221,7 +256,7 @@ fn invalid_policy_is_refused_with_its_fault() {
 fn policies_and_running_rollouts_are_bounded() {
     let is_full = |outcome| matches!(outcome, Outcome::Refused(Refusal::LimitReached { .. }));
     let mut cluster = Cluster::staged();
-    for count in 2..=MAX_POLICIES {
+    for count in 3..=MAX_POLICIES {
         assert_eq!(is_full(cluster.run(&format!("empty=p{count}"))), count == MAX_POLICIES);
     }
     cluster.run("B");

@@ -216,6 +216,7 @@ fn describe(command: &Command) -> Option<Unconfirmed> {
                 Step::Baked { .. } | Step::Advance { .. } => "advance",
                 Step::Pause { .. } => "pause",
                 Step::Resume { .. } => "resume",
+                Step::Passed { .. } => "pass a check of",
                 Step::Abort => "abort",
                 Step::Revert(_) => "revert",
                 Step::Verdict(_) => "record a verdict on",

@@ -95,7 +95,7 @@ pub(super) fn rollout(directory: &Directory, at: &EnvironmentRef, rollout: &Roll
         state: state(rollout.state).into(),
         stage: rollout.stage(),
         stages: (1..=rollout.policy.stage_count()).map(stage).collect(),
-        bake_ms: rollout.policy.bake_s * 1_000,
+        bake_ms: rollout.bake_s() * 1_000,
         baked_ms: rollout.baked_s(directory.ticks()) * 1_000,
         confirm: rollout.policy.confirm,
         reason: rollout.reason.clone(),

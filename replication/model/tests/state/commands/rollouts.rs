@@ -15,6 +15,10 @@ fn name() -> impl Strategy<Value = Name> {
     select(&["default", "default", "quick", "quick", "now"][..]).prop_map(|name| name.parse().unwrap())
 }
 
+fn check() -> Name {
+    "errors".parse().unwrap()
+}
+
 /// Some are invalid.
 fn policy() -> impl Strategy<Value = Policy> {
     let stages = select(&["", "0", "0 1", "0 1", "12", "2 0 1", "0 0"][..]).prop_map(|stages| {
@@ -22,11 +26,21 @@ fn policy() -> impl Strategy<Value = Policy> {
         stages.split_whitespace().map(|stage| stage.bytes().map(region).collect()).collect()
     });
     let guard = (select(&Signal::ALL[..]), select(&GuardMode::ALL[..]));
-    (stages, 1..3u64, guard, 0..9u64).prop_map(|(stages, bake_s, (signal, mode), number)| {
+    (stages, 1..3u64, guard, 0..9u64, 0..12u32).prop_map(|(stages, bake_s, (signal, mode), number, added)| {
         let mut guards = Guards::default();
         guards.set(signal, mode);
         let limits = Limits { growth_percent: number, blank_objects: number + 1, ..Limits::default() };
-        Policy { stages, bake_s, guards, confirm: number == 0, switches_now: number == 1, limits }
+        Policy {
+            has_canary_stage: added < 3,
+            stages,
+            bake_s,
+            stage_bakes_s: (added % 4 == 1).then_some((1 + added / 8, 3)).into_iter().collect(),
+            required_checks: Vec::from_iter((added % 4 == 2).then(check)),
+            guards,
+            confirm: number == 0,
+            switches_now: number == 1,
+            limits,
+        }
     })
 }
 
@@ -50,6 +64,7 @@ pub fn mutation() -> impl Strategy<Value = Mutation> {
     let step = prop_oneof![
         8 => Just(Step::Baked { stage: 0 }),
         4 => select(vec![Step::Advance { stage: 0 }, Step::Pause { stage: 0 }, Step::Resume { stage: 0 }]),
+        3 => Just(Step::Passed { stage: 0, name: check() }),
         1 => Just(Step::Abort),
         1 => select(&Signal::ALL[..]).prop_map(Step::Revert),
         1 => select(&Signal::ALL[..]).prop_map(Step::Verdict),
@@ -76,6 +91,7 @@ pub fn aim(command: &mut Command, state: &State) {
         *version = last.version;
         if let Step::Baked { stage }
         | Step::Advance { stage }
+        | Step::Passed { stage, .. }
         | Step::Pause { stage }
         | Step::Resume { stage } = step
         {

@@ -1,15 +1,21 @@
 //! `POST /rollout/{project}/{environment}` on the admin listener, for the console's buttons and webhooks.
 //!
-//! A monitoring system sends a body of its own, so a webhook has its action in the address.
+//! A monitoring system sends a body of its own, so a webhook has its action in the address. A webhook is a
+//! brake: nothing in its body refuses it, because senders do not repeat a refused request.
+
+use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Path, Request, State};
 use axum::response::Response;
 use axum::routing::post;
+use http_body_util::BodyExt as _;
 use meridian_model::Role;
 use meridian_proto::admin::ChangeRolloutRequest;
 use meridian_proto::admin::change_rollout_request::Action;
+use meridian_proto::formats::without_byte_order_mark;
+use meridian_replication::platform::offload;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tonic::{Code, Status};
@@ -19,8 +25,13 @@ use super::gateway::{self, Query, Source};
 /// Fits a group of about a thousand alerts.
 const MAX_BODY_BYTES: usize = 1 << 20;
 
-/// An alert's text is cut, because a refusal would let the rollout go on.
-const MAX_ALERT_CHARS: usize = 200;
+/// Fits into the bytes of a reason in any script.
+const MAX_REASON_CHARS: usize = 200;
+
+/// A webhook acts without its body after this time.
+const BODY_TIMEOUT: Duration = Duration::from_secs(2);
+
+const DEFAULT_REASON: &str = "webhook";
 
 pub(crate) fn routes() -> Router<Source> {
     Router::new().route("/rollout/{project}/{environment}", post(change))
@@ -43,14 +54,14 @@ async fn change(
 ) -> Response {
     let mut query = Query::of(&request);
     let served = source.serve(request, Role::Publisher, Some(project.clone()), |session, body| async move {
-        let webhook = query.text("action").map(|action| (action, query.text("reason")));
-        query.finish("action, and reason with it")?;
-        if webhook.as_ref().is_some_and(|(action, _)| !["abort", "pause"].contains(&action.as_str())) {
-            let text = "the action in the address is abort or pause, which are safe to repeat: put others into the body";
-            return Err(Status::invalid_argument(text));
-        }
+        let webhook = Webhook::of(&mut query)?;
+        query.finish("action, and reason and version with it")?;
         let is_webhook = webhook.is_some();
-        let Some(Step { action, reason, version, stage, request_id }) = read(body, webhook).await? else {
+        let step = match webhook {
+            Some(webhook) => webhook.step(body).await,
+            None => Some(gateway::read(body, MAX_BODY_BYTES, |bytes| serde_json::from_slice(bytes)).await?),
+        };
+        let Some(Step { action, reason, version, stage, request_id }) = step else {
             return gateway::respond(|| json!({ "ignored": "the alert is resolved" })).await;
         };
         let action = Action::from_str_name(&format!("ACTION_{}", action.to_uppercase()));
@@ -78,17 +89,58 @@ async fn change(
     served.await
 }
 
-/// `webhook` is the action and the reason in the address. Returns `None` for an alert that is resolved.
-async fn read(body: Body, webhook: Option<(String, Option<String>)>) -> Result<Option<Step>, Status> {
-    let step = gateway::read(body, MAX_BODY_BYTES, |bytes| {
-        let Some((action, reason)) = webhook else { return serde_json::from_slice(bytes).map(Some) };
-        let sent: Value = serde_json::from_slice(bytes).unwrap_or_default();
-        let reason = reason.unwrap_or_else(|| reason_of(&sent));
-        // The `version` of an alert is a text, and names its format.
-        let version = sent["version"].as_u64().unwrap_or(0);
-        Ok((sent["status"] != "resolved").then(|| Step { action, reason, version, ..Step::default() }))
-    });
-    step.await
+/// The parameters in the address.
+struct Webhook {
+    action: String,
+    reason: Option<String>,
+    /// 0: the running rollout.
+    version: u64,
+}
+
+impl Webhook {
+    fn of(query: &mut Query) -> Result<Option<Self>, Status> {
+        let Some(action) = query.text("action") else { return Ok(None) };
+        if !["abort", "pause"].contains(&action.as_str()) {
+            let text = "the action in the address is abort or pause, which are safe to repeat: put others into the body";
+            return Err(Status::invalid_argument(text));
+        }
+        Ok(Some(Self { action, reason: query.text("reason"), version: query.parse("version")?.unwrap_or(0) }))
+    }
+
+    /// Returns `None` for an alert that is resolved.
+    async fn step(self, body: Body) -> Option<Step> {
+        let Self { action, reason, version } = self;
+        let bytes =
+            tokio::time::timeout(BODY_TIMEOUT, collect(body)).await.ok().flatten().unwrap_or_default();
+        let read = offload(move || {
+            let text = String::from_utf8_lossy(without_byte_order_mark(&bytes));
+            let sent: Value = serde_json::from_str(&text).unwrap_or_default();
+            (sent["status"] != "resolved").then(|| reason_of(&sent))
+        });
+        let sent = read.await.unwrap_or(Some(String::new()))?;
+        let reason = reason.into_iter().chain([sent]).find_map(|text| writable(&text));
+        let reason = reason.unwrap_or_else(|| DEFAULT_REASON.to_owned());
+        Some(Step { action, reason, version, ..Step::default() })
+    }
+}
+
+/// `None` for a body that is broken or too large. That is read to its end too, so that the sender gets the answer.
+async fn collect(mut body: Body) -> Option<Vec<u8>> {
+    let mut kept = Some(Vec::new());
+    while let Some(frame) = body.frame().await {
+        let data = frame.ok()?.into_data().unwrap_or_default();
+        kept = kept.filter(|kept| kept.len() + data.len() <= MAX_BODY_BYTES);
+        kept.iter_mut().for_each(|kept| kept.extend_from_slice(&data));
+    }
+    kept
+}
+
+/// The text as a reason that the leader accepts. `None` if it is blank.
+fn writable(text: &str) -> Option<String> {
+    let plain = text.chars().map(|character| if character.is_control() { ' ' } else { character });
+    let cut: String =
+        plain.skip_while(|character| character.is_whitespace()).take(MAX_REASON_CHARS).collect();
+    (!cut.is_empty()).then_some(cut)
 }
 
 /// Describes the first firing alert in the format of Alertmanager and Grafana.
@@ -101,5 +153,5 @@ fn reason_of(sent: &Value) -> String {
     };
     let name = alert["labels"]["alertname"].as_str().unwrap_or("without a name");
     let summary = alert["annotations"]["summary"].as_str().unwrap_or("firing");
-    format!("alert {name}: {summary}").replace(char::is_control, " ").chars().take(MAX_ALERT_CHARS).collect()
+    format!("alert {name}: {summary}")
 }

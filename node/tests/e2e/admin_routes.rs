@@ -1,8 +1,11 @@
 //! `/objects` and `/rollout` on the admin port.
 
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+
 use serde_json::{Value, json};
 
-use crate::support::{Cluster, http_exchange, http_get_with, http_post_with, shared, until};
+use crate::support::{Cluster, Staged, http_exchange, http_get_with, http_post_with, shared, until};
 
 /// An admin port, and the header with a token.
 struct Port<'a>(&'a str, String);
@@ -83,6 +86,49 @@ fn admin_routes_with_mutual_tls_answer_alike_on_every_node() {
         assert_eq!(port.post(ROLLOUT, pause, 409)["reason"], "rollout-moved");
         assert!(port.post(&format!("{ROLLOUT}?action=pause&reason=x"), "text", 200)["ignored"].is_string());
     }
+}
+
+#[test]
+fn webhook_aborts_whatever_its_body_is() {
+    let at = Staged::new("routes-brake", "json", "{}");
+    let port = Port::new(&at.cluster.admin["solo"], &at.cluster.operator_token);
+    let webhook = format!("/rollout/{}?action=abort", at.environment);
+    let publish = |number: usize| {
+        at.cluster.publish(&at.environment, "json", json!({ "n": number }).to_string(), &[]).ok();
+    };
+    let long = json!({ "reason": "𝄞".repeat(2_000) }).to_string();
+    let cases: [(&str, &[u8], usize, &str); 10] = [
+        ("", b"", 0, "webhook"),
+        ("", br#"{"text": "errors doubled"}"#, 0, "webhook"),
+        ("&reason=monitor", br#"{"version": 1, "state": "alerting"}"#, 0, "monitor"),
+        ("&reason=%20", br#"{"reason": "\u0000a\u001bb"}"#, 0, "a b"),
+        ("&reason=a%07b", br#"{"reason": " "}"#, 0, "a b"),
+        ("", long.as_bytes(), 0, &"𝄞".repeat(200)),
+        ("", b"{\"reason\": \"caf\xe9\"}", 0, "caf\u{fffd}"),
+        ("", b"\x1f\x8b\xff\xfe", 0, "webhook"),
+        ("", &vec![b'['; 3 << 20], 0, "webhook"),
+        ("", b"the rest never comes", 1, "webhook"),
+    ];
+    for (number, (query, body, missing_bytes, reason)) in cases.into_iter().enumerate() {
+        publish(number);
+        let length = body.len() + missing_bytes;
+        let head = format!(
+            "POST {webhook}{query} HTTP/1.1\r\nhost: localhost\r\n{}\r\ncontent-length: {length}\r\n\r\n",
+            port.1
+        );
+        let mut connection = TcpStream::connect(port.0).unwrap();
+        connection.write_all(&[head.as_bytes(), body].concat()).unwrap();
+        let mut response = String::new();
+        connection.read_to_string(&mut response).unwrap();
+        let answer: Value = serde_json::from_str(response.split_once("\r\n\r\n").unwrap().1).unwrap();
+        let rollout = &answer["rollout"];
+        assert!(rollout["state"] == "aborted" && rollout["reason"] == reason, "case {number}: {response}");
+    }
+
+    publish(10);
+    assert_eq!(port.post(&format!("{webhook}&version=2"), "", 409)["reason"], "rollout-moved");
+    let running = at.cluster.version(&at.environment);
+    assert_eq!(port.post(&format!("{webhook}&version={running}"), "", 200)["rollout"]["state"], "aborted");
 }
 
 #[test]

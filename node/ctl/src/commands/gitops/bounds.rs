@@ -44,7 +44,7 @@ struct Lists {
 
 pub(super) async fn check(client: &Client, state: &ClusterState, plan: &Plan) -> Result<(), CommandError> {
     let mut sums = sums(state, plan);
-    let growth = plan.lists.iter().map(|list| list.growth()).collect::<Result<Vec<_>, _>>()?;
+    let growth = Vec::from_iter(plan.lists.iter().map(|list| list.growth()));
     if growth.iter().any(|growth| growth.is_new || growth.ids > 0) {
         let now = count_lists(client, state, plan).await?;
         sums.extend(list_sums(&now, &growth));

@@ -38,17 +38,6 @@ pub(super) struct Growth {
     pub(super) ids: isize,
 }
 
-/// The fields of a [`Difference`] that only its JSON form shows.
-#[derive(Deserialize)]
-struct Details {
-    ids_now: Option<usize>,
-    to_add: isize,
-    to_remove: isize,
-    replace: bool,
-    added_hashes: String,
-    removed_hashes: String,
-}
-
 pub(super) async fn compare(
     client: &Client,
     state: &ClusterState,
@@ -80,9 +69,10 @@ impl PlannedList {
         format!("{}/{}", self.name().project, self.name().environment)
     }
 
-    pub(super) fn growth(&self) -> Result<Growth, CommandError> {
-        let Details { ids_now, to_add, to_remove, .. } = self.details()?;
-        Ok(Growth { environment: self.environment(), is_new: ids_now.is_none(), ids: to_add - to_remove })
+    pub(super) fn growth(&self) -> Growth {
+        let Summary { ids_now, to_add, to_remove, .. } = self.difference.summary;
+        let ids = to_add.cast_signed() - to_remove.cast_signed();
+        Growth { environment: self.environment(), is_new: ids_now.is_none(), ids }
     }
 
     /// Asks the cluster which pins stop the change now.
@@ -101,19 +91,15 @@ impl PlannedList {
     }
 
     pub(super) fn request(&self, options: Options) -> Result<WriteRequest, CommandError> {
-        let Details { replace, added_hashes, removed_hashes, .. } = self.details()?;
+        let Difference { replace, added_hashes, removed_hashes, .. } = &self.difference;
         let ListName { project, environment, name } = self.name();
         let mut change = ListChange::default();
         change.name.clone_from(name);
         change.added = hex::decode(added_hashes).map_err(|_| self.damaged())?.into();
         change.removed = hex::decode(removed_hashes).map_err(|_| self.damaged())?.into();
-        change.replace = replace;
+        change.replace = *replace;
         change.expect_checksum = Some(self.difference.expect_checksum.parse().map_err(|_| self.damaged())?);
         Ok(writes::request(project, environment, What::List(change), options))
-    }
-
-    fn details(&self) -> Result<Details, CommandError> {
-        serde_json::to_value(&self.difference).and_then(serde_json::from_value).map_err(|_| self.damaged())
     }
 
     fn damaged(&self) -> CommandError {

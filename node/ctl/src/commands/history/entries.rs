@@ -107,6 +107,19 @@ struct Entry {
     /// What the release did with the one object.
     #[serde(skip_serializing_if = "String::is_empty")]
     change: String,
+    /// Why the write has overridden a check or the policy.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    reason: String,
+}
+
+impl Entry {
+    fn remark(&self) -> String {
+        let remark = self.release.remark();
+        if self.reason.is_empty() || self.release.message.contains(&self.reason) {
+            return remark;
+        }
+        format!("{remark} (reason: {})", clean(&self.reason)).trim_start().to_owned()
+    }
 }
 
 impl From<HistoryEntry> for Entry {
@@ -118,6 +131,7 @@ impl From<HistoryEntry> for Entry {
             changed: entry.changed,
             changed_total: entry.changed_total,
             change: entry.change,
+            reason: entry.reason,
         }
     }
 }
@@ -151,7 +165,7 @@ impl View for History {
         if self.releases.iter().any(|entry| entry.origin.is_some()) {
             columns.push(("ORIGIN", |it, _| it.origin.as_deref().unwrap_or("-").to_owned()));
         }
-        columns.push(("MESSAGE", |it, _| it.release.remark()));
+        columns.push(("MESSAGE", |it, _| it.remark()));
         write_table(&columns, &self.releases, now_ms, to)
     }
 }
@@ -183,6 +197,7 @@ mod tests {
             entry.release = Some(release(version, 0, message));
             entry.set_origin(origin);
             entry.change = change.to_owned();
+            entry.reason = if change == "off" { "charges twice".to_owned() } else { String::new() };
             Entry::from(entry)
         };
         let releases =
@@ -190,7 +205,7 @@ mod tests {
         assert_eq!(
             written(&History { id: Some("gate/checkout".into()), releases }, OutputFormat::Text),
             "VERSION  PUBLISHED  AUTHOR  CHANGE  ORIGIN   MESSAGE\n\
-             43       5s ago     alice   off     objects  INC-812\n\
+             43       5s ago     alice   off     objects  INC-812 (reason: charges twice)\n\
              7        5s ago     alice   added   -\n"
         );
     }

@@ -56,11 +56,13 @@ impl Caller {
         for release in Vec::from_iter(directory.releases(&at, 0..end).rev()) {
             let listed = match &*response.id {
                 _ if response.entries.len() == page_size(request.limit) => Listed::NextPage,
-                "" => Listed::Entry(self.entry_with_ids(directory, &at, release, &mut budget).await?),
+                "" => {
+                    Listed::Entry(Box::new(self.entry_with_ids(directory, &at, release, &mut budget).await?))
+                }
                 object => self.entry_about(directory, &at, release, object, &mut budget).await?,
             };
             match listed {
-                Listed::Entry(entry) => response.entries.push(entry),
+                Listed::Entry(entry) => response.entries.push(*entry),
                 Listed::Unchanged => {}
                 Listed::NextPage => {
                     response.next_before_version = release.version + 1;
@@ -140,7 +142,7 @@ impl Caller {
         };
         let mut entry = entry(release);
         change.clone_into(&mut entry.change);
-        Ok(Listed::Entry(entry))
+        Ok(Listed::Entry(Box::new(entry)))
     }
 
     /// The document that a release has replaced, and its own. `None` if one of them is gone or has no index.
@@ -172,7 +174,7 @@ impl Caller {
 }
 
 enum Listed {
-    Entry(HistoryEntry),
+    Entry(Box<HistoryEntry>),
     /// The release has not changed the object.
     Unchanged,
     NextPage,

@@ -15,7 +15,7 @@ fn publish_stops_at_emergency_switch_of_another_operator() {
     team.ann.publish(11, 1, "--dry-run --output json").fails(4, &["object-conflict", "pin/stops"]);
     team.ann.run("pin list").says(&["pins-publish/live", "entry/cart", "pins-publish-bob", "INC-812"]);
     team.ann.run("rollout status ENV").says(&["pinned: ", "INC-812"]);
-    assert_eq!(team.ann.json("status")["environments"][0]["pin_count"], 1);
+    team.ann.run("status").says(&["pins-publish/live has 1 pin\n"]);
 
     team.ann.publish(11, 1, "--keep-pins").says(&["pin/kept"]);
     assert_eq!(team.cart_and_price(), (false, 11));

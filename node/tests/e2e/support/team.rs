@@ -12,7 +12,7 @@ pub(crate) struct Team {
     pub(crate) bob: Operator,
 }
 
-/// In its command lines, `ENV` stands for the team's environment.
+/// A publisher sees only the team's project. In its command lines, `ENV` stands for the team's environment.
 pub(crate) struct Operator {
     endpoint: &'static str,
     token: String,

@@ -76,15 +76,17 @@ fn clock_jump_affects_neither_freshness_nor_order() {
     let times = releases.map(|release| release["time_ms"].as_u64().unwrap());
     let times: Vec<u64> = [now_ms() + 5_000].into_iter().chain(times).chain([began_ms - 5_000]).collect();
     assert!(times.is_sorted_by(|newer, older| newer > older), "{times:?}");
-    assert!(!cluster.meridian(&["journal"]).ok().contains("state version"), "no tick has jumped");
+    let expired = cluster.meridian(&["expired", "list", "--output", "json"]).json();
+    assert_eq!(expired["expired"], serde_json::json!([]));
 }
 
 #[test]
 fn expired_key_and_token_work_again_when_reinstated() {
-    let cluster = ManualCluster::seeded(1, "1");
+    let cluster = ManualCluster::new(1).start();
     let node = &cluster.nodes[0];
     cluster.meridian(&["expired", "reinstate", "0123456789abcdef"]).fails(3, &["meridian expired list"]);
     assert!(!cluster.meridian(&["journal"]).ok().contains("state version"));
+    cluster.seed_release("1");
     let [(key_id, key), (token_id, token)] = key_and_token(&cluster);
     cluster.meridian(&["key", "rotate", &key_id, "--overlap", "1s"]).ok();
     cluster.meridian(&["operator", "rotate", &token_id, "--overlap", "1s"]).ok();

@@ -252,6 +252,9 @@ sim-soak *ARGS: (simulate "soak" ARGS)
 # Crash nodes before and after each rename, sync and truncation.
 sim-crashes *ARGS: (simulate "crashes" ARGS)
 
+# Compare random writes of two operators with a reference model, for many seeds.
+sim-writes *ARGS: (simulate "soak" "--writes" ARGS)
+
 # Plants bugs, and fails if the simulation does not notice one.
 sim-mutants *ARGS: (simulate "mutants" ARGS)
 

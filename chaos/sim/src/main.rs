@@ -18,6 +18,7 @@ mod plan;
 mod run;
 mod soak;
 mod trace;
+mod writes;
 
 /// Runs clusters of real nodes on a simulated network, deterministically by seed
 #[derive(Debug, Parser)]

@@ -13,7 +13,7 @@ use crate::soak;
 /// Names the bug that nodes and clients enable.
 const VARIABLE: &str = "MERIDIAN_PLANTED";
 
-const BUGS: [Bug; 15] = [
+const BUGS: [Bug; 18] = [
     bug("ack-before-quorum", 1, "a leader takes entries for written that no follower was sent"),
     bug("skip-fsync", 1, "the log says that entries are durable before they are"),
     bug("ignore-failed-sync", 1, "a failed sync counts as a durable one"),
@@ -32,6 +32,9 @@ const BUGS: [Bug; 15] = [
         scene: Some(Scene::Deposed),
         ..bug("skip-log-alignment", 1, "a start leaves a log that contradicts the snapshot")
     },
+    bug_in_writes("pins-unchecked-race", 1, "a publish is not checked again when a pin commits first"),
+    bug_in_writes("pins-skip-rollback", 1, "a rollback ignores pins"),
+    bug_in_writes("keep-pins-from-rollout", 1, "`--keep-pins` copies an object from a running rollout"),
 ];
 
 #[derive(Clone, Copy)]
@@ -41,10 +44,16 @@ struct Bug {
     seed: u64,
     meaning: &'static str,
     scene: Option<Scene>,
+    /// The model test of writes detects it.
+    writes: bool,
 }
 
 const fn bug(name: &'static str, seed: u64, meaning: &'static str) -> Bug {
-    Bug { name, seed, meaning, scene: None }
+    Bug { name, seed, meaning, scene: None, writes: false }
+}
+
+const fn bug_in_writes(name: &'static str, seed: u64, meaning: &'static str) -> Bug {
+    Bug { writes: true, ..bug(name, seed, meaning) }
 }
 
 #[derive(Clone, Debug, clap::Args)]
@@ -82,7 +91,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<bool> {
 fn first_violation(program: &Path, bug: &Bug, seeds: u64) -> anyhow::Result<Option<(u64, String)>> {
     let others = (1..=seeds).filter(|seed| *seed != bug.seed);
     for seed in std::iter::once(bug.seed).chain(others).take(usize::try_from(seeds)?) {
-        let mut run = soak::command(program, Run { seed, scene: bug.scene });
+        let mut run = soak::command(program, Run { seed, scene: bug.scene, writes: bug.writes });
         let Output { status, stdout, .. } =
             run.env(VARIABLE, bug.name).output().context("cannot start a run")?;
         let output = String::from_utf8_lossy(&stdout);

@@ -87,6 +87,21 @@ impl Plan {
         }
     }
 
+    /// One node in each region.
+    pub(crate) fn for_writes(seed: u64, directory: &Path) -> Self {
+        Self {
+            seed,
+            scene: None,
+            directory: directory.to_owned(),
+            homes: vec![0, 1, 2],
+            founders: 3,
+            profile: "lan",
+            latency_ms: 1..4,
+            faults: Vec::new(),
+            heal_at: Duration::ZERO,
+        }
+    }
+
     pub(crate) fn data_dir(&self, node: usize) -> PathBuf {
         self.directory.join(format!("node-{}", node + 1))
     }

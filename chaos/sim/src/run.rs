@@ -20,7 +20,7 @@ use crate::crashes::scenes::Scene;
 use crate::history::History;
 use crate::plan::Plan;
 use crate::trace::Trace;
-use crate::{Args, crashes, disk, machine, nodes};
+use crate::{Args, crashes, disk, machine, nodes, writes};
 
 mod cluster;
 mod recovery;
@@ -47,12 +47,19 @@ pub(crate) struct Run {
     /// Lead nodes to the crash points of this scene, instead of drawing faults
     #[arg(long)]
     pub(crate) scene: Option<Scene>,
+
+    /// Let two operators write at random, and compare the cluster with a reference model
+    #[arg(long, conflicts_with = "scene")]
+    pub(crate) writes: bool,
 }
 
 /// The arguments that repeat the run.
 impl fmt::Display for Run {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "--seed {}", self.seed)?;
+        if self.writes {
+            write!(f, " --writes")?;
+        }
         let scene = self.scene.and_then(|scene| scene.to_possible_value());
         scene.map_or(Ok(()), |scene| write!(f, " --scene {}", scene.get_name()))
     }
@@ -74,12 +81,17 @@ pub(crate) fn run(args: Args) -> anyhow::Result<bool> {
     machine::begin(args.run.seed);
     disk::install();
     // A new thread has no random state from before the seed.
+    let simulate = if args.run.writes { writes::simulate } else { simulate };
     let run = std::thread::spawn(move || simulate(&args, directory.path()));
     run.join().map_err(|_| anyhow!("the simulation panicked"))?
 }
 
+pub(crate) fn has_panicked() -> bool {
+    PANICKED.load(Ordering::Relaxed)
+}
+
 fn simulate(args: &Args, directory: &Path) -> anyhow::Result<bool> {
-    let Run { seed, scene } = args.run;
+    let Run { seed, scene, .. } = args.run;
     let plan = Arc::new(match scene {
         Some(scene) => Plan::for_scene(seed, scene, directory),
         None => Plan::draw(seed, directory),
@@ -115,7 +127,7 @@ fn simulate(args: &Args, directory: &Path) -> anyhow::Result<bool> {
         // After a violation the history has no end, because publishes in flight are missing from it.
         history.record(Event::End(End { at_us, dropped: 0 }));
     }
-    if PANICKED.load(Ordering::Relaxed) {
+    if has_panicked() {
         broken.push("something panicked".to_owned());
     }
     broken.extend(history.read(check::broken));
@@ -137,7 +149,7 @@ fn simulate(args: &Args, directory: &Path) -> anyhow::Result<bool> {
     Ok(broken.is_empty() && scene.is_none_or(crashes::report))
 }
 
-fn network(plan: &Plan) -> Sim<'static> {
+pub(crate) fn network(plan: &Plan) -> Sim<'static> {
     turmoil::Builder::new()
         .rng_seed(plan.seed)
         .tick_duration(TICK)

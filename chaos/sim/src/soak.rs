@@ -30,6 +30,10 @@ pub(crate) struct Args {
     /// Run each seed this often, and require identical traces
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     times: u64,
+
+    /// Run the model test of writes instead of faults
+    #[arg(long)]
+    writes: bool,
 }
 
 /// Whether all runs passed. Prints the command that repeats each failure.
@@ -42,12 +46,14 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<bool> {
     let kept = REGRESSION_SEEDS
         .lines()
         .filter_map(|line| line.split_whitespace().next())
-        .filter(|word| *word != "#");
+        .filter(|word| *word != "#" && !args.writes);
     let kept = kept.map(str::parse).collect::<Result<Vec<u64>, _>>().context("seeds.txt has no number")?;
     let seeds: Vec<u64> = kept.into_iter().chain(first..first + args.seeds).collect();
     let (failed, done) = (AtomicUsize::new(0), AtomicUsize::new(0));
     in_parallel(&seeds, |seed| {
-        if passed_output(&program, Run { seed: *seed, scene: None }, args.times)?.is_none() {
+        if passed_output(&program, Run { seed: *seed, scene: None, writes: args.writes }, args.times)?
+            .is_none()
+        {
             failed.fetch_add(1, Ordering::Relaxed);
         }
         let done = done.fetch_add(1, Ordering::Relaxed) + 1;

@@ -44,6 +44,9 @@ impl Error {
 
 /// Runs async calls of the log, which only wait for its writer thread.
 fn wait<T>(work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-    let runtime = tokio::runtime::Builder::new_current_thread().build();
-    runtime.map_err(|error| Error(format!("cannot start a runtime: {error}")))?.block_on(work)
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    // The simulated disk waits for timers, and the simulated clock needs a paused runtime.
+    #[cfg(feature = "simulation")]
+    builder.enable_time().start_paused(true);
+    builder.build().map_err(|error| Error(format!("cannot start a runtime: {error}")))?.block_on(work)
 }

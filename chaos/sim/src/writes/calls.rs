@@ -1,0 +1,422 @@
+//! Translates between the words of the model and the public API. The test sees the cluster only through this file.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail};
+use meridian_client::proto::admin::change_rollout_request::Action;
+use meridian_client::proto::admin::rollout_policy::Stage;
+use meridian_client::proto::admin::{self as v1, object_change, rollout};
+use meridian_client::proto::admin_v2::amend_request::Amendment;
+use meridian_client::proto::admin_v2::{self as v2, Effect, PinEffect, write_request};
+use meridian_client::proto::config::{Demand, GetConfigRequest};
+use meridian_client::{Client, Error, Event, Fetched, IdSet, Options, Outcome};
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+
+use super::operators::{IDS, OBJECTS, OPERATORS, PRICE};
+use super::words::{Answer, Cause, Done, Field, LIST, Mode, Pace, SWITCH, Seen, Values, What, Write};
+use crate::nodes::{TOKEN, endpoint};
+use crate::plan::Plan;
+
+const PROJECT: &str = "shop";
+const ENVIRONMENT: &str = "live";
+const REASON: &str = "simulated";
+
+/// Outlasts an election, and the joins after a restore.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+pub(super) struct Calls {
+    admin: Client,
+    operators: BTreeMap<&'static str, Client>,
+    /// Each knows only the node of its region. They are in the order of the stages.
+    regions: Vec<Client>,
+}
+
+impl Calls {
+    pub(super) fn new(plan: &Plan) -> Result<Self> {
+        let client = |token: &str, nodes: std::ops::Range<usize>| -> Result<Client> {
+            let endpoints = nodes.map(|node| endpoint(plan, node).parse()).collect::<Result<Vec<_>, _>>()?;
+            Ok(Client::new(Options { token: Some(token.into()), ..Options::new(endpoints) })?)
+        };
+        let operator = |name| Ok((name, client(&token(name), 0..plan.nodes())?));
+        Ok(Self {
+            admin: client(TOKEN, 0..plan.nodes())?,
+            operators: OPERATORS.into_iter().map(operator).collect::<Result<_>>()?,
+            regions: (0..plan.nodes()).map(|node| client(TOKEN, node..node + 1)).collect::<Result<_>>()?,
+        })
+    }
+
+    /// Creates the environment, the operators, and a policy under which only an operator ends a stage.
+    pub(super) async fn prepare(&self, plan: &Plan) -> Result<()> {
+        let project =
+            v1::CreateProjectRequest { project: PROJECT.into(), request_id: new_id(), ..Default::default() };
+        patiently(|| self.admin.create_project(project.clone())).await?;
+        let environment = v1::CreateEnvironmentRequest {
+            project: PROJECT.into(),
+            environment: ENVIRONMENT.into(),
+            ..Default::default()
+        };
+        self.admin.create_environment(environment).await?;
+        for name in OPERATORS {
+            let role = v1::Role::Publisher.into();
+            let operator = v1::CreateOperatorRequest {
+                name: name.into(),
+                role,
+                token: token(name),
+                ..Default::default()
+            };
+            self.admin.create_operator(operator).await?;
+        }
+        let stage = |node| Stage { regions: vec![plan.region_of(node).to_owned()] };
+        let policy = v1::RolloutPolicy {
+            name: "default".into(),
+            stages: (0..plan.nodes() - 1).map(stage).collect(),
+            bake_ms: 3_600_000,
+            guards: [("crash-loop".to_owned(), "off".to_owned())].into(),
+            ..Default::default()
+        };
+        let request = v1::SetRolloutPolicyRequest { policy: Some(policy), force: true, ..Default::default() };
+        self.admin.set_rollout_policy(request).await?;
+        // Each node must know the operators before they call it.
+        for region in &self.regions {
+            let _ = served(region).await;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn write(&self, write: &Write, request_id: &str) -> Result<Answer> {
+        let mut request = request(write);
+        request.request_id = request_id.to_owned();
+        let response = match patiently(|| self.operators[write.by].write(request.clone())).await {
+            Ok(response) => response,
+            Err(Error::Refused { reason, findings, .. }) => {
+                let stops = findings.iter().filter(|finding| finding.rule == "pin/stops");
+                let stops = stops.map(|finding| object(&finding.path)).collect::<Result<_>>()?;
+                return Ok(Answer::Refused { reason, stops });
+            }
+            Err(Error::NotFound { reason, .. }) => return Ok(Answer::Refused { reason, stops: Vec::new() }),
+            Err(error) => return Err(error).with_context(|| format!("`{write}` failed")),
+        };
+        let mut done = match response.effect() {
+            Effect::Unchanged => return Ok(Answer::Unchanged),
+            Effect::Queued => {
+                return Ok(Answer::Queued { ticket: response.queued.context("no ticket")?.ticket });
+            }
+            Effect::ListChanged => Done::default(),
+            Effect::Released | Effect::Aborted => self.release(response.newest_version).await?,
+            other => bail!("`{write}` had the effect {other:?}"),
+        };
+        done.has_schedule = response.schedule.is_some();
+        let kept = response.pins.iter().filter(|met| met.effect() == PinEffect::Kept);
+        done.kept = kept.flat_map(|met| &met.pin).map(|pin| object(&pin.id)).collect::<Result<_>>()?;
+        let ended = response.warnings.into_iter().filter(|warning| warning.rule == "pin/ended");
+        done.ended = ended.map(|warning| warning.message).collect();
+        Ok(Answer::Done(done))
+    }
+
+    /// The answer of a plan, unless the node refuses it.
+    pub(super) async fn plan(&self, write: &Write) -> Option<v2::WriteResponse> {
+        let mut request = request(write);
+        request.options.get_or_insert_default().set_mode(v2::Mode::Plan);
+        patiently(|| self.operators[write.by].write(request.clone())).await.ok()
+    }
+
+    /// Version 0 is the newest.
+    pub(super) async fn release(&self, version: u64) -> Result<Done> {
+        let request =
+            v1::GetReleaseRequest { project: PROJECT.into(), environment: ENVIRONMENT.into(), version };
+        let node = self.current_node().await?;
+        let stored = patiently(|| node.release(request.clone())).await?;
+        Ok(Done { version: stored.release.version, document: values(&stored.document)?, ..Done::default() })
+    }
+
+    pub(super) async fn look(&self) -> Result<Seen> {
+        let served = futures::future::try_join_all(self.regions.iter().map(served)).await?;
+        let node = &self.regions[0];
+        let mut pins = v2::ListEnvironmentsRequest::default();
+        pins.project = PROJECT.into();
+        pins.environment = ENVIRONMENT.into();
+        let lists = v1::ListIdListsRequest { project: PROJECT.into(), environment: ENVIRONMENT.into() };
+        let (pins, lists, stage) = tokio::join!(
+            patiently(|| node.environments(pins.clone())),
+            patiently(|| node.id_lists(lists.clone())),
+            self.stage(),
+        );
+        let pins = pins?.environments.into_iter().flat_map(|environment| environment.pins);
+        Ok(Seen {
+            version: served[0].0,
+            served: served.into_iter().map(|(_, document)| document).collect(),
+            stage: stage?,
+            list: list_with(lists?.first().map_or(0, |list| list.checksum))?,
+            pins: pins.map(|pin| Ok((object(&pin.id)?, cause(pin.cause())?))).collect::<Result<_>>()?,
+        })
+    }
+
+    /// The stage of the running rollout.
+    pub(super) async fn stage(&self) -> Result<Option<usize>> {
+        let request = v1::ListRolloutsRequest {
+            project: PROJECT.into(),
+            environment: ENVIRONMENT.into(),
+            ..Default::default()
+        };
+        let listed = patiently(|| self.regions[0].rollouts(request.clone())).await?;
+        let mut rollouts = listed.environments.into_iter().filter_map(|environment| environment.rollout);
+        let running =
+            rollouts.find(|it| matches!(it.state(), rollout::State::Baking | rollout::State::Paused));
+        Ok(running.map(|running| running.stage as usize))
+    }
+
+    pub(super) async fn advance(&self, stage: usize) -> Result<()> {
+        let request = v1::ChangeRolloutRequest {
+            project: PROJECT.into(),
+            environment: ENVIRONMENT.into(),
+            action: Action::Advance.into(),
+            reason: REASON.into(),
+            version: 0,
+            stage: u32::try_from(stage)?,
+            request_id: new_id(),
+        };
+        patiently(|| self.admin.change_rollout(request.clone())).await?;
+        Ok(())
+    }
+
+    /// Rejects the newest version as a client of the first stage, until the guard has reverted it.
+    pub(super) async fn reject(&self, version: u64) -> Result<()> {
+        let mut watch = self.regions[0].watch(PROJECT, ENVIRONMENT, 0);
+        let reporter = watch.manual_reports();
+        let reverted = async {
+            loop {
+                match watch.next().await {
+                    Ok(Event::Config(config)) if config.release.version > version => break,
+                    Ok(Event::Config(_)) => reporter.rejected(version, REASON),
+                    Ok(_) | Err(_) => {}
+                }
+            }
+        };
+        tokio::time::timeout(PATIENCE, reverted).await.context("no guard reverts the rejected version")
+    }
+
+    /// Waits until the queue has decided a change. Returns why it was dropped, if it was.
+    pub(super) async fn await_ticket(&self, ticket: &str) -> Result<Option<String>> {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            match patiently(|| self.admin.outcome(ticket, false)).await? {
+                Outcome::Done { .. } => return Ok(None),
+                Outcome::Refused { reason, message } if reason == "queue-dropped" => {
+                    return Ok(Some(message));
+                }
+                Outcome::Undecided { .. } if Instant::now() < deadline => {
+                    sleep(Duration::from_millis(250)).await
+                }
+                outcome => bail!("the queued change {ticket} is {outcome:?}"),
+            }
+        }
+    }
+
+    pub(super) async fn resume_queue(&self) -> Result<()> {
+        self.amend(Amendment::ResumeQueue(true)).await
+    }
+
+    pub(super) async fn remove_pins(&self, object: &str) -> Result<()> {
+        let mut selection = v2::Selection::default();
+        selection.objects = vec![name(object)];
+        self.amend(Amendment::RemovePins(selection)).await
+    }
+
+    pub(super) async fn set_mode(&self, mode: Mode) -> Result<()> {
+        let mode = match mode {
+            Mode::Default => v2::PinMode::Unspecified,
+            Mode::Strict => v2::PinMode::Strict,
+            Mode::Warn => v2::PinMode::Warn,
+        };
+        self.amend(Amendment::SetPinMode(mode.into())).await
+    }
+
+    /// A refusal does not matter, because the next step works with any leader.
+    pub(super) async fn move_leader(&self, node_id: u64) {
+        let _ = self.admin.transfer_leader(node_id).await;
+    }
+
+    pub(super) async fn backup(&self) -> Result<Vec<u8>> {
+        let node = self.current_node().await?;
+        let mut backup = patiently(|| node.backup()).await?;
+        let mut bytes = Vec::new();
+        while let Some(chunk) = backup.next().await? {
+            bytes.extend(chunk);
+        }
+        Ok(bytes)
+    }
+
+    async fn amend(&self, amendment: Amendment) -> Result<()> {
+        let mut request = v2::AmendRequest::default();
+        request.project = PROJECT.into();
+        request.environment = ENVIRONMENT.into();
+        request.request_id = new_id();
+        request.reason = REASON.into();
+        request.amendment = Some(amendment);
+        patiently(|| self.admin.amend(request.clone())).await?;
+        Ok(())
+    }
+
+    /// A node that has all that is committed.
+    async fn current_node(&self) -> Result<&Client> {
+        served(&self.regions[0]).await?;
+        Ok(&self.regions[0])
+    }
+}
+
+pub(super) fn new_id() -> String {
+    uuid::Uuid::new_v4().to_string()
+}
+
+fn token(operator: &str) -> String {
+    format!("simulated-token-of-{operator}")
+}
+
+/// Repeats a call until it has a definite answer.
+async fn patiently<'a, T>(call: impl Fn() -> meridian_client::Answer<'a, T>) -> Result<T, Error> {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        match call().await {
+            Err(error) if error.is_retryable() && Instant::now() < deadline => {
+                sleep(Duration::from_millis(100)).await
+            }
+            answer => return answer,
+        }
+    }
+}
+
+/// The version and the document of a region, after all that is committed.
+async fn served(region: &Client) -> Result<(u64, Values)> {
+    let request = GetConfigRequest {
+        project: PROJECT.into(),
+        environment: ENVIRONMENT.into(),
+        demand: Some(Demand { linearizable: true, ..Demand::default() }),
+        ..Default::default()
+    };
+    match patiently(|| Box::pin(region.get_config(request.clone()))).await? {
+        Fetched::Config(config) => Ok((config.release.version, values(&config.document)?)),
+        Fetched::NotModified(_) => bail!("a region serves nothing"),
+    }
+}
+
+fn request(write: &Write) -> v2::WriteRequest {
+    let mut options = v2::Options::default();
+    options.expect_version = write.options.expect_version;
+    options.based_on = write.options.based_on;
+    options.over = write.options.over.map(name).into_iter().collect();
+    options.again = write.options.again;
+    options.keep_pins = write.options.keep_pins;
+    if write.is_source {
+        options.set_origin(v2::Origin::Apply);
+    }
+    match write.pace {
+        Pace::Usual => {}
+        Pace::Now => options.pace = Some(v2::options::Pace::Now(true)),
+        Pace::Replace => options.set_when_busy(v2::WhenBusy::Replace),
+        Pace::Queue => options.set_when_busy(v2::WhenBusy::Queue),
+    }
+    if write.pace == Pace::Now || matches!(write.what, What::Abort) {
+        options.reason = REASON.into();
+    }
+    let what = what(&write.what);
+    if matches!(what, write_request::What::List(_)) {
+        options.accept = vec!["removal".into()];
+    }
+    let mut request = v2::WriteRequest::default();
+    request.project = PROJECT.into();
+    request.environment = ENVIRONMENT.into();
+    request.options = Some(options);
+    request.what = Some(what);
+    request
+}
+
+fn what(what: &What) -> write_request::What {
+    let mut list = v2::ListChange::default();
+    list.name = LIST.into();
+    match what {
+        What::Document(values) => {
+            let mut content = json!({});
+            for (field, value) in values {
+                content[field.object][field.name] =
+                    if field.name == SWITCH { json!(*value == 1) } else { json!(value) };
+            }
+            let mut document = v2::Document::default();
+            document.format = "json".into();
+            document.content = content.to_string().into();
+            return write_request::What::Document(document);
+        }
+        What::Set(field, value) => {
+            let change = match field.name {
+                SWITCH => object_change::Change::Enabled(*value == 1),
+                name => object_change::Change::Merge(json!({ name: value }).to_string().into()),
+            };
+            let mut objects = v2::Objects::default();
+            objects.changes = vec![v1::ObjectChange { id: field.object.into(), change: Some(change) }];
+            return write_request::What::Objects(objects);
+        }
+        What::Rollback(version) => {
+            let mut rollback = v2::Rollback::default();
+            rollback.to_version = version.unwrap_or(0);
+            return write_request::What::Rollback(rollback);
+        }
+        What::Abort => return write_request::What::Abort(v2::Abort::default()),
+        What::List { ids, expected } => {
+            list.added = id_set(ids.keys()).to_bytes();
+            list.replace = true;
+            list.expect_checksum = Some(id_set(expected.keys()).checksum());
+        }
+        What::AddId(id) => list.added = id_set([id]).to_bytes(),
+        What::RemoveId(id) => list.removed = id_set([id]).to_bytes(),
+    }
+    write_request::What::List(list)
+}
+
+fn values(document: &[u8]) -> Result<Values> {
+    let mut values = Values::new();
+    for (id, fields) in serde_json::from_slice::<BTreeMap<String, BTreeMap<String, Value>>>(document)? {
+        for (name, value) in fields {
+            let name =
+                [SWITCH, PRICE].into_iter().find(|known| *known == name).context("an unknown field")?;
+            let value = value.as_bool().map(u64::from).or(value.as_u64()).context("an unknown value")?;
+            values.insert(Field { object: object(&id)?, name }, value);
+        }
+    }
+    Ok(values)
+}
+
+fn id_set<'a>(ids: impl IntoIterator<Item = &'a Field>) -> IdSet {
+    ids.into_iter().map(|id| id.name).collect()
+}
+
+/// The list with this checksum. The ids are so few that all sets can be tried.
+fn list_with(checksum: u64) -> Result<Values> {
+    let list = |set: usize| {
+        let ids = IDS.into_iter().enumerate().filter(|(bit, _)| set >> bit & 1 == 1);
+        Values::from_iter(ids.map(|(_, name)| (Field { object: LIST, name }, 1)))
+    };
+    (0..1 << IDS.len())
+        .map(list)
+        .find(|list| id_set(list.keys()).checksum() == checksum)
+        .context("an unknown list")
+}
+
+fn name(object: &str) -> String {
+    if object == LIST { format!("list/{LIST}") } else { object.to_owned() }
+}
+
+/// The object with this id or name.
+fn object(id: &str) -> Result<&'static str> {
+    let known = OBJECTS.into_iter().chain([LIST]).find(|known| id.rsplit('/').next() == Some(known));
+    known.with_context(|| format!("the cluster names the unknown object {id:?}"))
+}
+
+fn cause(cause: v2::Cause) -> Result<Cause> {
+    Ok(match cause {
+        v2::Cause::Off => Cause::Off,
+        v2::Cause::TakenBack => Cause::TakenBack,
+        v2::Cause::ByHand => Cause::ByHand,
+        other => bail!("a pin has the cause {other:?}"),
+    })
+}

@@ -14,8 +14,11 @@ use meridian_client::{Client, Error, Event, Fetched, IdSet, Options, Outcome};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::operators::{IDS, OBJECTS, OPERATORS, PRICE};
-use super::words::{Answer, Cause, Done, Field, LIST, Mode, Pace, SWITCH, Seen, Values, What, Write};
+use super::operators::OPERATORS;
+use super::words::{
+    Answer, Cause, Done, Field, IDS, LIST, Mode, OBJECTS, PRICE, Pace, SWITCH, Seen, Ticket, Values, What,
+    Write,
+};
 use crate::nodes::{TOKEN, endpoint};
 use crate::plan::Plan;
 
@@ -49,8 +52,7 @@ impl Calls {
 
     /// Creates the environment, the operators, and a policy under which only an operator ends a stage.
     pub(super) async fn prepare(&self, plan: &Plan) -> Result<()> {
-        let project =
-            v1::CreateProjectRequest { project: PROJECT.into(), request_id: new_id(), ..Default::default() };
+        let project = v1::CreateProjectRequest { project: PROJECT.into(), request_id: new_id() };
         patiently(|| self.admin.create_project(project.clone())).await?;
         let environment = v1::CreateEnvironmentRequest {
             project: PROJECT.into(),
@@ -107,7 +109,7 @@ impl Calls {
             Effect::Released | Effect::Aborted => self.release(response.newest_version).await?,
             other => bail!("`{write}` had the effect {other:?}"),
         };
-        done.has_schedule = response.schedule.is_some();
+
         let kept = response.pins.iter().filter(|met| met.effect() == PinEffect::Kept);
         done.kept = kept.flat_map(|met| &met.pin).map(|pin| object(&pin.id)).collect::<Result<_>>()?;
         let ended = response.warnings.into_iter().filter(|warning| warning.rule == "pin/ended");
@@ -128,7 +130,12 @@ impl Calls {
             v1::GetReleaseRequest { project: PROJECT.into(), environment: ENVIRONMENT.into(), version };
         let node = self.current_node().await?;
         let stored = patiently(|| node.release(request.clone())).await?;
-        Ok(Done { version: stored.release.version, document: values(&stored.document)?, ..Done::default() })
+        Ok(Done {
+            version: stored.release.version,
+            rollback_of: stored.release.rollback_of,
+            document: values(&stored.document)?,
+            ..Done::default()
+        })
     }
 
     pub(super) async fn look(&self) -> Result<Seen> {
@@ -197,19 +204,21 @@ impl Calls {
         tokio::time::timeout(PATIENCE, reverted).await.context("no guard reverts the rejected version")
     }
 
-    /// Waits until the queue has decided a change. Returns why it was dropped, if it was.
-    pub(super) async fn await_ticket(&self, ticket: &str) -> Result<Option<String>> {
+    /// Waits until the queue has decided a change, or has begun a rollout without it.
+    pub(super) async fn await_ticket(&self, ticket: &str) -> Result<Ticket> {
         let deadline = Instant::now() + PATIENCE;
         loop {
+            let is_running = self.stage().await?.is_some();
             match patiently(|| self.admin.outcome(ticket, false)).await? {
-                Outcome::Done { .. } => return Ok(None),
+                Outcome::Done { .. } => return Ok(Ticket::Released),
                 Outcome::Refused { reason, message } if reason == "queue-dropped" => {
-                    return Ok(Some(message));
+                    return Ok(Ticket::Dropped(message));
                 }
+                Outcome::Undecided { .. } if is_running => return Ok(Ticket::Waits),
                 Outcome::Undecided { .. } if Instant::now() < deadline => {
-                    sleep(Duration::from_millis(250)).await
+                    sleep(Duration::from_millis(100)).await
                 }
-                outcome => bail!("the queued change {ticket} is {outcome:?}"),
+                outcome => bail!("a queued change is {outcome:?}"),
             }
         }
     }

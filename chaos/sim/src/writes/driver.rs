@@ -4,6 +4,7 @@
 //! seen, and the run fails when none is left.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -102,7 +103,7 @@ impl Driver {
                 Ok(())
             }
             Step::ResumeQueue => {
-                self.change(|model| model.queue.iter_mut().for_each(|queued| queued.is_paused = false));
+                self.change(|model| model.pause_queue(false));
                 self.calls.resume_queue().await
             }
             Step::RemovePins(object) => {
@@ -194,7 +195,7 @@ impl Driver {
         }
         self.calls = Calls::new(&self.plan)?;
         self.known = known;
-        self.change(Model::restore);
+        self.change(|model| model.pause_queue(true));
         Ok(())
     }
 
@@ -204,16 +205,15 @@ impl Driver {
         if due.is_empty() || self.model().stage.is_some() {
             return Ok(());
         }
-        let mut released = Vec::new();
+        let mut tickets = BTreeMap::new();
         for queued in due {
-            let dropped = self.calls.await_ticket(&queued.ticket).await?;
-            self.note(format!("  the queue: {}", dropped.as_deref().unwrap_or("released")));
-            self.count(if dropped.is_some() { "dropped from the queue" } else { "released from the queue" });
-            released.extend(dropped.is_none().then(|| queued.ticket.clone()));
+            let ticket = self.calls.await_ticket(&queued.ticket).await?;
+            self.note(format!("  the queue: {ticket:?}"));
+            self.count("queued");
+            tickets.insert(queued.ticket.clone(), ticket);
         }
-        let mut done = self.calls.release(0).await?;
-        done.has_schedule = self.calls.stage().await?.is_some();
-        self.follow(|model| model.drain_queue(&released, &done))
+        let done = self.calls.release(0).await?;
+        self.follow(|model| model.drain_queue(&tickets, &done))
     }
 
     async fn send(&self, write: Write) -> Result<Sent> {
@@ -235,12 +235,17 @@ impl Driver {
         let made = sent.iter().filter(|sent| matches!(sent.answer, Answer::Done(_) | Answer::Queued { .. }));
         self.known.made.extend(made.cloned());
         let mut results = Vec::new();
-        for model in &self.known.models {
-            for first in 0..sent.len() {
-                let mut model = model.clone();
-                let mut order = sent[first..].iter().chain(&sent[..first]);
-                results
-                    .push(order.try_for_each(|sent| model.write(&sent.write, &sent.answer)).map(|()| model));
+        for before in &self.known.models {
+            for (position, first) in sent.iter().enumerate() {
+                let mut between = before.clone();
+                let judged = between.write(&first.write, &first.answer, before);
+                match (judged, sent.get(1 - position)) {
+                    (Ok(()), Some(second)) => results.extend([&between, before].map(|read| {
+                        let mut after = between.clone();
+                        after.write(&second.write, &second.answer, read).map(|()| after)
+                    })),
+                    (judged, _) => results.push(judged.map(|()| between)),
+                }
             }
         }
         self.keep(results)

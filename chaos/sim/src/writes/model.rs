@@ -3,16 +3,16 @@
 //! 1. No value that was taken away returns without the refusal or the warning that [`Pin::duty`] demands.
 //! 2. Each region serves exactly what the writes and the stages give, so none gets a rollout's content early.
 //! 3. Each refusal has a cause, and a kill switch is never refused.
-//!
-//! Where the manual leaves open whether a value is pinned, the model forgets it.
+//! 4. The cluster lists the pins that the model remembers, and no others.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result, bail, ensure};
 
-use super::pins::{Change, Duty, Pin};
+use super::pins::{Duty, Maker, Pin};
 use super::words::{
-    Answer, Cause, Done, Field, LIST, Mode, Pace, STAGES, SWITCH, Seen, Values, What, Write, differences,
+    Answer, Cause, Done, Field, LIST, Mode, OBJECTS, Pace, STAGES, SWITCH, Seen, Ticket, Values, What, Write,
+    differences, part, with,
 };
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -38,9 +38,8 @@ pub(super) struct Queued {
     by: &'static str,
     field: Field,
     value: u64,
-    /// The newest document when the change was queued.
+    /// The object when the change was queued.
     made_on: Values,
-    is_killed: bool,
 }
 
 impl Model {
@@ -53,71 +52,48 @@ impl Model {
     }
 
     pub(super) fn compare(&self, seen: &Seen) -> Result<()> {
+        ensure!(
+            seen.version == self.version(),
+            "the newest version is {}, not {}",
+            seen.version,
+            self.version()
+        );
         for (stage, served) in (1..).zip(&seen.served) {
             let due = if self.stage >= Some(stage) { self.newest() } else { self.settled.clone() };
             ensure!(*served == due, "the region of stage {stage} serves {served:?}, not {due:?}");
         }
-        ensure!(
-            seen.version == self.version(),
-            "version {} is the newest, not {}",
-            seen.version,
-            self.version()
-        );
         ensure!(seen.stage == self.stage, "the rollout is in stage {:?}, not {:?}", seen.stage, self.stage);
         ensure!(seen.list == self.list, "the list is {:?}, not {:?}", seen.list, self.list);
-        for Pin { object, change: Change { cause, version, .. }, .. } in &self.pins {
-            let is_listed = seen.pins.contains(&(object, *cause));
-            ensure!(is_listed, "the pin of {object} from version {version} ({cause:?}) is missing");
-        }
+        let pins = BTreeSet::from_iter(self.pins.iter().map(|pin| (pin.object, pin.maker.cause)));
+        ensure!(seen.pins == pins, "the pins are {:?}, not {pins:?}", seen.pins);
         Ok(())
     }
 
-    pub(super) fn write(&mut self, write: &Write, answer: &Answer) -> Result<()> {
+    /// `read` is the state that the leader has compared the write with. In a race it may be from before the other
+    /// write. That decides what the write pins and keeps, and never which pins it must heed.
+    pub(super) fn write(&mut self, write: &Write, answer: &Answer, read: &Self) -> Result<()> {
         match (answer, &write.what) {
             (Answer::Refused { reason, stops }, _) => return self.judge_refusal(write, reason, stops),
             (Answer::Queued { ticket }, &What::Set(field, value)) if write.pace == Pace::Queue => {
-                let (ticket, made_on) = (ticket.clone(), self.newest());
-                let by = write.by;
-                self.queue.push(Queued {
-                    ticket,
-                    is_paused: false,
-                    by,
-                    field,
-                    value,
-                    made_on,
-                    is_killed: false,
-                });
+                let ticket = ticket.clone();
+                let made_on = part(&read.newest(), field.object);
+                self.queue.push(Queued { ticket, is_paused: false, by: write.by, field, value, made_on });
             }
-            (Answer::Queued { .. }, _) => bail!("the write did not ask for the queue"),
-            (Answer::Unchanged, _) => {}
-            (Answer::Done(done), _) => self.carry_out(write, done)?,
+            (Answer::Unchanged, &What::Set(field, value)) => {
+                let is_set = |document: &Values| with(document, field, value) == *document;
+                let is_everywhere = write.pace != Pace::Now || is_set(&self.settled);
+                ensure!(is_set(&self.newest()) && is_everywhere, "{field:?} is not {value} everywhere");
+                self.pin_set(write, field, value, self.version());
+            }
+            (Answer::Unchanged, What::Document(sent)) if self.stage.is_none() => {
+                ensure!(*sent == read.settled || write.options.keep_pins, "no region has that document");
+                self.adopt(write, sent, &read.settled, false);
+            }
+            (Answer::Unchanged, What::Document(_) | What::Rollback(_)) => {}
+            (Answer::Done(done), _) => self.carry_out(write, done, read)?,
+            (Answer::Queued { .. } | Answer::Unchanged, _) => bail!("that is not an answer to `{write}`"),
         }
-        self.has_source |= write.is_source;
-        match &write.what {
-            What::Set(field, 0) if field.name == SWITCH && write.pace == Pace::Now => {
-                let is_on = self.settled.get(field) == Some(&1) || self.newest().get(field) == Some(&1);
-                ensure!(!is_on, "the kill switch leaves {field:?} on");
-                for queued in self.queue.iter_mut().filter(|queued| queued.field == *field) {
-                    queued.is_killed |= queued.value == 1;
-                }
-            }
-            What::Document(sent) => {
-                let (has_source, version) = (self.has_source, self.version());
-                let counts = |pin: &Pin| match has_source {
-                    true => write.is_source,
-                    false => pin.change.last_publisher == Some(write.by),
-                };
-                let is_new = |pin: &Pin| matches!(answer, Answer::Done(_)) && pin.change.version == version;
-                self.pins.retain(|pin| {
-                    pin.object == LIST || is_new(pin) || !counts(pin) || !pin.is_adopted_by(sent)
-                });
-                if matches!(answer, Answer::Done(_)) && !write.is_source {
-                    self.last_publisher = Some(write.by);
-                }
-            }
-            What::List { ids, .. } => self.pins.retain(|pin| pin.object != LIST || !pin.is_adopted_by(ids)),
-            What::Set(..) | What::Rollback(_) | What::Abort | What::AddId(_) | What::RemoveId(_) => {}
-        }
+        self.has_source |= write.is_source && (self.stage.is_none() || matches!(answer, Answer::Done(_)));
         Ok(())
     }
 
@@ -131,55 +107,71 @@ impl Model {
 
     /// A guard has reverted the rollout.
     pub(super) fn revert(&mut self, version: u64) {
-        let change = self.change(Cause::TakenBack, None, version, self.settled.clone());
+        let pins = self.pins_for(self.maker(Cause::TakenBack, None, version), &self.settled);
         self.cut_rollout();
-        self.release(change, true, false);
+        self.release(version, self.settled.clone(), false);
+        self.pins.extend(pins);
     }
 
-    pub(super) fn restore(&mut self) {
-        self.queue.iter_mut().for_each(|queued| queued.is_paused = true);
+    pub(super) fn pause_queue(&mut self, is_paused: bool) {
+        self.queue.iter_mut().for_each(|queued| queued.is_paused = is_paused);
     }
 
-    /// The queue has made one release of the changes with these tickets, and has dropped the others that were due.
-    pub(super) fn drain_queue(&mut self, released: &[String], done: &Done) -> Result<()> {
+    /// The queue has dropped changes, and has made one release of others.
+    pub(super) fn drain_queue(&mut self, tickets: &BTreeMap<String, Ticket>, done: &Done) -> Result<()> {
         let before = self.newest();
         let mut after = before.clone();
-        let due: Vec<_> = self.queue.extract_if(.., |queued| !queued.is_paused).collect();
-        for queued in due.iter().filter(|queued| released.contains(&queued.ticket)) {
-            let Queued { by, field, value, .. } = *queued;
-            let has_changed =
-                differences(&queued.made_on, &before).iter().any(|it| it.object == field.object);
-            ensure!(
-                !has_changed && !queued.is_killed,
-                "the queue sets {field:?}, although it has changed since"
-            );
-            after.insert(field, value);
-            self.pin_set(&Write::new(by, What::Set(field, value)), field, value, done.version);
+        for Queued { ticket, by, field, value, made_on, .. } in self.queue.clone() {
+            let has_changed = made_on != part(&before, field.object);
+            match tickets.get(&ticket) {
+                None | Some(Ticket::Waits) => continue,
+                Some(Ticket::Released) => {
+                    ensure!(!has_changed, "the queue sets {field:?}, although the object has changed since");
+                    after.insert(field, value);
+                    self.pin_set(&Write::new(by, What::Set(field, value)), field, value, done.version);
+                }
+                Some(Ticket::Dropped(why)) => {
+                    let may_be_reverted =
+                        self.history.values().any(|old| *old == with(&before, field, value));
+                    ensure!(
+                        has_changed || may_be_reverted,
+                        "the queue drops {field:?} without a cause: {why}"
+                    );
+                }
+            }
+            self.queue.retain(|queued| queued.ticket != ticket);
         }
-        if done.version != self.version() {
-            self.stage = (after != before || done.has_schedule).then_some(1);
+        if after != before {
+            self.stage = Some(1);
             self.history.insert(done.version, after);
         }
         Ok(())
     }
 
     fn judge_refusal(&self, write: &Write, reason: &str, stops: &[&str]) -> Result<()> {
-        let Write { what, options, .. } = write;
+        let Write { what, pace, options, .. } = write;
+        let is_stopped_by = |pin: &Pin| match what {
+            What::Document(sent) | What::List { ids: sent, .. } if !options.keep_pins => {
+                pin.returns_in(sent) && pin.duty(write, sent, self.mode, &self.pins) == Duty::Stop
+            }
+            // The value that it would keep is pinned too, or has not passed its stages.
+            What::Document(_) => pin.returns_in(&self.settled),
+            What::Rollback(_) => pin.duty(write, &self.settled, self.mode, &self.pins) == Duty::Stop,
+            _ => false,
+        };
         let has_cause = match (reason, what) {
             ("unknown-object", What::Set(field, _)) => !self.newest().contains_key(field),
-            (_, What::Set(field, 0)) if field.name == SWITCH && write.pace == Pace::Now => false,
-            (
-                "object-conflict" | "reverted-before",
-                What::Document(_) | What::Rollback(_) | What::List { .. },
-            ) if !stops.is_empty() => stops.iter().all(|object| options.over != Some(object)),
+            (_, What::Set(field, 0)) if field.name == SWITCH && *pace == Pace::Now => false,
+            ("object-conflict" | "reverted-before", _) if !stops.is_empty() => stops
+                .iter()
+                .all(|object| self.pins.iter().any(|pin| pin.object == *object && is_stopped_by(pin))),
             ("object-conflict", What::Set(field, _)) => {
-                write.pace == Pace::Queue && self.queue.iter().any(|it| it.field.object == field.object)
+                *pace == Pace::Queue && self.queue.iter().any(|queued| queued.field.object == field.object)
             }
             ("reverted-before", What::Document(_) | What::Set(..) | What::Rollback(_)) => !options.again,
-            ("rollout-running", What::Document(_) | What::Set(..)) => {
-                write.pace == Pace::Usual && self.stage.is_some()
+            ("rollout-running", What::Document(_) | What::Set(..) | What::Rollback(Some(_))) => {
+                *pace == Pace::Usual && self.stage.is_some()
             }
-            ("rollout-running", What::Rollback(Some(_))) => self.stage.is_some(),
             ("no-rollout" | "rollout-moved", What::Abort) => self.stage.is_none(),
             ("rollout-moved" | "no-earlier-version", What::Rollback(None)) => true,
             ("version-conflict", _) => {
@@ -192,180 +184,191 @@ impl Model {
         Ok(())
     }
 
-    fn carry_out(&mut self, write: &Write, done: &Done) -> Result<()> {
+    fn carry_out(&mut self, write: &Write, done: &Done, read: &Self) -> Result<()> {
+        let is_change = matches!(write.what, What::Document(_) | What::Set(..));
+        let may_begin = matches!(write.pace, Pace::Now | Pace::Replace) || self.stage.is_none();
+        ensure!(!is_change || may_begin, "`{write}` passes, although a rollout is running");
         match &write.what {
-            What::Document(sent) => self.replace_document(write, done, sent),
-            What::Rollback(Some(version)) => {
-                self.replace_document(write, done, &self.history[version].clone())
-            }
-            What::Rollback(None) if self.stage.is_none() => {
-                let earlier = self.history.values().rfind(|it| self.check_content(it, done).is_ok());
-                self.replace_document(
-                    write,
-                    done,
-                    &earlier.context("no earlier version is like that")?.clone(),
-                )
-            }
-            What::Rollback(None) | What::Abort => {
-                ensure!(self.stage.is_some(), "no rollout was running");
+            What::Document(sent) => self.replace_document(write, sent, done, read)?,
+            What::Rollback(None) | What::Abort if read.stage.is_some() => {
                 let abort = Write { what: What::Abort, ..write.clone() };
-                self.replace_document(&abort, done, &self.settled.clone())
+                self.replace_document(&abort, &self.settled.clone(), done, &self.clone())?;
+            }
+            What::Abort => bail!("no rollout was running"),
+            What::Rollback(to) => {
+                let wanted =
+                    self.history.get(&to.unwrap_or(done.rollback_of)).context("an unknown version")?;
+                self.replace_document(write, &wanted.clone(), done, read)?;
             }
             &What::Set(field, value) => {
-                ensure!(write.pace == Pace::Now || self.stage.is_none(), "a rollout was running");
-                self.pin_set(write, field, value, done.version);
-                let mut newest = self.newest();
-                newest.entry(field).and_modify(|old| *old = value);
+                let newest = with(&self.newest(), field, value);
+                self.pin_set(write, field, value, done.version - u64::from(self.stage.is_some()));
                 if write.pace == Pace::Now {
-                    self.settled.entry(field).and_modify(|old| *old = value);
-                } else if newest != self.settled || done.has_schedule {
+                    self.settled = with(&self.settled, field, value);
+                }
+                if self.stage.is_some() {
+                    self.history.insert(done.version - 1, self.settled.clone());
+                } else if newest != self.settled {
                     self.stage = Some(1);
                 }
                 self.history.insert(done.version, newest);
-                Ok(())
             }
             What::List { ids, .. } => {
-                self.judge_returns(write, ids, done, |pin| pin.object == LIST)?;
-                self.pins.retain(|pin| pin.object != LIST || !pin.returns_in(ids));
+                self.judge_returns(write, ids, done)?;
+                self.pins.retain(|pin| pin.object != LIST);
                 self.list = ids.clone();
-                Ok(())
             }
-            What::AddId(id) | What::RemoveId(id) => {
-                let before = self.list.clone();
-                match write.what {
-                    What::AddId(_) => self.list.insert(*id, 1),
-                    _ => self.list.remove(id),
-                };
-                let change =
-                    Change { before, ..self.change(Cause::ByHand, Some(write), 0, self.list.clone()) };
-                let ended = self.pins.extract_if(.., |pin| pin.fields == [*id] && pin.returns_in(&self.list));
-                if ended.count() == 0 && self.has_source {
-                    self.pins.extend(change.pins());
-                }
-                Ok(())
-            }
+            &What::AddId(id) => self.change_id(write, id, true),
+            &What::RemoveId(id) => self.change_id(write, id, false),
         }
-    }
-
-    /// A publish, an apply, a rollback or an abort that asks for `wanted`.
-    fn replace_document(&mut self, write: &Write, done: &Done, wanted: &Values) -> Result<()> {
-        let is_document = matches!(write.what, What::Document(_));
-        ensure!(!is_document || write.pace != Pace::Usual || self.stage.is_none(), "a rollout was running");
-        self.check_content(wanted, done)?;
-        // An operator may take back their own newest release, and that pins nothing.
-        let is_own_undo = |pin: &Pin| {
-            matches!(write.what, What::Rollback(_))
-                && (pin.change.by, pin.change.version) == (Some(write.by), self.version())
-                && pin.returns_in(&done.document)
-        };
-        let undoes_own = self.pins.iter().any(is_own_undo);
-        self.judge_returns(write, &done.document, done, |pin| pin.object != LIST && !is_own_undo(pin))?;
-
-        let cause = if is_document { Cause::ByHand } else { Cause::TakenBack };
-        let is_by_hand = self.has_source && write.pace != Pace::Usual;
-        let makes_pins = !write.is_source && !undoes_own && (!is_document || is_by_hand);
-        let is_change = done.document != self.settled || done.has_schedule;
-        let is_staged = is_document && write.pace != Pace::Now && is_change && !self.history.is_empty();
-        let change = self.change(cause, Some(write), done.version, done.document.clone());
-        self.cut_rollout();
-        self.release(change, makes_pins, is_staged);
         Ok(())
     }
 
-    /// A document differs from the wanted one only in objects that the answer calls kept. Their values come from
-    /// the settled document, unless a pinned change is just being rolled out.
-    fn check_content(&self, wanted: &Values, done: &Done) -> Result<()> {
-        for field in differences(wanted, &done.document) {
-            let value = done.document.get(&field);
+    /// A publish, an apply, a rollback or an abort that asks for `wanted`.
+    fn replace_document(&mut self, write: &Write, wanted: &Values, done: &Done, read: &Self) -> Result<()> {
+        let result = &done.document;
+        for field in differences(wanted, result) {
+            let value = result.get(&field);
             ensure!(
                 done.kept.contains(&field.object),
                 "{field:?} is {value:?}, and the answer does not say so"
             );
-            let is_pinned_change =
-                |pin: &Pin| pin.fields.contains(&field) && pin.change.after.get(&field) == value;
-            let is_tested = value == self.settled.get(&field) || self.pins.iter().any(is_pinned_change);
+            let is_tested = value == read.settled.get(&field) || (field.name, value) == (SWITCH, Some(&0));
             ensure!(is_tested, "{field:?} is kept as {value:?}, which the settled document does not have");
+        }
+
+        // An operator who takes back their own newest pin has seen it, and pins nothing with that.
+        let is_own = |pin: &Pin| (pin.maker.by, pin.maker.version) == (Some(write.by), read.version());
+        let undoes_own = matches!(write.what, What::Rollback(_))
+            && read.history.values().nth_back(1) == Some(wanted)
+            && read.pins.iter().any(is_own);
+        let mut informed = write.clone();
+        informed.options.based_on = if undoes_own { read.version() } else { write.options.based_on };
+        self.judge_returns(&informed, result, done)?;
+
+        let is_document = matches!(write.what, What::Document(_));
+        let replaces = write.pace == Pace::Replace && self.stage.is_some();
+        let is_by_hand = read.has_source && (write.pace == Pace::Now || replaces);
+        let cause = if is_document { Cause::ByHand } else { Cause::TakenBack };
+        let mut pins = read.pins_for(self.maker(cause, Some(write), done.version), result);
+        pins.retain(|_| !write.is_source && !undoes_own && (is_by_hand || !is_document));
+
+        let is_change = *result != self.settled && !self.history.is_empty();
+        let is_staged = is_document && write.pace != Pace::Now && is_change;
+        if replaces {
+            self.history.insert(done.version - 1, self.settled.clone());
+        }
+        self.cut_rollout();
+        if is_document {
+            self.adopt(write, wanted, result, is_staged);
+        }
+        self.release(done.version, result.clone(), is_staged);
+        self.pins.extend(pins);
+        if is_document && !write.is_source {
+            self.last_publisher = Some(write.by);
         }
         Ok(())
     }
 
-    fn judge_returns(
-        &self,
-        write: &Write,
-        result: &Values,
-        done: &Done,
-        applies: impl Fn(&Pin) -> bool,
-    ) -> Result<()> {
-        for pin in self.pins.iter().filter(|pin| applies(pin) && pin.returns_in(result)) {
-            let Change { cause, by, version, .. } = pin.change;
-            let lacks = match pin.duty(write, result, self.mode) {
+    fn judge_returns(&self, write: &Write, result: &Values, done: &Done) -> Result<()> {
+        for pin in self.pins.iter().filter(|pin| pin.concerns(write) && pin.returns_in(result)) {
+            let lacks = match pin.duty(write, result, self.mode, &self.pins) {
                 Duty::Stop => "a refusal",
                 Duty::Warn if !done.ended.iter().any(|warning| pin.is_named_in(warning)) => "a warning",
                 Duty::Warn | Duty::Pass => continue,
             };
+            let Maker { cause, by, version, .. } = pin.maker;
             let by = by.unwrap_or("a guard");
-            bail!(
-                "{:?} returns without {lacks}; {by} pinned it in version {version} ({cause:?})",
-                pin.fields
-            );
+            bail!("{} returns without {lacks}; {by} pinned it in version {version} ({cause:?})", pin.object);
         }
         Ok(())
+    }
+
+    /// Ends the pins that the source's files, or else those of the last publisher, no longer contradict.
+    fn adopt(&mut self, write: &Write, sent: &Values, result: &Values, is_staged: bool) {
+        let has_source = self.has_source;
+        self.end_pins(is_staged, |pin| {
+            let counts = write.is_source || !has_source && pin.maker.last_publisher == Some(write.by);
+            let is_kept = part(sent, pin.object) != part(result, pin.object);
+            pin.concerns(write) && counts && !is_kept && pin.is_adopted_by(sent)
+        });
+    }
+
+    fn release(&mut self, version: u64, document: Values, is_staged: bool) {
+        self.end_pins(is_staged, |pin| pin.object != LIST && pin.returns_in(&document));
+        if is_staged {
+            self.stage = Some(1);
+        } else {
+            self.settled = document.clone();
+        }
+        self.history.insert(version, document);
     }
 
     /// Ends the running rollout before it is done.
     fn cut_rollout(&mut self) {
         if self.stage.take().is_some() {
             self.pins.iter_mut().for_each(|pin| pin.is_ending = false);
-            self.queue.iter_mut().for_each(|queued| queued.is_paused = true);
+            self.pause_queue(true);
         }
-    }
-
-    /// Makes the result of a change the newest document.
-    fn release(&mut self, change: Change, makes_pins: bool, is_staged: bool) {
-        let returned = self.end_pins(is_staged, |pin| pin.object != LIST && pin.returns_in(&change.after));
-        self.pins
-            .extend(change.pins().into_iter().filter(|pin| makes_pins && !returned.contains(&pin.object)));
-        if is_staged {
-            self.stage = Some(1);
-        } else {
-            self.settled = change.after.clone();
-        }
-        self.history.insert(change.version, change.after);
     }
 
     /// Ends and makes the pins of a change of one field, which reaches both documents of a rollout.
     fn pin_set(&mut self, write: &Write, field: Field, value: u64, version: u64) {
-        let returns =
-            |pin: &Pin| pin.fields.contains(&field) && pin.change.before.get(&field) == Some(&value);
-        let returned = self.end_pins(write.pace != Pace::Now, returns);
-        let cause = if (field.name, value) == (SWITCH, 0) { Cause::Off } else { Cause::ByHand };
-        if cause == Cause::Off || self.has_source && returned.is_empty() {
-            for before in [self.newest(), self.settled.clone()] {
-                let mut after = before.clone();
-                after.entry(field).and_modify(|old| *old = value);
-                self.pins.extend(Change { before, ..self.change(cause, Some(write), version, after) }.pins());
+        let served = [self.settled.clone(), self.newest()];
+        let changes = served.each_ref().map(|old| [old.clone(), with(old, field, value)]);
+        self.end_pins(write.pace != Pace::Now, |pin| {
+            changes.iter().any(|[old, new]| pin.returns_in(new) && !pin.returns_in(old))
+        });
+        if (field.name, value) == (SWITCH, 0) {
+            // A switch that is off already gets a pin too.
+            let maker = self.maker(Cause::Off, Some(write), version);
+            let is_as_strong = |pin: &Pin| {
+                (pin.object, pin.maker.cause, pin.maker.by) == (field.object, Cause::Off, maker.by)
+                    && (pin.maker.is_emergency || !maker.is_emergency)
+            };
+            if changes.iter().any(|[old, new]| old != new) || !self.pins.iter().any(is_as_strong) {
+                self.pins
+                    .extend(maker.pin(field.object, &changes.map(|[old, new]| [with(&old, field, 1), new])));
             }
+            self.queue.retain(|queued| queued.field.object != field.object);
+        } else if self.has_source {
+            self.pins.extend(self.maker(Cause::ByHand, Some(write), version).pin(field.object, &changes));
         }
     }
 
-    /// Returns the objects of the ended pins.
-    fn end_pins(&mut self, is_staged: bool, ends: impl Fn(&Pin) -> bool) -> Vec<&'static str> {
-        let objects = self.pins.iter().filter(|pin| ends(pin)).map(|pin| pin.object).collect();
+    /// The one pin of the list gathers the last change by hand of each id.
+    fn change_id(&mut self, write: &Write, id: Field, is_added: bool) {
+        self.list.retain(|other, _| *other != id);
+        self.list.extend(is_added.then_some((id, 1)));
+        let mut taken: Vec<_> =
+            self.pins.extract_if(.., |pin| pin.object == LIST).flat_map(|pin| pin.taken).collect();
+        taken.retain(|(other, _)| *other != id);
+        taken.push((id, (!is_added).then_some(1)));
+        let maker = self.maker(Cause::ByHand, Some(write), 0);
+        let pin = Pin { object: LIST, taken, was: Vec::new(), maker, is_ending: false };
+        self.pins.extend(self.has_source.then_some(pin));
+    }
+
+    fn end_pins(&mut self, is_staged: bool, ends: impl Fn(&Pin) -> bool) {
         self.pins.retain_mut(|pin| {
             pin.is_ending |= ends(pin);
             is_staged || !ends(pin)
         });
-        objects
     }
 
-    fn change(&self, cause: Cause, write: Option<&Write>, version: u64, after: Values) -> Change {
-        Change {
+    /// The pins of all that a document takes from the served ones.
+    fn pins_for(&self, maker: Maker, document: &Values) -> Vec<Pin> {
+        let changes = [self.settled.clone(), self.newest()].map(|old| [old, document.clone()]);
+        OBJECTS.into_iter().filter_map(|object| maker.pin(object, &changes)).collect()
+    }
+
+    fn maker(&self, cause: Cause, write: Option<&Write>, version: u64) -> Maker {
+        Maker {
             cause,
             by: write.map(|write| write.by),
             is_emergency: write.is_some_and(|write| write.pace == Pace::Now),
+            is_change_of_object: write.is_some_and(|write| matches!(write.what, What::Set(..))),
             version,
-            before: self.newest(),
-            after,
             last_publisher: self.last_publisher,
         }
     }

@@ -3,18 +3,11 @@
 use meridian_chaos::random::Random;
 
 use super::model::Model;
-use super::words::{Field, LIST, Mode, Options, Pace, SWITCH, Values, What, Write};
+use super::words::{Field, IDS, LIST, Mode, OBJECTS, Options, PRICE, Pace, SWITCH, Values, What, Write};
 
 pub(super) const OPERATORS: [&str; 2] = ["alice", "bruno"];
 
-/// Few, so that writes meet. The last one has only a switch, and documents may lack it.
-pub(super) const OBJECTS: [&str; 3] = ["cart", "shop", "promo"];
-
-pub(super) const PRICE: &str = "price";
-
-pub(super) const IDS: [&str; 3] = ["u1", "u2", "u3"];
-
-const PROMO: Field = Field { object: "promo", name: SWITCH };
+const UPSELL: Field = Field { object: OBJECTS[2], name: SWITCH };
 
 #[derive(Debug)]
 pub(super) enum Step {
@@ -206,8 +199,8 @@ impl Operators {
         let object = self.pick(&OBJECTS[..2]);
         match self.random.below(10) {
             0..2 => None,
-            2 if document.contains_key(&PROMO) => document.remove(&PROMO),
-            2 => document.insert(PROMO, 1),
+            2 if document.contains_key(&UPSELL) => document.remove(&UPSELL),
+            2 => document.insert(UPSELL, 1),
             3..5 => document.insert(Field { object, name: SWITCH }, u64::from(!self.random.one_in(4))),
             _ => document.insert(Field { object, name: PRICE }, self.new_price()),
         };

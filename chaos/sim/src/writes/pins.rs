@@ -2,29 +2,30 @@
 //!
 //! These are the rules of the manual. They share no code with the node.
 
-use super::words::{Cause, Field, Mode, Values, What, Write, differences};
+use super::words::{Cause, Field, LIST, Mode, Values, What, Write, differences, part};
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Pin {
     pub(super) object: &'static str,
-    /// The fields of the object whose values were taken away.
-    pub(super) fields: Vec<Field>,
-    pub(super) change: Change,
-    /// A running rollout brings the value back, so the pin ends when that is done.
+    /// The values that must not return. `None` is the absence of a field.
+    pub(super) taken: Vec<(Field, Option<u64>)>,
+    /// The whole object, as regions served it before.
+    pub(super) was: Vec<Values>,
+    pub(super) maker: Maker,
+    /// A running rollout ends the pin when it is done.
     pub(super) is_ending: bool,
 }
 
-/// The change that has made a pin.
-#[derive(Clone, Debug, PartialEq)]
-pub(super) struct Change {
+/// The write that has made a pin.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Maker {
     pub(super) cause: Cause,
     /// `None` for a guard.
     pub(super) by: Option<&'static str>,
     pub(super) is_emergency: bool,
+    pub(super) is_change_of_object: bool,
     pub(super) version: u64,
-    pub(super) before: Values,
-    pub(super) after: Values,
-    /// The operator who published last before the change.
+    /// The operator who published last before it.
     pub(super) last_publisher: Option<&'static str>,
 }
 
@@ -38,44 +39,35 @@ pub(super) enum Duty {
     Pass,
 }
 
-impl Change {
-    /// One pin for each object that it changes.
-    pub(super) fn pins(&self) -> Vec<Pin> {
-        let mut fields = differences(&self.before, &self.after);
-        fields.sort();
-        let pin = |fields: &[Field]| Pin {
-            object: fields[0].object,
-            fields: fields.to_vec(),
-            change: self.clone(),
-            is_ending: false,
-        };
-        fields.chunk_by(|one, other| one.object == other.object).map(pin).collect()
-    }
-
-    /// Whether each object that it changed is, in `document`, exactly as it was before.
-    fn is_undone_by(&self, document: &Values) -> bool {
-        let changed = differences(&self.before, &self.after);
-        let others = differences(&self.before, document);
-        changed.iter().all(|changed| others.iter().all(|other| other.object != changed.object))
+impl Maker {
+    /// The pin of an object, if these pairs of an old and a new document take a value from it.
+    pub(super) fn pin(self, object: &'static str, changes: &[[Values; 2]]) -> Option<Pin> {
+        let mut pin = Pin { object, taken: Vec::new(), was: Vec::new(), maker: self, is_ending: false };
+        for change in changes {
+            let [old, new] = change.each_ref().map(|document| part(document, object));
+            pin.taken
+                .extend(differences(&old, &new).into_iter().map(|field| (field, old.get(&field).copied())));
+            pin.was.extend((old != new).then_some(old));
+        }
+        (!pin.taken.is_empty()).then_some(pin)
     }
 }
 
 impl Pin {
-    /// Whether `values` has a value that was taken away. A third value does not count.
+    /// Whether a document or a list has a value that was taken away. A third value does not count.
     pub(super) fn returns_in(&self, values: &Values) -> bool {
-        self.fields.iter().any(|field| values.get(field) == self.change.before.get(field))
+        self.taken.iter().any(|(field, was)| values.get(field) == was.as_ref())
     }
 
     /// Whether a document from the right files makes the pin needless. One that lacks a killed flag does not,
-    /// because the next one may have it again.
+    /// because the next one may have the flag again.
     pub(super) fn is_adopted_by(&self, sent: &Values) -> bool {
-        let has_fields = self.fields.iter().all(|field| sent.contains_key(field));
-        !self.returns_in(sent) && (has_fields || self.change.cause != Cause::Off)
+        !self.returns_in(sent) && (self.maker.cause != Cause::Off || !part(sent, self.object).is_empty())
     }
 
-    /// `result` is what the write has made.
-    pub(super) fn duty(&self, write: &Write, result: &Values, mode: Mode) -> Duty {
-        let Change { cause, by, is_emergency, version, .. } = self.change;
+    /// For a write whose `result` has the pinned value. `pins` are all pins of the environment.
+    pub(super) fn duty(&self, write: &Write, result: &Values, mode: Mode, pins: &[Pin]) -> Duty {
+        let Maker { cause, by, is_emergency, is_change_of_object, version, .. } = self.maker;
         let options = write.options;
         if options.over == Some(self.object) || options.again && cause == Cause::TakenBack {
             return Duty::Pass;
@@ -85,20 +77,32 @@ impl Pin {
             Mode::Strict => true,
             Mode::Warn => false,
         };
-        let is_stopped = match write.what {
-            What::Set(..) | What::AddId(_) | What::RemoveId(_) => return Duty::Pass,
-            What::Abort => false,
-            What::Document(_) if write.is_source => mode != Mode::Warn || cause == Cause::Off,
-            What::List { .. } => mode != Mode::Warn,
-            What::Document(_) | What::Rollback(_) if options.based_on >= version => false,
-            What::Document(_) => is_guarded && cause != Cause::ByHand && self.change.is_undone_by(result),
-            What::Rollback(_) => is_guarded && cause == Cause::Off,
+        let is_whole = |pin: &Pin| pin.was.contains(&part(result, pin.object));
+        let mut take_back =
+            pins.iter().filter(|pin| (pin.maker.cause, pin.maker.version) == (cause, version));
+        let is_stopped = match (&write.what, cause) {
+            (What::Set(..) | What::AddId(_) | What::RemoveId(_), _) => return Duty::Pass,
+            (What::Abort, _) => false,
+            (What::List { .. }, _) => mode != Mode::Warn,
+            (What::Document(_), _) if write.is_source => mode != Mode::Warn || is_change_of_object,
+            (What::Document(_) | What::Rollback(_), _) if !is_guarded || options.based_on >= version => false,
+            (What::Document(_), Cause::Off) => is_whole(self) || mode == Mode::Strict,
+            (What::Document(_), Cause::TakenBack) => take_back.all(is_whole),
+            (What::Rollback(_), Cause::Off) => true,
+            (What::Document(_), Cause::ByHand) | (What::Rollback(_), Cause::TakenBack | Cause::ByHand) => {
+                false
+            }
         };
         if is_stopped { Duty::Stop } else { Duty::Warn }
     }
 
+    /// Whether the write replaces the document or the list that the pin is about.
+    pub(super) fn concerns(&self, write: &Write) -> bool {
+        (self.object == LIST) == matches!(write.what, What::List { .. })
+    }
+
     /// Whether a warning says which object returns, and who took it away.
     pub(super) fn is_named_in(&self, warning: &str) -> bool {
-        warning.contains(self.object) && self.change.by.is_none_or(|by| warning.contains(by))
+        warning.contains(self.object) && self.maker.by.is_none_or(|by| warning.contains(by))
     }
 }

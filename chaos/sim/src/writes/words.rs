@@ -1,10 +1,17 @@
 //! The words in which the operators, the cluster and the model talk about one environment.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// A region gets a rollout in the stage of its number, counted from 1.
 pub(super) const STAGES: usize = 3;
+
+/// Few, so that writes meet. The last one has only a switch, and documents may lack it.
+pub(super) const OBJECTS: [&str; 3] = ["cart", "shop", "upsell"];
+
+pub(super) const PRICE: &str = "price";
+
+pub(super) const IDS: [&str; 3] = ["u1", "u2", "u3"];
 
 /// The field that `flag enable` and `flag disable` set to 1 and 0.
 pub(super) const SWITCH: &str = "enabled";
@@ -72,7 +79,7 @@ pub(super) enum Mode {
     Warn,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Cause {
     Off,
     TakenBack,
@@ -99,11 +106,20 @@ pub(super) struct Done {
     pub(super) version: u64,
     /// The document of that version.
     pub(super) document: Values,
-    pub(super) has_schedule: bool,
+    /// The version that a rollback has restored.
+    pub(super) rollback_of: u64,
     /// The objects of which the answer says that they were kept.
     pub(super) kept: Vec<&'static str>,
     /// The messages of the warnings `pin/ended`.
     pub(super) ended: Vec<String>,
+}
+
+/// What has become of a queued change.
+#[derive(Debug)]
+pub(super) enum Ticket {
+    Waits,
+    Released,
+    Dropped(String),
 }
 
 /// What the cluster shows between two steps.
@@ -115,7 +131,7 @@ pub(super) struct Seen {
     /// The stage of the running rollout.
     pub(super) stage: Option<usize>,
     pub(super) list: Values,
-    pub(super) pins: Vec<(&'static str, Cause)>,
+    pub(super) pins: BTreeSet<(&'static str, Cause)>,
 }
 
 impl Write {
@@ -128,6 +144,18 @@ impl Write {
 pub(super) fn differences(one: &Values, other: &Values) -> Vec<Field> {
     let only_in_other = other.keys().filter(|field| !one.contains_key(field));
     one.keys().filter(|field| one.get(field) != other.get(field)).chain(only_in_other).copied().collect()
+}
+
+/// The fields of one object.
+pub(super) fn part(values: &Values, object: &str) -> Values {
+    values.iter().filter(|(field, _)| field.object == object).map(|(field, value)| (*field, *value)).collect()
+}
+
+/// The document with another value of a field, if it has that field.
+pub(super) fn with(document: &Values, field: Field, value: u64) -> Values {
+    let mut document = document.clone();
+    document.entry(field).and_modify(|old| *old = value);
+    document
 }
 
 impl fmt::Debug for Field {

@@ -16,8 +16,16 @@ impl State {
         // The pins of lists stop only sources, whose checksum notices a change.
         let has_pin_after = |counter| directory.pins_after(at, counter).any(|(_, pin)| !pin.is_of_list());
         let rollout = || directory.running_rollout(at).map(|running| running.version);
+        let head = || directory.environment(at).map(|environment| environment.head);
         match (&command.mutation, &command.facts) {
             (Mutation::Amend { amendment: Amendment::Enqueue(_), .. }, _) => rollout().is_none(),
+            // A write that changes nothing expects no version. Without this, a kill switch would pin a flag as off
+            // that a publish has just switched on.
+            (Mutation::Amend { amendment: Amendment::Facts, .. }, Some(facts))
+                if facts.changed.as_ref().is_some_and(|changed| Some(changed.compared_with) != head()) =>
+            {
+                true
+            }
             (_, Some(facts)) => {
                 facts.seen.is_some_and(|seen| has_pin_after(seen.counter) || seen.rollout != rollout())
                     || facts.takes.iter().any(|number| directory.queued(at, *number).is_none())

@@ -159,6 +159,21 @@ fn repeat_of_a_rollout_that_has_ended_is_stale() {
 }
 
 #[test]
+fn switch_that_changes_nothing_is_stale_after_a_newer_release() {
+    let mut cluster = cluster();
+    cluster.write(document(2, Pace::Policy), facts(Origin::Publish));
+    for (compared_with, outcome, pins) in [(1, STALE, 0), (2, Outcome::Done, 1)] {
+        let switch = Facts {
+            new_pins: vec![pin("entry/cart", Cause::Off)],
+            changed: Some(ChangedIds::new(compared_with, &[])),
+            ..facts(Origin::Objects)
+        };
+        assert_eq!(cluster.write(amend(Amendment::Facts), switch), outcome);
+        assert_eq!(cluster.pins().len(), pins);
+    }
+}
+
+#[test]
 fn staged_write_ends_a_pin_only_when_its_rollout_is_done() {
     for is_done in [true, false] {
         let mut cluster = rolling_out(|cluster| {

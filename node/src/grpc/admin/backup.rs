@@ -9,6 +9,7 @@ use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use meridian_proto::admin::backup_part::Part;
 use meridian_proto::admin::{BackupHeader, BackupPart};
+use meridian_replication::platform::offload;
 use tokio::sync::OwnedSemaphorePermit;
 use tonic::Status;
 
@@ -59,7 +60,7 @@ fn chunks(
         }
         (reading.may_go_on)()?;
         let file = reading.file.clone();
-        let read = tokio::task::spawn_blocking(move || {
+        let read = offload(move || {
             let mut chunk = vec![0; length as usize];
             (&*file).read_exact(&mut chunk).map(|()| chunk)
         });

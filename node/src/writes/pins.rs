@@ -3,7 +3,7 @@
 //! The rules are in [`meridian_model::pin`]. A document that cannot be read or indexed gives a warning, and never stops
 //! an emergency change.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use meridian_model::bounds::MAX_PINS;
@@ -24,6 +24,10 @@ const MAX_WARNINGS: usize = 100;
 
 /// The warnings that a release keeps for a retry.
 const MAX_RECORDED_WARNINGS: usize = 8;
+
+/// What is kept can meet another pin: the switch may give an object that was taken back, and the settled object may have
+/// the switch on.
+const KEEP_ROUNDS: usize = 3;
 
 pub(super) type Pins = Vec<(u64, Arc<Pin>)>;
 
@@ -233,12 +237,15 @@ impl Meeting {
     fn hold(self, served: &[Arc<Index>], mut next: Arc<Index>, mut verdict: Verdict) -> Verdict {
         let indexes = Vec::from_iter(served.iter().map(Arc::as_ref));
         verdict.met = self.writer.meet_document(&self.pins, &indexes, &next);
-        if self.keeps
-            && let Some(kept) = keep(&verdict.met, served, &next)
-        {
+        let mut stopping = Vec::new();
+        for _ in 0..if self.keeps { KEEP_ROUNDS } else { 0 } {
+            let Some(kept) = keep(&verdict.met, served, &next) else { break };
             next = Arc::new(kept);
-            let again = self.writer.meet_document(&self.pins, &indexes, &next);
-            verdict.met = after_keeping(verdict.met, again);
+            stopping.extend(verdict.met.into_iter().filter(|met| met.effect == Effect::Stops));
+            verdict.met = self.writer.meet_document(&self.pins, &indexes, &next);
+        }
+        if !stopping.is_empty() {
+            verdict.met = after_keeping(stopping, verdict.met);
             verdict.kept = Some(Document::seal(next.format(), next.document().clone()));
         }
         let Some(newest) = served.last() else {
@@ -285,25 +292,19 @@ fn keep(met: &[Met], served: &[Arc<Index>], next: &Index) -> Option<Index> {
     Some(kept)
 }
 
-/// Joins what the document met as it was sent with what it meets after [`keep`].
-fn after_keeping(sent: Vec<Met>, after: Vec<Met>) -> Vec<Met> {
-    let kept_ids = BTreeSet::from_iter(
-        sent.iter().filter(|met| met.effect == Effect::Stops).map(|met| met.pin.id.clone()),
-    );
-    let joined = sent.into_iter().filter_map(|met| {
-        if !kept_ids.contains(&met.pin.id) {
-            return Some(met);
-        }
-        let still_returns =
-            after.iter().find(|other| other.number == met.number && other.effect != Effect::Adopted);
-        match (still_returns, met.effect) {
-            (Some(other), _) => Some(other.clone()),
-            (None, Effect::Stops) => Some(Met { effect: Effect::Kept, ..met }),
-            // The files have not adopted what the leader has put in.
-            (None, Effect::Kept | Effect::Undone | Effect::Overridden | Effect::Adopted) => None,
-        }
+/// Joins the pins for which [`keep`] has changed a document with those that the changed document meets.
+fn after_keeping(stopping: Vec<Met>, mut met: Vec<Met>) -> Vec<Met> {
+    // The files have not adopted what the leader has put in.
+    let kept_ids = BTreeSet::from_iter(stopping.iter().map(|met| met.pin.id.clone()));
+    met.retain(|met| met.effect != Effect::Adopted || !kept_ids.contains(&met.pin.id));
+    // A kept object may differ from the one in a running rollout. That must not end the pin for which it is kept.
+    let numbers = BTreeSet::from_iter(stopping.iter().map(|met| met.number));
+    met.retain(|met| {
+        met.effect == Effect::Stops || met.pin.cause != Cause::ByHand || !numbers.contains(&met.number)
     });
-    joined.collect()
+    let kept = stopping.into_iter().map(|met| Met { effect: Effect::Kept, ..met });
+    // What the changed document does to a pin comes last, and so wins.
+    BTreeMap::from_iter(kept.chain(met).map(|met| (met.number, met))).into_values().collect()
 }
 
 fn warnings(at: &EnvironmentRef, met: &[Met]) -> Vec<Finding> {

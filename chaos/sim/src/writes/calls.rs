@@ -156,7 +156,9 @@ impl Calls {
             served: served.into_iter().map(|(_, document)| document).collect(),
             stage: stage?,
             list: list_with(lists?.first().map_or(0, |list| list.checksum))?,
-            pins: pins.map(|pin| Ok((object(&pin.id)?, cause(pin.cause())?))).collect::<Result<_>>()?,
+            pins: pins
+                .map(|pin| Ok((object(&pin.id)?, cause(pin.cause())?, pin.version)))
+                .collect::<Result<_>>()?,
         })
     }
 

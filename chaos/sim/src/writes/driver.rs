@@ -16,7 +16,7 @@ use super::calls::{Calls, new_id};
 use super::journal::Journal;
 use super::model::Model;
 use super::operators::{Operators, Step};
-use super::words::{Answer, Options, What, Write};
+use super::words::{Answer, OBJECTS, Options, What, Write};
 use crate::nodes;
 use crate::plan::Plan;
 
@@ -168,7 +168,12 @@ impl Driver {
             }
         };
         let (sent, ()) = tokio::join!(self.send(write), change);
-        self.judge(&[sent?])
+        let mut sent = sent?;
+        // The answer to a retry does not say what was kept, because the release does not record it.
+        if let Answer::Done(done) = &mut sent.answer {
+            done.kept = OBJECTS.to_vec();
+        }
+        self.judge(&[sent])
     }
 
     /// The models stay as they are, because a repeated write must change nothing.

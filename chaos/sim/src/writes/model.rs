@@ -29,6 +29,8 @@ pub(super) struct Model {
     pub(super) mode: Mode,
     has_source: bool,
     last_publisher: Option<&'static str>,
+    /// The newest release that an operator has made, and that operator.
+    last_release: Option<(&'static str, u64)>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -64,7 +66,8 @@ impl Model {
         }
         ensure!(seen.stage == self.stage, "the rollout is in stage {:?}, not {:?}", seen.stage, self.stage);
         ensure!(seen.list == self.list, "the list is {:?}, not {:?}", seen.list, self.list);
-        let pins = BTreeSet::from_iter(self.pins.iter().map(|pin| (pin.object, pin.maker.cause)));
+        let pins =
+            BTreeSet::from_iter(self.pins.iter().map(|pin| (pin.object, pin.maker.cause, pin.maker.version)));
         ensure!(seen.pins == pins, "the pins are {:?}, not {pins:?}", seen.pins);
         Ok(())
     }
@@ -89,11 +92,15 @@ impl Model {
                 ensure!(*sent == read.settled || write.options.keep_pins, "no region has that document");
                 self.adopt(write, sent, &read.settled, false);
             }
+            (Answer::Unchanged, What::Document(_)) if !write.is_source => self.last_publisher = Some(write.by),
             (Answer::Unchanged, What::Document(_) | What::Rollback(_)) => {}
-            (Answer::Done(done), _) => self.carry_out(write, done, read)?,
+            (Answer::Done(done), _) => {
+                self.carry_out(write, done, read)?;
+                self.last_release = (done.version > 0).then_some((write.by, done.version)).or(self.last_release);
+            }
             (Answer::Queued { .. } | Answer::Unchanged, _) => bail!("that is not an answer to `{write}`"),
         }
-        self.has_source |= write.is_source && (self.stage.is_none() || matches!(answer, Answer::Done(_)));
+        self.has_source |= write.is_source;
         Ok(())
     }
 
@@ -241,7 +248,7 @@ impl Model {
         let is_own = |pin: &Pin| (pin.maker.by, pin.maker.version) == (Some(write.by), read.version());
         let undoes_own = matches!(write.what, What::Rollback(_))
             && read.history.values().nth_back(1) == Some(wanted)
-            && read.pins.iter().any(is_own);
+            && read.last_release == Some((write.by, read.version())) && read.pins.iter().any(is_own);
         let mut informed = write.clone();
         informed.options.based_on = if undoes_own { read.version() } else { write.options.based_on };
         self.judge_returns(&informed, result, done)?;
@@ -271,7 +278,12 @@ impl Model {
     }
 
     fn judge_returns(&self, write: &Write, result: &Values, done: &Done) -> Result<()> {
-        for pin in self.pins.iter().filter(|pin| pin.concerns(write) && pin.returns_in(result)) {
+        // A write that replaces a rollout can bring a value back to all regions, and has answered for that.
+        let is_back =
+            |pin: &Pin| pin.object != LIST && pin.returns_in(&self.settled) && pin.returns_in(&self.newest());
+        for pin in
+            self.pins.iter().filter(|pin| pin.concerns(write) && pin.returns_in(result) && !is_back(pin))
+        {
             let lacks = match pin.duty(write, result, self.mode, &self.pins) {
                 Duty::Stop => "a refusal",
                 Duty::Warn if !done.ended.iter().any(|warning| pin.is_named_in(warning)) => "a warning",
@@ -286,11 +298,15 @@ impl Model {
 
     /// Ends the pins that the source's files, or else those of the last publisher, no longer contradict.
     fn adopt(&mut self, write: &Write, sent: &Values, result: &Values, is_staged: bool) {
-        let has_source = self.has_source;
+        let Self { has_source, mode, .. } = *self;
+        let newest = self.newest();
         self.end_pins(is_staged, |pin| {
             let counts = write.is_source || !has_source && pin.maker.last_publisher == Some(write.by);
             let is_kept = part(sent, pin.object) != part(result, pin.object);
-            pin.concerns(write) && counts && !is_kept && pin.is_adopted_by(sent)
+            let is_overwritten = pin.maker.cause == Cause::ByHand
+                && pin.taken.iter().any(|(field, _)| newest.get(field) != result.get(field));
+            let stops = pin.returns_in(sent) && pin.duty(write, sent, mode, &[]) == Duty::Stop;
+pin.concerns(write) && counts && (!is_kept || is_overwritten && !stops) && pin.is_adopted_by(result)
         });
     }
 

@@ -3,7 +3,9 @@
 use meridian_chaos::random::Random;
 
 use super::model::Model;
-use super::words::{Field, IDS, LIST, Mode, OBJECTS, Options, PRICE, Pace, SWITCH, Values, What, Write};
+use super::words::{
+    Field, IDS, LIST, Mode, OBJECTS, Options, PRICE, Pace, STAGES, SWITCH, Values, What, Write,
+};
 
 pub(super) const OPERATORS: [&str; 2] = ["alice", "bruno"];
 
@@ -84,16 +86,21 @@ impl Operators {
         self.steps_without_source = self.steps_without_source.saturating_sub(1);
         let (one, other) = if self.random.one_in(2) { (0, 1) } else { (1, 0) };
         let is_running = model.stage.is_some();
-        let gap_ms = self.random.within(0..15);
+        let gap_ms = self.random.within(0..10);
         match self.random.below(100) {
-            0..14 if is_running => Step::Advance { stages: 1 + self.random.below(3) },
-            14..17 if is_running => Step::Reject,
-            17..23 if is_running => Step::Write(self.set(one, model, Pace::Queue)),
-            23..27 if model.queue.iter().any(|queued| queued.is_paused) => Step::ResumeQueue,
+            0..15 if is_running => {
+                let is_awaited = model.queue.iter().any(|queued| !queued.is_paused);
+                Step::Advance { stages: if is_awaited { STAGES } else { 1 + self.random.below(STAGES) } }
+            }
+            15..17 if is_running => Step::Reject,
+            17..27 if is_running => Step::Write(self.set(one, model, Pace::Queue)),
+            0..10 if model.queue.iter().any(|queued| queued.is_paused) => Step::ResumeQueue,
             27..40 if self.steps_without_source == 0 => Step::Apply(self.apply(one, model)),
             40..48 => {
                 let publish = Write { pace: Pace::Now, ..self.publish(other, model) };
-                Step::Race { writes: Box::new([self.kill(one, model), publish]), gap_ms }
+                let mut writes = Box::new([self.kill(one, model), publish]);
+                writes.rotate_left(usize::from(self.random.one_in(4)));
+                Step::Race { writes, gap_ms }
             }
             48..54 => {
                 Step::Race { writes: Box::new([self.write(one, model), self.write(other, model)]), gap_ms }
@@ -102,7 +109,13 @@ impl Operators {
                 Step::LoseLeader { write: self.write(one, model), gap_ms, is_crash: self.random.one_in(2) }
             }
             57..60 => Step::Repeat { back: self.random.below(6) },
-            60..63 => Step::SetMode(self.pick(&[Mode::Default, Mode::Default, Mode::Strict, Mode::Warn])),
+            60..63 => Step::SetMode(self.pick(&[
+                Mode::Default,
+                Mode::Default,
+                Mode::Strict,
+                Mode::Strict,
+                Mode::Warn,
+            ])),
             63 if !model.pins.is_empty() => Step::RemovePins(self.pinned(model)),
             64..66 => Step::Backup,
             66 => Step::Restore,
@@ -146,7 +159,7 @@ impl Operators {
     }
 
     fn publish(&mut self, operator: usize, model: &Model) -> Write {
-        if self.random.one_in(3) {
+        if self.random.one_in(2) {
             self.files[operator] = File { document: model.newest(), based_on: model.version() };
         }
         let File { document, based_on } = self.files[operator].clone();

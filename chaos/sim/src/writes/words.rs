@@ -131,7 +131,8 @@ pub(super) struct Seen {
     /// The stage of the running rollout.
     pub(super) stage: Option<usize>,
     pub(super) list: Values,
-    pub(super) pins: BTreeSet<(&'static str, Cause)>,
+    /// The object, the cause and the version of each.
+    pub(super) pins: BTreeSet<(&'static str, Cause, u64)>,
 }
 
 impl Write {

@@ -80,8 +80,8 @@ pub(crate) enum Conflict {
     )]
     JustTakenBack { at: EnvironmentRef, version: Version, by: String },
     #[error(
-        "{0} has no earlier document to go back to: what differs from the newest was rolled back before, or is no \
-         longer kept; name the version that is to come back"
+        "{0} has no earlier document to go back to: what differs from the newest is pinned, was rolled back before, \
+         or is no longer kept; name the version that is to come back"
     )]
     NoEarlierDocument(EnvironmentRef),
     #[error("{0} has no running rollout: `meridian rollback {0}` takes back a version that all regions have")]
@@ -93,6 +93,10 @@ pub(crate) enum Conflict {
         meridian_model::bounds::MAX_REFERENCES
     )]
     NoPayloads,
+    #[error(
+        "pins are off, so --keep-pins would keep no kill switch: `meridian upgrade finish` turns them on"
+    )]
+    PinsOff,
     #[error(
         "the queue of {at} {problem}: wait with `meridian rollout wait`, or make room with `meridian queue remove`"
     )]

@@ -5,9 +5,10 @@ use meridian_model::facts::Origin;
 use meridian_model::formats::rule;
 use meridian_model::id_list::{IdListChange, IdListName, IdListRef};
 use meridian_model::objects::Type;
+use meridian_model::pin::Pinned;
 use meridian_replication::reads::catalog::View;
 
-use super::pins::Verdict;
+use super::pins::{Verdict, warnings};
 use super::pipeline::{Job, Prepared};
 use super::{Answer, Effect, ListChange, ListChanged, Mode, Write, WriteError};
 
@@ -33,18 +34,24 @@ impl Job<'_> {
         };
         let origin = options.source.unwrap_or(Origin::Objects);
         let mut verdict = Verdict { facts: self.facts(directory, origin), ..Verdict::default() };
+        let head = directory.environment(at).map_or(0, |environment| environment.head);
+        let mut answer = Answer::new(Effect::ListChanged(ListChanged::default()), head);
+        let writer = self.writer(directory, origin);
+        let id = Type::List.id(name.as_str());
+        let pin = directory.pins(at).find(|(_, pin)| pin.id == id);
+        let met = pin.map(|(number, pin)| writer.meet_list((number, pin.clone()), ids));
         if origin.is_source() {
-            let id = Type::List.id(name.as_str());
-            let pin =
-                directory.pins(at).find(|(_, pin)| pin.id == id).map(|(number, pin)| (number, pin.clone()));
-            verdict.met.extend(pin.map(|pin| self.writer(directory, origin).meet_list(pin, ids)));
+            verdict.met.extend(met);
         } else if verdict.facts.is_some() {
+            // A change by hand joins the list's pin instead of ending it, so it only warns.
+            let undone = met.filter(|met| {
+                met.pin.principal != writer.principal && matches!(met.pin.pinned, Pinned::Ids { .. })
+            });
+            answer.warnings.extend(warnings(at, undone.as_slice(), &writer.principal));
             // The log keeps the pin only if the environment has a source.
             verdict.new.pins.extend(self.maker(origin).list_pin(name, ids));
         }
         self.refuse_pinned(&verdict)?;
-        let head = directory.environment(at).map_or(0, |environment| environment.head);
-        let mut answer = Answer::new(Effect::ListChanged(ListChanged::default()), head);
         let facts = self.record(directory, verdict, &mut answer);
         Ok(Prepared { mutation: Some(mutation), facts, answer })
     }

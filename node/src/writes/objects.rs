@@ -65,6 +65,8 @@ impl Job<'_> {
         if let Some(rollout) = waits_for {
             let mut answer = describe(draft, environment.head);
             answer.warnings.extend(checked().await?);
+            // Only for the warnings about pins, because the queue's release has no operator to tell.
+            self.object_facts(directory, changes, &derived, &mut answer).await?;
             return self.enqueue(directory, rollout, changes, &derived, answer);
         }
 

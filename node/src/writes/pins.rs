@@ -155,7 +155,7 @@ impl Job<'_> {
         let Verdict { facts, met, new, is_unchecked, .. } = verdict;
         let mut facts = facts?;
         let at = &self.write.at;
-        let warnings = warnings(at, &met);
+        let warnings = warnings(at, &met, &self.sender.author.principal());
         let undid =
             warnings.iter().filter(|warning| warning.rule == rule::PIN_ENDED).take(MAX_RECORDED_WARNINGS);
         facts.undid = undid.map(|warning| warning.message.clone()).collect();
@@ -312,17 +312,19 @@ fn after_keeping(stopping: Vec<Met>, mut met: Vec<Met>) -> Vec<Met> {
     BTreeMap::from_iter(kept.chain(met).map(|met| (met.number, met))).into_values().collect()
 }
 
-fn warnings(at: &EnvironmentRef, met: &[Met]) -> Vec<Finding> {
+pub(super) fn warnings(at: &EnvironmentRef, met: &[Met], principal: &str) -> Vec<Finding> {
     let mut all = met.iter().filter_map(|Met { pin, effect, .. }| {
         let (rule, message) = match effect {
             Effect::Kept if pin.cause == Cause::Off => {
                 (rule::PIN_KEPT, format!("it stays off, because {pin}"))
             }
             Effect::Kept => (rule::PIN_KEPT, format!("it stays as it is, because {pin}")),
-            Effect::Undone => {
+            Effect::Stops | Effect::Adopted => return None,
+            Effect::Overridden if pin.principal == principal => return None,
+            // An operator who names a flag may still not know that a colleague has switched it off, or why.
+            Effect::Undone | Effect::Overridden => {
                 (rule::PIN_ENDED, format!("this undoes a pinned change: {pin}{}", way_back(at, pin)))
             }
-            Effect::Stops | Effect::Overridden | Effect::Adopted => return None,
         };
         Some(Finding { path: Shown(&pin.id).to_string(), rule, message, severity: Severity::Warning })
     });

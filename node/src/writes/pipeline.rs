@@ -22,11 +22,13 @@ use uuid::Uuid;
 
 use super::documents::Indexes;
 use super::validation::Valid;
-use super::{Answer, Author, Effect, Mode, Sender, Shared, To, What, Write, WriteError, Writes};
+use super::{Answer, Author, Conflict, Effect, Mode, Sender, Shared, To, What, Write, WriteError, Writes};
 use crate::auth::Reason;
 
 /// Each stale attempt has lost to an emergency change or to another rollout, and those are rare.
 const MAX_ATTEMPTS: usize = 8;
+
+const PINS_STATE_VERSION: u32 = 4;
 
 /// The outcome of a request that changed nothing.
 const SETTLED: Outcome = Outcome::Refused(Refusal::Abandoned);
@@ -117,6 +119,9 @@ impl<'a> Job<'a> {
 
     /// Derives the document, compares it with those that regions serve, and checks pins and policy.
     pub(super) async fn prepare(&self, view: &View, valid: Option<&Valid>) -> Result<Prepared, WriteError> {
+        if self.write.options.keep_pins && view.directory.state_version() < PINS_STATE_VERSION {
+            return Err(Conflict::PinsOff.into());
+        }
         match (&self.write.what, valid) {
             (What::Document { .. }, Some(valid)) => self.prepare_publish(view, valid).await,
             (What::Document { .. }, None) => Err(WriteError::Interrupted),
@@ -282,7 +287,8 @@ impl<'a> Job<'a> {
 
     /// The facts of a write that has met no pin yet. `None` if the cluster takes no facts.
     pub(super) fn facts(&self, directory: &Directory, origin: Origin) -> Option<Facts> {
-        (directory.state_version() >= 4).then(|| Facts::new(origin, self.sender.author.principal()))
+        (directory.state_version() >= PINS_STATE_VERSION)
+            .then(|| Facts::new(origin, self.sender.author.principal()))
     }
 
     /// A warning that explains the first version after a restore or a recovery.

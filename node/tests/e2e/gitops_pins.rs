@@ -120,7 +120,7 @@ fn only_agreement_of_files_ends_kill_switch() {
     at.run("publish ENV DIR/.fix --format json --message [reconciled]").ok();
     at.run("apply DIR").fails(4, &["entry/cart", "INC-1"]);
 
-    commit(&at, without_cart(shop(10, 2))).says("plan DIR", 0, &["pins that stop no file: entry/cart (off)"]);
+    commit(&at, without_cart(shop(10, 2))).says("plan DIR", 0, &["other pins: entry/cart (off)"]);
     at.says("apply DIR", 0, &["the pin of entry/cart has ended"]);
     commit(&at, shop(10, 2)).says("apply DIR", 0, &["version 4"]);
 }

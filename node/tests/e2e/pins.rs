@@ -24,6 +24,7 @@ fn publish_stops_at_emergency_switch_of_another_operator() {
     let advice = refused.trim_end().rsplit_once("add: ").unwrap().1;
     let published = team.ann.publish(12, 1, &format!("{advice} --output json")).json();
     assert_eq!(published["pins"][0]["effect"], "undone");
+    assert_eq!(published["warnings"][0]["rule"], "pin/ended");
     assert_eq!(team.cart_and_price(), (true, 12));
     assert_eq!(team.pins(), NO_PINS);
     team.ann.publish(13, 1, "--over entry/cart").says(&["pin/unused"]);
@@ -208,4 +209,31 @@ fn doctor_says_that_pins_are_off_below_state_version_4() {
     assert!(doctor.stdout.contains("pins are off") && doctor.stdout.contains("meridian upgrade finish"));
     assert_eq!(doctor.code, empty.code);
     cluster.meridian(&["pin", "list"]).says(&["pins are off"]);
+    cluster.meridian(&["rollback", "shop/live", "--keep-pins"]).fails(1, &["meridian upgrade finish"]);
+}
+
+#[test]
+fn enable_names_only_the_kill_switch_of_a_colleague() {
+    let team = Team::new("pins-colleague");
+    team.bob.run(KILL).ok();
+    assert_eq!(team.bob.json("flag enable ENV cart")["warnings"], json!([]));
+    team.bob.run(KILL).ok();
+    team.ann.run("flag enable ENV cart").says(&["pin/ended", "pins-colleague-bob", "INC-812"]);
+}
+
+#[test]
+fn list_set_names_the_ids_of_a_colleague_that_it_removes() {
+    let team = Team::new("pins-list");
+    let directory = tempfile::tempdir().unwrap();
+    let project = directory.path().join("pins-list");
+    std::fs::create_dir(&project).unwrap();
+    std::fs::write(project.join("live.json"), Team::document(11, 1).to_string()).unwrap();
+    team.ann.run(&format!("apply {}", directory.path().display())).ok();
+    team.ann.with_file("list set ENV blocked FILE", &json!(1)).ok();
+    team.bob.with_file("list add ENV blocked FILE --message INC-812", &json!(2)).ok();
+    team.ann.with_file("list set ENV blocked FILE", &json!(1)).says(&[
+        "pin/ended",
+        "pins-list-bob",
+        "INC-812",
+    ]);
 }

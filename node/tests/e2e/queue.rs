@@ -100,3 +100,14 @@ fn removed_change_ends_its_wait_with_13() {
     assert_eq!(waiting.finish().0, 13);
     team.ann.run("queue remove ENV --all").says(&["0 queued changes left"]);
 }
+
+#[test]
+fn queued_enable_names_the_kill_switch_and_outlasts_an_abort() {
+    let team = rolling_out("queue-enable");
+    team.bob.run("flag disable ENV cart --now --reason INC-812").ok();
+    team.ann.run("flag enable ENV cart --queue").says(&["pin/ended", "queue-enable-bob", "INC-812"]);
+    team.ann.run("rollout abort ENV --reason wrong").ok();
+    team.ann.run("queue resume ENV").says(&["goes on"]);
+    until("the queue is released", || queue(&team).is_empty());
+    assert_eq!(team.cart_and_price(), (true, 10), "{}", team.admin.run("audit tail").ok());
+}

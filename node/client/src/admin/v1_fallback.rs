@@ -1,7 +1,7 @@
 //! Makes a write of `meridian.admin.v2` on a node that knows only `v1`.
 //!
 //! The request id stays the same, so the write happens at most once, even if its attempts reach nodes of both
-//! kinds. Only options about pins and origins are dropped, because such a node has neither.
+//! kinds. Only `over` and the origin are dropped, because such a node has no pins.
 
 use meridian_proto::admin::change_rollout_request::Action;
 use meridian_proto::admin::{
@@ -68,6 +68,7 @@ impl OldNode {
         }
         match what {
             _ if terms.options.when_busy() == WhenBusy::Queue => Err(upgrade_needed("the queue")),
+            _ if terms.options.keep_pins => Err(upgrade_needed("keeping pins")),
             What::Document(document) => self.publish(terms, document).await,
             What::Objects(objects) => self.change_objects(terms, objects).await,
             What::List(list) => self.change_list(terms, list).await,

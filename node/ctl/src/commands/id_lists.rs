@@ -2,14 +2,17 @@
 
 pub(super) mod difference;
 
+use std::io::{self, Write};
+
 use clap::{Args, Subcommand};
-use meridian_client::Client;
-use meridian_client::proto::admin::{
-    ChangeIdListRequest, DeleteIdListRequest, GetIdListRequest, IdList, IdListChanged, ListIdListsRequest,
-};
+use meridian_client::proto::admin::{GetIdListRequest, IdList, IdListChanged, ListIdListsRequest};
+use meridian_client::proto::admin_v2::write_request::What;
+use meridian_client::proto::admin_v2::{ListChange, Options, WriteResponse};
+use meridian_client::{Accept, Client};
 use serde::Serialize;
 
-use crate::error::CommandError;
+use super::write;
+use crate::error::{CommandError, FindingView};
 use crate::exit::examples;
 use crate::flags::Retry;
 use crate::id_file;
@@ -112,42 +115,61 @@ pub struct Removal {
 pub(crate) async fn run(client: &Client, command: ListCommand, output: Output) -> Result<(), Exit> {
     match command {
         ListCommand::Add { ids: Ids { list, file, message }, retry } => {
-            let (list, added) = (list.name(), id_file::read(&file)?.to_bytes());
-            let request = ChangeIdListRequest { added, message, request_id: retry.id(), ..list.change() };
-            output.show(&changed(list, client.change_id_list(request).await?))
+            let mut change = ListChange::default();
+            change.added = id_file::read(&file)?.to_bytes();
+            output.show(&list.write(client, change, options(message, None), &retry).await?)
         }
         ListCommand::Remove { ids: Ids { list, file, message }, removal, retry } => {
-            let (list, removed) = (list.name(), id_file::read(&file)?.to_bytes());
-            let (accept_removal, request_id) = (removal.accept.is_some(), retry.id());
-            let request =
-                ChangeIdListRequest { removed, accept_removal, message, request_id, ..list.change() };
-            output.show(&changed(list, client.change_id_list(request).await?))
+            let mut change = ListChange::default();
+            change.removed = id_file::read(&file)?.to_bytes();
+            output.show(&list.write(client, change, options(message, Some(removal)), &retry).await?)
         }
         ListCommand::Set { ids: Ids { list, file, message }, removal } => {
             let difference = Difference::of(client, list.name(), &id_file::read(&file)?).await?;
-            let applied = difference.apply(client, &message, removal.accept.is_some()).await?;
-            output.show(&changed(difference.summary.list, applied))
+            let hint = "the change may have been made; it is safe to repeat the command";
+            let response = client.write(difference.request(options(message, Some(removal)))?).await;
+            let response = response.map_err(|error| CommandError::hint_if_unknown(error, hint))?;
+            output.show(&Changed::new(difference.summary.list, response))
         }
         ListCommand::Show { environment } => output.show(&show(client, environment).await?),
         ListCommand::Check { list, ids } => output.show(&check(client, list.name(), ids).await?),
         ListCommand::Delete { list, removal, retry } => {
-            let ListName { project, environment, name } = list.name();
-            let (accept_removal, request_id) = (removal.accept.is_some(), retry.id());
-            let request = DeleteIdListRequest { project, environment, name, accept_removal, request_id };
-            let deleted = Changed::new(list.name(), client.delete_id_list(request).await?);
-            output.show(&view::line(deleted, |it, _| format!("deleted {}: {} removed", it.list, it.removed)))
+            let mut change = ListChange::default();
+            change.delete = true;
+            let deleted = list.write(client, change, options(String::new(), Some(removal)), &retry).await?;
+            output.show(&Changed { is_deleted: true, ..deleted })
         }
     }
+}
+
+fn options(message: String, removal: Option<Removal>) -> Options {
+    let accepted = removal.and_then(|removal| removal.accept);
+    let mut options = Options::default();
+    options.message = message;
+    options.accept.extend(accepted.map(|_| Accept::Removal.as_str().to_owned()));
+    options
 }
 
 impl List {
     fn name(&self) -> ListName {
         ListName::new(&self.environment, self.name.as_str())
     }
+
+    async fn write(
+        &self,
+        client: &Client,
+        mut change: ListChange,
+        options: Options,
+        retry: &Retry,
+    ) -> Result<Changed, CommandError> {
+        change.name = self.name.as_str().to_owned();
+        let request = write::request(&self.environment, What::List(change), options, retry);
+        Ok(Changed::new(self.name(), client.write(request).await?))
+    }
 }
 
 #[derive(Serialize)]
-struct Changed {
+pub(super) struct Changed {
     #[serde(flatten)]
     list: ListName,
     added: u64,
@@ -155,19 +177,31 @@ struct Changed {
     ids: u64,
     created: bool,
     revision: u64,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<FindingView>,
+    #[serde(skip)]
+    is_deleted: bool,
 }
 
 impl Changed {
-    fn new(list: ListName, IdListChanged { added, removed, ids, created, revision }: IdListChanged) -> Self {
-        Self { list, added, removed, ids, created, revision }
+    pub(super) fn new(list: ListName, response: WriteResponse) -> Self {
+        let IdListChanged { added, removed, ids, created, revision } = response.list.unwrap_or_default();
+        let warnings = response.warnings.into_iter().map(FindingView::from).collect();
+        Self { list, added, removed, ids, created, revision, warnings, is_deleted: false }
     }
 }
 
-pub(super) fn changed(list: ListName, effect: IdListChanged) -> impl View {
-    view::line(Changed::new(list, effect), |Changed { list, added, removed, ids, created, .. }, _| {
-        let created = if *created { "created " } else { "" };
-        format!("{created}{list}: {added} added, {removed} removed, {ids} in the list")
-    })
+impl View for Changed {
+    fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+        let Self { list, added, removed, ids, .. } = self;
+        if self.is_deleted {
+            writeln!(to, "deleted {list}: {removed} removed")?;
+        } else {
+            let created = if self.created { "created " } else { "" };
+            writeln!(to, "{created}{list}: {added} added, {removed} removed, {ids} in the list")?;
+        }
+        self.warnings.iter().try_for_each(|warning| writeln!(to, "{}", warning.text()))
+    }
 }
 
 async fn show(client: &Client, environment: EnvironmentName) -> Result<impl View, CommandError> {

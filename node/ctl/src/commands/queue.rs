@@ -72,7 +72,9 @@ pub(crate) async fn run(client: &Client, command: QueueCommand, output: Output) 
         QueueCommand::Resume { environment, reason, retry } => {
             let after =
                 amend(client, &environment, Amendment::ResumeQueue(true), or_empty(reason), &retry).await?;
-            output.show(&line(after, |it, _| format!("no change of {} is paused", it.name())))
+            output.show(&line(after, |it, _| {
+                format!("the queue of {} goes on, with {}", it.name(), counted(it.queued_count, "change"))
+            }))
         }
     }
 }

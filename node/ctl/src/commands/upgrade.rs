@@ -31,6 +31,12 @@ pub(crate) async fn run(client: &Client, command: UpgradeCommand, output: Output
         state_version_before: response.state_version_before,
         state_version: response.state_version,
     };
+    if (finished.state_version_before + 1..=finished.state_version).contains(&PINS_STATE_VERSION) {
+        output.note(
+            "warning: earlier kill switches have no pin: repeat `meridian flag disable ENV FLAG --now --reason TEXT` \
+             for each that must stay off",
+        );
+    }
     output.show(&line(finished, |&Finished { state_version_before: before, state_version: now }, _| {
         let pins =
             if now >= PINS_STATE_VERSION { "on" } else { "off, because of the leader's max_state_version" };

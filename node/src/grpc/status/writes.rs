@@ -82,6 +82,7 @@ fn conflict(conflict: Conflict, text: String) -> Status {
         Conflict::JustTakenBack { .. } => reason::ROLLOUT_MOVED,
         Conflict::NoEarlierDocument(_) => reason::NO_EARLIER_VERSION,
         Conflict::NoRollout(_) => reason::NO_ROLLOUT,
+        Conflict::PinsOff => reason::UPGRADE_NEEDED,
         Conflict::NoPayloads => reason::TOO_MANY_OBJECTS,
     };
     because(Code::FailedPrecondition, reason, text)

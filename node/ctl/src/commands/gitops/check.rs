@@ -1,6 +1,8 @@
 //! Finds all that stands against the changes of an environment before the first is made, because the cluster would
 //! refuse only midway. It looks at the cluster again, because that changes while a saved plan awaits its approval.
 
+use std::collections::BTreeSet;
+
 use meridian_client::Accept;
 
 use super::apply::Applier;
@@ -164,7 +166,8 @@ fn pinned(name: &str, undone: Vec<Undoing<'_>>) -> Option<Problem> {
     if undone.is_empty() {
         return None;
     }
-    let flags = undone.iter().take(MAX_NAMED).map(|it| format!("--over {}", shell_word(it.id)));
+    let ids = BTreeSet::from_iter(undone.iter().map(|it| it.id));
+    let flags = ids.into_iter().take(MAX_NAMED).map(|id| format!("--over {}", shell_word(id)));
     let hint =
         format!("make the same change in the file, or undo it with `{}`", Vec::from_iter(flags).join(" "));
     let message = format!("a file for {name} would undo a change: {}", texts(&undone));

@@ -1,8 +1,7 @@
 //! Compares the ID lists of a directory with the cluster. Lists without a file are left alone.
 
 use meridian_client::proto::admin::{IdList, ListIdListsRequest};
-use meridian_client::proto::admin_v2::write_request::What;
-use meridian_client::proto::admin_v2::{ListChange, Mode, Options, WriteRequest};
+use meridian_client::proto::admin_v2::Mode;
 use meridian_client::{Client, Error};
 use serde::{Deserialize, Serialize};
 
@@ -85,25 +84,10 @@ impl PlannedList {
         if state.has_pins(&self.environment()) {
             let mut options = writes::from_source();
             options.set_mode(Mode::Plan);
-            self.pins = Stop::all_of(&client.write(self.request(options)?).await.map_err(writes::failed)?);
+            self.pins =
+                Stop::all_of(&client.write(self.difference.request(options)?).await.map_err(writes::failed)?);
         }
         Ok(())
-    }
-
-    pub(super) fn request(&self, options: Options) -> Result<WriteRequest, CommandError> {
-        let Difference { replace, added_hashes, removed_hashes, .. } = &self.difference;
-        let ListName { project, environment, name } = self.name();
-        let mut change = ListChange::default();
-        change.name.clone_from(name);
-        change.added = hex::decode(added_hashes).map_err(|_| self.damaged())?.into();
-        change.removed = hex::decode(removed_hashes).map_err(|_| self.damaged())?.into();
-        change.replace = *replace;
-        change.expect_checksum = Some(self.difference.expect_checksum.parse().map_err(|_| self.damaged())?);
-        Ok(writes::request(project, environment, What::List(change), options))
-    }
-
-    fn damaged(&self) -> CommandError {
-        CommandError::local(format!("the plan is damaged at {}", self.name())).hint("plan again")
     }
 }
 

@@ -71,7 +71,7 @@ impl OtherPin {
         for pins in pins.chunk_by(|a, b| (&a.project, &a.environment) == (&b.project, &b.environment)) {
             let name = format!("{}/{}", pins[0].project, pins[0].environment);
             let named = pins.iter().take(MAX_NAMED).map(|it| format!("{} ({})", it.pin.id, it.pin.summary));
-            write!(to, "{name} has pins that stop no file: {}", clean(&Vec::from_iter(named).join(", ")))?;
+            write!(to, "{name} has other pins: {}", clean(&Vec::from_iter(named).join(", ")))?;
             match pins.len().saturating_sub(MAX_NAMED) {
                 0 => writeln!(to)?,
                 more => writeln!(to, " and {more} more: see `meridian pin list {name}`")?,

@@ -19,7 +19,7 @@ use super::token::Right;
 use super::undone::Item;
 use super::writes;
 use crate::commands::history;
-use crate::commands::id_lists::changed;
+use crate::commands::id_lists::Changed;
 use crate::commands::publish::{Change, ChangeKind};
 use crate::error::CommandError;
 use crate::names::EnvironmentName;
@@ -91,8 +91,8 @@ impl Work {
             if !may_be_source {
                 options.set_origin(Origin::Unspecified);
             }
-            let response = client.write(list.request(options)?).await.map_err(writes::failed)?;
-            applier.made(&changed(list.name().clone(), response.list.unwrap_or_default()));
+            let response = client.write(list.difference.request(options)?).await.map_err(writes::failed)?;
+            applier.made(&Changed::new(list.name().clone(), response));
             self.lists.pop_front();
         }
         if let Some(release) = &self.release {

@@ -2,7 +2,9 @@
 
 use std::fmt;
 
-use meridian_client::proto::admin::{ChangeIdListRequest, GetIdListRequest, IdListChanged};
+use meridian_client::proto::admin::GetIdListRequest;
+use meridian_client::proto::admin_v2::write_request::What;
+use meridian_client::proto::admin_v2::{ListChange, Options, WriteRequest};
 use meridian_client::{Client, Error, IdSet};
 use serde::{Deserialize, Serialize};
 
@@ -61,31 +63,24 @@ impl Difference {
         })
     }
 
-    pub(crate) async fn apply(
-        &self,
-        client: &Client,
-        message: &str,
-        accept_removal: bool,
-    ) -> Result<IdListChanged, CommandError> {
-        let list = &self.summary.list;
-        let (Ok(added), Ok(removed), Ok(expected)) = (
-            hex::decode(&self.added_hashes),
-            hex::decode(&self.removed_hashes),
-            self.expect_checksum.parse(),
-        ) else {
-            return Err(CommandError::local(format!("the plan is damaged at {list}")).hint("plan again"));
-        };
-        let request = ChangeIdListRequest {
-            added: added.into(),
-            removed: removed.into(),
-            replace: self.replace,
-            expect_checksum: Some(expected),
-            accept_removal,
-            message: message.to_owned(),
-            ..list.change()
-        };
-        let hint = "the change may have been made; it is safe to repeat the command";
-        client.change_id_list(request).await.map_err(|error| CommandError::hint_if_unknown(error, hint))
+    pub(crate) fn request(&self, options: Options) -> Result<WriteRequest, CommandError> {
+        let ListName { project, environment, name } = self.summary.list.clone();
+        let mut change = ListChange::default();
+        change.name = name;
+        change.added = hex::decode(&self.added_hashes).map_err(|_| self.damaged())?.into();
+        change.removed = hex::decode(&self.removed_hashes).map_err(|_| self.damaged())?.into();
+        change.replace = self.replace;
+        change.expect_checksum = Some(self.expect_checksum.parse().map_err(|_| self.damaged())?);
+        let mut request = WriteRequest::default();
+        request.project = project;
+        request.environment = environment;
+        request.options = Some(options);
+        request.what = Some(What::List(change));
+        Ok(request)
+    }
+
+    fn damaged(&self) -> CommandError {
+        CommandError::local(format!("the plan is damaged at {}", self.summary.list)).hint("plan again")
     }
 }
 
@@ -110,12 +105,6 @@ impl ListName {
     pub(crate) fn new(environment: &EnvironmentName, name: &str) -> Self {
         let (project, environment) = environment.parts();
         Self { project, environment, name: name.to_owned() }
-    }
-
-    /// A change of this list without ids.
-    pub(super) fn change(&self) -> ChangeIdListRequest {
-        let Self { project, environment, name } = self.clone();
-        ChangeIdListRequest { project, environment, name, ..ChangeIdListRequest::default() }
     }
 }
 

@@ -67,7 +67,7 @@ impl Job<'_> {
             answer.warnings.extend(checked().await?);
             // Only for the warnings about pins, because the queue's release has no operator to tell.
             self.object_facts(directory, changes, &derived, &mut answer).await?;
-            return self.enqueue(directory, rollout, changes, &derived, answer);
+            return self.enqueue(directory, rollout, changes, &derived, answer).await;
         }
 
         let pace = match &draft.settled {

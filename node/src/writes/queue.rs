@@ -8,12 +8,13 @@ use meridian_model::bounds::{MAX_QUEUE_BYTES, MAX_QUEUED_CHANGE_BYTES, MAX_QUEUE
 use meridian_model::command::Amendment;
 use meridian_model::facts::{DroppedChange, Origin};
 use meridian_model::formats::change::Accepted;
-use meridian_model::objects::Shown;
+use meridian_model::objects::{Id, Index, ObjectValue, Shown};
 use meridian_model::pin::Maker;
 use meridian_model::queue::{QueuedChange, QueuedObject, ticket};
 use meridian_model::rollout::Rollout;
 use meridian_model::state::Directory;
-use meridian_model::{EnvironmentRef, Mutation, Refusal, RequestId, Version};
+use meridian_model::{Digest, EnvironmentRef, Mutation, Refusal, RequestId, Version};
+use meridian_replication::platform::offload;
 use meridian_replication::reads::catalog::View;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -42,7 +43,7 @@ type Numbered = (u64, Arc<QueuedChange>);
 
 impl Job<'_> {
     /// `answer` describes the change as it would be made on the newest document.
-    pub(super) fn enqueue(
+    pub(super) async fn enqueue(
         &self,
         directory: &Directory,
         rollout: &Rollout,
@@ -52,9 +53,10 @@ impl Job<'_> {
     ) -> Result<Prepared, WriteError> {
         let Write { at, id, options, .. } = self.write;
         let Author::Operator(operator) = &self.sender.author else { return Err(Refusal::Stale.into()) };
-        let objects = ids.iter().zip(changes).map(|(id, named)| QueuedObject {
+        let digests = value_digests(draft.newest.old.clone(), ids.clone()).await?;
+        let objects = ids.iter().zip(changes).zip(digests).map(|((id, named), digest)| QueuedObject {
             id: id.clone(),
-            digest: draft.newest.old.get(id).map(|object| object.digest),
+            digest,
             change: named.change.clone(),
         });
         let change = QueuedChange {
@@ -214,13 +216,12 @@ impl Writes {
         let head = directory.find_environment(at)?.head;
         let write = write_of(at, head, &[change]);
         let job = Job::new(&self.0, sender, &write);
-        if let Ok(newest) = job.index_of(&*directory.find_release(at, head)?).await?
-            && let Some(object) = change
-                .objects
-                .iter()
-                .find(|object| newest.get(&object.id).map(|now| now.digest) != object.digest)
-        {
-            return Ok(Some(format!("{} has changed since: make the change again", Shown(&object.id))));
+        if let Ok(newest) = job.index_of(&*directory.find_release(at, head)?).await? {
+            let ids = change.objects.iter().map(|object| object.id.clone()).collect();
+            let mut now = change.objects.iter().zip(value_digests(newest, ids).await?);
+            if let Some((object, _)) = now.find(|(object, digest)| object.digest != *digest) {
+                return Ok(Some(format!("{} has changed since: make the change again", Shown(&object.id))));
+            }
         }
         match job.prepare(view, None).await {
             // The cluster has no room for another rollout now, which is not the fault of this change.
@@ -229,6 +230,12 @@ impl Writes {
             prepared => prepared.map(|_| None),
         }
     }
+}
+
+/// Ignores the layout, because an abort may bring back the same object from a file that was formatted differently.
+async fn value_digests(index: Arc<Index>, ids: Vec<Id>) -> Result<Vec<Option<Digest>>, WriteError> {
+    let digests = offload(move || ids.iter().map(|id| ObjectValue::of(&index, id).digest()).collect());
+    digests.await.map_err(|_| WriteError::Interrupted)
 }
 
 /// One write with all of these changes. It is refused if one of their objects changes after `head`.

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::support::{Process, Team, until};
+use super::support::{Process, Team, file, until};
 
 /// Version 2, with the price 11, is in its first stage.
 fn rolling_out(project: &str) -> Team {
@@ -103,7 +103,9 @@ fn removed_change_ends_its_wait_with_13() {
 
 #[test]
 fn queued_enable_names_the_kill_switch_and_outlasts_an_abort() {
-    let team = rolling_out("queue-enable");
+    let team = Team::staged("queue-enable");
+    let reformatted = file(format!("{:#}", Team::document(11, 1)));
+    team.ann.run(&format!("publish ENV {} --format json", reformatted.path().display())).ok();
     team.bob.run("flag disable ENV cart --now --reason INC-812").ok();
     team.ann.run("flag enable ENV cart --queue").says(&["pin/ended", "queue-enable-bob", "INC-812"]);
     team.ann.run("rollout abort ENV --reason wrong").ok();

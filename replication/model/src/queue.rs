@@ -25,7 +25,7 @@ pub struct QueuedChange {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueuedObject {
     pub id: Id,
-    /// The object when the change was queued. The leader drops the change if it differs later.
+    /// The object's value when the change was queued. The leader drops the change if it differs later.
     pub digest: Option<Digest>,
     pub change: ObjectChange,
 }

@@ -101,6 +101,10 @@ impl ObjectValue {
         self.0.as_ref().map_or(0, String::len)
     }
 
+    pub fn digest(&self) -> Option<Digest> {
+        self.0.as_ref().map(|text| Digest::of(text.as_bytes()))
+    }
+
     pub fn hash_at(&self, path: &[String]) -> ValueHash {
         hash(path.iter().try_fold(self.root()?, |node, key| node.member(key)))
     }

@@ -92,11 +92,14 @@ impl Model {
                 ensure!(*sent == read.settled || write.options.keep_pins, "no region has that document");
                 self.adopt(write, sent, &read.settled, false);
             }
-            (Answer::Unchanged, What::Document(_)) if !write.is_source => self.last_publisher = Some(write.by),
+            (Answer::Unchanged, What::Document(_)) if !write.is_source => {
+                self.last_publisher = Some(write.by)
+            }
             (Answer::Unchanged, What::Document(_) | What::Rollback(_)) => {}
             (Answer::Done(done), _) => {
                 self.carry_out(write, done, read)?;
-                self.last_release = (done.version > 0).then_some((write.by, done.version)).or(self.last_release);
+                self.last_release =
+                    (done.version > 0).then_some((write.by, done.version)).or(self.last_release);
             }
             (Answer::Queued { .. } | Answer::Unchanged, _) => bail!("that is not an answer to `{write}`"),
         }
@@ -248,7 +251,8 @@ impl Model {
         let is_own = |pin: &Pin| (pin.maker.by, pin.maker.version) == (Some(write.by), read.version());
         let undoes_own = matches!(write.what, What::Rollback(_))
             && read.history.values().nth_back(1) == Some(wanted)
-            && read.last_release == Some((write.by, read.version())) && read.pins.iter().any(is_own);
+            && read.last_release == Some((write.by, read.version()))
+            && read.pins.iter().any(is_own);
         let mut informed = write.clone();
         informed.options.based_on = if undoes_own { read.version() } else { write.options.based_on };
         self.judge_returns(&informed, result, done)?;
@@ -306,7 +310,10 @@ impl Model {
             let is_overwritten = pin.maker.cause == Cause::ByHand
                 && pin.taken.iter().any(|(field, _)| newest.get(field) != result.get(field));
             let stops = pin.returns_in(sent) && pin.duty(write, sent, mode, &[]) == Duty::Stop;
-pin.concerns(write) && counts && (!is_kept || is_overwritten && !stops) && pin.is_adopted_by(result)
+            pin.concerns(write)
+                && counts
+                && (!is_kept || is_overwritten && !stops)
+                && pin.is_adopted_by(result)
         });
     }
 

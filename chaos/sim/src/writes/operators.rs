@@ -3,8 +3,10 @@
 use meridian_chaos::random::Random;
 
 use super::model::Model;
+use super::pins::Pin;
 use super::words::{
-    Field, IDS, LIST, Mode, OBJECTS, Options, PRICE, Pace, STAGES, SWITCH, Values, What, Write,
+    Cause, Field, IDS, LIST, Mode, OBJECTS, Options, PRICE, Pace, STAGES, SWITCH, Values, What, Write,
+    differences,
 };
 
 pub(super) const OPERATORS: [&str; 2] = ["alice", "bruno"];
@@ -119,6 +121,7 @@ impl Operators {
             63 if !model.pins.is_empty() => Step::RemovePins(self.pinned(model)),
             64..66 => Step::Backup,
             66 => Step::Restore,
+            67..77 if is_running => Step::Write(self.old_checkout(one, model)),
             _ => Step::Write(self.write(one, model)),
         }
     }
@@ -171,6 +174,27 @@ impl Operators {
             options.expect_version = Some(options.based_on);
         }
         Write { pace: self.pace(model), options, ..Write::new(OPERATORS[operator], What::Document(document)) }
+    }
+
+    /// Sends the document from before a pin to all regions. A pin on an object that the running rollout changes comes
+    /// first, because the node then has two values to keep.
+    fn old_checkout(&mut self, operator: usize, model: &Model) -> Write {
+        let changed = differences(&model.settled, &model.newest());
+        let is_changed = |pin: &&Pin| changed.iter().any(|field| field.object == pin.object);
+        let pin = model.pins.iter().max_by_key(|pin| (is_changed(pin), pin.maker.cause == Cause::TakenBack));
+        let before = pin.and_then(|pin| model.history.range(..pin.maker.version).next_back());
+        let Some((_, document)) = before else { return self.publish(operator, model) };
+        let is_source = self.steps_without_source == 0;
+        Write {
+            is_source,
+            pace: Pace::Now,
+            options: Options {
+                keep_pins: true,
+                expect_version: is_source.then(|| model.version()),
+                ..Options::default()
+            },
+            ..Write::new(OPERATORS[operator], What::Document(document.clone()))
+        }
     }
 
     fn apply(&mut self, operator: usize, model: &Model) -> Write {

@@ -223,7 +223,13 @@ impl Job<'_> {
         };
         let undoes_only_newest =
             directory.release_before(at, meeting.head).is_some_and(|before| before.digest == target.digest);
-        if undoes_only_newest && meeting.pins.iter().any(|(_, pin)| is_of_newest(pin)) {
+        // A colleague who has repeated the switch has made no release, but wants it to stay.
+        let is_seconded = meeting.pins.iter().any(|(_, pin)| {
+            pin.version == meeting.head
+                && pin.cause == Cause::Off
+                && pin.principal != meeting.writer.principal
+        });
+        if undoes_only_newest && !is_seconded && meeting.pins.iter().any(|(_, pin)| is_of_newest(pin)) {
             meeting.writer.based_on = Some(meeting.head);
             meeting.makes = None;
         }

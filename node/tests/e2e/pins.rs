@@ -96,6 +96,11 @@ fn rollback_of_only_a_kill_switch_is_refused_to_a_colleague() {
     team.ann.run("rollback ENV --keep-pins").ok();
     assert_eq!(team.cart_and_price(), (false, 10));
 
+    let team = Team::new("pins-seconded");
+    team.ann.run("flag disable ENV cart").ok();
+    team.bob.run(KILL).ok();
+    team.ann.run("rollback ENV").fails(4, &["INC-812"]);
+
     let team = Team::new("pins-own-switch");
     team.bob.run(KILL).ok();
     team.bob.run("rollback ENV").ok();

@@ -249,7 +249,10 @@ impl Model {
 
         // An operator who takes back their own newest pin has seen it, and pins nothing with that.
         let is_own = |pin: &Pin| (pin.maker.by, pin.maker.version) == (Some(write.by), read.version());
+        let is_seconded =
+            |pin: &Pin| pin.maker.cause == Cause::Off && pin.maker.version == read.version() && !is_own(pin);
         let undoes_own = matches!(write.what, What::Rollback(_))
+            && !read.pins.iter().any(is_seconded)
             && read.history.values().nth_back(1) == Some(wanted)
             && read.last_release == Some((write.by, read.version()))
             && read.pins.iter().any(is_own);

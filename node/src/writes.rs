@@ -23,6 +23,7 @@ mod publish;
 mod queue;
 mod request;
 mod rollback;
+mod running;
 mod schedule;
 mod targets;
 mod turns;

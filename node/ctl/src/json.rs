@@ -4,6 +4,7 @@ use meridian_client::proto::admin::{
     ChangeObjectsRequest, ChangeObjectsResponse, ClusterStatusResponse, Diagnosis, Finding,
     GetServiceLevelsResponse, ListObjectsResponse, ListReferencesResponse, LiveEvent, Object, Rollout,
 };
+use meridian_client::proto::admin_v2::RolloutAdditions;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -27,8 +28,8 @@ pub fn event(event: LiveEvent) -> Value {
 }
 
 /// As an item of `meridian rollout status`.
-pub fn rollout(rollout: Rollout) -> Value {
-    value(&rollout::status::Rollout::from(rollout))
+pub fn rollout(rollout: Rollout, additions: Option<&RolloutAdditions>) -> Value {
+    value(&rollout::status::Rollout::new(rollout, additions))
 }
 
 /// As `meridian object list`.

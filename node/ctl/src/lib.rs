@@ -21,6 +21,7 @@ pub mod json;
 mod names;
 mod output;
 pub mod secret;
+mod shell;
 mod table;
 mod text;
 mod trace;

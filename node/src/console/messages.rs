@@ -38,7 +38,8 @@ impl Caller {
         // Precedes the rollouts, because a new release without its rollout would show regions as lagging.
         let view = self.handle().catalog().view();
         let asked = ListRolloutsRequest { project: project.to_string(), ..Default::default() };
-        let listed = self.rollouts(&asked).await.unwrap_or_default().environments;
+        let described = self.rollouts(&asked).await.unwrap_or_default();
+        let listed = described.base.unwrap_or_default().environments;
         let mut rollouts: BTreeMap<_, _> =
             listed.into_iter().filter_map(|it| Some((it.environment, it.rollout?))).collect();
         let environments =
@@ -50,7 +51,8 @@ impl Caller {
                 // A rollout that ends early makes one more version.
                 let is_current =
                     |it: &Rollout| version <= it.newest_version + u64::from(it.state() != State::Done);
-                let rollout = rollouts.remove(name).filter(is_current).map(json::rollout);
+                let additions = described.rollouts.get(&at.to_string());
+                let rollout = rollouts.remove(name).filter(is_current).map(|it| json::rollout(it, additions));
                 json!({ "name": name, "version": version, "newest": newest, "rollout": rollout })
             });
         environments.collect()

@@ -169,6 +169,14 @@ impl Session {
         }
     }
 
+    /// What `meridian.admin.v1` leaves out of the answer to a step.
+    pub(crate) fn additions_to(
+        &self,
+        answer: &Rollout,
+    ) -> Option<meridian_proto::admin_v2::RolloutAdditions> {
+        self.caller.additions_to(answer)
+    }
+
     /// Whether no rollout runs in the environment.
     pub async fn is_idle(&self, project: &str, environment: &str) -> Result<bool, Status> {
         let (project, environment) = (project.to_owned(), environment.to_owned());

@@ -219,7 +219,7 @@ calls! {
     use_rollout_policy(UseRolloutPolicyRequest) -> UseRolloutPolicyResponse:
         |caller, asked| caller.use_rollout_policy(asked).await;
     list_rollouts(ListRolloutsRequest) -> ListRolloutsResponse:
-        |caller, asked| caller.list_rollouts(&asked).await;
+        |caller, asked| caller.list_rollouts(&asked).await.map(|listed| listed.base.unwrap_or_default());
     change_rollout(ChangeRolloutRequest) -> ChangeRolloutResponse:
         |caller, asked| caller.change_rollout(asked).await;
     list_objects(ListObjectsRequest) -> ListObjectsResponse:

@@ -73,7 +73,10 @@ async fn change(
         let asked = ChangeRolloutRequest { project, environment, action, reason, version, stage, request_id };
         match session.change_rollout(asked.clone()).await {
             Ok(rollout) => {
-                gateway::respond(move || json!({ "rollout": meridian_ctl::json::rollout(rollout) })).await
+                let additions = session.additions_to(&rollout);
+                let json =
+                    move || json!({ "rollout": meridian_ctl::json::rollout(rollout, additions.as_ref()) });
+                gateway::respond(json).await
             }
             // Alerts also fire between rollouts, and their sender would report a failed notification.
             Err(status)

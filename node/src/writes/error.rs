@@ -28,6 +28,11 @@ pub(crate) enum WriteError {
     Conflict(#[from] Conflict),
     #[error(transparent)]
     Refused(#[from] Refusal),
+    /// [`Refusal::RolloutRunning`] with what the leader knows. Released clients cut the advice at ": wait with ".
+    #[error(
+        "{0}: wait with `meridian rollout wait`, publish with --replace, or in an emergency use --now --reason TEXT"
+    )]
+    RolloutRunning(String),
     #[error(
         "policy {named} asks less than {own}, the policy of {at}: give --reason TEXT, or publish as an admin"
     )]
@@ -115,6 +120,7 @@ impl WriteError {
             | Self::Pinned { .. }
             | Self::Conflict(_)
             | Self::Refused(_)
+            | Self::RolloutRunning(_)
             | Self::LaxPolicy { .. }
             | Self::Index(objects::Error::TooMany(_)) => true,
             Self::Revoked

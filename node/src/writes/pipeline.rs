@@ -57,7 +57,10 @@ impl Writes {
     /// Makes a write at most once, and as a whole. The caller has checked the operator's role.
     pub(crate) async fn submit(&self, sender: &Sender, write: &Write) -> Result<Answer, WriteError> {
         write.check()?;
-        Job::new(&self.0, sender, write).run().await
+        Job::new(&self.0, sender, write)
+            .run()
+            .await
+            .map_err(|error| super::running::explain(&self.0, &write.at, error))
     }
 }
 

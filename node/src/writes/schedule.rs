@@ -24,21 +24,20 @@ pub(super) fn of_running(directory: &Directory, at: &EnvironmentRef, version: Ve
 
 /// The schedule of a change of objects, whose stages have baked `baked_s` in all.
 pub(super) fn of_objects(policy: &Policy, version: Version, baked_s: u64) -> Schedule {
-    let left_s = |stages| (u64::from(stages) * policy.bake_s).saturating_sub(baked_s);
+    let left_s = |stages| policy.bake_s_between(1, stages + 1).saturating_sub(baked_s);
     let everywhere_in_s = left_s(policy.stage_count() - 1);
-    let first: Vec<_> = policy.regions(1).iter().map(|region| region.as_str()).collect();
     let when = if policy.confirm {
         "after an operator has advanced each stage".to_owned()
     } else {
         format!("in {}", duration_text(everywhere_in_s))
     };
-    let text = format!("{} now, all regions {when}", first.join("+"));
+    let text = format!("{} now, all regions {when}", policy.stage_name(1));
     Schedule { version, text, everywhere_in_s, blocks_for_s: left_s(policy.stage_count()) }
 }
 
 /// How a rollout goes on with a switch, as version `newest`.
 pub(super) fn of_switch(rollout: &Rollout, newest: Version, directory: &Directory) -> Schedule {
-    let (baked_s, bake_s) = (rollout.baked_s(directory.ticks()), rollout.policy.bake_s);
+    let (baked_s, bake_s) = (rollout.baked_s(directory.ticks()), rollout.bake_s());
     let baked = if bake_s < 120 {
         format!("{baked_s} of {bake_s} s")
     } else {
@@ -52,7 +51,7 @@ pub(super) fn of_switch(rollout: &Rollout, newest: Version, directory: &Director
 }
 
 pub(super) fn baked_in_all_s(rollout: &Rollout, directory: &Directory) -> u64 {
-    u64::from(rollout.stage() - 1) * rollout.policy.bake_s + rollout.baked_s(directory.ticks())
+    rollout.policy.bake_s_between(1, rollout.stage()) + rollout.baked_s(directory.ticks())
 }
 
 /// Whether the environment has no policy, and has not chosen `now`.
@@ -61,14 +60,18 @@ pub(super) fn has_no_policy(directory: &Directory, at: &EnvironmentRef) -> bool 
 }
 
 fn text(policy: &Policy, current: u32, baked_s: u64, is_paused: bool) -> String {
-    let stages =
-        policy.stages.iter().map(|regions| regions.join("+")).chain(["all others", "done"].map(String::from));
-    let steps = stages.zip(1u32..).map(|(stage, number)| match u64::from(number.saturating_sub(current)) {
+    let stages = (1..policy.stage_count())
+        .map(|stage| policy.stage_name(stage))
+        .chain(["all others", "done"].map(String::from));
+    let steps = stages.zip(1u32..).map(|(stage, number)| match number.saturating_sub(current) {
         0 => format!("{stage} now"),
         1 if is_paused => format!("{stage} after the pause"),
         1 if policy.confirm => format!("{stage} after `meridian rollout advance`"),
         _ if is_paused || policy.confirm => format!("then {stage}"),
-        ahead => format!("{stage} in {}", duration_text((ahead * policy.bake_s).saturating_sub(baked_s))),
+        _ => {
+            let left_s = policy.bake_s_between(current, number).saturating_sub(baked_s);
+            format!("{stage} in {}", duration_text(left_s))
+        }
     });
     Vec::from_iter(steps).join("; ")
 }
@@ -94,5 +97,11 @@ mod tests {
             text(&policy, 2, 240, true),
             "canary now; eu-west now; all others after the pause; then done"
         );
+        let policy = Policy { stage_bakes_s: [(1, 1_800), (2, 300)].into(), ..policy };
+        assert_eq!(
+            text(&policy, 1, 60, false),
+            "canary now; eu-west in 29 min; all others in 34 min; done in 44 min"
+        );
+        assert_eq!(of_objects(&policy, 1, 0).text, "canary now, all regions in 35 min");
     }
 }

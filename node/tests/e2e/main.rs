@@ -42,6 +42,7 @@ mod released;
 mod reload;
 mod restart;
 mod restore;
+mod rollout_checks;
 mod rollout_guards;
 mod rollouts;
 mod secrets;

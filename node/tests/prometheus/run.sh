@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# Tests the metrics and the rules of `meridian slo rules` with a real Prometheus. Usage: run.sh path/to/meridian
+# Tests the metrics and the rules of `meridian slo rules`, and the manual's required check, with a real Prometheus.
+# Usage: run.sh path/to/meridian
 # shellcheck source=node/tests/harness.sh
 source "$(dirname "$0")/../harness.sh"
-require prometheus promtool curl python3
+require prometheus promtool curl jq python3
 
 stopped=''
 trap '[ -z "$stopped" ] || kill -CONT "$stopped" || true; cleanup' EXIT
@@ -79,23 +80,45 @@ echo "== links"
     [[ $(curl --silent --fail "$link") == "# $(basename "$link" .md)"* ]] || fail "$link does not open"
 done
 
-echo "== a region is cut off"
+echo "== scrapes"
 targets=$(dev_value "['admin'].values()" | tr -d '[]()' | sed "s/dict_values//")
-port=$(free_port)
+port=$(free_port) shop=$(free_port)
+python3 "$here/shop.py" "$shop" 2>"$work/shop.log" &
 # The targets have a label of the same name as the metrics, as they often do.
 cat >"$work/prometheus.yml" <<YAML
 global: {scrape_interval: 1s, scrape_timeout: 1s, evaluation_interval: 1s}
 rule_files: [rules.yml]
-scrape_configs: [{job_name: meridian, static_configs: [{targets: [$targets], labels: {region: here}}]}]
+scrape_configs:
+  - {job_name: meridian, static_configs: [{targets: [$targets], labels: {region: here}}]}
+  - {job_name: shop, static_configs: [{targets: ["127.0.0.1:$shop"]}]}
 YAML
 prometheus --config.file="$work/prometheus.yml" --storage.tsdb.path="$work/data" \
     --web.listen-address="127.0.0.1:$port" >"$work/prometheus.log" 2>&1 &
 ask() { curl --silent --fail --get "http://127.0.0.1:$port/api/v1/query" --data-urlencode "query=$1"; }
 holds() { ask "$1" | grep -q '"value"'; }
-until_ok holds 'count(up == 1) == 3'
+until_ok holds 'count(up == 1) == 4'
 until_ok holds 'sum(meridian_slo_events_total{slo="reachability",exported_region="ap-south",outcome="good"}) > 10'
 firing='ALERTS{alertname="MeridianRegionUnreachable",alertstate="firing",region="ap-south",cluster_id="meridian-dev"}'
 if holds "$firing"; then fail "the alert fires without a fault"; fi
+
+echo "== the required check of the manual"
+sed -n '/^```sh$/,/^```$/p' "$here/../../../docs/guide/rollouts.md" | grep -v '^```' >"$work/error-rate.sh"
+chmod +x "$work/error-rate.sh"
+export PROMETHEUS=http://127.0.0.1:$port WINDOW=10s
+exits() { local code=0; "${@:2}" >"$work/said.log" 2>&1 || code=$?; [ "$code" = "$1" ] || fail "exit $code: $(cat "$work/said.log")"; }
+until_ok "$work/error-rate.sh" us-east,eu-west
+exits 2 "$work/error-rate.sh" nowhere
+exits 2 env PROMETHEUS="$PROMETHEUS/missing" "$work/error-rate.sh" us-east
+"$binary" env create demo/checked
+echo '{"v":1}' | "$binary" publish demo/checked - --format json
+"$binary" rollout policy set checked --stages us-east+eu-west --bake 1s --require errors --guard off
+"$binary" rollout use demo/checked checked
+echo '{"v":2}' | "$binary" publish demo/checked - --format json
+# The first stage passes. The last one has ap-south, whose requests fail.
+exits 13 "$binary" rollout check demo/checked errors --run "$work/error-rate.sh {regions}" --every 1s --wait-for 1m
+grep 'aborted in stage 2 of 2.*check errors failed: 20 % of the requests in ap-south fail' "$work/said.log" || fail "$(cat "$work/said.log")"
+
+echo "== a region is cut off"
 stopped=$(dev_value "['pids']['ap-south']")
 kill -STOP "$stopped"
 began=$SECONDS

@@ -450,6 +450,106 @@ pub struct FinishUpgradeResponse {
     #[prost(uint32, tag = "2")]
     pub state_version: u32,
 }
+/// The parts of a policy that `meridian.admin.v1.RolloutPolicy` lacks. They need state version 4.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PolicyAdditions {
+    /// Empty, or a bake time for each of the policy's `stages`. 0 stands for the policy's `bake_ms`.
+    #[prost(uint64, repeated, tag = "1")]
+    pub stage_bake_ms: ::prost::alloc::vec::Vec<u64>,
+    /// The names of up to 8 checks that each stage must pass after its bake time.
+    #[prost(string, repeated, tag = "2")]
+    pub required_checks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SetPolicyRequest {
+    #[prost(uint32, tag = "1")]
+    pub needs: u32,
+    /// A policy without stages keeps those that it has, with their bake times.
+    #[prost(message, optional, tag = "2")]
+    pub base: ::core::option::Option<super::v1::SetRolloutPolicyRequest>,
+    #[prost(message, optional, tag = "3")]
+    pub additions: ::core::option::Option<PolicyAdditions>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SetPolicyResponse {
+    #[prost(message, optional, tag = "1")]
+    pub base: ::core::option::Option<super::v1::SetRolloutPolicyResponse>,
+    #[prost(message, optional, tag = "2")]
+    pub additions: ::core::option::Option<PolicyAdditions>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeRolloutsRequest {
+    #[prost(uint32, tag = "1")]
+    pub needs: u32,
+    #[prost(message, optional, tag = "2")]
+    pub base: ::core::option::Option<super::v1::ListRolloutsRequest>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeRolloutsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub base: ::core::option::Option<super::v1::ListRolloutsResponse>,
+    /// By name. Only the policies that have additions.
+    #[prost(map = "string, message", tag = "2")]
+    pub policies: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        PolicyAdditions,
+    >,
+    /// By `project/environment`. Only the rollouts whose policy has additions.
+    #[prost(map = "string, message", tag = "3")]
+    pub rollouts: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        RolloutAdditions,
+    >,
+    /// If the request names a version: the results of the ended stages of its rollout, also after the next one has begun.
+    #[prost(string, repeated, tag = "4")]
+    pub results: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RolloutAdditions {
+    /// The bake time of each stage, the last one too.
+    #[prost(uint64, repeated, tag = "1")]
+    pub stage_bake_ms: ::prost::alloc::vec::Vec<u64>,
+    #[prost(string, repeated, tag = "2")]
+    pub required_checks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The required checks that the current stage has not passed.
+    #[prost(string, repeated, tag = "3")]
+    pub missing_checks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The bake time of the current stage is over, so a check that begins now can pass it.
+    #[prost(bool, tag = "4")]
+    pub has_baked: bool,
+    /// With `required_checks`, while it runs: the regions of the current stage. For the last stage these are the other regions
+    /// of members and connected edges, or all regions if there is no other.
+    #[prost(string, repeated, tag = "5")]
+    pub regions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PassCheckRequest {
+    #[prost(uint32, tag = "1")]
+    pub needs: u32,
+    #[prost(string, tag = "2")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub environment: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub request_id: ::prost::alloc::string::String,
+    /// The version of the rollout, and the stage that had baked when the check began.
+    #[prost(uint64, tag = "5")]
+    pub version: u64,
+    #[prost(uint32, tag = "6")]
+    pub stage: u32,
+    #[prost(string, tag = "7")]
+    pub name: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PassCheckResponse {}
 /// What a staged write does while another rollout runs.
 #[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -932,6 +1032,83 @@ pub mod admin_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// `meridian.admin.v1.SetRolloutPolicy` with the additions. That call keeps the additions which a policy has, and warns.
+        pub async fn set_policy(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetPolicyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetPolicyResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v2.AdminService/SetPolicy",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("meridian.admin.v2.AdminService", "SetPolicy"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// `meridian.admin.v1.ListRollouts` with the additions.
+        pub async fn describe_rollouts(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeRolloutsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeRolloutsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v2.AdminService/DescribeRollouts",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("meridian.admin.v2.AdminService", "DescribeRollouts"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Records that a stage has passed a required check. Refused as `rollout-moved` unless it is the current one and has baked.
+        pub async fn pass_check(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PassCheckRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PassCheckResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v2.AdminService/PassCheck",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("meridian.admin.v2.AdminService", "PassCheck"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -990,6 +1167,36 @@ pub mod admin_service_server {
             request: tonic::Request<super::FinishUpgradeRequest>,
         ) -> std::result::Result<
             tonic::Response<super::FinishUpgradeResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// `meridian.admin.v1.SetRolloutPolicy` with the additions. That call keeps the additions which a policy has, and warns.
+        async fn set_policy(
+            &self,
+            request: tonic::Request<super::SetPolicyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetPolicyResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// `meridian.admin.v1.ListRollouts` with the additions.
+        async fn describe_rollouts(
+            &self,
+            request: tonic::Request<super::DescribeRolloutsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeRolloutsResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Records that a stage has passed a required check. Refused as `rollout-moved` unless it is the current one and has baked.
+        async fn pass_check(
+            &self,
+            request: tonic::Request<super::PassCheckRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PassCheckResponse>,
             tonic::Status,
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
@@ -1280,6 +1487,142 @@ pub mod admin_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FinishUpgradeSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v2.AdminService/SetPolicy" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetPolicySvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::SetPolicyRequest>
+                    for SetPolicySvc<T> {
+                        type Response = super::SetPolicyResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetPolicyRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::set_policy(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetPolicySvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v2.AdminService/DescribeRollouts" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeRolloutsSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::DescribeRolloutsRequest>
+                    for DescribeRolloutsSvc<T> {
+                        type Response = super::DescribeRolloutsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeRolloutsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::describe_rollouts(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeRolloutsSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v2.AdminService/PassCheck" => {
+                    #[allow(non_camel_case_types)]
+                    struct PassCheckSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::PassCheckRequest>
+                    for PassCheckSvc<T> {
+                        type Response = super::PassCheckResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PassCheckRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::pass_check(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PassCheckSvc(inner);
                         let codec = crate::codec::Prost::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -19,7 +19,7 @@ use crate::response::Answer;
 use crate::stubs::Stubs;
 
 /// All fields of the contract are of this revision. A later field raises `needs` only in a request that uses it.
-const NEEDS: u32 = 1;
+pub(super) const NEEDS: u32 = 1;
 
 impl Client {
     /// Publishes a document, changes objects or an ID list, rolls back, or aborts a rollout.
@@ -130,7 +130,7 @@ async fn send_write(
 }
 
 /// A node that lacks the service gives no message. A port for SDKs gives one, which names the right port.
-fn if_old(status: Status, what: &str) -> Status {
+pub(super) fn if_old(status: Status, what: &str) -> Status {
     if status.code() == Code::Unimplemented && status.message().is_empty() {
         upgrade_needed(what)
     } else {

@@ -1,8 +1,11 @@
 //! `meridian rollout`: its subcommands, and the steps that an operator takes in a running rollout.
 
 mod abort;
+mod check;
 mod goal;
 pub(crate) mod policy;
+pub(crate) mod results;
+pub(crate) mod settings;
 pub(crate) mod status;
 mod time_unit;
 pub(crate) mod wait;
@@ -47,6 +50,12 @@ pub enum RolloutCommand {
         #[arg(long, alias = "timeout", value_name = "TIME", value_parser = flags::wait_time)]
         wait_for: Option<Duration>,
     },
+    /// Run a required check until the last rollout of an environment has ended
+    ///
+    /// Exit code 0 of a run that began after the bake time passes the stage. Exit code 1 aborts the rollout, with the
+    /// last line of the output as the reason. Anything else records nothing, so the stage waits. Exits as `wait` does.
+    #[command(after_help = examples!("meridian rollout check shop/live errors --run './error-rate.sh {regions}' --every 30s"))]
+    Check(check::CheckArgs),
     /// Begin the next stage now, even if the rollout is held or paused
     #[command(after_help = examples!("meridian rollout advance shop/live --stage 1 --reason checked"))]
     Advance(StageStep),
@@ -106,6 +115,7 @@ pub(crate) async fn run(client: &Client, command: RolloutCommand, output: Output
             let wait = wait::Wait { goal: until, limit: wait_for };
             return wait::run(client, &environment, version, wait, output).await;
         }
+        RolloutCommand::Check(args) => return check::run(client, args, output).await,
         RolloutCommand::Use { environment, name, retry } => {
             return policy::choose(client, &environment, &name, &retry, output).await;
         }
@@ -125,6 +135,6 @@ pub(crate) async fn run(client: &Client, command: RolloutCommand, output: Output
         stage: stage.unwrap_or_default(),
         request_id: step.retry.id(),
     };
-    let rollout = status::Rollout::from(client.change_rollout(request).await?);
+    let rollout = status::complete(client, &step.environment, client.change_rollout(request).await?).await;
     output.show(&line(rollout, |rollout, _| rollout.headline()))
 }

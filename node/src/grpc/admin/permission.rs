@@ -7,7 +7,8 @@ use meridian_model::Name;
 use meridian_model::credential::Role::{self, Admin, Publisher, Reader};
 use meridian_proto::admin::*;
 use meridian_proto::admin_v2::{
-    self, AmendRequest, FinishUpgradeRequest, HistoryRequest, ListEnvironmentsRequest, WriteRequest,
+    self, AmendRequest, DescribeRolloutsRequest, FinishUpgradeRequest, HistoryRequest,
+    ListEnvironmentsRequest, PassCheckRequest, SetPolicyRequest, WriteRequest,
 };
 
 use crate::auth::{self, PermissionError};
@@ -68,7 +69,7 @@ macro_rules! table {
         /// Refuses a token whose role suffices for no request of this method. An empty request needs the
         /// least role, except for a dry run.
         pub(super) fn check_role(operator: &auth::Operator, method: &str) -> Result<(), PermissionError> {
-            if matches!(method, "Publish" | "ChangeObjects" | "Write" | "SetRolloutPolicy") {
+            if matches!(method, "Publish" | "ChangeObjects" | "Write" | "SetRolloutPolicy" | "SetPolicy") {
                 return operator.must_somewhere(Reader);
             }
             $(if stringify!($request).strip_suffix("Request") == Some(method) {
@@ -128,6 +129,9 @@ table! {
     SetRolloutPolicyRequest => |request| if request.validate_only { Somewhere(Reader) } else { Cluster(Admin) };
     UseRolloutPolicyRequest => |request| Project(Admin, &request.project);
     ListRolloutsRequest => |request| in_project_or_somewhere(Reader, &request.project, &request.environment);
+    SetPolicyRequest => |request| request.base.as_ref().map_or(Cluster(Admin), AdminRequest::permission);
+    DescribeRolloutsRequest => |request| request.base.as_ref().map_or(Somewhere(Reader), AdminRequest::permission);
+    PassCheckRequest => |request| Project(Publisher, &request.project);
     ChangeRolloutRequest => |request| Project(Publisher, &request.project);
 
     ListObjectsRequest => |request| Project(Reader, &request.project);

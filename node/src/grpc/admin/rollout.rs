@@ -1,10 +1,11 @@
-//! The admin calls for rollouts. This file has an operator's steps: advance, pause, resume and abort.
+//! The admin calls for rollouts. This file has an operator's steps: advance, pause, resume, abort, and a passed check.
 
 use meridian_model::audit::{Record, action};
 use meridian_model::rollout::{Rollout, RolloutState, Step};
 use meridian_model::{EnvironmentRef, Mutation, Outcome, Refusal, RequestId, Version};
 use meridian_proto::admin::change_rollout_request::Action;
-use meridian_proto::admin::{ChangeRolloutRequest, ChangeRolloutResponse};
+use meridian_proto::admin::{self, ChangeRolloutRequest, ChangeRolloutResponse};
+use meridian_proto::admin_v2::{PassCheckRequest, PassCheckResponse, RolloutAdditions};
 use tonic::Status;
 
 use super::caller::Caller;
@@ -59,6 +60,30 @@ impl Caller {
             change.commit(Mutation::StepRollout { environment: at.clone(), version, step, reason }).await?;
         }
         Ok(self.after_step(&at, version))
+    }
+
+    pub(super) async fn pass_check(&self, request: PassCheckRequest) -> Result<PassCheckResponse, Status> {
+        let change = self.change(&request.request_id)?;
+        let environment = lookup::environment_name(&request.project, &request.environment)?;
+        let (name, version) = (lookup::name("check", &request.name)?, request.version);
+        // The policy of a rollout never changes, so this cannot refuse a retry.
+        let rollout = self.view()?.directory.rollout_of(&environment, version).cloned();
+        if rollout.is_some_and(|rollout| !rollout.policy.required_checks.contains(&name)) {
+            return Err(Status::invalid_argument(format!(
+                "the rollout of {environment} version {version} requires no check {name}: look at `meridian rollout \
+                 status {environment}`"
+            )));
+        }
+        let step = Step::Passed { stage: request.stage, name };
+        change.commit(Mutation::StepRollout { environment, version, step, reason: String::new() }).await?;
+        Ok(PassCheckResponse::default())
+    }
+
+    /// What this node's view adds to the answer to a step, which the leader may have given.
+    pub(crate) fn additions_to(&self, answer: &admin::Rollout) -> Option<RolloutAdditions> {
+        let at = EnvironmentRef::parse(&answer.project, &answer.environment).ok()?;
+        let directory = &self.handle().catalog().view().directory;
+        wire::rollout_additions(directory, directory.rollout_of(&at, answer.version)?, &Default::default())
     }
 
     /// An abort makes a release, so it is a write.

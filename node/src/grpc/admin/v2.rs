@@ -33,6 +33,9 @@ calls! {
     list_environments(ListEnvironmentsRequest) -> ListEnvironmentsResponse;
     amend(AmendRequest) -> AmendResponse;
     finish_upgrade(FinishUpgradeRequest) -> FinishUpgradeResponse;
+    set_policy(SetPolicyRequest) -> SetPolicyResponse;
+    describe_rollouts(DescribeRolloutsRequest) -> DescribeRolloutsResponse;
+    pass_check(PassCheckRequest) -> PassCheckResponse;
 }
 
 fn check_revision(needs: u32) -> Result<(), Status> {

@@ -25,6 +25,7 @@ impl From<WriteError> for Status {
             WriteError::Pinned { pins, .. } => pinned(text, &pins),
             WriteError::Conflict(conflict) => self::conflict(conflict, text),
             WriteError::Refused(refused) => refusal(&refused),
+            WriteError::RolloutRunning(_) => because(Code::FailedPrecondition, reason::ROLLOUT_RUNNING, text),
             WriteError::LaxPolicy { .. } | WriteError::Revoked => Self::permission_denied(text),
             WriteError::Busy(_) => busy(text),
             WriteError::ReleaseGone => Self::unavailable(text),

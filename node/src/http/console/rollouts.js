@@ -23,8 +23,8 @@ const regions = (stage) => list(stage.regions) || "all other regions";
 export const stageOf = ({ stages }, region) => stages.findIndex(({ regions }) => regions.includes(region)) + 1 || stages.length;
 
 /** When a later stage begins. The stage after the last one is the end. */
-export function begins({ state, hold, confirm, stage, bake_ms, baked_ms }, later) {
-  const left_ms = (later - stage) * bake_ms - baked_ms;
+export function begins({ state, hold, confirm, stage, stages, baked_ms }, later) {
+  const left_ms = stages.slice(stage - 1, later - 1).reduce((sum, { bake_ms }) => sum + bake_ms, 0) - baked_ms;
   if (confirm) return "when an operator advances";
   if (state === "paused") return `${duration(left_ms)} after the pause`;
   if (hold) return left_ms > 0 ? `in ${duration(left_ms)} at the earliest` : "when the hold ends";

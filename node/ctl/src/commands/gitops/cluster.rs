@@ -7,16 +7,18 @@ use meridian_client::proto::admin::limit::Target;
 use meridian_client::proto::admin::rollout::State;
 use meridian_client::proto::admin::{
     CreateEnvironmentRequest, CreateProjectRequest, Environment, EnvironmentRollout, ListRolloutsRequest,
-    Quota, Rollout, RolloutPolicy,
+    Quota, Rollout,
 };
-use meridian_client::proto::admin_v2::{self, ListEnvironmentsRequest, Origin};
+use meridian_client::proto::admin_v2::{self, ListEnvironmentsRequest, Origin, RolloutAdditions};
 use meridian_client::proto::config::Release;
 use meridian_client::{Client, Error};
 
 use super::pins::OtherPin;
 use super::token::{Right, Token};
 use super::writes;
-use crate::commands::rollout::status::is_running;
+use crate::commands::rollout::policy::Status;
+use crate::commands::rollout::settings::Definition;
+use crate::commands::rollout::status::{is_running, left_ms};
 use crate::error::CommandError;
 use crate::names::EnvironmentName;
 use crate::text::span;
@@ -38,9 +40,11 @@ pub(super) struct ClusterState {
     pub(super) limits: BTreeMap<String, Quota>,
     /// Includes the quotas of keys.
     pub(super) limit_count: usize,
-    pub(super) policies: BTreeMap<String, RolloutPolicy>,
+    pub(super) policies: BTreeMap<String, Definition>,
     /// By `project/environment`.
     rollouts: BTreeMap<String, EnvironmentRollout>,
+    /// By `project/environment`.
+    additions: BTreeMap<String, RolloutAdditions>,
     /// Releases have origins too.
     pub(super) keeps_pins: bool,
     /// The sources and the numbers of pins, by `project/environment`.
@@ -53,9 +57,9 @@ impl ClusterState {
         let was_restored = status.nodes.iter().any(|node| node.applied_index >= MIN_RESTORED_REVISION);
         let regions: BTreeSet<String> = status.nodes.into_iter().map(|node| node.region).collect();
         // Comes before the versions, because the node catches up with the leader for it.
-        let listed = client.rollouts(ListRolloutsRequest::default()).await?;
-        let policies = listed.policies.into_iter().filter_map(|status| status.policy);
-        let rollouts = listed.environments.into_iter();
+        let described = client.describe_rollouts(ListRolloutsRequest::default()).await?;
+        let policies = Status::all(&described).map(|it| (it.policy.base.name.clone(), it.policy)).collect();
+        let rollouts = described.base.unwrap_or_default().environments.into_iter();
         let mut projects = BTreeSet::new();
         let mut environments = BTreeMap::new();
         for project in client.projects().await? {
@@ -93,7 +97,8 @@ impl ClusterState {
             limit_count,
             keeps_pins,
             pinning: pinning.map(|it| (format!("{}/{}", it.project, it.environment), it)).collect(),
-            policies: policies.map(|policy| (policy.name.clone(), policy)).collect(),
+            policies,
+            additions: described.rollouts.into_iter().collect(),
             rollouts: rollouts
                 .map(|found| (format!("{}/{}", found.project, found.environment), found))
                 .collect(),
@@ -196,7 +201,7 @@ impl ClusterState {
 
     /// Describes the running rollout of an environment.
     pub(super) fn running(&self, name: &str) -> Option<String> {
-        self.running_rollout(name).map(position)
+        self.running_rollout(name).map(|rollout| position(rollout, self.additions.get(name)))
     }
 
     pub(super) fn running_version(&self, name: &str) -> Option<u64> {
@@ -257,16 +262,14 @@ impl ClusterState {
 }
 
 /// Describes a running rollout.
-pub(super) fn position(rollout: &Rollout) -> String {
-    let Rollout { version, stage, stages, bake_ms, baked_ms, hold, .. } = rollout;
-    let left_ms =
-        (bake_ms * (stages.len() as u64 + 1).saturating_sub((*stage).into())).saturating_sub(*baked_ms);
+pub(super) fn position(rollout: &Rollout, additions: Option<&RolloutAdditions>) -> String {
+    let Rollout { version, author, stage, stages, hold, .. } = rollout;
     let progress = match rollout.state() {
         State::Paused => "paused".to_owned(),
         _ if !hold.is_empty() => format!("held: {hold}"),
-        _ => format!("at least {} left", span(left_ms)),
+        _ => format!("at least {} left", span(left_ms(rollout, additions))),
     };
-    format!("version {version}, stage {stage} of {}, {progress}", stages.len())
+    format!("version {version}, stage {stage} of {}, {progress}; published by {author}", stages.len())
 }
 
 /// Treats "exists" as success, because another client may have created it.

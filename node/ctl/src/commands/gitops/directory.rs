@@ -17,12 +17,12 @@ use std::fs::{self, DirEntry};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use meridian_client::proto::admin::{Quota, RolloutPolicy};
+use meridian_client::proto::admin::Quota;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::commands::id_lists::difference::ListName;
-use crate::commands::rollout::policy::Settings;
+use crate::commands::rollout::settings::{Definition, Settings};
 use crate::error::CommandError;
 use crate::format::{DocumentFormat, file_endings, split_file_name};
 use crate::names::{EnvironmentName, NameError};
@@ -33,7 +33,7 @@ use crate::text::clean;
 pub(super) struct TopLevel {
     path: PathBuf,
     projects: Vec<DirEntry>,
-    policies: Vec<RolloutPolicy>,
+    policies: Vec<Definition>,
     left_out: LeftOut,
 }
 
@@ -58,7 +58,7 @@ pub(super) struct Directory {
     pub(super) lists: Vec<ListFile>,
     /// By project.
     pub(super) limits: Vec<(String, Quota)>,
-    pub(super) policies: Vec<RolloutPolicy>,
+    pub(super) policies: Vec<Definition>,
     /// The name of the policy that each environment chooses.
     pub(super) choices: Vec<(EnvironmentName, String)>,
 }
@@ -227,7 +227,7 @@ fn checked(mut limit: Quota) -> Result<Quota, &'static str> {
     Ok(limit)
 }
 
-fn policies(path: &Path) -> Result<Vec<RolloutPolicy>, CommandError> {
+fn policies(path: &Path) -> Result<Vec<Definition>, CommandError> {
     let policy = |(name, table): (String, Settings)| {
         // The cluster would choose the stages anew at each run.
         let policy =

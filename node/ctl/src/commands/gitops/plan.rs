@@ -198,7 +198,7 @@ impl Plan {
         match id_lists::compare(client, state, file).await? {
             Compared::Different(mut list) => {
                 list.skips_stages =
-                    self.rollouts.policy_of(state, &name).is_some_and(|it| !it.stages.is_empty());
+                    self.rollouts.policy_of(state, &name).is_some_and(|it| !it.base.stages.is_empty());
                 self.lists.push(*list);
             }
             Compared::Equal { checksum } => {

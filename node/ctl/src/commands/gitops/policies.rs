@@ -6,6 +6,7 @@ use std::io::{self, Write};
 use meridian_client::Client;
 use meridian_client::proto::admin::rollout_policy::Stage;
 use meridian_client::proto::admin::{RolloutPolicy, SetRolloutPolicyRequest, UseRolloutPolicyRequest};
+use meridian_client::proto::admin_v2::PolicyAdditions;
 use serde::{Deserialize, Serialize};
 
 use super::cluster::ClusterState;
@@ -14,6 +15,7 @@ use super::directory::{Directory, POLICY_FILE};
 use super::token::{Right, Token};
 use super::writes;
 use crate::commands::rollout::policy::summary;
+use crate::commands::rollout::settings::Definition;
 use crate::error::{CommandError, Kind};
 use crate::output::Output;
 use crate::view::{View, line};
@@ -53,6 +55,10 @@ struct SavedPolicy {
     guards: BTreeMap<String, String>,
     switches_now: bool,
     limits: BTreeMap<String, u32>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    stage_bake_ms: Vec<u64>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    required_checks: Vec<String>,
 }
 
 impl PolicyChanges {
@@ -64,19 +70,13 @@ impl PolicyChanges {
     ) -> Result<(Self, usize), CommandError> {
         let mut changes = Self::default();
         for policy in &directory.policies {
-            let name = policy.name.clone();
+            let name = policy.base.name.clone();
             let about = |error| CommandError::from(error).about(&format!("{POLICY_FILE}: [{name}]"));
             let now = state.policies.get(&name);
             // An edge that is down must not fail a plan which leaves the stages alone.
             let force = now.is_some_and(|now| regions(now) == regions(policy));
-            let request = SetRolloutPolicyRequest {
-                policy: Some(policy.clone()),
-                force,
-                validate_only: true,
-                ..Default::default()
-            };
-            let checked = client.set_rollout_policy(request).await.map_err(about)?;
-            let checked = checked.status.and_then(|status| status.policy).unwrap_or_default();
+            let request = SetRolloutPolicyRequest { force, validate_only: true, ..Default::default() };
+            let checked = policy.clone().set(client, request).await.map_err(about)?.policy;
             if now != Some(&checked) {
                 let (now, directory) = (now.map(SavedPolicy::of), SavedPolicy::of(&checked));
                 changes.policies.push(ChangedPolicy { name, now, directory });
@@ -112,7 +112,7 @@ impl PolicyChanges {
     }
 
     /// The policy of an environment once these changes are made.
-    pub(super) fn policy_of(&self, state: &ClusterState, environment: &str) -> Option<RolloutPolicy> {
+    pub(super) fn policy_of(&self, state: &ClusterState, environment: &str) -> Option<Definition> {
         let choice = self.policy_choices.iter().find(|choice| choice.name() == environment);
         self.policy(state, choice.map_or(state.choice(environment), |choice| &choice.directory))
     }
@@ -146,7 +146,7 @@ impl PolicyChanges {
         })
     }
 
-    fn policy(&self, state: &ClusterState, name: &str) -> Option<RolloutPolicy> {
+    fn policy(&self, state: &ClusterState, name: &str) -> Option<Definition> {
         let planned = self.policies.iter().find(|policy| policy.name == name);
         planned.map(ChangedPolicy::wanted).or_else(|| state.policies.get(name).cloned())
     }
@@ -164,12 +164,12 @@ impl PolicyChanges {
     }
 }
 
-pub(super) fn describe(policy: &RolloutPolicy) -> String {
-    format!("policy {}: {}", policy.name, summary(policy))
+pub(super) fn describe(policy: &Definition) -> String {
+    format!("policy {}: {}", policy.base.name, summary(policy))
 }
 
-fn regions(policy: &RolloutPolicy) -> BTreeSet<&String> {
-    policy.stages.iter().flat_map(|stage| &stage.regions).collect()
+fn regions(policy: &Definition) -> BTreeSet<&String> {
+    policy.base.stages.iter().flat_map(|stage| &stage.regions).collect()
 }
 
 impl ChangedChoice {
@@ -198,12 +198,13 @@ impl ChangedChoice {
 }
 
 impl SavedPolicy {
-    fn of(policy: &RolloutPolicy) -> Self {
+    fn of(policy: &Definition) -> Self {
         let RolloutPolicy { name: _, stages, bake_ms, confirm, guards, switches_now, limits } =
-            policy.clone();
+            policy.base.clone();
+        let PolicyAdditions { stage_bake_ms, required_checks, .. } = policy.additions.clone();
         let stages = stages.into_iter().map(|stage| stage.regions).collect();
         let (guards, limits) = (guards.into_iter().collect(), limits.into_iter().collect());
-        Self { stages, bake_ms, confirm, guards, switches_now, limits }
+        Self { stages, bake_ms, confirm, guards, switches_now, limits, stage_bake_ms, required_checks }
     }
 }
 
@@ -214,9 +215,8 @@ impl ChangedPolicy {
 
     pub(super) async fn apply(&self, client: &Client, output: Output) -> Result<impl View, CommandError> {
         // The plan has checked the regions.
-        let request =
-            SetRolloutPolicyRequest { policy: Some(self.wanted()), force: true, ..Default::default() };
-        for warning in client.set_rollout_policy(request).await.map_err(writes::failed)?.warnings {
+        let request = SetRolloutPolicyRequest { force: true, ..Default::default() };
+        for warning in self.wanted().set(client, request).await.map_err(writes::failed)?.warnings {
             output.note(&format!("warning: {warning}"));
         }
         Ok(line(self, |policy, _| describe(&policy.wanted())))
@@ -226,10 +226,24 @@ impl ChangedPolicy {
         state.policies.get(&self.name).map(SavedPolicy::of)
     }
 
-    fn wanted(&self) -> RolloutPolicy {
-        let SavedPolicy { stages, bake_ms, confirm, guards, switches_now, limits } = self.directory.clone();
+    fn wanted(&self) -> Definition {
+        let SavedPolicy {
+            stages,
+            bake_ms,
+            confirm,
+            guards,
+            switches_now,
+            limits,
+            stage_bake_ms,
+            required_checks,
+        } = self.directory.clone();
         let stages = stages.into_iter().map(|regions| Stage { regions }).collect();
         let (guards, limits) = (guards.into_iter().collect(), limits.into_iter().collect());
-        RolloutPolicy { name: self.name.clone(), stages, bake_ms, confirm, guards, switches_now, limits }
+        let base =
+            RolloutPolicy { name: self.name.clone(), stages, bake_ms, confirm, guards, switches_now, limits };
+        let mut additions = PolicyAdditions::default();
+        additions.stage_bake_ms = stage_bake_ms;
+        additions.required_checks = required_checks;
+        Definition { base, additions }
     }
 }

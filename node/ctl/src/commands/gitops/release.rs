@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use meridian_client::proto::admin::{ListKeysRequest, RolloutPolicy};
+use meridian_client::proto::admin::ListKeysRequest;
 use meridian_client::proto::admin_v2::options::Pace;
 use meridian_client::proto::admin_v2::{Cause, Effect, Mode, PinEffect, WhenBusy, WriteResponse};
 use meridian_client::proto::config::Release;
@@ -19,6 +19,7 @@ use super::overrides::Overrides;
 use super::pins::Stop;
 use super::{policies, writes};
 use crate::commands::history;
+use crate::commands::rollout::settings::Definition;
 use crate::error::{CommandError, FindingView, Kind};
 use crate::format::{DocumentFormat, format_name};
 use crate::names::EnvironmentName;
@@ -178,7 +179,7 @@ pub(super) async fn plan(
     client: &Client,
     state: &ClusterState,
     candidate: Candidate<'_>,
-    policy: Option<RolloutPolicy>,
+    policy: Option<Definition>,
     overrides: &Overrides,
 ) -> Result<Option<PlannedRelease>, CommandError> {
     let Candidate { at, format, path, .. } = candidate;
@@ -245,7 +246,7 @@ pub(super) async fn dry_run(
     client: &Client,
     state: &ClusterState,
     candidate: &Candidate<'_>,
-    policy: Option<&RolloutPolicy>,
+    policy: Option<&Definition>,
     overrides: &Overrides,
 ) -> Result<DryRun, Error> {
     let name = candidate.at.to_string();
@@ -256,8 +257,8 @@ pub(super) async fn dry_run(
     options.reason = "plan".to_owned();
     let accepted = Accept::ALL.iter().filter(|it| **it != Accept::UnknownEvaluator || overrides.has(**it));
     options.accept = accepted.map(|accept| accept.as_str().to_owned()).collect();
-    let known = policy.filter(|policy| state.policies.contains_key(&policy.name));
-    options.pace = known.map(|policy| Pace::Policy(policy.name.clone()));
+    let known = policy.filter(|policy| state.policies.contains_key(&policy.base.name));
+    options.pace = known.map(|policy| Pace::Policy(policy.base.name.clone()));
     // Each option is added only after its refusal, because it hides what the plan has to report.
     let response = loop {
         let what = writes::document(candidate.format, candidate.document.clone());

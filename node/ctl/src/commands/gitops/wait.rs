@@ -3,14 +3,17 @@
 //! One poll covers all running rollouts. It goes to any member, so the wait outlasts a change of leader.
 
 use std::collections::BTreeMap;
+use std::io::{self, Write};
 use std::mem;
 use std::time::Duration;
 
 use meridian_client::Error;
 use meridian_client::proto::admin::rollout::State;
 use meridian_client::proto::admin::{ListRolloutsRequest, Rollout};
-use meridian_client::proto::admin_v2::{Cause as PinCause, HistoryRequest, Origin};
-use serde_json::json;
+use meridian_client::proto::admin_v2::{
+    Cause as PinCause, DescribeRolloutsResponse, HistoryRequest, Origin, RolloutAdditions,
+};
+use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use super::apply::{Applier, OnRefusal, Stopped};
@@ -19,10 +22,12 @@ use super::policies::PolicyChanges;
 use super::undone::{Cause, Item, Problem};
 use super::work::Work;
 use super::{check, release};
+use crate::commands::rollout::results::Results;
+use crate::commands::rollout::status::bake_times_ms;
 use crate::error::{CommandError, Kind};
 use crate::names::EnvironmentName;
 use crate::text::clean;
-use crate::view::line;
+use crate::view::View;
 
 /// The default wait beyond the bake times, for elections and short holds.
 const GRACE: Duration = Duration::from_secs(600);
@@ -104,9 +109,11 @@ pub(super) fn may_retry(applier: &Applier<'_>, work: &mut Work, error: &CommandE
 /// Leaves in `waiters` those that go on waiting.
 async fn poll(applier: &mut Applier<'_>, waiters: &mut Vec<Waiter>) -> Result<(), Stopped> {
     let request = ListRolloutsRequest { running: true, ..Default::default() };
-    let listed = match applier.run.client.rollouts(request).await {
-        Ok(listed) if listed.may_be_stale => return Ok(()),
-        Ok(listed) => listed.environments.into_iter(),
+    let (listed, additions) = match applier.run.client.describe_rollouts(request).await {
+        Ok(described) if described.base.as_ref().is_some_and(|listed| listed.may_be_stale) => return Ok(()),
+        Ok(DescribeRolloutsResponse { base, rollouts, .. }) => {
+            (base.unwrap_or_default().environments.into_iter(), rollouts)
+        }
         Err(error) if error.is_retryable() => {
             applier.run.output.note(&clean(&format!("still waiting: {error}")));
             return Ok(());
@@ -125,7 +132,7 @@ async fn poll(applier: &mut Applier<'_>, waiters: &mut Vec<Waiter>) -> Result<()
         let outcome = match (rollout, &mut waiter.goal) {
             _ if result.is_err() => Ok(Outcome::Waits),
             (Some(rollout), _) => {
-                waiter.see(rollout, applier);
+                waiter.see(rollout, additions.get(&waiter.at.to_string()), applier);
                 Ok(Outcome::Waits)
             }
             (None, Goal::Idle(work)) => resume(applier, work, &mut is_state_fresh).await,
@@ -239,16 +246,16 @@ async fn ending(
     last_seen: &mut String,
 ) -> Result<Outcome, CommandError> {
     let (project, environment) = at.parts();
-    let done = json!({ "project": project, "environment": environment, "version": version, "state": "done" });
-    let listed = applier
-        .run
-        .client
-        .rollouts(ListRolloutsRequest { project, environment, running: false, version })
-        .await?;
+    let asked = ListRolloutsRequest { project, environment, running: false, version };
+    let described = applier.run.client.describe_rollouts(asked.clone()).await?;
+    let results = Results::of(&described, version);
+    let done =
+        Done { project: asked.project, environment: asked.environment, version, state: "done", results };
+    let listed = described.base.unwrap_or_default();
     let progress = listed.progress.ok_or(Error::Malformed { missing: "progress" })?;
     let ended = match progress.state() {
         State::Done if progress.in_all_regions => {
-            applier.show(&line(done, |_, _| format!("done: all regions serve {at} version {version}")));
+            applier.show(&done);
             return Ok(Outcome::Reached);
         }
         State::Done | State::Baking | State::Paused => {
@@ -273,23 +280,43 @@ async fn ending(
     Ok(Outcome::Refused(vec![Problem { cause: Cause::RolloutEnded, error }]))
 }
 
+#[derive(Serialize)]
+struct Done {
+    project: String,
+    environment: String,
+    version: u64,
+    state: &'static str,
+    #[serde(flatten)]
+    results: Results,
+}
+
+impl View for Done {
+    fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+        let Self { project, environment, version, results, .. } = self;
+        writeln!(
+            to,
+            "{}",
+            results.after(format!("done: all regions serve {project}/{environment} version {version}"))
+        )
+    }
+}
+
 impl Waiter {
     fn new(at: EnvironmentName, goal: Goal) -> Self {
         let last_seen = "its progress is unknown".to_owned();
         Self { at, goal, began: Instant::now(), bake: None, noted: None, last_seen }
     }
 
-    fn see(&mut self, rollout: &Rollout, applier: &Applier<'_>) {
-        self.bake.get_or_insert(Duration::from_millis(
-            rollout.bake_ms.saturating_mul(rollout.stages.len() as u64),
-        ));
+    fn see(&mut self, rollout: &Rollout, additions: Option<&RolloutAdditions>, applier: &Applier<'_>) {
+        self.bake
+            .get_or_insert(bake_times_ms(rollout, additions).into_iter().map(Duration::from_millis).sum());
         let verb = if matches!(self.goal, Goal::Idle(_)) { "waits for" } else { "rolls out" };
-        self.last_seen = format!("it {verb} {}", position(rollout));
+        self.last_seen = format!("it {verb} {}", position(rollout, additions));
         let is_held = !rollout.hold.is_empty();
         let step =
             Some(Step { version: rollout.version, state: rollout.state(), stage: rollout.stage, is_held });
         if step != self.noted {
-            applier.run.output.note(&clean(&format!("{} {verb} {}", self.at, position(rollout))));
+            applier.run.output.note(&clean(&format!("{} {verb} {}", self.at, position(rollout, additions))));
         }
         self.noted = step;
     }

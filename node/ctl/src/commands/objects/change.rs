@@ -97,7 +97,7 @@ fn with_hint(mut error: Error, is_now: bool, may_queue: bool) -> CommandError {
         "rollout-running" if is_now => "use `meridian flag disable` or `meridian object set --merge`",
         "rollout-running" => {
             // The log's text offers --replace. It cannot change, because refusals are part of the hashed state.
-            message.truncate(message.find(": wait with ").unwrap_or(message.len()));
+            message.truncate(message.rfind(": wait with ").unwrap_or(message.len()));
             "add `--queue` to make the change after the rollout, or `--now --reason TEXT` to change all regions at once"
         }
         "object-conflict" if may_queue => {

@@ -28,26 +28,30 @@ pub(super) async fn run(client: &Client, step: Step, output: Output) -> Result<(
 
     // The abort is committed. A look-up that fails, or finds a later rollout, only shortens the answer.
     let (project, environment) = at.parts();
-    let listed = client.rollouts(ListRolloutsRequest { project, environment, ..Default::default() }).await;
-    let last = listed.ok().and_then(|mut listed| listed.environments.pop()?.rollout);
+    let listed = client
+        .describe_rollouts(ListRolloutsRequest { project, environment, ..Default::default() })
+        .await
+        .unwrap_or_default();
+    let last = listed.base.and_then(|mut listed| listed.environments.pop()?.rollout);
     let is_this = |last: &admin::Rollout| {
         last.state() == State::Aborted && step.version.is_none_or(|it| it == last.version)
     };
-    let (headline, rollout) = match last.filter(is_this).map(Rollout::from) {
-        Some(rollout) => (rollout.headline(), rollout),
-        None => {
-            let (project, environment) = at.parts();
-            let known = admin::Rollout {
-                project,
-                environment,
-                version: step.version.unwrap_or_default(),
-                state: State::Aborted.into(),
-                reason: step.reason,
-                ..Default::default()
-            };
-            (format!("aborted the rollout of {at}"), known.into())
-        }
-    };
+    let (headline, rollout) =
+        match last.filter(is_this).map(|last| Rollout::new(last, listed.rollouts.get(&at.to_string()))) {
+            Some(rollout) => (rollout.headline(), rollout),
+            None => {
+                let (project, environment) = at.parts();
+                let known = admin::Rollout {
+                    project,
+                    environment,
+                    version: step.version.unwrap_or_default(),
+                    state: State::Aborted.into(),
+                    reason: step.reason,
+                    ..Default::default()
+                };
+                (format!("aborted the rollout of {at}"), Rollout::new(known, None))
+            }
+        };
     output.show(&Aborted {
         headline,
         rollout,

@@ -3,28 +3,24 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
-use clap::{Args, Subcommand};
-use meridian_client::proto::admin::rollout_policy::Stage;
+use clap::Subcommand;
 use meridian_client::proto::admin::{
     ListRolloutsRequest, RolloutPolicy, RolloutPolicyStatus, SetRolloutPolicyRequest, UseRolloutPolicyRequest,
 };
+use meridian_client::proto::admin_v2::{DescribeRolloutsResponse, PolicyAdditions};
 use meridian_client::{Client, Error};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use serde_json::json;
 
+use super::settings::{Definition, Settings};
 use super::time_unit::time_unit;
 use crate::error::{CommandError, Kind};
 use crate::exit::examples;
-use crate::flags::{self, Retry};
-use crate::names::{EnvironmentName, Name, beginning};
+use crate::flags::Retry;
+use crate::names::{EnvironmentName, Name};
 use crate::output::{Exit, Output};
-use crate::text::{clean, millis};
+use crate::text::clean;
 use crate::view::{View, line};
-
-const DEFAULT_BAKE_MS: u64 = 600_000;
-
-/// The signals of a `--guard` that names none.
-const SIGNALS: [&str; 4] = ["crash-loop", "rejected", "missing-name", "service-level"];
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum PolicyCommand {
@@ -34,6 +30,7 @@ pub enum PolicyCommand {
     /// existing one. Running rollouts keep the old policy.
     #[command(after_help = examples!(
         "meridian rollout policy set default --stages canary,eu-west --bake 10m",
+        "meridian rollout policy set default --stages ap-south:30m,eu-west --bake 5m --require errors",
         "meridian rollout policy set default --guard crash-loop=watch"
     ))]
     Set {
@@ -66,96 +63,18 @@ pub enum PolicyCommand {
     },
 }
 
-// The flags of `policy set`, and the keys of a table in `rollouts.toml`.
-#[derive(Clone, Debug, Default, Args, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct Settings {
-    /// The stages before all other regions; `+` joins the regions of one stage [default for a new `default`: the
-    /// two regions with the fewest open streams]
-    #[arg(long, value_name = "REGIONS", value_delimiter = ',')]
-    pub stages: Vec<String>,
-    /// How long each stage is watched before the next begins [default: 10m]
-    #[arg(long, value_name = "TIME")]
-    pub bake: Option<String>,
-    /// Let each stage wait for `rollout advance`
-    #[arg(long)]
-    pub confirm: bool,
-    /// on, watch (a dry run) or off, for all signals or for one of crash-loop, rejected, missing-name and
-    /// service-level [default: on]
-    #[arg(long, value_name = "[SIGNAL=]MODE", value_delimiter = ',')]
-    pub guard: Vec<String>,
-    /// How a change that only switches flags goes out: staged or now [default: staged]
-    #[arg(long, value_name = "HOW")]
-    pub switches: Option<String>,
-    /// A limit of the checks at publish, e.g. growth-percent=100. `policy show` lists them
-    #[arg(long, value_name = "NAME=N", value_delimiter = ',')]
-    pub limit: Vec<String>,
-}
-
-impl Settings {
-    /// The policy with these settings and the defaults. The leader checks the names in it.
-    pub(crate) fn policy(&self, name: &str) -> Result<RolloutPolicy, String> {
-        self.amend(RolloutPolicy { name: name.to_owned(), bake_ms: DEFAULT_BAKE_MS, ..Default::default() })
-    }
-
-    fn amend(&self, mut policy: RolloutPolicy) -> Result<RolloutPolicy, String> {
-        let invalid =
-            |what: &str, given: &str, advice: &str| format!("{what} is {:?}: {advice}", beginning(given));
-        policy.stages.clear();
-        for (stage, number) in self.stages.iter().zip(1..) {
-            let regions: Vec<_> = stage.split('+').map(|region| region.trim().to_owned()).collect();
-            if regions.iter().any(String::is_empty) {
-                return Err(format!(
-                    "stage {number} has an empty region: write stages such as canary,eu-west+ap-south"
-                ));
-            }
-            policy.stages.push(Stage { regions });
-        }
-        if let Some(bake) = &self.bake {
-            policy.bake_ms = millis(flags::bake_time(bake).map_err(|advice| invalid("bake", bake, &advice))?);
-        }
-        policy.confirm |= self.confirm;
-        // The mode of a named signal wins, in any order.
-        for mode in self.guard.iter().filter(|guard| !guard.contains('=')) {
-            policy.guards.extend(SIGNALS.map(|signal| (signal.to_owned(), mode.clone())));
-        }
-        for (signal, mode) in self.guard.iter().filter_map(|guard| guard.split_once('=')) {
-            policy.guards.insert(signal.to_owned(), mode.to_owned());
-        }
-        match self.switches.as_deref() {
-            None => {}
-            Some(how @ ("now" | "staged")) => policy.switches_now = how == "now",
-            Some(how) => return Err(invalid("switches", how, "write staged or now")),
-        }
-        for limit in &self.limit {
-            let parsed = limit.split_once('=').and_then(|(name, value)| Some((name, value.parse().ok()?)));
-            let (name, value) = parsed
-                .ok_or_else(|| invalid("limit", limit, "write a name and a number: growth-percent=100"))?;
-            policy.limits.insert(name.to_owned(), value);
-        }
-        Ok(policy)
-    }
-}
-
 pub(super) async fn run(client: &Client, command: PolicyCommand, output: Output) -> Result<(), Exit> {
     match command {
         PolicyCommand::Set { name, settings, force, retry } => {
             let usage = |message| CommandError::new(Kind::Usage, message);
             let mut policy = settings.policy(name.as_str()).map_err(usage)?;
             if settings.stages.is_empty()
-                && let Some(existing) = policies(client, Some(&name)).await?.pop().and_then(|it| it.policy)
+                && let Some(existing) = policies(client, Some(&name)).await?.pop()
             {
-                policy = settings.amend(existing).map_err(usage)?;
+                policy = settings.amend(existing.policy).map_err(usage)?;
             }
-            let request = SetRolloutPolicyRequest {
-                policy: Some(policy),
-                force,
-                request_id: retry.id(),
-                ..Default::default()
-            };
-            let response = client.set_rollout_policy(request).await?;
-            let status = response.status.ok_or(Error::Malformed { missing: "policy" })?;
-            output.show(&Policy { warnings: response.warnings, ..status.into() })
+            let request = SetRolloutPolicyRequest { force, request_id: retry.id(), ..Default::default() };
+            output.show(&Policy::from(policy.set(client, request).await?))
         }
         PolicyCommand::Show { name } => {
             let policies = policies(client, name.as_ref()).await?;
@@ -198,22 +117,52 @@ pub(super) async fn choose(
     let request =
         UseRolloutPolicyRequest { project, environment, policy: name.to_string(), request_id: retry.id() };
     let policy = client.use_rollout_policy(request).await?.status.and_then(|status| status.policy);
-    let summary = policy.as_ref().map_or_else(|| "all regions at once".to_owned(), summary);
+    let summary = match policy {
+        None => "all regions at once".to_owned(),
+        // The choice is committed. A look-up that fails only shortens the answer.
+        Some(base) => {
+            let stored = policies(client, Some(name)).await.ok().and_then(|mut policies| policies.pop());
+            summary(&stored.map_or(Definition { base, ..Definition::default() }, |status| status.policy))
+        }
+    };
     output.show(&line(chosen, |_, _| format!("{at} uses policy {name}: {summary}")))
 }
 
-async fn policies(client: &Client, name: Option<&Name>) -> Result<Vec<RolloutPolicyStatus>, Error> {
-    let mut policies =
-        client.rollouts(ListRolloutsRequest { running: true, ..Default::default() }).await?.policies;
-    if let Some(name) = name {
-        policies.retain(|status| status.policy.as_ref().is_some_and(|policy| policy.name == name.as_str()));
-    }
-    Ok(policies)
+async fn policies(client: &Client, name: Option<&Name>) -> Result<Vec<Status>, Error> {
+    let described =
+        client.describe_rollouts(ListRolloutsRequest { running: true, ..Default::default() }).await?;
+    let is_named = |status: &Status| name.is_none_or(|name| status.policy.base.name == name.as_str());
+    Ok(Status::all(&described).filter(is_named).collect())
 }
 
-/// The stages, the bake time, and the guards and options that differ from the default.
-pub(crate) fn summary(policy: &RolloutPolicy) -> String {
-    Policy::from(RolloutPolicyStatus { policy: Some(policy.clone()), ..Default::default() }).summary()
+/// The stages, their bake times, and the guards and options that differ from the default.
+pub(crate) fn summary(policy: &Definition) -> String {
+    Policy::from(Status { policy: policy.clone(), ..Status::default() }).summary()
+}
+
+/// A policy with what the cluster knows about it.
+#[derive(Default)]
+pub(crate) struct Status {
+    pub(crate) policy: Definition,
+    pub(crate) other_regions: Vec<String>,
+    pub(crate) environments: u32,
+    pub(crate) warnings: Vec<String>,
+}
+
+impl Status {
+    pub(super) fn new(status: RolloutPolicyStatus, additions: Option<PolicyAdditions>) -> Self {
+        let RolloutPolicyStatus { policy, other_regions, environments } = status;
+        let policy =
+            Definition { base: policy.unwrap_or_default(), additions: additions.unwrap_or_default() };
+        Self { policy, other_regions, environments, warnings: Vec::new() }
+    }
+
+    pub(crate) fn all(described: &DescribeRolloutsResponse) -> impl Iterator<Item = Self> {
+        described.base.iter().flat_map(|base| &base.policies).map(|status| {
+            let additions = status.policy.as_ref().and_then(|policy| described.policies.get(&policy.name));
+            Self::new(status.clone(), additions.cloned())
+        })
+    }
 }
 
 #[derive(Serialize)]
@@ -222,6 +171,9 @@ struct Policy {
     stages: Vec<Vec<String>>,
     other_regions: Vec<String>,
     bake_ms: u64,
+    /// The bake time of each of `stages`.
+    stage_bake_ms: Vec<u64>,
+    required_checks: Vec<String>,
     confirm: bool,
     guards: BTreeMap<String, String>,
     switches: &'static str,
@@ -230,10 +182,15 @@ struct Policy {
     warnings: Vec<String>,
 }
 
-impl From<RolloutPolicyStatus> for Policy {
-    fn from(RolloutPolicyStatus { policy, other_regions, environments }: RolloutPolicyStatus) -> Self {
-        let policy = policy.unwrap_or_default();
+impl From<Status> for Policy {
+    fn from(Status { policy, other_regions, environments, warnings }: Status) -> Self {
+        let Definition { base: policy, additions } = policy;
+        let own_ms = |index| additions.stage_bake_ms.get(index).copied().filter(|bake_ms: &u64| *bake_ms > 0);
         Self {
+            stage_bake_ms: (0..policy.stages.len())
+                .map(|index| own_ms(index).unwrap_or(policy.bake_ms))
+                .collect(),
+            required_checks: additions.required_checks,
             name: policy.name,
             stages: policy.stages.into_iter().map(|stage| stage.regions).collect(),
             other_regions,
@@ -243,20 +200,27 @@ impl From<RolloutPolicyStatus> for Policy {
             switches: if policy.switches_now { "now" } else { "staged" },
             limits: policy.limits.into_iter().collect(),
             environments,
-            warnings: Vec::new(),
+            warnings,
         }
     }
 }
 
 impl Policy {
     fn summary(&self) -> String {
-        let mut stages = Vec::from_iter(self.stages.iter().map(|regions| regions.join("+")));
+        let stage = |(regions, &bake_ms): (&Vec<String>, _)| {
+            let own = if bake_ms == self.bake_ms { String::new() } else { format!(" for {}", time(bake_ms)) };
+            regions.join("+") + &own
+        };
+        let mut stages = Vec::from_iter(self.stages.iter().zip(&self.stage_bake_ms).map(stage));
         stages.push(match self.other_regions.as_slice() {
             [] => "all others".to_owned(),
             regions => format!("all others ({})", regions.join(", ")),
         });
-        let (unit_ms, unit) = time_unit(self.bake_ms);
-        let mut parts = vec![stages.join(" → "), format!("each bakes {} {unit}", self.bake_ms / unit_ms)];
+        let each =
+            if self.stage_bake_ms.iter().all(|it| *it == self.bake_ms) { "each" } else { "each other stage" };
+        let mut parts = vec![stages.join(" → "), format!("{each} bakes {}", time(self.bake_ms))];
+        let checks = self.required_checks.join(", ");
+        parts.extend((!checks.is_empty()).then(|| format!("each waits for `rollout check` of {checks}")));
         parts.extend(self.confirm.then(|| "each waits for `rollout advance`".to_owned()));
         let guards = pairs(self.guards.iter().filter(|(_, mode)| *mode != "on"));
         parts.extend((!guards.is_empty()).then(|| format!("guards {guards}")));
@@ -271,6 +235,11 @@ impl Policy {
     }
 }
 
+fn time(bake_ms: u64) -> String {
+    let (unit_ms, unit) = time_unit(bake_ms);
+    format!("{} {unit}", bake_ms / unit_ms)
+}
+
 fn pairs<'a>(pairs: impl Iterator<Item = (&'a String, impl std::fmt::Display)>) -> String {
     Vec::from_iter(pairs.map(|(name, value)| format!("{name}={value}"))).join(",")
 }
@@ -278,9 +247,14 @@ fn pairs<'a>(pairs: impl Iterator<Item = (&'a String, impl std::fmt::Display)>) 
 impl View for Policy {
     fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         writeln!(to, "{}", self.headline())?;
-        let (unit_ms, unit) = time_unit(self.bake_ms);
-        let (each, unit) = if self.confirm { (1, "advances") } else { (self.bake_ms / unit_ms, unit) };
-        let everywhere = each * self.stages.len() as u64;
+        let all_ms = Vec::from_iter(self.stage_bake_ms.iter().copied().chain([self.bake_ms]));
+        let (unit_ms, unit) = all_ms.iter().map(|bake_ms| time_unit(*bake_ms)).min().unwrap_or((1_000, "s"));
+        let unit = if self.confirm { "advances" } else { unit };
+        let after = |stages| {
+            all_ms.iter().take(stages).map(|it| if self.confirm { 1 } else { it / unit_ms }).sum::<u64>()
+        };
+        // Without other regions, the last named stage completes them.
+        let everywhere = after(self.stages.len().saturating_sub(usize::from(self.other_regions.is_empty())));
         let change = if self.switches == "now" {
             "a change, unless it is a switch,"
         } else {
@@ -290,7 +264,7 @@ impl View for Policy {
             to,
             "{change} reaches all regions after {everywhere} {unit} and blocks others for {}. In an emergency: \
              --now --reason TEXT",
-            everywhere + each
+            after(all_ms.len())
         )?;
         self.warnings.iter().try_for_each(|warning| writeln!(to, "warning: {}", clean(warning)))
     }
@@ -318,14 +292,15 @@ mod tests {
     use super::*;
     use crate::view::golden::check;
 
-    fn policy(settings: &str) -> Result<RolloutPolicy, String> {
+    fn policy(settings: &str) -> Result<Definition, String> {
         toml::from_str::<Settings>(settings).unwrap().policy("default")
     }
 
     #[test]
     fn policy_matches_golden() {
-        let status = RolloutPolicyStatus {
-            policy: policy("stages = ['canary', 'eu-west']").ok(),
+        let status = Status {
+            policy: policy("stages = ['canary', 'eu-west']").unwrap(),
+            warnings: Vec::new(),
             other_regions: vec!["us-east".into(), "ap-south".into()],
             environments: 14,
         };
@@ -333,7 +308,15 @@ mod tests {
             &Policy::from(status),
             "policy default: canary → eu-west → all others (us-east, ap-south); each bakes 10 min; 14 environments use it\n\
              a change, also of one flag, reaches all regions after 20 min and blocks others for 30. In an emergency: --now --reason TEXT\n",
-            r#"{"name":"default","stages":[["canary"],["eu-west"]],"other_regions":["us-east","ap-south"],"bake_ms":600000,"confirm":false,"guards":{},"switches":"staged","limits":{},"environments":14,"warnings":[]}"#,
+            r#"{"name":"default","stages":[["canary"],["eu-west"]],"other_regions":["us-east","ap-south"],"bake_ms":600000,"stage_bake_ms":[600000,600000],"required_checks":[],"confirm":false,"guards":{},"switches":"staged","limits":{},"environments":14,"warnings":[]}"#,
+        );
+    }
+
+    #[test]
+    fn summary_has_the_times_of_stages_and_the_checks() {
+        assert_eq!(
+            summary(&policy("stages = ['a+b:30m', 'c']\nrequire = ['errors']").unwrap()),
+            "a+b for 30 min → c → all others; each other stage bakes 10 min; each waits for `rollout check` of errors"
         );
     }
 
@@ -344,22 +327,5 @@ mod tests {
             summary(&policy),
             "a+b → all others; each bakes 150 s; guards crash-loop=off,missing-name=off,service-level=off"
         );
-    }
-
-    #[test]
-    fn invalid_setting_is_named() {
-        for (settings, expected) in [
-            ("stages = ['a', '']", "stage 2 has an empty region"),
-            ("stages = ['a+']", "stage 1 has an empty region"),
-            ("bake = '0s'", "bake is \"0s\": write"),
-            ("bake = '10'", "bake is"),
-            ("bake = '1500ms'", "bake is"),
-            ("bake = '8d'", "bake is"),
-            ("switches = 'fast'", "staged or now"),
-            ("limit = ['growth-percent=-1']", "a name and a number"),
-        ] {
-            let error = policy(settings).unwrap_err();
-            assert!(error.contains(expected), "{settings}: {error}");
-        }
     }
 }

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use meridian_client::Client;
 use meridian_client::proto::admin::rollout::State;
 use meridian_client::proto::admin::{self, ListRolloutsRequest};
+use meridian_client::proto::admin_v2::{DescribeRolloutsResponse, RolloutAdditions};
 use serde::{Serialize, Serializer};
 
 use super::time_unit::time_unit;
@@ -17,19 +18,46 @@ use crate::view::View;
 
 pub(super) async fn run(client: &Client, at: Option<EnvironmentName>, output: Output) -> Result<(), Exit> {
     let (project, environment) = at.as_ref().map(EnvironmentName::parts).unwrap_or_default();
-    let listed = client
-        .rollouts(ListRolloutsRequest { project, environment, running: at.is_none(), version: 0 })
+    let DescribeRolloutsResponse { base, rollouts: additions, .. } = client
+        .describe_rollouts(ListRolloutsRequest { project, environment, running: at.is_none(), version: 0 })
         .await?;
+    let listed = base.unwrap_or_default();
     if listed.may_be_stale {
         output.note("note: the node cannot reach a leader, so this may be out of date");
     }
     let policy = at.as_ref().map(|_| next_policy(&listed).to_owned());
-    let rollouts = listed.environments.into_iter().filter_map(|it| it.rollout).map(Rollout::from).collect();
+    let rollouts = listed.environments.into_iter().filter_map(|it| {
+        Some(Rollout::new(it.rollout?, additions.get(&format!("{}/{}", it.project, it.environment))))
+    });
+    let rollouts = rollouts.collect();
     let environment = match &at {
         Some(at) => environments::glance(client, Some(at)).await.pop(),
         None => None,
     };
     output.show(&Status { at, rollouts, policy, may_be_stale: listed.may_be_stale, environment })
+}
+
+/// Completes the answer to a step, which lacks the additions. The step is committed, so a failed look-up is ignored.
+pub(super) async fn complete(client: &Client, at: &EnvironmentName, answer: admin::Rollout) -> Rollout {
+    let (project, environment) = at.parts();
+    let asked = ListRolloutsRequest { project, environment, ..Default::default() };
+    let described = client.describe_rollouts(asked).await.unwrap_or_default();
+    let last = described.base.and_then(|mut listed| listed.environments.pop()?.rollout);
+    let is_same = last.is_some_and(|last| last.version == answer.version);
+    Rollout::new(answer, described.rollouts.get(&at.to_string()).filter(|_| is_same))
+}
+
+/// The bake time of each stage.
+pub(crate) fn bake_times_ms(rollout: &admin::Rollout, additions: Option<&RolloutAdditions>) -> Vec<u64> {
+    let own_ms = |index| additions.and_then(|additions| additions.stage_bake_ms.get(index).copied());
+    (0..rollout.stages.len()).map(|index| own_ms(index).unwrap_or(rollout.bake_ms)).collect()
+}
+
+/// The bake time that is left in all stages of a running rollout.
+pub(crate) fn left_ms(rollout: &admin::Rollout, additions: Option<&RolloutAdditions>) -> u64 {
+    let coming =
+        bake_times_ms(rollout, additions).into_iter().skip((rollout.stage as usize).saturating_sub(1));
+    coming.fold(0, u64::saturating_add).saturating_sub(rollout.baked_ms)
 }
 
 /// The policy that the next publish to the one listed environment follows.
@@ -100,6 +128,11 @@ pub(crate) struct Rollout {
     operator: String,
     hold: String,
     dry_run: String,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    required_checks: Vec<String>,
+    /// Those that the current stage has not passed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    missing_checks: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -109,20 +142,24 @@ struct Stage {
     clients: u64,
     updated_clients: u64,
     result: String,
+    bake_ms: u64,
 }
 
-impl From<admin::Rollout> for Rollout {
-    fn from(rollout: admin::Rollout) -> Self {
+impl Rollout {
+    pub(crate) fn new(rollout: admin::Rollout, additions: Option<&RolloutAdditions>) -> Self {
         let state = rollout.state();
-        let stages_left = (rollout.stages.len() as u64 + 1).saturating_sub(rollout.stage.into());
-        let left_ms = stages_left.saturating_mul(rollout.bake_ms).saturating_sub(rollout.baked_ms);
-        let stage = |admin::rollout::Stage { regions, serves, clients, updated_clients, result }| Stage {
-            regions,
-            serves,
-            clients,
-            updated_clients,
-            result,
-        };
+        let left_ms = left_ms(&rollout, additions);
+        let bake_times_ms = bake_times_ms(&rollout, additions);
+        let RolloutAdditions { required_checks, missing_checks, .. } = additions.cloned().unwrap_or_default();
+        let stage =
+            |(admin::rollout::Stage { regions, serves, clients, updated_clients, result }, bake_ms)| Stage {
+                bake_ms,
+                regions,
+                serves,
+                clients,
+                updated_clients,
+                result,
+            };
         Self {
             project: rollout.project,
             environment: rollout.environment,
@@ -134,7 +171,7 @@ impl From<admin::Rollout> for Rollout {
             policy: rollout.policy,
             state,
             stage: rollout.stage,
-            stages: rollout.stages.into_iter().map(stage).collect(),
+            stages: rollout.stages.into_iter().zip(bake_times_ms).map(stage).collect(),
             bake_ms: rollout.bake_ms,
             baked_ms: rollout.baked_ms,
             left_ms: if is_running(state) { left_ms } else { 0 },
@@ -143,11 +180,11 @@ impl From<admin::Rollout> for Rollout {
             operator: rollout.operator,
             hold: rollout.hold,
             dry_run: rollout.dry_run,
+            required_checks,
+            missing_checks: if is_running(state) { missing_checks } else { Vec::new() },
         }
     }
-}
 
-impl Rollout {
     pub(super) fn headline(&self) -> String {
         let Self { project, environment, version, newest_version, author, message, .. } = self;
         let switched =
@@ -184,7 +221,7 @@ impl View for Rollout {
     fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         writeln!(to, "{}", clean(&self.headline()))?;
         let mut table = Table::new(["STAGE", "REGIONS", "SERVES", "CLIENTS", "RESULT"]);
-        for (Stage { regions, serves, clients, updated_clients, result }, number) in
+        for (Stage { regions, serves, clients, updated_clients, result, .. }, number) in
             self.stages.iter().zip(1u32..)
         {
             table.row([
@@ -200,6 +237,16 @@ impl View for Rollout {
             ]);
         }
         table.write(to)?;
+        for name in self.required_checks.iter().filter(|_| is_running(self.state)) {
+            let command =
+                format!("meridian rollout check {}/{} {name} --run CMD", self.project, self.environment);
+            let state = if self.missing_checks.contains(name) {
+                format!("not passed yet; `{command}` runs it")
+            } else {
+                "passed".to_owned()
+            };
+            writeln!(to, "{}", clean(&format!("check {name} in stage {}: {state}", self.stage)))?;
+        }
         if self.dry_run.is_empty() { Ok(()) } else { writeln!(to, "{}", clean(&self.dry_run)) }
     }
 }
@@ -253,13 +300,13 @@ mod tests {
             ..Default::default()
         };
         check(
-            &Rollout::from(rollout),
+            &Rollout::new(rollout, None),
             "shop/live version 42, \"new\\nprices\" by ann: stage 2 of 3, 4 of 10 min baked\n\
              STAGE  REGIONS     SERVES  CLIENTS     RESULT\n\
              1      canary      42      14 of 14    good\n\
              2      eu-west     42      209 of 212  held: node 5 is silent\n\
              3      all others  41      0 of 640\n",
-            r#"{"project":"shop","environment":"live","version":42,"newest_version":42,"from_version":41,"author":"ann","message":"new\nprices","policy":"default","state":"baking","stage":2,"stages":[{"regions":["canary"],"serves":42,"clients":14,"updated_clients":14,"result":"good"},{"regions":["eu-west"],"serves":42,"clients":212,"updated_clients":209,"result":"held: node 5 is silent"},{"regions":[],"serves":41,"clients":640,"updated_clients":0,"result":""}],"bake_ms":600000,"baked_ms":250000,"left_ms":950000,"confirm":false,"reason":"","operator":"","hold":"node 5 is silent","dry_run":""}"#,
+            r#"{"project":"shop","environment":"live","version":42,"newest_version":42,"from_version":41,"author":"ann","message":"new\nprices","policy":"default","state":"baking","stage":2,"stages":[{"regions":["canary"],"serves":42,"clients":14,"updated_clients":14,"result":"good","bake_ms":600000},{"regions":["eu-west"],"serves":42,"clients":212,"updated_clients":209,"result":"held: node 5 is silent","bake_ms":600000},{"regions":[],"serves":41,"clients":640,"updated_clients":0,"result":"","bake_ms":600000}],"bake_ms":600000,"baked_ms":250000,"left_ms":950000,"confirm":false,"reason":"","operator":"","hold":"node 5 is silent","dry_run":""}"#,
         );
     }
 }

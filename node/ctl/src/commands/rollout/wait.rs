@@ -9,13 +9,15 @@ use std::time::Duration;
 use clap::Args;
 use meridian_client::proto::admin::rollout::State;
 use meridian_client::proto::admin::{self, ListRolloutsRequest, RolloutProgress, rollout_progress};
+use meridian_client::proto::admin_v2::RolloutAdditions;
 use meridian_client::{Client, Error};
 use serde::Serialize;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::goal::{Goal, is_lost};
-use super::status::{Rollout, is_running, state_name};
+use super::results::Results;
+use super::status::{Rollout, bake_times_ms, is_running, state_name};
 use crate::error::{CommandError, Kind};
 use crate::flags;
 use crate::names::EnvironmentName;
@@ -81,26 +83,37 @@ impl<C: Serialize> View for AwaitedChange<'_, C> {
 pub(super) async fn run(
     client: &Client,
     at: &EnvironmentName,
-    mut version: Option<u64>,
+    version: Option<u64>,
     wait: Wait,
     output: Output,
 ) -> Result<(), Exit> {
-    if version.is_none() {
-        let (project, environment) = at.parts();
-        let mut listed =
-            client.rollouts(ListRolloutsRequest { project, environment, ..Default::default() }).await?;
-        if listed.may_be_stale {
-            let message = "the node cannot reach a leader, so it may not know the last rollout".to_owned();
-            return Err(Error::Unavailable { message }.into());
-        }
-        version = listed.environments.pop().and_then(|it| Some(it.rollout?.version));
-    }
-    let Some(version) = version else {
-        let none = json!({ "reached": true, "rollout": null });
-        return output.show(&line(none, |_, _| format!("{at} has had no rollout")));
-    };
+    let Some(version) = or_last(client, at, version).await? else { return show_no_rollout(at, output) };
     let waited = wait.follow(client, at, version, output).await?;
     waited.show_as(&waited, output)
+}
+
+/// The named version, or else that of the last rollout.
+pub(super) async fn or_last(
+    client: &Client,
+    at: &EnvironmentName,
+    named: Option<u64>,
+) -> Result<Option<u64>, Error> {
+    if named.is_some() {
+        return Ok(named);
+    }
+    let (project, environment) = at.parts();
+    let mut listed =
+        client.rollouts(ListRolloutsRequest { project, environment, ..Default::default() }).await?;
+    if listed.may_be_stale {
+        let message = "the node cannot reach a leader, so it may not know the last rollout".to_owned();
+        return Err(Error::Unavailable { message });
+    }
+    Ok(listed.environments.pop().and_then(|it| Some(it.rollout?.version)))
+}
+
+pub(super) fn show_no_rollout(at: &EnvironmentName, output: Output) -> Result<(), Exit> {
+    let none = json!({ "reached": true, "rollout": null });
+    output.show(&line(none, |_, _| format!("{at} has had no rollout")))
 }
 
 #[derive(Clone, Copy)]
@@ -138,21 +151,19 @@ impl Wait {
         let mut noted = None;
         loop {
             match poll(client, at, version).await {
-                Ok((progress, rollout)) => {
-                    if let (None, Some(rollout)) = (self.limit, &rollout) {
-                        limit = GRACE
-                            + Duration::from_millis(
-                                rollout.bake_ms.saturating_mul(rollout.stages.len() as u64),
-                            );
+                Ok(seen) => {
+                    if let (None, Some(rollout)) = (self.limit, &seen.rollout) {
+                        let bake_times_ms = bake_times_ms(rollout, seen.additions.as_ref());
+                        limit = GRACE + bake_times_ms.into_iter().map(Duration::from_millis).sum();
                     }
-                    if self.goal.is_reached(&progress)
-                        || is_lost(progress.state())
+                    if self.goal.is_reached(&seen.progress)
+                        || is_lost(seen.progress.state())
                         || began.elapsed() >= limit
                     {
-                        return Ok(Waited::new(self.goal, at, version, progress, rollout));
+                        return Ok(Waited::new(self.goal, at, version, seen));
                     }
-                    let step = rollout.as_ref().map(|it| (it.state, it.stage, it.hold.is_empty()));
-                    if let Some(rollout) = rollout.filter(|it| step != noted && is_running(it.state())) {
+                    let step = seen.rollout.as_ref().map(|it| (it.state, it.stage, it.hold.is_empty()));
+                    if let Some(rollout) = seen.rollout.filter(|it| step != noted && is_running(it.state())) {
                         output.note(&clean(&position(rollout)));
                     }
                     noted = step;
@@ -171,23 +182,33 @@ impl Wait {
     }
 }
 
-/// Also returns the rollout of the version, unless a later one has begun.
-async fn poll(
-    client: &Client,
-    at: &EnvironmentName,
-    version: u64,
-) -> Result<(RolloutProgress, Option<admin::Rollout>), Error> {
+/// One look at a version.
+#[derive(Default)]
+pub(super) struct Seen {
+    progress: RolloutProgress,
+    /// The rollout of the version, unless a later one has begun.
+    pub(super) rollout: Option<admin::Rollout>,
+    pub(super) additions: Option<RolloutAdditions>,
+    results: Results,
+}
+
+pub(super) async fn poll(client: &Client, at: &EnvironmentName, version: u64) -> Result<Seen, Error> {
     let (project, environment) = at.parts();
-    let mut listed =
-        client.rollouts(ListRolloutsRequest { project, environment, running: false, version }).await?;
+    let mut described = client
+        .describe_rollouts(ListRolloutsRequest { project, environment, running: false, version })
+        .await?;
+    let results = Results::of(&described, version);
+    let mut listed = described.base.unwrap_or_default();
     let rollout = listed.environments.pop().and_then(|it| it.rollout);
+    let rollout = rollout.filter(|it| (it.version..=it.newest_version).contains(&version));
+    let additions = described.rollouts.remove(&at.to_string()).filter(|_| rollout.is_some());
     let progress = listed.progress.ok_or(Error::Malformed { missing: "progress" })?;
-    Ok((progress, rollout.filter(|it| (it.version..=it.newest_version).contains(&version))))
+    Ok(Seen { progress, rollout, additions, results })
 }
 
 fn position(rollout: admin::Rollout) -> String {
     let hold = if rollout.hold.is_empty() { String::new() } else { format!("; held: {}", rollout.hold) };
-    Rollout::from(rollout).position() + &hold
+    Rollout::new(rollout, None).position() + &hold
 }
 
 fn wait_again(at: &EnvironmentName, version: u64) -> String {
@@ -206,6 +227,8 @@ pub(crate) struct Waited {
     updated_clients: u64,
     laggards: Vec<Laggard>,
     rollout: Option<Rollout>,
+    #[serde(flatten)]
+    results: Results,
 }
 
 #[derive(Serialize)]
@@ -226,13 +249,8 @@ const LAGGARD_COLUMNS: &[Column<Laggard>] = &[
 ];
 
 impl Waited {
-    fn new(
-        goal: Goal,
-        at: &EnvironmentName,
-        version: u64,
-        progress: RolloutProgress,
-        rollout: Option<admin::Rollout>,
-    ) -> Self {
+    fn new(goal: Goal, at: &EnvironmentName, version: u64, seen: Seen) -> Self {
+        let Seen { progress, rollout, additions, results } = seen;
         let (reached, state) = (goal.is_reached(&progress), progress.state());
         let RolloutProgress { reason, clients, updated_clients, laggards, in_all_regions, .. } = progress;
         // Rounded down, so that 100.0 % means all.
@@ -285,14 +303,15 @@ impl Waited {
             why,
         };
         Self {
-            result,
+            result: result.map(|line| results.after(line)),
+            results,
             reached,
             state: state_name(state),
             reason,
             clients,
             updated_clients,
             laggards: laggards.into_iter().map(laggard).collect(),
-            rollout: rollout.map(Rollout::from),
+            rollout: rollout.map(|rollout| Rollout::new(rollout, additions.as_ref())),
         }
     }
 
@@ -335,7 +354,12 @@ mod tests {
                 ..Default::default()
             }],
         };
-        Waited::new(goal.parse().unwrap(), &"shop/live".parse().unwrap(), 42, progress, None)
+        Waited::new(
+            goal.parse().unwrap(),
+            &"shop/live".parse().unwrap(),
+            42,
+            Seen { progress, ..Seen::default() },
+        )
     }
 
     #[test]

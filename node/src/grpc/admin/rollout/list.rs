@@ -8,6 +8,7 @@ use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Version};
 use meridian_proto::admin::rollout::State;
 use meridian_proto::admin::{EnvironmentRollout, ListRolloutsRequest, ListRolloutsResponse, RolloutProgress};
+use meridian_proto::admin_v2::{DescribeRolloutsRequest, DescribeRolloutsResponse};
 use tonic::Status;
 
 use super::{policy, wire};
@@ -19,15 +20,24 @@ use crate::rollout::Survey;
 const BARRIER_TIMEOUT: Duration = Duration::from_millis(800);
 
 impl Caller {
+    pub(in crate::grpc::admin) async fn describe_rollouts(
+        &self,
+        request: DescribeRolloutsRequest,
+    ) -> Result<DescribeRolloutsResponse, Status> {
+        self.list_rollouts(&request.base.unwrap_or_default()).await
+    }
+
     /// Answers without a leader too, except for the progress of a version, on which pipelines rely.
     pub(in crate::grpc::admin) async fn list_rollouts(
         &self,
         request: &ListRolloutsRequest,
-    ) -> Result<ListRolloutsResponse, Status> {
+    ) -> Result<DescribeRolloutsResponse, Status> {
         match self.handle().barrier(self.time_left().min(BARRIER_TIMEOUT)).await {
             Err(error) if request.version > 0 => Err(status::barrier(&error)),
             barrier => {
-                Ok(ListRolloutsResponse { may_be_stale: barrier.is_err(), ..self.rollouts(request).await? })
+                let mut response = self.rollouts(request).await?;
+                response.base.get_or_insert_default().may_be_stale = barrier.is_err();
+                Ok(response)
             }
         }
     }
@@ -36,7 +46,7 @@ impl Caller {
     pub(crate) async fn rollouts(
         &self,
         request: &ListRolloutsRequest,
-    ) -> Result<ListRolloutsResponse, Status> {
+    ) -> Result<DescribeRolloutsResponse, Status> {
         let view = self.view()?;
         let directory = &view.directory;
         let mut rows = self.select(directory, request)?;
@@ -60,10 +70,26 @@ impl Caller {
             Some(survey) => (survey.regions(), self.policy_users(directory)),
             None => (BTreeMap::new(), BTreeMap::new()),
         };
+        let mut response = DescribeRolloutsResponse::default();
+        for (name, policy) in directory.policies().filter(|(_, policy)| policy.has_additions()) {
+            response.policies.insert(name.to_string(), wire::policy_additions(policy));
+        }
+        let known = survey.map(Survey::regions).unwrap_or_default();
+        for (at, row) in &rows {
+            let additions =
+                row.last.as_ref().and_then(|last| wire::rollout_additions(directory, last, &known));
+            response.rollouts.extend(additions.map(|additions| (at.to_string(), additions)));
+        }
+        if let Some(rollout) =
+            awaited.as_ref().and_then(|(at, _)| own_rollout(directory, at, request.version))
+        {
+            let results = rollout.stages.iter().map(|stage| stage.result.clone());
+            response.results = results.take_while(|result| !result.is_empty()).collect();
+        }
         let progress = awaited
             .zip(survey)
             .map(|((at, row), survey)| progress(directory, &at, &row, request.version, survey));
-        Ok(ListRolloutsResponse {
+        response.base = Some(ListRolloutsResponse {
             policies: directory
                 .policies()
                 .map(|(name, it)| policy::describe(name, it, &regions, &users))
@@ -71,7 +97,8 @@ impl Caller {
             environments: rows.iter().map(|(at, row)| environment(directory, at, row, survey)).collect(),
             progress,
             may_be_stale: false,
-        })
+        });
+        Ok(response)
     }
 
     /// The rows that the request names and the caller may read.

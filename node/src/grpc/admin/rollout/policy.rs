@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use meridian_model::audit::action;
-use meridian_model::rollout::{DEFAULT_POLICY, Policy};
+use meridian_model::rollout::{DEFAULT_POLICY, Policy, duration_text};
 use meridian_model::state::Directory;
 use meridian_model::{Mutation, Name, Refusal};
 use meridian_proto::admin::{
     RolloutPolicyStatus, SetRolloutPolicyRequest, SetRolloutPolicyResponse, UseRolloutPolicyRequest,
     UseRolloutPolicyResponse,
 };
+use meridian_proto::admin_v2::{PolicyAdditions, SetPolicyRequest, SetPolicyResponse};
 use tonic::{Code, Status};
 
 use super::wire;
@@ -29,6 +30,23 @@ impl Caller {
         &self,
         request: SetRolloutPolicyRequest,
     ) -> Result<SetRolloutPolicyResponse, Status> {
+        Ok(self.store_policy(request, None).await?.base.unwrap_or_default())
+    }
+
+    pub(in crate::grpc::admin) async fn set_policy(
+        &self,
+        request: SetPolicyRequest,
+    ) -> Result<SetPolicyResponse, Status> {
+        self.store_policy(request.base.unwrap_or_default(), Some(&request.additions.unwrap_or_default()))
+            .await
+    }
+
+    /// `additions` is `None` for a client that does not know them.
+    async fn store_policy(
+        &self,
+        request: SetRolloutPolicyRequest,
+        additions: Option<&PolicyAdditions>,
+    ) -> Result<SetPolicyResponse, Status> {
         let SetRolloutPolicyRequest { policy, remove, force, validate_only, request_id } = request;
         let change = self.change(&request_id)?;
         let given = policy.unwrap_or_default();
@@ -40,29 +58,35 @@ impl Caller {
             (true, false) => return self.remove_policy(change, name, force).await,
             (false, _) => {}
         }
-        let mut policy = wire::parse_policy(&given)?;
+        let mut policy = wire::parse_policy(&given, additions.unwrap_or(&PolicyAdditions::default()))?;
         let is_retry =
             !validate_only && self.was_done(change.id, action::SET_ROLLOUT_POLICY, name.as_str()).await?;
         let regions = Survey::take(self.handle(), Vec::new()).await.regions();
-        let old_stages =
-            self.view()?.directory.policy(&name).map(|old| old.stages.clone()).unwrap_or_default();
-        if policy.stages.is_empty() {
-            policy.stages =
-                if old_stages.is_empty() { first_stages(&name, &regions)? } else { old_stages.clone() };
+        let old = self.view()?.directory.policy(&name).cloned().unwrap_or_default();
+        if !policy.has_stages() && old.has_stages() {
+            policy.has_canary_stage = old.has_canary_stage;
+            policy.stages.clone_from(&old.stages);
+            policy.stage_bakes_s.clone_from(&old.stage_bakes_s);
+        } else if !policy.has_stages() {
+            policy.stages = first_stages(&name, &regions)?;
+        }
+        let mut warnings = Vec::new();
+        if additions.is_none() {
+            warnings.extend(keep_additions(&mut policy, &old));
         }
         policy.check(&name).map_err(|why| status::refusal(&Refusal::InvalidPolicy(why)))?;
-        let mut warnings = Vec::new();
         for region in policy.stages.iter().flatten().filter(|region| !regions.contains_key(region.as_str())) {
             let unknown = format!("no member and no connected edge has the region {region}");
             // A region of the old policy is not misspelt, although its edges may be away.
-            if !force && !is_retry && !old_stages.iter().flatten().any(|old| old == region) {
+            if !force && !is_retry && !old.stages.iter().flatten().any(|old| old == region) {
                 let known = Vec::from_iter(regions.keys().map(String::as_str)).join(", ");
                 let text = format!("{unknown}: name one of {known:.1000}, or add --force");
                 return Err(status::because(Code::FailedPrecondition, reason::UNKNOWN_REGION, text));
             }
             warnings.push(unknown);
         }
-        if policy.bake_s < MIN_ADVISED_BAKE_S && !policy.confirm {
+        let is_short = |stage| policy.bake_s_of(stage) < MIN_ADVISED_BAKE_S;
+        if (1..=policy.stage_count()).any(is_short) && !policy.confirm {
             warnings.push(
                 "a stage bakes for less than 3 min: in Kubernetes a crash loop can take 2 min to show"
                     .to_owned(),
@@ -75,7 +99,11 @@ impl Caller {
                 .await?;
         }
         let users = self.policy_users(&self.handle().catalog().view().directory);
-        Ok(SetRolloutPolicyResponse { status: Some(describe(&name, &policy, &regions, &users)), warnings })
+        let status = Some(describe(&name, &policy, &regions, &users));
+        let mut response = SetPolicyResponse::default();
+        response.base = Some(SetRolloutPolicyResponse { status, warnings });
+        response.additions = Some(wire::policy_additions(&policy));
+        Ok(response)
     }
 
     /// The log refuses a policy that an environment has chosen. The default one is also used without a choice.
@@ -84,7 +112,7 @@ impl Caller {
         change: Change<'_>,
         name: Name,
         force: bool,
-    ) -> Result<SetRolloutPolicyResponse, Status> {
+    ) -> Result<SetPolicyResponse, Status> {
         if name.as_str() == DEFAULT_POLICY && !force && self.outcome(change.id).await?.0.is_none() {
             let users = self.policy_users(&self.handle().catalog().view().directory);
             if let Some(count) = users.get(&name) {
@@ -96,7 +124,7 @@ impl Caller {
             }
         }
         change.commit(Mutation::SetRolloutPolicy { name, policy: None }).await?;
-        Ok(SetRolloutPolicyResponse::default())
+        Ok(SetPolicyResponse::default())
     }
 
     pub(in crate::grpc::admin) async fn use_rollout_policy(
@@ -134,13 +162,29 @@ pub(super) fn describe(
     regions: &Regions,
     users: &BTreeMap<Name, u32>,
 ) -> RolloutPolicyStatus {
-    let is_other =
-        |region: &&String| policy.stages.iter().flatten().all(|named| named.as_str() != region.as_str());
     RolloutPolicyStatus {
         policy: Some(wire::policy(name, policy)),
-        other_regions: regions.keys().filter(is_other).cloned().collect(),
+        other_regions: wire::other_regions(policy, regions),
         environments: users.get(name).copied().unwrap_or_default(),
     }
+}
+
+/// Keeps what an older client cannot see, because it would otherwise remove safeguards unawares. Returns a warning.
+fn keep_additions(policy: &mut Policy, old: &Policy) -> Option<String> {
+    let mut kept = Vec::new();
+    for (&old_stage, &bake_s) in &old.stage_bakes_s {
+        let name = old.stage_name(old_stage);
+        if let Some(stage) = (1..policy.stage_count()).find(|stage| policy.stage_name(*stage) == name) {
+            policy.stage_bakes_s.insert(stage, bake_s);
+            kept.push(format!("the bake time of {name} ({})", duration_text(bake_s)));
+        } else {
+            kept.push(format!("no bake time for {name}, which is no longer a stage"));
+        }
+    }
+    policy.required_checks.clone_from(&old.required_checks);
+    kept.extend(old.required_checks.iter().map(|name| format!("the required check {name}")));
+    let advice = "this client is too old to change that, so use a newer one";
+    (!kept.is_empty()).then(|| format!("the policy keeps {}: {advice}", kept.join("; ")))
 }
 
 /// The two regions with the fewest streams. Of only two regions, one is left for the last stage.

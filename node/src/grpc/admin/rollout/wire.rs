@@ -5,8 +5,10 @@ use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Name};
 use meridian_proto::admin::rollout::{Stage, State};
 use meridian_proto::admin::{self, RolloutPolicy, rollout_policy};
+use meridian_proto::admin_v2::{PolicyAdditions, RolloutAdditions};
 use tonic::Status;
 
+use super::policy::Regions;
 use crate::grpc::lookup;
 
 pub(super) fn policy(name: &Name, policy: &Policy) -> RolloutPolicy {
@@ -30,12 +32,31 @@ pub(super) fn policy(name: &Name, policy: &Policy) -> RolloutPolicy {
     }
 }
 
-pub(super) fn parse_policy(given: &RolloutPolicy) -> Result<Policy, Status> {
-    if !given.bake_ms.is_multiple_of(1_000) {
-        return Err(Status::invalid_argument(format!("bake_ms is {}: give whole seconds", given.bake_ms)));
+pub(super) fn policy_additions(policy: &Policy) -> PolicyAdditions {
+    let mut additions = PolicyAdditions::default();
+    if !policy.stage_bakes_s.is_empty() {
+        let own_ms = |stage| policy.stage_bakes_s.get(&stage).map_or(0, |bake_s| bake_s * 1_000);
+        additions.stage_bake_ms = (1..policy.stage_count()).map(own_ms).collect();
     }
+    additions.required_checks = texts(&policy.required_checks);
+    additions
+}
+
+pub(super) fn parse_policy(given: &RolloutPolicy, additions: &PolicyAdditions) -> Result<Policy, Status> {
     let RolloutPolicy { confirm, switches_now, .. } = *given;
-    let mut policy = Policy { bake_s: given.bake_ms / 1_000, confirm, switches_now, ..Policy::default() };
+    let bake_s = seconds("bake_ms", given.bake_ms)?;
+    let mut policy = Policy { bake_s, confirm, switches_now, ..Policy::default() };
+    if ![0, given.stages.len()].contains(&additions.stage_bake_ms.len()) {
+        return Err(Status::invalid_argument(
+            "stage_bake_ms does not match the stages: give one time for each",
+        ));
+    }
+    for (stage, &bake_ms) in (1..).zip(&additions.stage_bake_ms).filter(|(_, bake_ms)| **bake_ms > 0) {
+        policy.stage_bakes_s.insert(stage, seconds("stage_bake_ms", bake_ms)?);
+    }
+    for name in &additions.required_checks {
+        policy.required_checks.push(lookup::name("check", name)?);
+    }
     for stage in &given.stages {
         policy.stages.push(
             stage.regions.iter().map(|region| lookup::name("region", region)).collect::<Result<_, _>>()?,
@@ -51,6 +72,13 @@ pub(super) fn parse_policy(given: &RolloutPolicy) -> Result<Policy, Status> {
         *one_of("limit", name, named(&mut policy.limits))? = u64::from(*limit);
     }
     Ok(policy)
+}
+
+fn seconds(field: &str, given_ms: u64) -> Result<u64, Status> {
+    if !given_ms.is_multiple_of(1_000) {
+        return Err(Status::invalid_argument(format!("{field} is {given_ms}: give whole seconds")));
+    }
+    Ok(given_ms / 1_000)
 }
 
 fn named(limits: &mut Limits) -> [(&'static str, &mut u64); 7] {
@@ -106,6 +134,36 @@ pub(super) fn rollout(directory: &Directory, at: &EnvironmentRef, rollout: &Roll
     }
 }
 
+/// `None` if its policy has no additions.
+pub(super) fn rollout_additions(
+    directory: &Directory,
+    rollout: &Rollout,
+    known: &Regions,
+) -> Option<RolloutAdditions> {
+    let policy = Some(&rollout.policy).filter(|policy| policy.has_additions())?;
+    let mut additions = RolloutAdditions::default();
+    additions.stage_bake_ms =
+        (1..=policy.stage_count()).map(|stage| policy.bake_s_of(stage) * 1_000).collect();
+    additions.required_checks = texts(&policy.required_checks);
+    additions.missing_checks = texts(&rollout.missing_checks());
+    additions.has_baked = rollout.has_baked(directory.ticks());
+    if rollout.is_running() && !policy.required_checks.is_empty() {
+        additions.regions = match other_regions(policy, known) {
+            _ if !rollout.is_last_stage() => texts(policy.regions(rollout.stage())),
+            others if others.is_empty() => known.keys().cloned().collect(),
+            others => others,
+        };
+    }
+    Some(additions)
+}
+
+/// The known regions of the last stage.
+pub(super) fn other_regions(policy: &Policy, known: &Regions) -> Vec<String> {
+    let is_other =
+        |region: &&String| policy.stages.iter().flatten().all(|named| named.as_str() != region.as_str());
+    known.keys().filter(is_other).cloned().collect()
+}
+
 pub(super) fn state(state: RolloutState) -> State {
     match state {
         RolloutState::Baking => State::Baking,
@@ -142,6 +200,8 @@ mod tests {
             Policy { stages: vec![vec![name.clone()]], bake_s: 7, confirm: true, ..Policy::default() };
         stored.guards.set(Signal::Rejected, GuardMode::Watch);
         stored.limits.blank_objects = 0;
-        assert_eq!(parse_policy(&policy(&name, &stored)).unwrap(), stored);
+        stored.stage_bakes_s.insert(1, 30);
+        stored.required_checks.push(name.clone());
+        assert_eq!(parse_policy(&policy(&name, &stored), &policy_additions(&stored)).unwrap(), stored);
     }
 }

@@ -113,7 +113,7 @@ function showRefusal({ message, reason: cause, findings, status }) {
   };
   let [text, ways] = [sentence(message), [["Check again", check]]];
   if (cause === "rollout-running") {
-    text = `${sentence(message.split(": ")[0])} Wait until it is done, or ${now.checked ? "only flip its switch" : "choose “All regions now”"}.`;
+    text = `${sentence(message.replace(/: (wait with|switch it|take it back) .*$/s, ""))} Wait until it is done, or ${now.checked ? "only flip its switch" : "choose “All regions now”"}.`;
     find("now-field").hidden = false;
   } else if (cause === "reverted-before") {
     [text, ways] = ["The same change was rolled out before, and taken back.", [["Go on anyway", override({ again: true })]]];

@@ -1,0 +1,222 @@
+//! `meridian rollout check`: runs an operator's command beside a wait, and reports what it finds.
+//!
+//! Only exit codes 0 and 1 are findings. A command that cannot run, hangs or lacks data leaves the stage waiting.
+
+use std::convert::Infallible;
+use std::ffi::OsStr;
+use std::time::Duration;
+
+use clap::Args;
+use meridian_client::proto::admin::Rollout;
+use meridian_client::proto::admin_v2::write_request::What;
+use meridian_client::proto::admin_v2::{Abort, PassCheckRequest, RolloutAdditions, WriteRequest};
+use meridian_client::{Client, Error};
+use tokio::time::{Instant, sleep};
+
+use super::goal::Goal;
+use super::status::is_running;
+use super::wait::{self, POLL_INTERVAL, Wait};
+use crate::error::{CommandError, Kind};
+use crate::flags;
+use crate::names::{EnvironmentName, Name};
+use crate::output::{Exit, Output};
+use crate::shell::{self, Ended, Failure};
+use crate::text::{clean, millis, span};
+
+/// In the order of the command's arguments.
+const PLACEHOLDERS: [&str; 3] = ["{regions}", "{version}", "{stage}"];
+
+/// Fits into the bytes of a reason in any script.
+const MAX_LINE_CHARS: usize = 200;
+
+#[derive(Clone, Debug, Args)]
+pub struct CheckArgs {
+    /// The environment
+    #[arg(value_name = "PROJECT/ENV")]
+    environment: EnvironmentName,
+    /// The check, as in `policy set --require`
+    name: Name,
+    /// The shell command. {regions} stands for the regions of the current stage, joined by commas, {version} for the
+    /// version that they get, and {stage} for the number of the stage
+    #[arg(long, value_name = "CMD", value_parser = command)]
+    run: String,
+    /// The time between the end of a run and the next one. A run also begins when the bake time ends
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = flags::up_to_an_hour)]
+    every: Duration,
+    /// Kill a run after this time
+    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = flags::up_to_a_day)]
+    run_timeout: Duration,
+    /// Check the rollout of this version [default: the last rollout]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    version: Option<u64>,
+    /// Exit with 11 after this time [default: the sum of the bake times and 10 minutes]
+    #[arg(long, value_name = "TIME", value_parser = flags::wait_time)]
+    wait_for: Option<Duration>,
+}
+
+/// The shell ends an empty command with 0, so an unset variable would pass every stage.
+fn command(text: &str) -> Result<String, &'static str> {
+    if text.trim().is_empty() { Err("write a shell command") } else { Ok(text.to_owned()) }
+}
+
+pub(super) async fn run(client: &Client, args: CheckArgs, output: Output) -> Result<(), Exit> {
+    let at = &args.environment;
+    let Some(version) = wait::or_last(client, at, args.version).await? else {
+        return wait::show_no_rollout(at, output);
+    };
+    let checker = Checker { client, args: &args, version, output };
+    let wait = Wait { goal: Goal::Done, limit: args.wait_for };
+    // Dropping the checker kills a run that is under way.
+    let waited = tokio::select! {
+        waited = wait.follow(client, at, version, output) => waited?,
+        Err(error) = checker.repeat() => return Err(error.into()),
+        code = shell::interrupted() => return Err(Exit::Code(code)),
+    };
+    waited.show_as(&waited, output)
+}
+
+struct Checker<'a> {
+    client: &'a Client,
+    args: &'a CheckArgs,
+    version: u64,
+    output: Output,
+}
+
+/// A run that has ended.
+struct Run {
+    stage: u32,
+    /// Whether the stage had baked when the run began.
+    could_pass: bool,
+    ended: Instant,
+}
+
+impl Checker<'_> {
+    /// Returns only an error that would recur. The wait notices the end of the rollout.
+    async fn repeat(&self) -> Result<Infallible, CommandError> {
+        let mut last: Option<Run> = None;
+        loop {
+            // The wait reports what keeps a poll from its answer.
+            let seen =
+                wait::poll(self.client, &self.args.environment, self.version).await.unwrap_or_default();
+            if let Some(rollout) = seen.rollout.filter(|rollout| is_running(rollout.state())) {
+                let additions = self.must_be_required(&rollout, seen.additions)?;
+                let (stage, could_pass) = (rollout.stage, additions.has_baked);
+                let is_due = |last: &Run| {
+                    (last.stage, last.could_pass) != (stage, could_pass)
+                        || last.ended.elapsed() >= self.args.every
+                };
+                if last.as_ref().is_none_or(is_due) {
+                    self.run_once(&rollout, &additions).await?;
+                    last = Some(Run { stage, could_pass, ended: Instant::now() });
+                }
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// A misspelt name would leave the stage waiting.
+    fn must_be_required(
+        &self,
+        rollout: &Rollout,
+        additions: Option<RolloutAdditions>,
+    ) -> Result<RolloutAdditions, CommandError> {
+        let CheckArgs { environment, name, .. } = self.args;
+        let additions = additions.unwrap_or_default();
+        let hint = match additions.required_checks.as_slice() {
+            names if names.iter().any(|it| it == name.as_str()) => return Ok(additions),
+            [] => format!(
+                "`meridian rollout policy set {} --require {name}` adds it for later rollouts",
+                rollout.policy
+            ),
+            names => format!("it requires {}", names.join(", ")),
+        };
+        let message =
+            format!("the rollout of {environment} version {} requires no check {name}", rollout.version);
+        Err(CommandError::new(Kind::NotFound, message).hint(hint))
+    }
+
+    async fn run_once(&self, rollout: &Rollout, additions: &RolloutAdditions) -> Result<(), CommandError> {
+        let CheckArgs { name, run, run_timeout, .. } = self.args;
+        let values =
+            [additions.regions.join(","), rollout.newest_version.to_string(), rollout.stage.to_string()];
+        let arguments = values.each_ref().map(OsStr::new);
+        let note = |text: &str| {
+            self.output.note(&clean(&format!("check {name} in stage {}: {text}", rollout.stage)))
+        };
+        let Ended { status, last_line } =
+            match shell::run(name.as_str(), run, &PLACEHOLDERS, &arguments, *run_timeout).await {
+                Ok(ended) => ended,
+                Err(failure) => {
+                    note(&match failure {
+                        Failure::CannotRun(error) => format!("no result, because it cannot run: {error}"),
+                        Failure::TimedOut => {
+                            format!("no result within {}: see --run-timeout", span(millis(*run_timeout)))
+                        }
+                    });
+                    return Ok(());
+                }
+            };
+        let line = last_line
+            .map(|line| line.replace(char::is_control, " ").chars().take(MAX_LINE_CHARS).collect::<String>());
+        let said = line.map(|line| format!(": {line}")).unwrap_or_default();
+        let is_missing = additions.missing_checks.iter().any(|it| it == name.as_str());
+        match status.code() {
+            Some(0) if additions.has_baked && is_missing => {
+                if self.report(|| self.pass(rollout.stage)).await? {
+                    note("passed");
+                }
+            }
+            Some(0) => note("fine so far"),
+            Some(1) => {
+                note(&format!("failed{said}"));
+                let reason = format!("check {name} failed{said}");
+                self.report(|| self.abort(&reason)).await?;
+            }
+            _ => note(&format!("no result, because it ended with {status}{said}")),
+        }
+        Ok(())
+    }
+
+    /// Repeats a report until the cluster decides it, because the next run may miss what this one has found. Returns
+    /// false if the rollout has moved on.
+    async fn report<F: Future<Output = Result<(), Error>>>(
+        &self,
+        send: impl Fn() -> F,
+    ) -> Result<bool, CommandError> {
+        loop {
+            match send().await {
+                Ok(()) => return Ok(true),
+                Err(Error::Refused { reason, .. })
+                    if ["rollout-moved", "no-rollout"].contains(&reason.as_str()) =>
+                {
+                    return Ok(false);
+                }
+                // Both reports name their rollout, so a second one does no harm.
+                Err(error) if error.is_retryable() => {
+                    self.output.note(&clean(&format!("still reporting: {error}")));
+                }
+                Err(error) => return Err(error.into()),
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn pass(&self, stage: u32) -> Result<(), Error> {
+        let mut request = PassCheckRequest::default();
+        (request.project, request.environment) = self.args.environment.parts();
+        request.version = self.version;
+        request.stage = stage;
+        request.name = self.args.name.to_string();
+        self.client.pass_check(request).await
+    }
+
+    async fn abort(&self, reason: &str) -> Result<(), Error> {
+        let mut abort = Abort::default();
+        abort.version = self.version;
+        let mut request = WriteRequest::default();
+        (request.project, request.environment) = self.args.environment.parts();
+        request.what = Some(What::Abort(abort));
+        reason.clone_into(&mut request.options.get_or_insert_default().reason);
+        self.client.write(request).await.map(drop)
+    }
+}

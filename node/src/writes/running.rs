@@ -1,0 +1,41 @@
+//! Tells a refused publisher whose rollout runs, and why it does not move.
+//!
+//! The log's own refusal cannot, because it is hashed state and only the leader's memory has the holds.
+
+use meridian_model::rollout::{Rollout, RolloutState, duration_text};
+use meridian_model::{EnvironmentRef, Refusal};
+
+use super::{Shared, WriteError};
+
+/// Leaves other errors as they are, and so the refusal of a rollout that has ended since.
+pub(super) fn explain(shared: &Shared, at: &EnvironmentRef, error: WriteError) -> WriteError {
+    let WriteError::Refused(Refusal::RolloutRunning { version, .. }) = error else { return error };
+    let directory = &shared.handle.catalog().view().directory;
+    let Some(rollout) = directory.running_rollout(at).filter(|it| it.version == version) else {
+        return error;
+    };
+    let author = directory.release(at, version).map(|release| format!(" by {}", release.author));
+    let held = (&at.to_string(), version, rollout.stage());
+    let holds = shared.access.uptake.holds.lock();
+    let hold = holds.iter().find(|hold| (&hold.environment, hold.version, hold.stage) == held);
+    let progress = progress(rollout, hold.map(|hold| hold.reason.as_str()), directory.ticks());
+    WriteError::RolloutRunning(format!(
+        "{at} is rolling out version {version}{}, which {progress}",
+        author.unwrap_or_default()
+    ))
+}
+
+fn progress(rollout: &Rollout, hold: Option<&str>, ticks: u64) -> String {
+    let stage = format!("stage {} of {}", rollout.stage(), rollout.policy.stage_count());
+    match hold {
+        _ if rollout.state == RolloutState::Paused => {
+            format!(
+                "waits for an operator, because {} paused it in {stage} ({})",
+                rollout.operator, rollout.reason
+            )
+        }
+        Some(reason) => format!("is held in {stage} ({reason})"),
+        None if rollout.policy.confirm => format!("waits for an operator to advance {stage}"),
+        None => format!("has {} left", duration_text(rollout.left_s(ticks))),
+    }
+}

@@ -1,0 +1,133 @@
+//! Bake times of single stages, required checks, and what publishers hear about a rollout.
+
+use meridian_proto::admin::rollout_policy::Stage;
+use meridian_proto::admin::{RolloutPolicy, SetRolloutPolicyRequest};
+use serde_json::{Value, json};
+
+use crate::support::{CommandOutput, Staged, admin, bearer, until};
+
+/// An environment with a policy of its own name. The guards are not the subject, and a loaded machine misses its service levels.
+fn under(project: &str, options: &str) -> Staged {
+    let at = Staged::new(project, "json", r#"{"v":1}"#);
+    at.run(&format!("rollout policy set {project} {options} --guard service-level=off")).ok();
+    at.run(&format!("rollout use ENV {project}")).ok();
+    at
+}
+
+fn publish(at: &Staged, value: u64, options: &[&str]) -> CommandOutput {
+    at.cluster.publish(&at.environment, "json", json!({ "v": value }).to_string(), options)
+}
+
+fn check(at: &Staged, name: &str, command: &str, options: &[&str]) -> CommandOutput {
+    at.cluster.meridian(&[&["rollout", "check", &at.environment, name, "--run", command], options].concat())
+}
+
+fn rollout(at: &Staged) -> Value {
+    at.run("rollout status ENV --output json").json()["rollouts"][0].take()
+}
+
+#[test]
+fn stages_bake_for_their_own_times() {
+    let at = under("own-times", "--stages solo:2h --bake 30m");
+    at.says(
+        "rollout policy set own-times --bake 20m",
+        0,
+        &["solo for 2 h → all others; each other stage bakes 20 min"],
+    );
+    publish(&at, 2, &[]).says(&["solo now; all others in 120 min; done in 140 min"]);
+    let paused = at.run("rollout pause ENV --reason look --output json").json();
+    for rollout in [paused, rollout(&at)] {
+        let all_ms = rollout["left_ms"].as_u64().unwrap() + rollout["baked_ms"].as_u64().unwrap();
+        assert_eq!((&rollout["bake_ms"], all_ms), (&json!(7_200_000), 8_400_000), "{rollout}");
+    }
+    publish(&at, 3, &[]).fails(4, &["version 2 by ", "paused it in stage 1 of 2 (look)"]);
+    at.says("rollout advance ENV --reason fine", 0, &["stage 2 of 2, 0 of 20 min baked"]);
+    publish(&at, 3, &[]).fails(4, &["which has 20 min left"]);
+}
+
+#[test]
+fn required_check_holds_until_it_passes_after_the_bake_time() {
+    let at = under("passes", "--stages solo --bake 1s --require errors");
+    publish(&at, 2, &[]).ok();
+    until("the stage is held", || rollout(&at)["hold"].as_str().unwrap().contains("waits for errors"));
+    publish(&at, 3, &[]).fails(4, &["which is held in stage 1 of 2", "waits for errors"]);
+    at.says("rollout status ENV", 0, &["check errors in stage 1: not passed yet"]);
+    check(&at, "erors", "true", &[]).fails(3, &["requires no check erors", "it requires errors"]);
+    check(&at, "errors", " ", &[]).fails(2, &["write a shell command"]);
+
+    let reader = at.run("operator create looks --role reader --project passes").ok();
+    std::thread::scope(|scope| {
+        for (command, note) in
+            [("echo no data; exit 2", "exit status: 2: no data"), ("sleep 60", "no result within")]
+        {
+            let at = &at;
+            scope.spawn(move || {
+                let said = check(at, "errors", command, &["--run-timeout", "1s", "--wait-for", "4s"]);
+                assert!(said.code == 11 && said.stderr.contains(note), "{said:#?}");
+            });
+        }
+        for command in ["true", "false"] {
+            check(&at, "errors", command, &["--token", reader.trim()]).fails(6, &["publisher"]);
+        }
+    });
+    assert_eq!((&rollout(&at)["stage"], &rollout(&at)["missing_checks"]), (&json!(1), &json!(["errors"])));
+
+    let command = format!("echo {{stage}} {{regions}} {{version}} >> {}", at.path("runs").display());
+    check(&at, "errors", &command, &["--every", "1h"])
+        .says(&["done: all regions serve", "warning: stage 1 tested nothing"]);
+    let runs = std::fs::read_to_string(at.path("runs")).unwrap();
+    assert!(runs.starts_with("1 solo 2\n") && runs.ends_with("2 solo 2\n"), "{runs}");
+    assert_eq!(at.run("rollout wait ENV --output json").json()["untested_stages"], json!([1, 2]));
+}
+
+#[test]
+fn failed_check_aborts_and_an_early_success_passes_nothing() {
+    let at = under("fails", "--stages solo --bake 1h --require errors");
+    publish(&at, 2, &[]).ok();
+    let command = format!(
+        r"cd {}; if [ -e ran ]; then printf 'first\n5 %% of \033[1m$(orders) fail\n'; exit 1; fi; touch ran",
+        at.path("").display()
+    );
+    let said = check(&at, "errors", &command, &["--every", "1ms"]);
+    assert!(
+        said.code == 13 && said.stderr.contains("fine so far") && !said.stderr.contains("passed"),
+        "{said:#?}"
+    );
+    assert_eq!(rollout(&at)["reason"], "check errors failed: 5 % of  [1m$(orders) fail");
+    assert_eq!(at.served(), json!({ "v": 1 }));
+}
+
+#[test]
+fn directory_sets_the_additions_and_an_older_client_keeps_them() {
+    let at = Staged::new("added", "json", r#"{"v":1}"#);
+    let policy = |more: &str| format!("[added]\nbake = '1s'\nguard = ['service-level=off']\n{more}");
+    at.write("rollouts.toml", policy("stages = ['solo:30m']\nrequire = ['errors']"));
+    at.write("added/project.toml", "rollout = { live = 'added' }");
+    at.write("ENV.json", r#"{"v":1}"#);
+    at.says("plan DIR", 2, &["solo for 30 min", "`rollout check` of errors"]);
+    at.run("apply DIR").ok();
+    at.run("drift DIR").ok();
+
+    let stages = vec![Stage { regions: vec!["solo".to_owned()] }];
+    let old = RolloutPolicy { name: "added".to_owned(), stages, bake_ms: 5_000, ..Default::default() };
+    let request = SetRolloutPolicyRequest { policy: Some(old), ..Default::default() };
+    let warnings = tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let mut client = admin(&at.cluster.grpc["solo"]).await;
+        client
+            .set_rollout_policy(bearer(&at.cluster.operator_token, request))
+            .await
+            .unwrap()
+            .into_inner()
+            .warnings
+    });
+    assert!(
+        warnings[0].contains("keeps the bake time of solo (30 min); the required check errors"),
+        "{warnings:?}"
+    );
+    at.says("rollout policy show added", 0, &["solo for 30 min", "bakes 5 s", "of errors"]);
+
+    at.write("rollouts.toml", policy("stages = ['solo']"));
+    at.says("drift DIR", 2, &["required_checks"]);
+    at.write("ENV.json", r#"{"v":2}"#);
+    at.says("apply DIR --wait", 0, &["done: all regions serve", "warning: stage 2 tested nothing"]);
+}

@@ -13,7 +13,7 @@ use axum::http::HeaderMap;
 use axum::http::header::AUTHORIZATION;
 use meridian_model::credential::Role;
 use meridian_model::state::Directory;
-use meridian_model::{EnvironmentRef, KeyHash, Targets};
+use meridian_model::{EnvironmentRef, KeyHash, SdkKey};
 use meridian_replication::Catalog;
 
 use crate::now_ms;
@@ -191,16 +191,14 @@ impl Holder {
         }
     }
 
-    /// Checks that the credential is still valid for this environment. Returns the targets of a bound key.
+    /// Checks that the credential is still valid for this environment. Returns the key, or `None` for a token.
     pub fn still_reads<'d>(
         &self,
         at: &EnvironmentRef,
         directory: &'d Directory,
-    ) -> Result<Option<&'d Targets>, DeniedError> {
+    ) -> Result<Option<&'d SdkKey>, DeniedError> {
         let valid = match self {
-            Self::Key(hash) => {
-                directory.key(hash).filter(|key| key.environment == *at).map(|key| key.targets.as_ref())
-            }
+            Self::Key(hash) => directory.key(hash).filter(|key| key.environment == *at).map(Some),
             Self::Operator(hash) => directory
                 .operator(hash)
                 .filter(|operator| operator.may(Role::Reader, Some(&at.project)))

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use futures::stream::BoxStream;
+use meridian_model::KeyKind;
 use meridian_proto::admin::admin_service_server::AdminService;
 use meridian_proto::admin::*;
 use meridian_replication::Handle;
@@ -189,9 +190,9 @@ calls! {
     list_projects(ListProjectsRequest) -> ListProjectsResponse: |caller, _| caller.list_projects();
     create_environment(CreateEnvironmentRequest) -> CreateEnvironmentResponse:
         |caller, asked| caller.create_environment(asked).await;
-    create_key(CreateKeyRequest) -> CreateKeyResponse: |caller, asked| caller.create_key(asked, None).await;
+    create_key(CreateKeyRequest) -> CreateKeyResponse: |caller, asked| caller.create_key(asked, None, KeyKind::Service).await;
     create_bound_key(CreateBoundKeyRequest) -> CreateBoundKeyResponse:
-        |caller, asked| caller.create_bound_key(asked).await;
+        |caller, asked| caller.create_bound_key(asked, KeyKind::Service).await;
     get_payload(GetPayloadRequest) -> meridian_proto::config::GetConfigResponse:
         |caller, asked| caller.get_payload(asked).await;
     list_keys(ListKeysRequest) -> ListKeysResponse: |caller, asked| caller.list_keys(&asked);

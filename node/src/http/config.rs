@@ -234,10 +234,8 @@ impl Context {
         let is_poll = conditions.poll != Poll::default();
         // A cached response would not meet the next client's consistency requirement.
         let is_uncacheable = is_poll || *consistency != Consistency::default();
-        headers.insert(
-            CACHE_CONTROL,
-            if is_uncacheable { caching::NO_STORE } else { self.caching.newest.clone() },
-        );
+        let caching = if visible.is_canary() { &self.caching.canary } else { &self.caching.newest };
+        headers.insert(CACHE_CONTROL, if is_uncacheable { caching::NO_STORE } else { caching.clone() });
         let load = async { Ok(served.document.clone()) };
         let outcome = conditions.outcome(&visible, &served.release)?;
         if matches!(outcome, Outcome::Document(_))
@@ -280,7 +278,13 @@ impl Context {
             Outcome::NotModified(_) | Outcome::NothingNewer => BytePermit::default(),
         };
         // The URL names a version, and does not name the targets, so a payload is not immutable.
-        let caching = if visible.is_bound() { &self.caching.newest } else { &self.caching.version };
+        let caching = if visible.is_canary() {
+            &self.caching.canary
+        } else if visible.is_bound() {
+            &self.caching.newest
+        } else {
+            &self.caching.version
+        };
         let mut headers = HeaderMap::from_iter([(CACHE_CONTROL, caching.clone())]);
         crate::reads::consistency::write_release(release, &mut headers);
         let load = async {

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use meridian_model::state::Directory;
-use meridian_model::{EnvironmentRef, KeyHash, Targets, Version};
+use meridian_model::{EnvironmentRef, KeyHash, KeyKind, SdkKey, Version};
 use meridian_ratelimit::LimitError;
 use meridian_replication::Replica;
 
@@ -82,7 +82,8 @@ impl Access {
         reader: &'a Reader,
     ) -> Result<(Visible<'a>, Stamp), AccessError> {
         if *consistency != Consistency::default() {
-            self.checker.check(consistency, &reader.environment).await?;
+            let kind = self.kind_of(reader);
+            self.checker.check_for(consistency, &reader.environment, kind).await?;
         }
         self.look_now(reader, consistency.at_least_version).await
     }
@@ -95,11 +96,23 @@ impl Access {
     ) -> Result<(Visible<'a>, Stamp), AccessError> {
         let ((view, stamp), at) = (self.stamper.look(), &reader.environment);
         // A key that was revoked before a linearizable read must not read.
-        let Some(targets) = self.reauthorize(reader, &view.directory)?.cloned() else {
-            return Ok((Visible::whole(view, at), stamp));
+        let key = self.reauthorize(reader, &view.directory)?;
+        let kind = key.map_or(KeyKind::Service, |key| key.kind);
+        let Some(targets) = key.and_then(|key| key.targets.clone()) else {
+            return Ok((Visible::whole(view, at, kind), stamp));
         };
         // Boxed, so that other readers do not pay for the size of this future.
-        Ok((Box::pin(Visible::bound(view, at, targets, at_least_version, &self.payloads)).await?, stamp))
+        Ok((
+            Box::pin(Visible::bound(view, at, kind, targets, at_least_version, &self.payloads)).await?,
+            stamp,
+        ))
+    }
+
+    /// A token reads as a service does.
+    pub(super) fn kind_of(&self, reader: &Reader) -> KeyKind {
+        let view = self.replica.catalog().view();
+        let key = reader.holder.still_reads(&reader.environment, &view.directory).ok().flatten();
+        key.map_or(KeyKind::Service, |key| key.kind)
     }
 
     pub(crate) fn open_stream(
@@ -122,14 +135,14 @@ impl Access {
         admitted.inspect_err(|refused| self.events.rejected(environment, from, refused))
     }
 
-    /// Checks the credential again, and returns the targets to which it is bound.
+    /// Checks the credential again, and returns it if it is a key.
     pub(super) fn reauthorize<'d>(
         &self,
         reader: &Reader,
         directory: &'d Directory,
-    ) -> Result<Option<&'d Targets>, AccessError> {
-        if let Ok(targets) = reader.holder.still_reads(&reader.environment, directory) {
-            return Ok(targets);
+    ) -> Result<Option<&'d SdkKey>, AccessError> {
+        if let Ok(key) = reader.holder.still_reads(&reader.environment, directory) {
+            return Ok(key);
         }
         self.auth.denials().note(Reason::Revoked, None, None);
         self.events.rejected(&reader.environment, None, &AccessError::Revoked);

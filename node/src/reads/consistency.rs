@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use meridian_model::rollout::duration_text;
-use meridian_model::{EnvironmentRef, Release, Version};
+use meridian_model::{EnvironmentRef, KeyKind, Release, Version};
 use meridian_proto::config;
 use meridian_replication::failpoint::planted;
 use meridian_replication::reads::catalog::View;
@@ -151,8 +151,18 @@ impl ConsistencyChecker {
         consistency: &Consistency,
         at: &EnvironmentRef,
     ) -> Result<(), ConsistencyError> {
+        self.check_for(consistency, at, KeyKind::Service).await
+    }
+
+    /// Like [`Self::check`], for the version that keys of this kind get.
+    pub(crate) async fn check_for(
+        &self,
+        consistency: &Consistency,
+        at: &EnvironmentRef,
+        kind: KeyKind,
+    ) -> Result<(), ConsistencyError> {
         if consistency.at_least_version > 0 {
-            self.at_least_version(consistency.at_least_version, at).await?;
+            self.at_least_version(consistency.at_least_version, at, kind).await?;
         }
         if consistency.linearizable && !planted("local-is-linearizable") {
             if let Err(why) = self.replica.barrier(LINEARIZABLE_TIMEOUT).await {
@@ -193,19 +203,27 @@ impl ConsistencyChecker {
         Err(self.refuse(Kind::MaxStaleness, at, format!("{known}, and {why}")))
     }
 
-    async fn at_least_version(&self, least: Version, at: &EnvironmentRef) -> Result<(), ConsistencyError> {
+    async fn at_least_version(
+        &self,
+        least: Version,
+        at: &EnvironmentRef,
+        kind: KeyKind,
+    ) -> Result<(), ConsistencyError> {
         let deadline = Instant::now() + CATCH_UP_TIMEOUT;
         // Subscribes before reading, so that a publish in between is not lost.
         let mut changes = self.replica.catalog().subscribe(at, ());
         loop {
-            let served = version(&self.replica.catalog().view(), at);
+            let served = version(&self.replica.catalog().view(), at, kind);
             if served >= least {
                 return Ok(());
             }
             if timeout_at(deadline, changes.changed()).await.is_err() {
                 let outlook = self.outlook(least, at).unwrap_or_default();
                 let reason = format!("this node serves version {served}, not {least} or newer{outlook}");
-                return Err(self.refuse(Kind::AtLeastVersion, at, reason));
+                return Err(ConsistencyError {
+                    version: served,
+                    ..self.refuse(Kind::AtLeastVersion, at, reason)
+                });
             }
         }
     }
@@ -227,12 +245,12 @@ impl ConsistencyChecker {
     fn refuse(&self, kind: Kind, at: &EnvironmentRef, reason: String) -> ConsistencyError {
         self.metrics.refused.get_or_create(&[("kind", kind)]).inc();
         let (view, stamp) = self.stamper.look();
-        ConsistencyError { reason, stamp, version: version(&view, at) }
+        ConsistencyError { reason, stamp, version: version(&view, at, KeyKind::Service) }
     }
 }
 
-fn version(view: &View, at: &EnvironmentRef) -> Version {
-    view.served(at).map_or(0, |served| served.release.version)
+fn version(view: &View, at: &EnvironmentRef, kind: KeyKind) -> Version {
+    view.served_to(at, kind).map_or(0, |served| served.release.version)
 }
 
 const VERSION: HeaderName = HeaderName::from_static("meridian-version");

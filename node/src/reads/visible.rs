@@ -1,12 +1,13 @@
 //! What one reader may see of a view. Handlers get their documents only from here, so that a bound key reads
-//! its payload in every protocol.
+//! its payload, and a canary key the head of a rollout, in every
+//! protocol.
 
 use std::sync::Arc;
 
 use meridian_model::id_list::IdListName;
 use meridian_model::rollout::Staged;
 use meridian_model::state::Directory;
-use meridian_model::{Digest, Document, EnvironmentRef, Format, Release, Targets, Version};
+use meridian_model::{Digest, Document, EnvironmentRef, Format, KeyKind, Release, Targets, Version};
 use meridian_replication::reads::catalog::{Served, View};
 use meridian_replication::{ReadError, Replica};
 
@@ -15,6 +16,7 @@ use super::payloads::{Audience, Held, Payload, PayloadError, Payloads};
 pub(crate) struct Visible<'a> {
     view: Arc<View>,
     at: &'a EnvironmentRef,
+    kind: KeyKind,
     /// `None` for a reader of whole documents.
     bound: Option<Box<Bound<'a>>>,
 }
@@ -35,23 +37,29 @@ pub(crate) enum Kept {
 }
 
 impl<'a> Visible<'a> {
-    pub(super) fn whole(view: Arc<View>, at: &'a EnvironmentRef) -> Self {
-        Self { view, at, bound: None }
+    pub(super) fn whole(view: Arc<View>, at: &'a EnvironmentRef, kind: KeyKind) -> Self {
+        Self { view, at, kind, bound: None }
     }
 
     pub(super) async fn bound(
         view: Arc<View>,
         at: &'a EnvironmentRef,
+        kind: KeyKind,
         targets: Targets,
         at_least_version: Version,
         payloads: &'a Payloads,
     ) -> Result<Self, PayloadError> {
         let audience = Audience { environment: at.clone(), targets };
-        let payload = match view.served(at) {
+        let payload = match view.served_to(at, kind) {
             Some(served) => Some(payloads.of_served(&audience, served).await?),
             None => None,
         };
-        Ok(Self { view, at, bound: Some(Box::new(Bound { payloads, audience, payload, at_least_version })) })
+        Ok(Self {
+            view,
+            at,
+            kind,
+            bound: Some(Box::new(Bound { payloads, audience, payload, at_least_version })),
+        })
     }
 
     pub(crate) fn environment(&self) -> &'a EnvironmentRef {
@@ -71,18 +79,23 @@ impl<'a> Visible<'a> {
         self.bound.is_some()
     }
 
-    /// The release that this region serves.
+    /// Whether the reader may get a release before the other readers of this region.
+    pub(crate) fn is_canary(&self) -> bool {
+        self.kind == KeyKind::Canary
+    }
+
+    /// The release that this node serves to the reader.
     pub(crate) fn served(&self) -> Option<&Arc<Served>> {
         match &self.bound {
-            None => self.view.served(self.at),
+            None => self.view.served_to(self.at, self.kind),
             Some(bound) => bound.payload.as_ref().map(|payload| &payload.served),
         }
     }
 
-    /// The running rollout, if it has not reached this region.
+    /// The running rollout, if it has not reached the reader.
     pub(crate) fn awaited(&self) -> Option<Staged> {
         let staged = self.directory().environment(self.at)?.staged?;
-        (self.view.served(self.at)?.release.version == staged.from).then_some(staged)
+        (self.view.served_to(self.at, self.kind)?.release.version == staged.from).then_some(staged)
     }
 
     /// The digest of what the reader gets from that rollout. A bound key needs [`Self::make_awaited`] first.

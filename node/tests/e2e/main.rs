@@ -12,6 +12,7 @@ mod admin_routes;
 mod audit;
 mod bad_input;
 mod bench;
+mod canary;
 mod clock;
 mod collected;
 mod dev;

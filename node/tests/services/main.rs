@@ -6,6 +6,7 @@ mod admin;
 mod admission;
 mod bundle;
 mod callers;
+mod canary;
 mod client;
 mod config;
 mod consistency;

@@ -29,7 +29,7 @@ const LIVE: &str = "/v1/projects/shop/environments/live";
 
 /// The gate `ours` is for `web` and asks `shared`. The gate `theirs` is for another application. Each number
 /// changes one of them.
-fn project(ours: u8, theirs: u8) -> String {
+pub(crate) fn project(ours: u8, theirs: u8) -> String {
     let gate = |salt: String, condition: &str, targets: &[&str]| {
         let rule = json!({"name": "r", "id": "r", "idType": "userID", "passPercentage": 100, "returnValue": true, "conditions": [condition]});
         json!({"type": "feature_gate", "entity": "feature_gate", "salt": salt, "enabled": true, "idType": "userID",
@@ -50,7 +50,7 @@ fn project(ours: u8, theirs: u8) -> String {
     .to_string()
 }
 
-fn flag_set(ours: u8, theirs: u8) -> String {
+pub(crate) fn flag_set(ours: u8, theirs: u8) -> String {
     let flag = |n, app| json!({"state": "ENABLED", "variants": {"v": format!("salt-{n}")}, "defaultVariant": "v", "metadata": {"flagSetId": app}});
     json!({"flags": {"ours": flag(ours, "web"), "theirs": flag(theirs, "backoffice")}}).to_string()
 }

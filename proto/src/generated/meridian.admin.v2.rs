@@ -450,7 +450,8 @@ pub struct FinishUpgradeResponse {
     #[prost(uint32, tag = "2")]
     pub state_version: u32,
 }
-/// The parts of a policy that `meridian.admin.v1.RolloutPolicy` lacks. They need state version 4.
+/// The parts of a policy that `meridian.admin.v1.RolloutPolicy` lacks. They need state version 4. So does the stage of the canary
+/// keys, which is a first stage with the one region `@canary`, in policies and rollouts of both versions of this API.
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PolicyAdditions {
@@ -524,7 +525,7 @@ pub struct RolloutAdditions {
     #[prost(bool, tag = "4")]
     pub has_baked: bool,
     /// With `required_checks`, while it runs: the regions of the current stage. For the last stage these are the other regions
-    /// of members and connected edges, or all regions if there is no other.
+    /// of members and connected edges, or all regions if there is no other. `@canary` in that stage.
     #[prost(string, repeated, tag = "5")]
     pub regions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -550,6 +551,42 @@ pub struct PassCheckRequest {
 #[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PassCheckResponse {}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct IssueKeyRequest {
+    #[prost(uint32, tag = "1")]
+    pub needs: u32,
+    #[prost(message, optional, tag = "2")]
+    pub base: ::core::option::Option<super::v1::CreateKeyRequest>,
+    /// Empty for a key that reads whole documents.
+    #[prost(string, repeated, tag = "3")]
+    pub targets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(enumeration = "KeyKind", tag = "4")]
+    pub kind: i32,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct IssueKeyResponse {
+    #[prost(message, optional, tag = "1")]
+    pub key: ::core::option::Option<super::v1::SdkKey>,
+    #[prost(message, repeated, tag = "2")]
+    pub warnings: ::prost::alloc::vec::Vec<super::v1::Finding>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListKeyKindsRequest {
+    #[prost(uint32, tag = "1")]
+    pub needs: u32,
+    #[prost(message, optional, tag = "2")]
+    pub base: ::core::option::Option<super::v1::ListKeysRequest>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListKeyKindsResponse {
+    /// By id. The keys of services are left out.
+    #[prost(map = "string, enumeration(KeyKind)", tag = "1")]
+    pub kinds: ::std::collections::HashMap<::prost::alloc::string::String, i32>,
+}
 /// What a staged write does while another rollout runs.
 #[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -811,6 +848,40 @@ impl PinMode {
             "PIN_MODE_UNSPECIFIED" => Some(Self::Unspecified),
             "PIN_MODE_STRICT" => Some(Self::Strict),
             "PIN_MODE_WARN" => Some(Self::Warn),
+            _ => None,
+        }
+    }
+}
+/// What the clients of a key are to a rollout. A kind other than the first needs state version 4.
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum KeyKind {
+    /// A service. Its clients get the version of their region, and the guards count them.
+    Unspecified = 0,
+    /// Members serve its clients a version from the stage `@canary` on.
+    Canary = 1,
+    /// Its clients end by design, so the guards do not count them.
+    Job = 2,
+}
+impl KeyKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "KEY_KIND_UNSPECIFIED",
+            Self::Canary => "KEY_KIND_CANARY",
+            Self::Job => "KEY_KIND_JOB",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "KEY_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "KEY_KIND_CANARY" => Some(Self::Canary),
+            "KEY_KIND_JOB" => Some(Self::Job),
             _ => None,
         }
     }
@@ -1109,6 +1180,58 @@ pub mod admin_service_client {
                 .insert(GrpcMethod::new("meridian.admin.v2.AdminService", "PassCheck"));
             self.inner.unary(req, path, codec).await
         }
+        /// `meridian.admin.v1.CreateKey` or `CreateBoundKey` with a kind, which a rotation keeps.
+        pub async fn issue_key(
+            &mut self,
+            request: impl tonic::IntoRequest<super::IssueKeyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::IssueKeyResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v2.AdminService/IssueKey",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("meridian.admin.v2.AdminService", "IssueKey"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The kinds of the keys that `meridian.admin.v1.ListKeys` lists.
+        pub async fn list_key_kinds(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListKeyKindsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListKeyKindsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v2.AdminService/ListKeyKinds",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("meridian.admin.v2.AdminService", "ListKeyKinds"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1197,6 +1320,26 @@ pub mod admin_service_server {
             request: tonic::Request<super::PassCheckRequest>,
         ) -> std::result::Result<
             tonic::Response<super::PassCheckResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// `meridian.admin.v1.CreateKey` or `CreateBoundKey` with a kind, which a rotation keeps.
+        async fn issue_key(
+            &self,
+            request: tonic::Request<super::IssueKeyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::IssueKeyResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// The kinds of the keys that `meridian.admin.v1.ListKeys` lists.
+        async fn list_key_kinds(
+            &self,
+            request: tonic::Request<super::ListKeyKindsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListKeyKindsResponse>,
             tonic::Status,
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
@@ -1623,6 +1766,96 @@ pub mod admin_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PassCheckSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v2.AdminService/IssueKey" => {
+                    #[allow(non_camel_case_types)]
+                    struct IssueKeySvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::IssueKeyRequest>
+                    for IssueKeySvc<T> {
+                        type Response = super::IssueKeyResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::IssueKeyRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::issue_key(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = IssueKeySvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v2.AdminService/ListKeyKinds" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListKeyKindsSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::ListKeyKindsRequest>
+                    for ListKeyKindsSvc<T> {
+                        type Response = super::ListKeyKindsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListKeyKindsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::list_key_kinds(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListKeyKindsSvc(inner);
                         let codec = crate::codec::Prost::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

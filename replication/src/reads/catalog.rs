@@ -17,7 +17,7 @@ use foldhash::quality::RandomState;
 use meridian_model::document::Encoding;
 use meridian_model::row::RowKey;
 use meridian_model::state::{Directory, Tally};
-use meridian_model::{Document, EnvironmentRef, Name, Release};
+use meridian_model::{Document, EnvironmentRef, KeyKind, Name, Release};
 use parking_lot::Mutex;
 use rpds::HashTrieMapSync;
 use tokio::sync::watch;
@@ -72,6 +72,8 @@ pub struct View {
     /// The releases that this node's region serves. A hash map, because every fetch looks here and a tree of
     /// ten thousand names costs fourteen cache misses.
     pub(crate) served: HashTrieMapSync<EnvironmentRef, Arc<Served>, RandomState>,
+    /// The heads of the running rollouts that have a canary stage. Empty on an edge, which lacks their documents.
+    pub(crate) canary: HashTrieMapSync<EnvironmentRef, Arc<Served>, RandomState>,
     /// Empty on an edge.
     pub(crate) standby: Standby,
     /// Index of the last tick, and the tally of the whole state after it.
@@ -110,6 +112,14 @@ impl View {
     /// Returns the release that this node's region serves in an environment.
     pub fn served(&self, at: &EnvironmentRef) -> Option<&Arc<Served>> {
         self.served.get(at)
+    }
+
+    /// Like [`Self::served`], for the clients of a key of this kind.
+    pub fn served_to(&self, at: &EnvironmentRef, kind: KeyKind) -> Option<&Arc<Served>> {
+        match kind {
+            KeyKind::Canary => self.canary.get(at).or_else(|| self.served(at)),
+            KeyKind::Service | KeyKind::Job => self.served(at),
+        }
     }
 
     /// Returns the keys of the rows that edges receive and that differ between the views.

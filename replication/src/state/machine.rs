@@ -142,6 +142,15 @@ impl StateMachine {
                 None => block_in_place(|| load(&self.store, &release))?,
             };
             let standby = rolled_out(&self.view.directory, at).filter_map(in_memory).collect();
+            match for_canaries(&self.view.directory, at) {
+                None => drop(self.view.canary.remove_mut(at)),
+                Some(head) if self.view.canary.get(at).is_some_and(|kept| kept.release == *head) => {}
+                Some(head) => {
+                    let document =
+                        in_memory(head).map_or_else(|| block_in_place(|| load(&self.store, head)), Ok)?;
+                    self.view.canary.insert_mut(at.clone(), Arc::new(Served::new(head.clone(), document)));
+                }
+            }
             self.view.standby.set(at, standby);
             self.view.served.insert_mut(at.clone(), Arc::new(Served::new(release, document)));
         }
@@ -172,10 +181,19 @@ fn view_of(applied: &AppliedState, region: &Name, store: &Store) -> Result<View,
         if let Some(release) = directory.served(at, region) {
             view.served.insert_mut(at.clone(), Arc::new(Served::new(release.clone(), load(store, release)?)));
         }
+        if let Some(head) = for_canaries(directory, at) {
+            view.canary.insert_mut(at.clone(), Arc::new(Served::new(head.clone(), load(store, head)?)));
+        }
         let standby = rolled_out(directory, at).map(|release| load(store, release));
         view.standby.set(at, standby.collect::<Result<_, _>>()?);
     }
     Ok(view)
+}
+
+/// What canary keys get in all stages of a rollout that began with them, so that they never go back.
+fn for_canaries<'a>(directory: &'a Directory, at: &EnvironmentRef) -> Option<&'a Arc<Release>> {
+    let running = directory.running_rollout(at).filter(|running| running.policy.has_canary_stage)?;
+    directory.release(at, running.newest)
 }
 
 /// The two releases of a running rollout.

@@ -127,7 +127,9 @@ async fn send_policy(
 ) -> Result<Response<SetPolicyResponse>, Status> {
     let SetPolicyRequest { base, additions, .. } = request.get_ref().clone();
     let old = Request::from_parts(request.metadata().clone(), Default::default(), base.unwrap_or_default());
-    let has_additions = additions.is_some_and(|additions| additions != PolicyAdditions::default());
+    let mut regions = old.get_ref().policy.iter().flat_map(|it| &it.stages).flat_map(|stage| &stage.regions);
+    let has_additions = regions.any(|region| region == "@canary")
+        || additions.is_some_and(|additions| additions != PolicyAdditions::default());
     match stubs.clone().admin_v2().set_policy(request).await {
         Err(status) if status.code() == Code::Unimplemented && !has_additions => {
             Ok(stubs.admin().set_rollout_policy(old).await?.map(|base| {
@@ -136,6 +138,8 @@ async fn send_policy(
                 response
             }))
         }
-        answer => answer.map_err(|status| if_old(status, "bake times of single stages and required checks")),
+        answer => answer.map_err(|status| {
+            if_old(status, "a canary stage, bake times of single stages and required checks")
+        }),
     }
 }

@@ -1,11 +1,15 @@
-//! Admin calls for target applications.
+//! Admin calls for keys with targets or a kind.
+
+use std::collections::BTreeMap;
 
 use meridian_proto::admin::{
     CreateBoundKeyRequest, CreateKeyRequest, Finding, GetPayloadRequest, KeyTargets, ListKeysRequest, SdkKey,
 };
+use meridian_proto::admin_v2::{IssueKeyRequest, KeyKind, ListKeyKindsRequest};
 use tonic::{Code, Response, Status};
 
 use super::catalog::request_id;
+use super::writes::{NEEDS, if_old};
 use crate::change::Effect;
 use crate::read::ReadMode;
 use crate::response::{Answer, required};
@@ -27,6 +31,51 @@ impl Client {
             };
             let response = self.caller.change(Effect::Change(&id), message, send).await?;
             Ok((required(response.key)?, response.warnings))
+        })
+    }
+
+    /// Registers an SDK key of a kind, with or without targets. An older node refuses it as `upgrade-needed`.
+    pub fn issue_key(
+        &self,
+        mut key: CreateKeyRequest,
+        targets: Vec<String>,
+        kind: KeyKind,
+    ) -> Answer<'_, (SdkKey, Vec<Finding>)> {
+        Box::pin(async move {
+            let id = request_id(&mut key.request_id);
+            let mut message = IssueKeyRequest::default();
+            message.needs = NEEDS;
+            message.base = Some(key);
+            message.targets = targets;
+            message.set_kind(kind);
+            let send = |stubs: Stubs, request| async move {
+                stubs
+                    .admin_v2()
+                    .issue_key(request)
+                    .await
+                    .map_err(|status| if_old(status, "canary keys and keys of jobs"))
+            };
+            let response = self.caller.change(Effect::Change(&id), message, send).await?;
+            Ok((required(response.key)?, response.warnings))
+        })
+    }
+
+    /// The canary keys and the keys of jobs, by id. An older node has none.
+    pub fn key_kinds(&self, base: ListKeysRequest) -> Answer<'_, BTreeMap<String, KeyKind>> {
+        Box::pin(async move {
+            let mut message = ListKeyKindsRequest::default();
+            message.needs = NEEDS;
+            message.base = Some(base);
+            let send = |stubs: Stubs, request| async move {
+                match stubs.admin_v2().list_key_kinds(request).await {
+                    Err(status) if status.code() == Code::Unimplemented => {
+                        Ok(Response::new(Default::default()))
+                    }
+                    answer => answer,
+                }
+            };
+            let kinds = self.caller.read(ReadMode::Plain, message, send).await?.kinds.into_iter();
+            Ok(kinds.filter_map(|(id, kind)| Some((id, KeyKind::try_from(kind).ok()?))).collect())
         })
     }
 

@@ -8,6 +8,7 @@ use clap::{Args, Subcommand};
 use meridian_client::proto::admin::{
     CreateKeyRequest, ListKeysRequest, RevokeKeyRequest, RotateKeyRequest, SdkKey,
 };
+use meridian_client::proto::admin_v2::KeyKind;
 use meridian_client::{Client, Error, Secret};
 use serde::Serialize;
 use uuid::Uuid;
@@ -30,6 +31,7 @@ pub enum KeyCommand {
     #[command(after_help = examples!(
         "SDK_KEY=$(meridian key create shop/production --label web --expires 90d)",
         "SDK_KEY=$(meridian key create shop/production --target web --target common)",
+        "SDK_KEY=$(meridian key create shop/production --label web-canary --canary)",
         "meridian key create shop/production --label ios --import - < statsig-server-secret"
     ))]
     Create {
@@ -42,6 +44,12 @@ pub enum KeyCommand {
         /// Bind the key to this application: it reads only its objects and what they refer to. Repeat for up to 8
         #[arg(long = "target", value_name = "NAME")]
         targets: Vec<String>,
+        /// Its clients get a version first, in the stage @canary of a rollout. Give it to a few instances of a service
+        #[arg(long, conflicts_with = "job")]
+        canary: bool,
+        /// Its clients end by design, so the guards of rollouts do not count them
+        #[arg(long)]
+        job: bool,
         #[command(flatten)]
         validity: Validity,
         #[command(flatten)]
@@ -110,7 +118,7 @@ pub(super) fn new_secret(kind: Kind) -> Result<Secret, CommandError> {
 
 pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) -> Result<(), Exit> {
     match command {
-        KeyCommand::Create { environment, label, targets, validity, import } => {
+        KeyCommand::Create { environment, label, targets, canary, job, validity, import } => {
             let secret = import.secret()?;
             let request = CreateKeyRequest {
                 project: environment.project.to_string(),
@@ -124,9 +132,12 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
                 "the key may have been made, and its secret is lost: find it with `meridian key list {environment}`, \
                  revoke it and create another"
             );
-            let created = match targets.is_empty() {
-                true => client.create_key(request).await.map(|key| (key, Vec::new())),
-                false => client.create_bound_key(request, targets.clone()).await,
+            let kind = canary.then_some(KeyKind::Canary).or(job.then_some(KeyKind::Job));
+            // Older nodes know only the first two calls.
+            let created = match kind {
+                None if targets.is_empty() => client.create_key(request).await.map(|key| (key, Vec::new())),
+                None => client.create_bound_key(request, targets.clone()).await,
+                Some(kind) => client.issue_key(request, targets.clone(), kind).await,
             };
             let (key, warnings) = created.map_err(|error| import.failed(error, &hint))?;
             for warning in warnings {
@@ -140,8 +151,15 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
         }
         KeyCommand::List { environment } => {
             let (project, environment) = environment.map(|name| name.parts()).unwrap_or_default();
-            let keys = client.keys_with_targets(ListKeysRequest { project, environment }).await?;
-            let keys = keys.into_iter().map(|(key, targets)| ListedKey { key, targets }).collect();
+            let asked = ListKeysRequest { project, environment };
+            let keys = client.keys_with_targets(asked.clone()).await?;
+            let kinds = client.key_kinds(asked).await?;
+            let keys = keys.into_iter().map(|(key, targets)| ListedKey {
+                kind: kind_name(kinds.get(&key.id)),
+                key,
+                targets,
+            });
+            let keys = keys.collect();
             output.show(&listed(last_use::add(client, output, keys, |it: &ListedKey| &it.key.id).await))
         }
         KeyCommand::Revoke { id, retry } => {
@@ -176,6 +194,15 @@ struct ListedKey {
     #[serde(flatten)]
     key: SdkKey,
     targets: Vec<String>,
+    kind: &'static str,
+}
+
+fn kind_name(kind: Option<&KeyKind>) -> &'static str {
+    match kind {
+        Some(KeyKind::Canary) => "canary",
+        Some(KeyKind::Job) => "job",
+        _ => "service",
+    }
 }
 
 fn listed(keys: Vec<WithLastUse<ListedKey>>) -> impl View {
@@ -191,6 +218,7 @@ fn listed(keys: Vec<WithLastUse<ListedKey>>) -> impl View {
             "TARGETS",
             |row, _| if row.item.targets.is_empty() { "-".to_owned() } else { row.item.targets.join(", ") },
         ),
+        ("KIND", |row, _| row.item.kind.to_owned()),
     ];
     list("keys", keys, COLUMNS)
 }
@@ -244,17 +272,17 @@ mod tests {
     #[test]
     fn key_output_matches_golden() {
         let used = |key, last_used_at_ms| WithLastUse {
-            item: ListedKey { key, targets: Vec::new() },
+            item: ListedKey { key, targets: Vec::new(), kind: "job" },
             last_used_at_ms,
             last_use_complete: true,
         };
         check(
             &listed(vec![used(key(None), None), used(key(Some(NOW_MS + 90 * 86_400_000)), Some(NOW_MS))]),
-            "ID                PREFIX      ENVIRONMENT  LABEL  CREATED  EXPIRES  LAST USED  TARGETS\n\
-             9f86d081884c7d65  secret-A1…  shop/live    web    60s ago  -        -          -\n\
-             9f86d081884c7d65  secret-A1…  shop/live    web    60s ago  in 90d   now        -\n",
+            "ID                PREFIX      ENVIRONMENT  LABEL  CREATED  EXPIRES  LAST USED  TARGETS  KIND\n\
+             9f86d081884c7d65  secret-A1…  shop/live    web    60s ago  -        -          -        job\n\
+             9f86d081884c7d65  secret-A1…  shop/live    web    60s ago  in 90d   now        -        job\n",
             &format!(
-                r#"{{"keys":[{{{FACTS},"expires_at_ms":null,"targets":[],"last_used_at_ms":null,"last_use_complete":true}},{{{FACTS},"expires_at_ms":1735776000000,"targets":[],"last_used_at_ms":{NOW_MS},"last_use_complete":true}}]}}"#
+                r#"{{"keys":[{{{FACTS},"expires_at_ms":null,"targets":[],"kind":"job","last_used_at_ms":null,"last_use_complete":true}},{{{FACTS},"expires_at_ms":1735776000000,"targets":[],"kind":"job","last_used_at_ms":{NOW_MS},"last_use_complete":true}}]}}"#
             ),
         );
         check(

@@ -2,8 +2,12 @@
 
 use meridian_model::{KeyHash, KeyId, KeyKind, Mutation, SdkKey, Targets};
 use meridian_proto::admin::{
-    self, CreateKeyRequest, CreateKeyResponse, KeyTargets, ListKeyTargetsResponse, ListKeysRequest,
-    ListKeysResponse, RevokeKeyRequest, RevokeKeyResponse, RotateKeyRequest, RotateKeyResponse,
+    self, CreateBoundKeyRequest, CreateKeyRequest, CreateKeyResponse, KeyTargets, ListKeyTargetsResponse,
+    ListKeysRequest, ListKeysResponse, RevokeKeyRequest, RevokeKeyResponse, RotateKeyRequest,
+    RotateKeyResponse,
+};
+use meridian_proto::admin_v2::{
+    self, IssueKeyRequest, IssueKeyResponse, ListKeyKindsRequest, ListKeyKindsResponse,
 };
 use prost::Message;
 use tonic::Status;
@@ -17,6 +21,7 @@ impl Caller {
         &self,
         request: CreateKeyRequest,
         targets: Option<Targets>,
+        kind: KeyKind,
     ) -> Result<CreateKeyResponse, Status> {
         let change = self.change(&request.request_id)?;
         let environment = lookup::environment_name(&request.project, &request.environment)?;
@@ -24,19 +29,41 @@ impl Caller {
         let valid_for_ms = validity(request.valid_for_ms)?;
         let (hash, prefix) = self.new_secret(&request.secret)?;
         change
-            .commit(Mutation::CreateKey {
-                environment,
-                hash,
-                prefix,
-                label,
-                valid_for_ms,
-                targets,
-                kind: KeyKind::Service,
-            })
+            .commit(Mutation::CreateKey { environment, hash, prefix, label, valid_for_ms, targets, kind })
             .await?;
         // The key is missing only for a retry after its revocation.
         let key = self.sdk_key(&hash).unwrap_or_else(|| only_id(hash.id()));
         Ok(CreateKeyResponse { key: Some(key) })
+    }
+
+    pub(super) async fn issue_key(&self, request: IssueKeyRequest) -> Result<IssueKeyResponse, Status> {
+        let IssueKeyRequest { base, targets, kind, .. } = request;
+        let kind = KeyKind::ALL.into_iter().find(|known| i32::from(kind_to_proto(*known)) == kind);
+        let kind =
+            kind.ok_or_else(|| Status::invalid_argument("kind is unknown: use canary, job or none"))?;
+        let mut response = IssueKeyResponse::default();
+        if targets.is_empty() {
+            response.key = self.create_key(base.unwrap_or_default(), None, kind).await?.key;
+        } else {
+            let created = self.create_bound_key(CreateBoundKeyRequest { key: base, targets }, kind).await?;
+            response.key = created.key;
+            response.warnings = created.warnings;
+        }
+        Ok(response)
+    }
+
+    #[allow(clippy::unused_async, reason = "all calls of its service are awaited alike")]
+    pub(super) async fn list_key_kinds(
+        &self,
+        request: ListKeyKindsRequest,
+    ) -> Result<ListKeyKindsResponse, Status> {
+        self.keys(&request.base.unwrap_or_default(), |keys| {
+            let marked = keys.iter().filter(|key| key.kind != KeyKind::Service);
+            let mut response = ListKeyKindsResponse::default();
+            response.kinds =
+                marked.map(|key| (key.hash.id().to_string(), kind_to_proto(key.kind).into())).collect();
+            response
+        })
     }
 
     pub(super) fn list_keys(&self, request: &ListKeysRequest) -> Result<ListKeysResponse, Status> {
@@ -109,6 +136,14 @@ impl Caller {
     fn sdk_key_by_id(&self, id: KeyId) -> admin::SdkKey {
         let view = self.handle().catalog().view();
         view.directory.known_key(id).map_or_else(|| only_id(id), wire::sdk_key)
+    }
+}
+
+fn kind_to_proto(kind: KeyKind) -> admin_v2::KeyKind {
+    match kind {
+        KeyKind::Service => admin_v2::KeyKind::Unspecified,
+        KeyKind::Canary => admin_v2::KeyKind::Canary,
+        KeyKind::Job => admin_v2::KeyKind::Job,
     }
 }
 

@@ -7,8 +7,8 @@ use meridian_model::Name;
 use meridian_model::credential::Role::{self, Admin, Publisher, Reader};
 use meridian_proto::admin::*;
 use meridian_proto::admin_v2::{
-    self, AmendRequest, DescribeRolloutsRequest, FinishUpgradeRequest, HistoryRequest,
-    ListEnvironmentsRequest, PassCheckRequest, SetPolicyRequest, WriteRequest,
+    self, AmendRequest, DescribeRolloutsRequest, FinishUpgradeRequest, HistoryRequest, IssueKeyRequest,
+    ListEnvironmentsRequest, ListKeyKindsRequest, PassCheckRequest, SetPolicyRequest, WriteRequest,
 };
 
 use crate::auth::{self, PermissionError};
@@ -87,6 +87,8 @@ table! {
 
     CreateKeyRequest => |request| Project(Admin, &request.project);
     CreateBoundKeyRequest => |request| Project(Admin, request.key.as_ref().map_or("", |key| &key.project));
+    IssueKeyRequest => |request| Project(Admin, request.base.as_ref().map_or("", |key| &key.project));
+    ListKeyKindsRequest => |request| request.base.as_ref().map_or(Somewhere(Reader), AdminRequest::permission);
     GetPayloadRequest => |request| Project(Reader, &request.project);
     ListKeysRequest => |request| in_project_or_somewhere(Reader, &request.project, &request.environment);
     RevokeKeyRequest => |request| OfCredential(Admin, &request.id);

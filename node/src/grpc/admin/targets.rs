@@ -1,7 +1,7 @@
 //! Target applications: bound keys and their payloads.
 
 use meridian_model::objects::payload;
-use meridian_model::{Refusal, Targets};
+use meridian_model::{KeyKind, Refusal, Targets};
 use meridian_proto::admin::{CreateBoundKeyRequest, CreateBoundKeyResponse, GetPayloadRequest};
 use meridian_proto::config::GetConfigResponse;
 use tonic::{Code, Status};
@@ -15,6 +15,7 @@ impl Caller {
     pub(super) async fn create_bound_key(
         &self,
         request: CreateBoundKeyRequest,
+        kind: KeyKind,
     ) -> Result<CreateBoundKeyResponse, Status> {
         let (key, targets) = (request.key.unwrap_or_default(), parse(request.targets)?);
         let at = lookup::environment_name(&key.project, &key.environment)?;
@@ -29,7 +30,7 @@ impl Caller {
             let index = self.index(release).await?;
             warnings = payload::empty_targets(&index, &targets.names().iter().cloned().collect());
         }
-        let key = self.create_key(key, Some(targets)).await?.key;
+        let key = self.create_key(key, Some(targets), kind).await?.key;
         Ok(CreateBoundKeyResponse { key, warnings: warnings.iter().map(wire::finding).collect() })
     }
 

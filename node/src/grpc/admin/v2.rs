@@ -36,6 +36,8 @@ calls! {
     set_policy(SetPolicyRequest) -> SetPolicyResponse;
     describe_rollouts(DescribeRolloutsRequest) -> DescribeRolloutsResponse;
     pass_check(PassCheckRequest) -> PassCheckResponse;
+    issue_key(IssueKeyRequest) -> IssueKeyResponse;
+    list_key_kinds(ListKeyKindsRequest) -> ListKeyKindsResponse;
 }
 
 fn check_revision(needs: u32) -> Result<(), Status> {

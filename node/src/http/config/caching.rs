@@ -20,6 +20,8 @@ pub struct Caching {
     pub(super) newest: HeaderValue,
     /// For an immutable version.
     pub(super) version: HeaderValue,
+    /// For all that a canary key gets. A shared cache that ignores `Vary` would hand an untested version to every client.
+    pub(super) canary: HeaderValue,
 }
 
 impl Caching {
@@ -27,17 +29,22 @@ impl Caching {
         const YEAR_S: u64 = 31_536_000;
         let config::Http { shared, max_age, stale_if_error, .. } = config;
         let (max_age_s, stale_s) = (max_age.as_secs(), stale_if_error.as_secs());
+        // The client revalidates each time, at the cost of a 304.
+        let private = format!("private, max-age=0, stale-if-error={stale_s}");
         let newest = match shared {
             // While the nodes respond, a cached config is at most twice `max_age` old.
             true => format!(
                 "public, max-age={max_age_s}, stale-while-revalidate={max_age_s}, stale-if-error={stale_s}"
             ),
-            // The client revalidates each time, at the cost of a 304.
-            false => format!("private, max-age=0, stale-if-error={stale_s}"),
+            false => private.clone(),
         };
         let scope = if *shared { "public" } else { "private" };
         let value = |text| HeaderValue::try_from(text).expect("words and numbers are header text");
-        Self { newest: value(newest), version: value(format!("{scope}, max-age={YEAR_S}, immutable")) }
+        Self {
+            canary: value(private),
+            newest: value(newest),
+            version: value(format!("{scope}, max-age={YEAR_S}, immutable")),
+        }
     }
 }
 

@@ -36,7 +36,7 @@ pub struct CheckArgs {
     environment: EnvironmentName,
     /// The check, as in `policy set --require`
     name: Name,
-    /// The shell command. {regions} stands for the regions of the current stage, joined by commas, {version} for the
+    /// The shell command. {regions} stands for the regions of the current stage, joined by commas, or @canary; {version} for the
     /// version that they get, and {stage} for the number of the stage
     #[arg(long, value_name = "CMD", value_parser = command)]
     run: String,

@@ -5,14 +5,15 @@ use std::io::{self, Write};
 
 use clap::Subcommand;
 use meridian_client::proto::admin::{
-    ListRolloutsRequest, RolloutPolicy, RolloutPolicyStatus, SetRolloutPolicyRequest, UseRolloutPolicyRequest,
+    ListKeysRequest, ListRolloutsRequest, RolloutPolicy, RolloutPolicyStatus, SetRolloutPolicyRequest,
+    UseRolloutPolicyRequest,
 };
-use meridian_client::proto::admin_v2::{DescribeRolloutsResponse, PolicyAdditions};
+use meridian_client::proto::admin_v2::{DescribeRolloutsResponse, KeyKind, PolicyAdditions};
 use meridian_client::{Client, Error};
 use serde::Serialize;
 use serde_json::json;
 
-use super::settings::{Definition, Settings};
+use super::settings::{CANARY_STAGE, Definition, Settings};
 use super::time_unit::time_unit;
 use crate::error::{CommandError, Kind};
 use crate::exit::examples;
@@ -30,7 +31,7 @@ pub enum PolicyCommand {
     /// existing one. Running rollouts keep the old policy.
     #[command(after_help = examples!(
         "meridian rollout policy set default --stages canary,eu-west --bake 10m",
-        "meridian rollout policy set default --stages ap-south:30m,eu-west --bake 5m --require errors",
+        "meridian rollout policy set default --stages @canary:30m,eu-west --bake 5m --require errors",
         "meridian rollout policy set default --guard crash-loop=watch"
     ))]
     Set {
@@ -117,6 +118,16 @@ pub(super) async fn choose(
     let request =
         UseRolloutPolicyRequest { project, environment, policy: name.to_string(), request_id: retry.id() };
     let policy = client.use_rollout_policy(request).await?.status.and_then(|status| status.policy);
+    if policy.iter().flat_map(|it| &it.stages).any(|stage| stage.regions == [CANARY_STAGE]) {
+        let (project, environment) = at.parts();
+        let kinds = client.key_kinds(ListKeysRequest { project, environment }).await;
+        if kinds.is_ok_and(|kinds| kinds.values().all(|kind| *kind != KeyKind::Canary)) {
+            output.note(&format!(
+                "warning: {at} has no canary key, and without one the stage {CANARY_STAGE} holds: make one with \
+                 `meridian key create {at} --canary`"
+            ));
+        }
+    }
     let summary = match policy {
         None => "all regions at once".to_owned(),
         // The choice is committed. A look-up that fails only shortens the answer.

@@ -17,6 +17,9 @@ const DEFAULT_BAKE_MS: u64 = 600_000;
 /// The signals of a `--guard` that names none.
 const SIGNALS: [&str; 4] = ["crash-loop", "rejected", "missing-name", "service-level"];
 
+/// The stage of the canary keys.
+pub(super) const CANARY_STAGE: &str = "@canary";
+
 /// A whole policy.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Definition {
@@ -44,7 +47,8 @@ impl Definition {
 #[serde(default, deny_unknown_fields)]
 pub struct Settings {
     /// The stages before all other regions; `+` joins the regions of one stage, and `:30m` gives it a bake time of its
-    /// own [default for a new `default`: the two regions with the fewest open streams]
+    /// own. @canary as the first stage is that of the canary keys
+    /// [default for a new `default`: the two regions with the fewest open streams]
     #[arg(long, value_name = "REGIONS", value_delimiter = ',')]
     pub stages: Vec<String>,
     /// How long each stage without a time of its own is watched [default: 10m]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use meridian_model::rollout::{Rollout, Rollouts};
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Version};
-use meridian_proto::admin::rollout::State;
+use meridian_proto::admin::rollout::{Stage, State};
 use meridian_proto::admin::{EnvironmentRollout, ListRolloutsRequest, ListRolloutsResponse, RolloutProgress};
 use meridian_proto::admin_v2::{DescribeRolloutsRequest, DescribeRolloutsResponse};
 use tonic::Status;
@@ -172,8 +172,12 @@ fn environment(
     let describe = |last: &Rollout| {
         let mut rollout = wire::rollout(directory, at, last);
         if let Some(survey) = survey.filter(|_| last.is_running()) {
-            rollout.stages =
-                (1..=last.policy.stage_count()).map(|stage| survey.stage(at, last, stage)).collect();
+            rollout.stages = (1..=last.policy.stage_count())
+                .map(|stage| Stage {
+                    regions: wire::regions(&last.policy, stage),
+                    ..survey.stage(at, last, stage)
+                })
+                .collect();
             rollout.hold = survey.hold(at, last).unwrap_or_default().to_owned();
         }
         rollout

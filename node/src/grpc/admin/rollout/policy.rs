@@ -1,11 +1,11 @@
 //! Sets, removes and chooses rollout policies.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_model::audit::action;
-use meridian_model::rollout::{DEFAULT_POLICY, Policy, duration_text};
+use meridian_model::rollout::{CANARY_STAGE, DEFAULT_POLICY, Policy, duration_text};
 use meridian_model::state::Directory;
-use meridian_model::{Mutation, Name, Refusal};
+use meridian_model::{KeyKind, Mutation, Name, Refusal};
 use meridian_proto::admin::{
     RolloutPolicyStatus, SetRolloutPolicyRequest, SetRolloutPolicyResponse, UseRolloutPolicyRequest,
     UseRolloutPolicyResponse,
@@ -85,6 +85,16 @@ impl Caller {
             }
             warnings.push(unknown);
         }
+        if policy.has_canary_stage {
+            warnings.extend(self.lack_of_canary_keys(&self.view()?.directory, &name));
+        } else if !regions.is_empty()
+            && regions.keys().all(|it| policy.regions(1).iter().any(|first| first.as_str() == it))
+        {
+            warnings.push(format!(
+                "nothing is staged, because the first stage has every region: make a key with `meridian key create \
+                 PROJECT/ENV --canary`, and begin the stages with {CANARY_STAGE}"
+            ));
+        }
         let is_short = |stage| policy.bake_s_of(stage) < MIN_ADVISED_BAKE_S;
         if (1..=policy.stage_count()).any(is_short) && !policy.confirm {
             warnings.push(
@@ -145,6 +155,27 @@ impl Caller {
         Ok(UseRolloutPolicyResponse { status })
     }
 
+    /// Names the policy's environments whose canary stage has no key, as far as the caller may read them.
+    fn lack_of_canary_keys(&self, directory: &Directory, name: &Name) -> Option<String> {
+        let canaries =
+            directory.keys().filter(|key| key.kind == KeyKind::Canary && self.sees(&key.environment.project));
+        let covered = BTreeSet::from_iter(canaries.map(|key| &key.environment));
+        let uses = |at| directory.chosen_policy(at).map_or(DEFAULT_POLICY, Name::as_str) == name.as_str();
+        let environments = directory.environments().map(|(at, _)| at);
+        let mut lacking =
+            environments.filter(|at| self.sees(&at.project) && uses(*at) && !covered.contains(at));
+        let (subject, example) = match (lacking.next(), lacking.count()) {
+            (None, _) if covered.is_empty() => ("no environment has a".to_owned(), "PROJECT/ENV".to_owned()),
+            (None, _) => return None,
+            (Some(at), 0) => (format!("{at} has no"), at.to_string()),
+            (Some(at), more) => (format!("{at} and {more} more have no"), at.to_string()),
+        };
+        Some(format!(
+            "{subject} canary key, and without one the stage {CANARY_STAGE} holds: make one with `meridian key create \
+             {example} --canary`"
+        ))
+    }
+
     /// Counts the environments that the caller may read, by policy.
     pub(super) fn policy_users(&self, directory: &Directory) -> BTreeMap<Name, u32> {
         let mut users = BTreeMap::new();
@@ -172,6 +203,10 @@ pub(super) fn describe(
 /// Keeps what an older client cannot see, because it would otherwise remove safeguards unawares. Returns a warning.
 fn keep_additions(policy: &mut Policy, old: &Policy) -> Option<String> {
     let mut kept = Vec::new();
+    if old.has_canary_stage && !policy.has_canary_stage {
+        policy.has_canary_stage = true;
+        kept.push(format!("the stage {CANARY_STAGE}"));
+    }
     for (&old_stage, &bake_s) in &old.stage_bakes_s {
         let name = old.stage_name(old_stage);
         if let Some(stage) = (1..policy.stage_count()).find(|stage| policy.stage_name(*stage) == name) {

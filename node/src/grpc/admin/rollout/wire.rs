@@ -1,24 +1,24 @@
 //! Converts policies and rollouts between the model and the admin API.
 
-use meridian_model::rollout::{GuardMode, Limits, Policy, Rollout, RolloutState, Signal, Verdict};
+use meridian_model::rollout::{
+    CANARY_STAGE, GuardMode, Limits, Policy, Rollout, RolloutState, Signal, Verdict,
+};
 use meridian_model::state::Directory;
-use meridian_model::{EnvironmentRef, Name};
+use meridian_model::{EnvironmentRef, Name, Refusal};
 use meridian_proto::admin::rollout::{Stage, State};
 use meridian_proto::admin::{self, RolloutPolicy, rollout_policy};
 use meridian_proto::admin_v2::{PolicyAdditions, RolloutAdditions};
 use tonic::Status;
 
 use super::policy::Regions;
-use crate::grpc::lookup;
+use crate::grpc::{lookup, status};
 
 pub(super) fn policy(name: &Name, policy: &Policy) -> RolloutPolicy {
     let mut limits = policy.limits;
     RolloutPolicy {
         name: name.to_string(),
-        stages: policy
-            .stages
-            .iter()
-            .map(|regions| rollout_policy::Stage { regions: texts(regions) })
+        stages: (1..policy.stage_count())
+            .map(|stage| rollout_policy::Stage { regions: regions(policy, stage) })
             .collect(),
         bake_ms: policy.bake_s * 1_000,
         confirm: policy.confirm,
@@ -57,7 +57,16 @@ pub(super) fn parse_policy(given: &RolloutPolicy, additions: &PolicyAdditions) -
     for name in &additions.required_checks {
         policy.required_checks.push(lookup::name("check", name)?);
     }
-    for stage in &given.stages {
+    for (index, stage) in given.stages.iter().enumerate() {
+        if stage.regions.iter().any(|region| region == CANARY_STAGE) {
+            if index > 0 || stage.regions.len() > 1 {
+                return Err(status::refusal(&Refusal::InvalidPolicy(format!(
+                    "{CANARY_STAGE} can only be the whole first stage: write stages such as {CANARY_STAGE},eu-west"
+                ))));
+            }
+            policy.has_canary_stage = true;
+            continue;
+        }
         policy.stages.push(
             stage.regions.iter().map(|region| lookup::name("region", region)).collect::<Result<_, _>>()?,
         );
@@ -106,7 +115,7 @@ pub(super) fn rollout(directory: &Directory, at: &EnvironmentRef, rollout: &Roll
     let release = directory.release(at, rollout.version);
     let head = directory.environment(at).map_or(0, |environment| environment.head);
     let stage = |number: u32| Stage {
-        regions: texts(rollout.policy.regions(number)),
+        regions: regions(&rollout.policy, number),
         serves: if rollout.is_running() && number > rollout.stage() { rollout.from } else { head },
         result: rollout.stages.get(number as usize - 1).map(|it| it.result.clone()).unwrap_or_default(),
         ..Stage::default()
@@ -149,12 +158,17 @@ pub(super) fn rollout_additions(
     additions.has_baked = rollout.has_baked(directory.ticks());
     if rollout.is_running() && !policy.required_checks.is_empty() {
         additions.regions = match other_regions(policy, known) {
-            _ if !rollout.is_last_stage() => texts(policy.regions(rollout.stage())),
+            _ if !rollout.is_last_stage() => regions(policy, rollout.stage()),
             others if others.is_empty() => known.keys().cloned().collect(),
             others => others,
         };
     }
     Some(additions)
+}
+
+/// The canary stage has its name in place of regions, so that older clients show it too.
+pub(super) fn regions(policy: &Policy, stage: u32) -> Vec<String> {
+    if policy.is_canary_stage(stage) { vec![CANARY_STAGE.to_owned()] } else { texts(policy.regions(stage)) }
 }
 
 /// The known regions of the last stage.
@@ -200,7 +214,8 @@ mod tests {
             Policy { stages: vec![vec![name.clone()]], bake_s: 7, confirm: true, ..Policy::default() };
         stored.guards.set(Signal::Rejected, GuardMode::Watch);
         stored.limits.blank_objects = 0;
-        stored.stage_bakes_s.insert(1, 30);
+        stored.has_canary_stage = true;
+        stored.stage_bakes_s.insert(2, 30);
         stored.required_checks.push(name.clone());
         assert_eq!(parse_policy(&policy(&name, &stored), &policy_additions(&stored)).unwrap(), stored);
     }

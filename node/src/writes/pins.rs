@@ -155,7 +155,7 @@ impl Job<'_> {
         let Verdict { facts, met, new, is_unchecked, .. } = verdict;
         let mut facts = facts?;
         let at = &self.write.at;
-        let warnings = warnings(at, &met, &self.sender.author.principal());
+        let warnings = warnings(at, &met, &facts.principal);
         let undid =
             warnings.iter().filter(|warning| warning.rule == rule::PIN_ENDED).take(MAX_RECORDED_WARNINGS);
         facts.undid = undid.map(|warning| warning.message.clone()).collect();

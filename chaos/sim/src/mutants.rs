@@ -32,9 +32,9 @@ const BUGS: [Bug; 18] = [
         scene: Some(Scene::Deposed),
         ..bug("skip-log-alignment", 1, "a start leaves a log that contradicts the snapshot")
     },
-    bug_in_writes("pins-unchecked-race", 1, "a publish is not checked again when a pin commits first"),
-    bug_in_writes("pins-skip-rollback", 1, "a rollback ignores pins"),
-    bug_in_writes("keep-pins-from-rollout", 1, "`--keep-pins` copies an object from a running rollout"),
+    bug_in_writes("pins-unchecked-race", 4, "a publish is not checked again when a pin commits first"),
+    bug_in_writes("pins-skip-rollback", 4, "a rollback ignores pins"),
+    bug_in_writes("keep-pins-from-rollout", 3, "`--keep-pins` copies an object from a running rollout"),
 ];
 
 #[derive(Clone, Copy)]

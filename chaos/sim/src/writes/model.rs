@@ -269,12 +269,12 @@ impl Model {
 
         let is_change = *result != self.settled && !self.history.is_empty();
         let is_staged = is_document && write.pace != Pace::Now && is_change;
-        if replaces {
-            self.history.insert(done.version - 1, self.settled.clone());
-        }
         self.cut_rollout();
         if is_document {
             self.adopt(write, wanted, result, is_staged);
+        }
+        if replaces {
+            self.history.insert(done.version - 1, self.settled.clone());
         }
         self.release(done.version, result.clone(), is_staged);
         self.pins.extend(pins);

@@ -107,7 +107,6 @@ async fn write_on_old_node_keeps_its_request_id() {
         let about_pins = |options: &mut Options| {
             options.set_origin(Origin::Apply);
             options.over = vec!["flag/a".to_owned()];
-            options.keep_pins = true;
         };
         client([old.endpoint.clone()]).write(request(what, about_pins)).await.unwrap();
         let asked = old.asked().remove(0);
@@ -121,11 +120,20 @@ async fn write_follows_old_follower_to_new_leader() {
     let (leader, endpoint) = new_node(Vec::new()).await;
     let old = Node::start(Act::Follow(Some(endpoint.to_string()))).await;
     client([old.endpoint.clone()])
-        .write(request(document(), |options| options.keep_pins = true))
+        .write(request(document(), |options| options.over = vec!["flag/a".to_owned()]))
         .await
         .unwrap();
     let sent = leader.writes.lock().unwrap().pop().unwrap().into_inner();
-    assert!(sent.request_id == ID && sent.options.unwrap().keep_pins);
+    assert!(sent.request_id == ID && sent.options.unwrap().over == ["flag/a"]);
+}
+
+#[tokio::test]
+async fn keep_pins_is_refused_by_old_node() {
+    let old = Node::start(Act::Serve).await;
+    let request = request(document(), |options| options.keep_pins = true);
+    let error = client([old.endpoint.clone()]).write(request).await.unwrap_err();
+    assert!(matches!(&error, Error::Refused { reason, .. } if reason == "upgrade-needed"), "{error}");
+    assert!(old.asked().is_empty());
 }
 
 #[tokio::test]

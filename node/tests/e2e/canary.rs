@@ -58,7 +58,9 @@ fn canary_stage_takes_a_kill_switch_and_an_abort_leaves_a_pin() {
     at.run("rollout abort ENV --reason INC-2").ok();
     assert_served(document(1, false), document(1, false));
     let unrelated = json!({ "price": 2, "cart": { "enabled": false }, "title": "new" });
-    publish(unrelated).fails(5, &["entry/price", "--again"]);
+    let colleague = at.run("operator create colleague --role publisher --project canary-steps").ok();
+    let options = ["--token", colleague.trim()];
+    at.cluster.publish(&at.environment, "json", unrelated.to_string(), &options).fails(5, &["--again"]);
 
     publish(document(3, false)).ok();
     assert_served(document(3, false), document(1, false));

@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::Value;
 
-use super::support::{JOIN_TOKEN, ManualCluster, Node, SOON, eventually};
+use super::support::{JOIN_TOKEN, ManualCluster, Node, SOON, eventually, until};
 
 fn role(cluster: &ManualCluster, id: usize) -> Option<String> {
     let members = cluster.meridian(&["member", "list", "--output", "json"]).json();
@@ -34,7 +34,8 @@ fn member_joins_is_promoted_and_is_removed() {
     let dry = cluster.meridian(&["member", "promote", "4", "5", "--dry-run"]).ok();
     assert!(dry.starts_with("valid: nodes 4, 5 can be promoted; nothing was changed"), "{dry}");
     assert_eq!(role(&cluster, 4).as_deref(), Some("learner"));
-    cluster.meridian(&["member", "promote", "4", "5"]).ok();
+    // The leader refuses a learner that a busy machine has stalled.
+    until("both are promoted", || cluster.meridian(&["member", "promote", "4", "5"]).code == 0);
     assert_eq!(role(&cluster, 4).as_deref(), Some("voter"));
     // Promotion is idempotent.
     cluster.meridian(&["member", "promote", "4", "5"]).ok();

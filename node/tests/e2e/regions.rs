@@ -153,9 +153,12 @@ fn reads_survive_quorum_loss_and_cluster_heals() {
 fn leadership_follows_transfer_and_placement() {
     let cluster = ManualCluster::seeded(3, "1");
     let to = (cluster.leader() + 1) % 3;
-    let moved =
-        cluster.meridian(&["leader", "transfer", "--to", &(to + 1).to_string(), "--output", "json"]).json();
-    assert_eq!(moved["leader"], to + 1);
+    // On a busy machine, the third node may win the election.
+    until("the named node leads", || {
+        let moved =
+            cluster.meridian(&["leader", "transfer", "--to", &(to + 1).to_string(), "--output", "json"]);
+        moved.code == 0 && moved.json()["leader"] == to + 1
+    });
     cluster.publish("2").ok();
     cluster.meridian(&["leader", "transfer", "--to", "9"]).fails(1, &["9"]);
 

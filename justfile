@@ -280,9 +280,14 @@ chaos-ci BINARY="target/release/meridian" CHAOS="target/release/meridian-chaos":
 chaos-full *ARGS:
     @just scenario full --duration 60m {{ARGS}}
 
-# Seven staged rollouts under faults. Nine minutes.
+# Seven staged rollouts under faults, and sixteen to real SDKs that die or do not. A quarter of an hour. Needs PyPI.
 chaos-rollouts *ARGS:
     @just scenario rollouts {{ARGS}}
+    node/tests/sdk/guards.sh target/release/meridian
+
+# Replay the simulated fleets against the counters and the judge of rollouts, with 200 seeds each.
+guards-replay:
+    cargo test -p meridian --lib rollout::replay -- --ignored --nocapture --test-threads 1
 
 # Statsig's and flagd's Python SDKs under faults. Two minutes. Needs PyPI.
 chaos-sdks BINARY="target/release/meridian" CHAOS="target/release/meridian-chaos":

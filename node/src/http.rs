@@ -58,7 +58,7 @@ pub(crate) struct Call<'a> {
     pub(crate) context: &'a Context,
     pub(crate) head: &'a Parts,
     pub(crate) answering: RequestTrace,
-    from: Option<SocketAddr>,
+    pub(crate) from: Option<SocketAddr>,
     requester: Requester,
     /// `None` for long polls and streams, whose duration is not a latency.
     began: Option<Instant>,

@@ -2,6 +2,7 @@
 
 pub mod access;
 pub mod consistency;
+pub(crate) mod counting;
 pub mod payloads;
 pub(crate) mod streams;
 pub(crate) mod visible;

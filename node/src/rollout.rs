@@ -3,7 +3,10 @@
 //! | module | subject |
 //! |---|---|
 //! | `survey` | asks all nodes, and sums their counts for operators |
-//! | `judge` | decides from one survey, without I/O or a clock |
+//! | `groups` | sums a survey by region and SDK key |
+//! | `rule` | judges the counts of one such group |
+//! | `judge` | decides on a rollout from its groups, without I/O or a clock |
+//! | `words` | the sentences of verdicts |
 //! | `controller` | the leader's task |
 //! | `metrics` | counts how rollouts end |
 //!
@@ -19,9 +22,14 @@ use crate::observability::diagnosis::Subject;
 use crate::uptake;
 
 mod controller;
+mod groups;
 mod judge;
 mod metrics;
+#[cfg(test)]
+mod replay;
+mod rule;
 mod survey;
+mod words;
 
 pub(crate) use controller::Controller;
 pub(crate) use metrics::Metrics;

@@ -2,13 +2,18 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | `clients` | the version that each config stream has, and the reports of its client |
-//! | `churn` | streams that each SDK key opens and ends early |
+//! | `clients` | streams and pollers, by environment and SDK key |
+//! | `ledger` | the counts of one key |
+//! | `life` | one client, and its reports |
+//! | `history` | when the clients of a key have ended |
+//! | `legacy` | the counts for an older leader |
+//! | `kept` | the baselines of all nodes, as the leader hands them out |
 //! | `names` | objects for which Statsig SDKs ask |
 //! | `edges` | the same counts from the edges behind this node |
 //!
-//! The counts begin at 0 after a restart. Fetches are not counted.
+//! The counts begin at 0 after a restart. A request that names no version and no session is not counted.
 
+use std::cell::LazyCell;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,12 +28,25 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) mod churn;
 mod clients;
 mod edges;
+mod history;
+mod kept;
+mod ledger;
+mod legacy;
+mod life;
 mod names;
 
-pub(crate) use clients::{ClientId, TrackedStream};
+pub(crate) use clients::{ClientId, Clients, Counted, Exposed, TrackedStream};
+pub(crate) use history::{WINDOW_MS, WINDOWS};
+pub(crate) use kept::Kept;
+pub(crate) use ledger::Poll;
+pub(crate) use life::{Report, SUDDEN_MS, Sight};
+
+const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The counts of keys in one answer: those of about 5,000 keys. A rollout whose keys do not fit is held.
+const MAX_TRIAL_BYTES: usize = 256 << 10;
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -38,17 +56,35 @@ const MAX_REPORTED_EDGE_BYTES: usize = 640 << 10;
 
 pub(crate) struct Uptake {
     catalog: Arc<Catalog>,
-    pub(crate) clients: Arc<clients::Clients>,
+    pub(crate) clients: Arc<Clients>,
     pub(crate) names: names::Names,
     pub(crate) edges: Arc<Mutex<edges::Edges>>,
     /// The holds of this node's controller. Responses carry them, so that any member can show them.
     pub(crate) holds: Mutex<Vec<RolloutHold>>,
+    kept: Mutex<Kept>,
+    /// Tells this run of the node from others. Never 0.
+    boot: u64,
 }
 
 impl Uptake {
     pub(crate) fn new(catalog: Arc<Catalog>) -> Arc<Self> {
-        let (clients, names, edges, holds) = Default::default();
-        Arc::new(Self { catalog, clients, names, edges, holds })
+        let (clients, names, edges, holds, kept) = Default::default();
+        Arc::new(Self { catalog, clients, names, edges, holds, kept, boot: fastrand::u64(1..) })
+    }
+
+    /// Frees the counts that have become useless.
+    pub(crate) async fn sweep(self: Arc<Self>, stopping: CancellationToken) -> Result<(), Infallible> {
+        let mut ticks = crate::ticks(SWEEP_INTERVAL);
+        let running =
+            |at: &EnvironmentRef| Some(self.catalog.view().directory.environment(at)?.staged?.version);
+        let sweeping = async {
+            loop {
+                ticks.tick().await;
+                self.clients.sweep(running);
+                self.kept.lock().retain(|at, rollout| parse(at).and_then(|at| running(&at)) == Some(rollout));
+            }
+        };
+        stopping.run_until_cancelled(sweeping).await.unwrap_or(Ok(()))
     }
 
     /// Installs the responder. It runs on the current runtime, to keep the work off Raft's thread.
@@ -56,7 +92,7 @@ impl Uptake {
         let (runtime, id) = (tokio::runtime::Handle::current(), handle.node_id());
         handle.on_uptake(Box::new(move |request| {
             let uptake = self.clone();
-            runtime.spawn(async move { uptake.respond(id, &request) }).map(Result::unwrap_or_default).boxed()
+            runtime.spawn(async move { uptake.respond(id, request) }).map(Result::unwrap_or_default).boxed()
         }));
     }
 
@@ -67,11 +103,13 @@ impl Uptake {
         stopping: CancellationToken,
     ) -> Result<(), Infallible> {
         let (id, mut questions) = (fastrand::u64(..), Vec::new());
+        let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
         let mut ticks = crate::ticks(REPORT_INTERVAL);
         let reporting = async {
             loop {
                 ticks.tick().await;
-                let (mut edges, mut bytes) = (vec![self.own(id, &questions)], 0);
+                let mut edges = vec![NodeUptake { host: host.trim().to_owned(), ..self.own(id, &questions) }];
+                let mut bytes = 0;
                 edges.extend(self.edges.lock().ask(&questions));
                 edges.retain(|edge| {
                     bytes += edge.encoded_len();
@@ -105,24 +143,54 @@ impl Uptake {
         self.edges.lock().report(report.edges, address, &scope)
     }
 
-    fn respond(&self, id: u64, request: &UptakeRequest) -> UptakeResponse {
+    fn respond(&self, id: u64, request: UptakeRequest) -> UptakeResponse {
+        let mut kept = self.kept.lock();
+        request.kept.into_iter().for_each(|counts| kept.merge(counts));
+        let recalled = request.questions.iter().filter(|_| request.recall);
+        let recalled = recalled.filter_map(|it| Some(kept.of(&it.environment, it.trial.as_ref()?.rollout)));
+        let recalled = recalled.flatten().cloned().collect();
+        drop(kept);
         let names = request.names.iter().flat_map(|asked| self.names.used(&asked.environment, &asked.ids));
         UptakeResponse {
             node: Some(self.own(id, &request.questions)),
             names: names.collect(),
             edges: self.edges.lock().ask(&request.questions),
             holds: self.holds.lock().clone(),
+            kept: recalled,
         }
     }
 
     fn own(&self, id: u64, questions: &[UptakeQuestion]) -> NodeUptake {
         let view = self.catalog.view();
-        let versions = questions.iter().filter_map(|question| {
-            let at = parse(&question.environment)?;
+        let staged = |at: &EnvironmentRef| view.directory.environment(at)?.staged;
+        let neighbours = LazyCell::new(|| self.clients.neighbours(|at| staged(at).is_some()));
+        let mut bytes = 0;
+        let versions = questions.iter().filter_map(|UptakeQuestion { environment, version, trial }| {
+            let at = parse(environment)?;
+            let serves = view.served(&at).map_or(0, |served| served.release.version);
+            let trial = trial.as_ref().zip(staged(&at)).filter(|(asked, it)| asked.rollout == it.version);
+            let trial = trial.map(|(asked, staged)| {
+                let exposed = match view.directory.running_rollout(&at) {
+                    _ if serves > staged.from => Exposed::All,
+                    // An edge has no such row, and lacks the document.
+                    Some(rollout) if rollout.policy.has_canary_stage => Exposed::CanaryKeys,
+                    Some(_) | None => Exposed::None,
+                };
+                let mut counts = self.clients.trial(&at, *version, asked, exposed, *neighbours);
+                counts.is_truncated = bytes + counts.encoded_len() > MAX_TRIAL_BYTES;
+                if counts.is_truncated {
+                    counts.keys.clear();
+                }
+                bytes += counts.encoded_len();
+                counts
+            });
+            let question =
+                UptakeQuestion { environment: environment.clone(), version: *version, trial: None };
             Some(VersionUptake {
-                question: Some(question.clone()),
-                serves: view.served(&at).map_or(0, |served| served.release.version),
-                ..self.clients.count(&at, question.version)
+                question: Some(question),
+                serves,
+                trial,
+                ..self.clients.progress(&at, *version)
             })
         });
         NodeUptake {
@@ -130,6 +198,8 @@ impl Uptake {
             region: self.catalog.region().to_string(),
             streams: self.clients.open_streams(),
             versions: versions.collect(),
+            boot: self.boot,
+            uptime_ms: self.clients.uptime_ms(),
             ..NodeUptake::default()
         }
     }

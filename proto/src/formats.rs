@@ -26,6 +26,12 @@ pub const STATE_METADATA: &str = "meridian-state-version";
 pub const CLIENT_ID_METADATA: &str = "meridian-client-id";
 pub const RECONNECT_METADATA: &str = "meridian-reconnect";
 
+/// The gRPC metadata of a rejection by a client that cannot use the old version either.
+pub const OLD_TOO_METADATA: &str = "meridian-rejects-old-too";
+
+/// The `version` of a rejection that blames no version, but the client's machine. Older nodes revert nothing for it.
+pub const OBSTACLE_VERSION: u64 = 0;
+
 /// A stopped node's report for `meridian recover`.
 pub const INSPECTION: u32 = 1;
 

@@ -7,10 +7,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use meridian_proto::config::ReportConfigRequest;
+use meridian_proto::formats::{OBSTACLE_VERSION, OLD_TOO_METADATA};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::Code;
+use tonic::metadata::MetadataValue;
 
 use crate::call::Caller;
 use crate::peer::Peer;
@@ -31,6 +33,9 @@ pub struct Reporter(watch::Sender<State>);
 struct State {
     version: u64,
     rejected: Option<String>,
+    rejects_old_too: bool,
+    /// Why the application cannot try the newest version.
+    obstacle: Option<String>,
     /// The node of the stream.
     peer: Weak<Peer>,
     /// The version that this node has asked about, and the time to respond.
@@ -40,20 +45,34 @@ struct State {
 impl Reporter {
     /// Reports that this version is in use, unless it was rejected.
     pub fn applied(&self, version: u64) {
-        self.record(version, None);
+        self.record(version, None, false);
     }
 
     /// Reports that the application cannot use this version. Rejections can revert a running rollout.
     pub fn rejected(&self, version: u64, reason: &str) {
-        self.record(version, Some(&reason[..reason.floor_char_boundary(MAX_REASON_BYTES)]));
+        self.record(version, Some(shortened(reason)), false);
     }
 
-    fn record(&self, version: u64, rejected: Option<&str>) {
+    /// Like [`Self::rejected`], if the application fails on the version before it too. This reverts nothing.
+    pub fn rejected_like_old(&self, version: u64, reason: &str) {
+        self.record(version, Some(shortened(reason)), true);
+    }
+
+    /// Reports that something other than the version, such as a full disk, keeps the application from trying it.
+    /// This holds a running rollout until the next report.
+    pub fn obstructed(&self, reason: &str) {
+        let obstacle = Some(shortened(reason).to_owned());
+        self.0.send_if_modified(|state| std::mem::replace(&mut state.obstacle, obstacle.clone()) != obstacle);
+    }
+
+    fn record(&self, version: u64, rejected: Option<&str>, rejects_old_too: bool) {
         self.0.send_if_modified(|state| {
             let is_new =
                 version > 0 && (version, rejected.is_some()) > (state.version, state.rejected.is_some());
             if is_new {
                 (state.version, state.rejected) = (version, rejected.map(str::to_owned));
+                state.rejects_old_too = rejects_old_too;
+                state.obstacle = None;
             }
             // Outside a rollout, a push does not wake the task.
             is_new && (rejected.is_some() || state.asked.is_some())
@@ -102,21 +121,29 @@ impl Drop for ReportTask {
     }
 }
 
+fn shortened(reason: &str) -> &str {
+    &reason[..reason.floor_char_boundary(MAX_REASON_BYTES)]
+}
+
 /// Sends the report that is due in this state, if any.
 async fn send(caller: &Caller, subject: ReportConfigRequest, state: State) -> Option<()> {
-    let State { version, rejected, peer, asked } = state;
-    if asked.is_some_and(|(asked, _)| version < asked) {
-        return None;
-    }
-    if rejected.is_none() {
-        sleep_until(asked?.1).await;
-    }
-    let report = ReportConfigRequest { version, rejected, ..subject };
+    let State { version, rejected, rejects_old_too, obstacle, peer, asked } = state;
+    let report = if asked.is_some_and(|(asked, _)| version < asked) {
+        ReportConfigRequest { version: OBSTACLE_VERSION, rejected: Some(obstacle?), ..subject }
+    } else {
+        if rejected.is_none() {
+            sleep_until(asked?.1).await;
+        }
+        ReportConfigRequest { version, rejected, ..subject }
+    };
     for pause_s in RETRY_PAUSES_S {
         let peer = peer.upgrade()?;
         let attempt = async {
             let stubs = caller.stubs(&peer).await.ok()?;
-            let request = stubs.request(report.clone());
+            let mut request = stubs.request(report.clone());
+            if rejects_old_too {
+                request.metadata_mut().insert(OLD_TOO_METADATA, MetadataValue::from_static("true"));
+            }
             Some(
                 stubs.config().report_config(request).await.map_or_else(|status| status.code(), |_| Code::Ok),
             )

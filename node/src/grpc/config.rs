@@ -22,6 +22,7 @@ use crate::admission::BytePermit;
 use crate::auth;
 use crate::reads::access::Access;
 use crate::reads::consistency::{Consistency, Stamp};
+use crate::reads::counting::Poller;
 use crate::reads::payloads::Held;
 use crate::reads::visible::Visible;
 use crate::reads::watch::{Feed, Position, Step};
@@ -63,6 +64,10 @@ pub(super) async fn get_config(caller: &Caller<'_>, body: Bytes) -> Result<Respo
     let look = || async {
         let (visible, stamp) = access.look(&consistency, &reader).await?;
         let served = visible.served().ok_or_else(|| status::nothing_published(&reader.environment))?;
+        if request.since_version > 0 {
+            let poller = Poller { headers: caller.headers, from: Some(caller.from), names_version: true };
+            access.count_poll(&reader, &visible, poller);
+        }
         let document = match visible.has_same_payload(Held::Version(request.since_version)) {
             true => None,
             false => encoder.encode(&visible, served, request.since_version, access).await?,
@@ -116,7 +121,7 @@ async fn report_config(caller: &Caller<'_>, body: Bytes) -> Result<Response<Grpc
     let report: ReportConfigRequest = decode(body)?;
     let look_up = || caller.by_bearer(CallKind::Read, &report.project, &report.environment);
     let reader = caller.admit(&Consistency::default(), look_up).await?;
-    caller.access.uptake.clients.report(&reader.environment, reader.holder, &report);
+    caller.access.count_report(&reader, &report, caller.headers);
     Ok(Response::new(GrpcFrame::new(
         &ReportConfigResponse {},
         SharedFields::default(),

@@ -31,6 +31,7 @@ use crate::admission::{BytePermit, Class, MeteredBody};
 use crate::auth::{self, Credential, DeniedError};
 use crate::reads::access::{Access, AccessError, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
+use crate::reads::counting::Poller;
 use crate::reads::payloads::Held;
 use crate::reads::visible::Visible;
 use crate::render::coding::Coding;
@@ -167,7 +168,8 @@ impl Context {
             // Boxed, so that this rare case does not enlarge every request's future.
             Box::pin(self.wait(&reader, &consistency, &conditions, wait, from)).await?;
         }
-        self.newest(&reader, &consistency, &conditions).await
+        let names_version = poll.since.is_some_and(|since| since > 0) || conditions.preconditions.has_tags();
+        self.newest(&reader, &consistency, &conditions, Poller { headers, from, names_version }).await
     }
 
     async fn admit(
@@ -213,6 +215,7 @@ impl Context {
         reader: &Reader,
         consistency: &Consistency,
         conditions: &Conditions,
+        poller: Poller<'_>,
     ) -> Result<Response, Refusal> {
         let at = &reader.environment;
         let looked = self.access.admission.deliver_newest(
@@ -230,6 +233,7 @@ impl Context {
         );
         let ((visible, stamp), permit) = looked.await?;
         let served = visible.served().ok_or_else(|| not_found(&visible))?;
+        self.access.count_poll(reader, &visible, poller);
         let mut headers = HeaderMap::new();
         let is_poll = conditions.poll != Poll::default();
         // A cached response would not meet the next client's consistency requirement.

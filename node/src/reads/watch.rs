@@ -23,6 +23,7 @@ use crate::admission::BytePermit;
 use crate::lifecycle::StreamDeadline;
 use crate::reads::access::{Access, AccessError, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
+use crate::reads::counting::sight;
 use crate::reads::streams::StreamPermit;
 use crate::reads::visible::Visible;
 use crate::uptake::{ClientId, TrackedStream};
@@ -109,7 +110,7 @@ pub(crate) struct Watch<F> {
     seen_version: Option<Version>,
     at_least_version: Version,
     open: StreamPermit,
-    /// `None` for a long poll.
+    /// `None` for a long poll, and for a reader that does not count.
     tracked: Option<Box<TrackedStream>>,
 }
 
@@ -174,12 +175,11 @@ impl<F: Feed> Watch<F> {
 
     /// Counts this stream for rollouts.
     pub(crate) fn tracked(mut self, from: Option<SocketAddr>, client: ClientId) -> Self {
-        let Reader { environment, holder, .. } = &self.reader;
         let view = self.access.replica.catalog().view();
-        let version = view.served(environment).map_or(0, |served| served.release.version);
+        let version = view.served(&self.reader.environment).map_or(0, |served| served.release.version);
         let address = from.map(|from| from.ip());
-        self.tracked =
-            Some(Box::new(self.access.uptake.clients.open(environment, *holder, address, client, version)));
+        let open = |key| Box::new(self.access.uptake.clients.open(key, address, client, version));
+        self.tracked = self.reader.counted(&view.directory).map(open);
         self
     }
 
@@ -273,14 +273,10 @@ impl<F: Feed> Watch<F> {
     }
 
     fn record_version(&self, visible: &Visible<'_>, next: Option<&mut (F::Message, F::Document)>) {
-        let at = &self.reader.environment;
         let (Some(tracked), Some(served)) = (&self.tracked, visible.served()) else { return };
         let version = served.release.version;
         let Some((message, document)) = next else { return tracked.unchanged(version) };
-        let is_rolled_out = || {
-            visible.directory().environment(at).is_some_and(|it| it.staged.is_some() && it.head == version)
-        };
-        F::ask_for_report(message, tracked.sent(version, !document.is_empty(), is_rolled_out));
+        F::ask_for_report(message, tracked.sent(sight(visible, version), !document.is_empty()));
     }
 
     fn record_push(&self, visible: &Visible<'_>) {

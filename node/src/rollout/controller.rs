@@ -1,6 +1,7 @@
 //! The leader's task that surveys the nodes, and proposes what the judge decides.
 //!
-//! A new leader needs nothing from the old one, because the log has the stages and the nodes have the counts.
+//! A new leader needs nothing from the old one, because the log has the stages, the nodes have the counts, and each
+//! member has the baselines of all nodes.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -10,25 +11,24 @@ use std::time::Duration;
 use futures::future::join_all;
 use meridian_model::bounds::MAX_TEXT_BYTES;
 use meridian_model::objects::Index;
-use meridian_model::rollout::{GuardMode, Rollout, Signal, Step, duration_text};
+use meridian_model::rollout::{GuardMode, Rollout, Signal, Step};
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Format, Mutation, Release, RequestId, Version};
 use meridian_proto::admin::ServiceLevel;
 use meridian_proto::raft::uptake_request::Names;
 use meridian_proto::raft::{RolloutHold, UptakeRequest};
-use meridian_proto::relay::UptakeQuestion;
 use meridian_replication::Handle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use super::Metrics;
-use super::judge::{Decision, Evidence};
-use super::survey::Survey;
+use super::judge::{Decision, Evidence, Seen};
+use super::survey::{Survey, question};
 use crate::millis;
 use crate::objects::{self, Objects};
 use crate::observability::slo;
-use crate::uptake::Uptake;
+use crate::uptake::{self, Kept, Uptake};
 use crate::writes::{Author, Options, Sender, To, What, Write, Writes};
 
 /// The actor in the audit log.
@@ -48,12 +48,8 @@ const STEADY_AFTER: Duration = Duration::from_secs(5);
 /// Shorter holds are not shown, because nodes and edges need a moment to confirm each stage.
 const SHOW_HOLD_AFTER: Duration = Duration::from_secs(2);
 
-/// A stage that the version reaches late is watched for its bake time from then on, but at most this long: a crash
-/// loop in Kubernetes shows within it.
-const MAX_LATE_BAKE: Duration = Duration::from_secs(180);
-
-/// The leader sees even a punctual arrival only in one of its next rounds.
-const ARRIVAL_SLACK: Duration = Duration::from_secs(3);
+/// A new leader asks for the kept baselines for this long, because a member may miss its first questions.
+const RECALL_TIME: Duration = Duration::from_secs(10);
 
 /// The removed objects of one rollout that `missing-name` watches. Each round sends their ids.
 const MAX_WATCHED_NAMES: usize = 1_000;
@@ -74,12 +70,12 @@ type StageKey = (EnvironmentRef, Version, u32);
 /// What a leader keeps between rounds.
 #[derive(Default)]
 struct Memory {
-    /// Whether this node also led in the round before, so that it sees each new stage from its beginning.
-    has_led: bool,
+    /// The first of these rounds.
+    since: Option<Instant>,
+    kept: Kept,
     outages: BTreeMap<u64, Outage>,
     held_since: BTreeMap<StageKey, Instant>,
-    /// The earliest end of each stage. `None` until the version has arrived there.
-    watched_until: BTreeMap<StageKey, Option<Instant>>,
+    seen: BTreeMap<StageKey, Seen>,
     /// The ids that the newest version of each rollout lacks.
     removed: BTreeMap<(EnvironmentRef, Version), Vec<String>>,
     levels: Vec<ServiceLevel>,
@@ -110,7 +106,6 @@ impl Controller {
                     memory = Memory::default();
                     Vec::new()
                 };
-                memory.has_led = leads;
                 self.metrics.set_holds(&holds);
                 *self.uptake.holds.lock() = holds;
             }
@@ -126,7 +121,12 @@ impl Controller {
     }
 
     async fn round(&self, directory: &Directory, memory: &mut Memory) -> Vec<RolloutHold> {
-        let request = self.request(directory, memory).await;
+        let since = *memory.since.get_or_insert_with(Instant::now);
+        let request = UptakeRequest {
+            kept: memory.kept.all().cloned().collect(),
+            recall: since.elapsed() < RECALL_TIME,
+            ..self.request(directory, memory).await
+        };
         let levels = async {
             if memory.levels_at.is_none_or(|at| at.elapsed() >= LEVELS_INTERVAL) {
                 memory.levels_at = Some(Instant::now());
@@ -136,9 +136,17 @@ impl Controller {
         };
         let (mut survey, ()) = tokio::join!(Survey::ask(&self.handle, &request), levels);
         memory.mark_outages(&mut survey);
+        request.kept.into_iter().for_each(|counts| survey.kept.merge(counts));
+        survey.kept.retain(|at, version| {
+            let rollout = uptake::parse(at).and_then(|at| directory.running_rollout(&at));
+            rollout.is_some_and(|rollout| rollout.version == version)
+        });
+        for (at, rollout) in directory.running_rollouts() {
+            survey.keep(at, rollout, directory.ticks());
+        }
 
         let held_before = std::mem::take(&mut memory.held_since);
-        let watched_before = std::mem::take(&mut memory.watched_until);
+        let mut seen_before = std::mem::take(&mut memory.seen);
         let (mut holds, mut proposals) = (Vec::new(), Vec::new());
         for (at, rollout) in directory.running_rollouts() {
             let (version, stage) = (rollout.version, rollout.stage());
@@ -146,18 +154,8 @@ impl Controller {
                 Evidence { at, rollout, ticks: directory.ticks(), survey: &survey, levels: &memory.levels };
             let is_compared = memory.removed.contains_key(&(at.clone(), rollout.newest));
             let key = (at.clone(), version, stage);
-            let (before, bake) = (watched_before.get(&key).copied(), Duration::from_secs(rollout.bake_s()));
-            let until = watched_until(before, memory.has_led, evidence.has_arrived(), bake);
-            memory.watched_until.insert(key.clone(), until);
-            let left = until.map_or(Duration::ZERO, |until| until.saturating_duration_since(Instant::now()));
-            let reason = match evidence.judge() {
-                Decision::Propose(Step::Baked { .. }, _) if !left.is_zero() => {
-                    let left = duration_text(left.as_secs() + 1);
-                    format!(
-                        "version {} arrived late in this stage, and bakes for {left} more",
-                        rollout.newest
-                    )
-                }
+            let seen = memory.seen.entry(key.clone()).or_insert(seen_before.remove(&key).unwrap_or_default());
+            let reason = match evidence.judge(seen, millis(since.elapsed())) {
                 Decision::Propose(Step::Baked { .. }, _) if !is_compared => {
                     format!(
                         "the leader has not compared versions {} and {} yet",
@@ -178,6 +176,7 @@ impl Controller {
                 holds.push(RolloutHold { environment: at.to_string(), version, stage, reason, held_ms });
             }
         }
+        memory.kept = survey.kept;
         join_all(proposals).await;
         holds
     }
@@ -187,7 +186,7 @@ impl Controller {
         let mut known = std::mem::take(&mut memory.removed);
         let running: Vec<_> = directory.running_rollouts().collect();
         for (at, rollout) in running {
-            request.questions.push(UptakeQuestion { environment: at.to_string(), version: rollout.newest });
+            request.questions.push(question(directory, at, rollout));
             let key = (at.clone(), rollout.newest);
             let ids = match known.remove(&key) {
                 None if began.elapsed() < INDEX_BUDGET => self.removed(directory, at, rollout).await,
@@ -264,23 +263,6 @@ fn writable(reason: String) -> String {
     reason
 }
 
-/// The next entry of [`Memory::watched_until`], because the log counts a stage's time also while the version is
-/// not there.
-fn watched_until(
-    before: Option<Option<Instant>>,
-    has_led: bool,
-    has_arrived: Option<bool>,
-    bake: Duration,
-) -> Option<Instant> {
-    match (before, has_arrived) {
-        (Some(Some(until)), _) => Some(until),
-        // A new leader trusts the log, or each election would begin the stage anew.
-        (None, Some(true) | None) if !has_led => Some(Instant::now()),
-        (_, Some(true)) => Some(Instant::now() + bake.min(MAX_LATE_BAKE).saturating_sub(ARRIVAL_SLACK)),
-        (_, Some(false) | None) => None,
-    }
-}
-
 impl Memory {
     /// Adds what earlier rounds have shown about each member.
     fn mark_outages(&mut self, survey: &mut Survey) {
@@ -293,27 +275,6 @@ impl Memory {
                 *silent_ms = millis(now - outage.first);
             }
             node.is_unsteady = self.outages.get(&node.id).is_some_and(|outage| outage.first < outage.last);
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn stage_bakes_from_arrival_unless_new_leader_missed_that() {
-        let in_s = |seconds| Some(Instant::now() + Duration::from_secs(seconds));
-        for (before, has_led, has_arrived, bake_s, expected) in [
-            (None, true, None, 30, None),
-            (Some(None), true, Some(true), 30, in_s(27)),
-            (Some(None), true, Some(true), 3_600, in_s(177)),
-            (Some(in_s(5)), true, Some(false), 30, in_s(5)),
-            (None, false, None, 30, in_s(0)),
-            (None, false, Some(false), 30, None),
-        ] {
-            let until = watched_until(before, has_led, has_arrived, Duration::from_secs(bake_s));
-            assert_eq!(until, expected, "{before:?}, {has_led}, {has_arrived:?}, {bake_s}");
         }
     }
 }

@@ -4,21 +4,26 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use meridian_model::rollout::{GuardMode, Rollout, Signal, Step};
-use meridian_model::{EnvironmentRef, Name, Version};
+use meridian_model::rollout::{GuardMode, Rollout, Signal, Step, duration_text};
+use meridian_model::{EnvironmentRef, Name};
 use meridian_proto::admin::ServiceLevel;
-use meridian_proto::relay::StreamCounts;
 use meridian_replication::failpoint::planted;
 
-use super::survey::{Answer, Survey, answered, is_new, rejections, sum};
+use super::groups::{Group, is_in_stage, proof_ms};
+use super::rule::{Doubt, Verdict};
+use super::survey::{Answer, Survey};
+use super::words::{WOULD_HOLD, Words};
 use crate::config::Slo;
-use crate::uptake::churn::{self, EARLY, is_habit, is_loop, short_lived};
 
 /// A silent node is ignored after this time, because its clients use the other nodes of its region.
 const IGNORE_SILENT_MS: u64 = 10_000;
 
-/// A stage waits for a stream if it had one this long before it began.
-const EXPECT_STREAMS_MS: u64 = 3_600_000;
+/// A key must be clear for this part of the proof time, which is a minute of ten, so that it does not pass at its
+/// first lucky moment.
+const CLEAR_DIVISOR: u64 = 10;
+
+/// Clients get a version, and edges report, this much later than the log begins a stage.
+const ARRIVAL_SLACK_MS: u64 = 4_000;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Decision {
@@ -38,103 +43,176 @@ pub(super) struct Evidence<'a> {
     pub(super) levels: &'a [ServiceLevel],
 }
 
+/// What a leader has seen of one stage. A new leader judges all keys again.
+#[derive(Default)]
+pub(super) struct Seen {
+    /// When it first saw the stage, and first saw it baked.
+    since_ms: Option<u64>,
+    baked_at_ms: Option<u64>,
+    /// The last doubt about each group that has not passed.
+    doubted: BTreeMap<(Name, u64), (u64, String)>,
+    /// Each group as it was when it passed. It can still revert.
+    passed: BTreeMap<(Name, u64), Group>,
+}
+
 impl Evidence<'_> {
-    pub(super) fn judge(&self) -> Decision {
-        let Self { at, rollout, survey, .. } = *self;
-        let (stage, guards) = (rollout.stage(), rollout.policy.guards);
-        let mut begun = survey.answers(at, rollout.newest, Some(rollout));
-        begun.retain(|(node, _)| rollout.has_reached(&node.region));
+    /// `now_ms` is any steady clock.
+    pub(super) fn judge(&self, seen: &mut Seen, now_ms: u64) -> Decision {
+        let Self { at, rollout, survey, ticks, .. } = *self;
+        let mut groups = survey.groups(at, rollout);
         let mut hold = None;
         for signal in Signal::ALL {
             let finding = match signal {
-                Signal::CrashLoop => self.crash_loop(&begun),
-                Signal::Rejected => self.rejected(&begun),
+                Signal::CrashLoop | Signal::Rejected => {
+                    let bad = groups.iter().find(|group| group.verdicts().contains(&(signal, Verdict::Bad)));
+                    bad.map(|group| self.words().harm(signal, group))
+                }
                 Signal::MissingName => self.missing_name(),
                 Signal::ServiceLevel => self.service_level(),
             };
             let Some(reason) = finding.map(|finding| format!("{signal}: {finding}")) else { continue };
-            let is_recorded = rollout.verdicts.iter().any(|verdict| verdict.signal == signal);
-            match guards.mode(signal) {
+            match self.mode(signal) {
                 GuardMode::On if signal.reverts() => return Decision::Propose(Step::Revert(signal), reason),
                 GuardMode::On => hold = hold.or(Some(reason)),
-                GuardMode::Watch if !is_recorded => return Decision::Propose(Step::Verdict(signal), reason),
+                GuardMode::Watch if !self.is_recorded(signal) => {
+                    return Decision::Propose(Step::Verdict(signal), reason);
+                }
                 GuardMode::Watch | GuardMode::Off => {}
             }
         }
-        let current = survey.of_stage(at, rollout, stage);
-        hold = hold.or_else(|| self.silence(&current).filter(|_| !planted("advance-unseen")));
-        // These two say that the guards are blind, which does not matter if none of them may act.
-        if Signal::ALL.into_iter().any(|signal| signal.reverts() && guards.mode(signal) == GuardMode::On) {
-            hold = hold.or_else(|| self.flapping(&begun)).or_else(|| self.untested(&current));
+        let current = survey.of_stage(at, rollout, rollout.stage());
+        let silence = self.silence(&current).filter(|_| !planted("advance-unseen"));
+        // No key passes on the counts of a part of its nodes.
+        if let Some(reason) = silence.or_else(|| self.blindness(&current)) {
+            return Decision::Hold(hold.unwrap_or(reason));
         }
-        let missing = Vec::from_iter(rollout.missing_checks().into_iter().map(|name| name.as_str()));
-        if hold.is_none() && !missing.is_empty() && rollout.has_baked(self.ticks) {
-            hold = Some(format!("waits for {}", missing.join(", ")));
-        }
-        match hold {
-            Some(reason) => Decision::Hold(reason),
-            None if rollout.may_advance(self.ticks) || planted("advance-unbaked") => {
-                Decision::Propose(Step::Baked { stage }, survey.result(at, rollout, stage))
-            }
-            None => Decision::Wait,
+        groups.retain(|group| is_in_stage(rollout, &group.region));
+        let unpassed = self.pass(groups, seen, now_ms);
+        let missing = Vec::from_iter(rollout.missing_checks().into_iter().map(Name::as_str));
+        if let Some(decision) = hold.map(Decision::Hold).or(unpassed) {
+            decision
+        } else if !rollout.has_baked(ticks) && !planted("advance-unbaked") {
+            Decision::Wait
+        } else if let Some(reason) = self.untested_canary(seen) {
+            Decision::Hold(self.words().hold(&reason))
+        } else if !missing.is_empty() {
+            Decision::Hold(format!("waits for {}", missing.join(", ")))
+        } else if rollout.may_advance(ticks) || planted("advance-unbaked") {
+            let result = self.words().result(&Vec::from_iter(seen.passed.values()), true);
+            Decision::Propose(Step::Baked { stage: rollout.stage() }, result)
+        } else {
+            Decision::Wait
         }
     }
 
-    fn crash_loop(&self, begun: &[Answer<'_>]) -> Option<String> {
-        let old = streams(begun, |version| self.is_baseline(version));
-        let last = streams(begun, |version| version == self.rollout.from);
-        streams(begun, |version| is_new(self.rollout, version)).into_iter().find_map(
-            |((region, key), new)| {
-                let (early, opened) = (new.ended_early, new.opened);
-                let had_habit =
-                    old.get(&(region, key)).is_some_and(|old| is_habit(short_lived(old), old.opened.into()));
-                // Crashes that a later version has fixed are not a habit.
-                let was_fixed =
-                    last.get(&(region, key)).is_some_and(|it| it.opened > 0 && short_lived(it) == 0);
-                let is_exempt = had_habit && !was_fixed;
-                (is_loop(early.into(), opened.into()) && !is_exempt).then(|| {
-                    format!(
-                        "clients with key {} in {region} ended {early} of {opened} new streams within {} s",
-                        self.survey.key_name(key),
-                        EARLY.as_secs()
-                    )
+    /// Lets the groups of the stage pass that are clear. Returns what to do about the others, if there are any.
+    fn pass(&self, groups: Vec<Group>, seen: &mut Seen, now_ms: u64) -> Option<Decision> {
+        let has_baked = self.rollout.has_baked(self.ticks);
+        let clear_ms = proof_ms(self.rollout) / CLEAR_DIVISOR;
+        let is_newly_seen = now_ms < *seen.since_ms.get_or_insert(now_ms) + clear_ms;
+        let is_late =
+            has_baked && now_ms >= *seen.baked_at_ms.get_or_insert(now_ms) + clear_ms + ARRIVAL_SLACK_MS;
+        let mut hold = None;
+        let mut waits = false;
+        for group in groups {
+            let place = (group.region.clone(), group.key);
+            let doubt = |mode| {
+                group.verdicts().into_iter().find_map(|(signal, verdict)| match verdict {
+                    Verdict::Unclear(doubt) if self.mode(signal) == mode => Some((signal, doubt)),
+                    Verdict::Unclear(_) | Verdict::Bad | Verdict::Good | Verdict::Untested => None,
                 })
-            },
-        )
+            };
+            let (holding, watching) = (doubt(GuardMode::On), doubt(GuardMode::Watch));
+            if let Some(passed) = seen.passed.get_mut(&place) {
+                if passed.lives == Verdict::Untested && group.lives == Verdict::Good && holding.is_none() {
+                    *passed = group;
+                }
+                continue;
+            }
+            // A key of short jobs is never clear for long, and does not make the stage good.
+            let must_stay_clear = group.lives != Verdict::Untested;
+            if let Some((signal, doubt)) = holding {
+                waits = true;
+                if doubt != Doubt::Settling || is_late {
+                    let reason = self.words().doubt(doubt, &group);
+                    let reason =
+                        if doubt == Doubt::Rejected { format!("{signal}: {reason}") } else { reason };
+                    hold.get_or_insert_with(|| self.words().hold(&reason));
+                    seen.doubted.insert(place, (now_ms, reason));
+                }
+            } else if let Some((at_ms, reason)) =
+                seen.doubted.get(&place).filter(|it| now_ms < it.0 + clear_ms && must_stay_clear)
+            {
+                let left = duration_text((at_ms + clear_ms - now_ms).div_ceil(1_000));
+                hold =
+                    hold.or_else(|| Some(format!("must stay clear for {left} more, after this: {reason}")));
+            } else if !has_baked || is_newly_seen || (watching.is_some() && !is_late) {
+                waits = true;
+            } else if let Some((signal, doubt)) = watching.filter(|(signal, _)| !self.is_recorded(*signal)) {
+                let reason = format!("{signal}{WOULD_HOLD}{}", self.words().doubt(doubt, &group));
+                return Some(Decision::Propose(Step::Verdict(signal), reason));
+            } else {
+                seen.doubted.remove(&place);
+                seen.passed.insert(place, group);
+            }
+        }
+        hold.map(Decision::Hold).or((waits && !planted("advance-unbaked")).then_some(Decision::Wait))
     }
 
-    /// Whether a version shows what is normal. Crashes on one that was taken back must not excuse new ones.
-    fn is_baseline(&self, version: Version) -> bool {
-        let directory = &self.survey.directory;
-        let next = directory.release(self.at, version.saturating_add(1));
-        let was_reverted = directory.rollout_of(self.at, version).is_some_and(|it| it.signal.is_some());
-        version < self.rollout.version && !was_reverted && next.is_none_or(|next| next.rollback_of.is_none())
+    fn words(&self) -> Words<'_> {
+        Words { at: self.at, rollout: self.rollout, survey: self.survey }
     }
 
-    fn flapping(&self, begun: &[Answer<'_>]) -> Option<String> {
-        let mut new = streams(begun, |version| is_new(self.rollout, version)).into_iter();
-        let ((region, _), _) =
-            new.find(|(_, it)| it.flapping && is_loop(short_lived(it), it.opened.into()))?;
-        Some(format!(
-            "the network of {region} seems to flap: streams keep breaking there, so a crash loop would not show"
-        ))
+    fn mode(&self, signal: Signal) -> GuardMode {
+        self.rollout.policy.guards.mode(signal)
     }
 
-    fn rejected(&self, begun: &[Answer<'_>]) -> Option<String> {
-        let rejections = rejections(begun);
-        // Includes the clients whose reports are still due, because rejections come first.
-        let reporters = rejections + sum(begun, |it| it.reporters);
-        let all_answer =
-            || begun.iter().all(|(node, it)| it.is_some() || node.silent_ms >= Some(IGNORE_SILENT_MS));
-        let is_bad = match rejections {
-            0 => false,
-            1 => reporters == 1 && all_answer(),
-            2.. => rejections * 100 >= reporters,
+    fn is_recorded(&self, signal: Signal) -> bool {
+        self.rollout.verdicts.iter().any(|verdict| verdict.signal == signal)
+    }
+
+    /// Why the counts of a node that answers are useless. That does not matter if no guard may act on them.
+    fn blindness(&self, current: &[Answer<'_>]) -> Option<String> {
+        if [Signal::CrashLoop, Signal::Rejected].iter().all(|signal| self.mode(*signal) != GuardMode::On) {
+            return None;
+        }
+        let reason = current.iter().filter(|(node, _)| !node.is_drained).find_map(|&(node, counts)| {
+            let problem = if node.edge.is_none() && node.is_older() {
+                "runs an older Meridian, whose counts cannot show that clients live; upgrade it"
+            } else if counts?.trial.as_ref()?.is_truncated {
+                "has more keys in running rollouts than fit into its answer; wait for other rollouts to end"
+            } else {
+                return None;
+            };
+            Some(format!("{} in {} {problem}", node.name(), node.region))
+        })?;
+        Some(self.words().hold(&reason))
+    }
+
+    /// A canary stage exists only to test, so it does not end without a survivor.
+    fn untested_canary(&self, seen: &Seen) -> Option<String> {
+        let Self { at, rollout, survey, .. } = *self;
+        let is_good = seen.passed.values().any(|group| group.lives == Verdict::Good);
+        if !rollout.is_canary_stage() || is_good || self.mode(Signal::CrashLoop) != GuardMode::On {
+            return None;
+        }
+        let clients = |on_edges: bool| {
+            let trials =
+                survey.trials(at, rollout).into_iter().filter(|(node, _)| node.edge.is_some() == on_edges);
+            let keys = trials.flat_map(|(_, trial)| &trial.keys).filter(|counts| counts.is_canary);
+            keys.map(|counts| u64::from(counts.present)).sum::<u64>()
         };
-        begun.iter().filter(|_| is_bad).find_map(|(node, counts)| {
-            let client = (*counts)?.laggards.first()?;
-            let (reason, key) = (client.rejected.as_ref()?, self.survey.key_name(client.key));
-            Some(format!("{rejections} of {reporters} clients; key {key} in {} says {reason:?}", node.region))
+        let version = rollout.newest;
+        Some(match (clients(false), clients(true)) {
+            (0, 0) => format!("no client of a canary key has got a change with version {version}; start one"),
+            (0, on_edges) => format!(
+                "all {on_edges} clients of canary keys are on edges, which cannot serve them version {version}; \
+                 connect one to a member"
+            ),
+            (1.., _) => format!(
+                "no client of a canary key has lived with version {version} for {} yet",
+                self.words().proof()
+            ),
         })
     }
 
@@ -159,10 +237,7 @@ impl Evidence<'_> {
             level.alert == "page"
                 && level.project.is_empty()
                 && [Slo::Reads, Slo::Latency].iter().any(|slo| slo.name() == level.slo)
-                && level
-                    .region
-                    .parse()
-                    .is_ok_and(|region| self.rollout.policy.stage_of(&region) == self.rollout.stage())
+                && level.region.parse().is_ok_and(|region| is_in_stage(self.rollout, &region))
         })?;
         Some(format!("`{}` of {} has the alert `page`", level.slo, level.region))
     }
@@ -188,48 +263,21 @@ impl Evidence<'_> {
             // Edges have to answer only for a region without members, because they come and go.
             let has_members = nodes.iter().any(|(node, _)| node.edge.is_none());
             nodes.retain(|(node, _)| !node.is_drained && node.edge.is_none() == has_members);
-            region_silence(region, &nodes, rollout.newest)
+            region_silence(region, &nodes, rollout)
         })
-    }
-
-    fn untested(&self, current: &[Answer<'_>]) -> Option<String> {
-        (self.rollout.has_baked(self.ticks) && self.awaits_stream(current)).then(|| {
-            format!(
-                "no stream got version {}, although this stage had streams in the hour before",
-                self.rollout.newest
-            )
-        })
-    }
-
-    fn awaits_stream(&self, current: &[Answer<'_>]) -> bool {
-        let Self { rollout, ticks, .. } = *self;
-        let stage_s = rollout.baked_ticks + ticks.saturating_sub(rollout.since_tick);
-        let had_streams = current.iter().any(|(node, counts)| {
-            let idle_ms = counts.and_then(|it| it.idle_ms).filter(|_| !node.is_drained);
-            idle_ms.is_some_and(|idle_ms| idle_ms < EXPECT_STREAMS_MS + stage_s * 1_000)
-        });
-        had_streams && !answered(current).any(|it| it.delivered)
-    }
-
-    /// Whether the version has come to each region of the stage, and to a stream if the stage had any. `None` if
-    /// a region is silent, and may have it.
-    pub(super) fn has_arrived(&self) -> Option<bool> {
-        let Self { at, rollout, survey, .. } = *self;
-        let mut current = survey.of_stage(at, rollout, rollout.stage());
-        if self.awaits_stream(&current) {
-            return Some(false);
-        }
-        current.retain(|(node, _)| !node.is_drained);
-        let serving =
-            current.iter().filter(|(_, counts)| counts.is_some_and(|it| it.serves >= rollout.newest));
-        let serving = BTreeSet::from_iter(serving.map(|(node, _)| &node.region));
-        current.iter().all(|(node, _)| serving.contains(&node.region)).then_some(true)
     }
 }
 
 /// Why the nodes that have to answer for a region do not show what it does.
-fn region_silence(region: &Name, nodes: &[Answer<'_>], version: Version) -> Option<String> {
-    let serving = || nodes.iter().filter(|(_, counts)| counts.is_some_and(|it| it.serves >= version));
+fn region_silence(region: &Name, nodes: &[Answer<'_>], rollout: &Rollout) -> Option<String> {
+    let version = rollout.newest;
+    let serves = |&(node, counts): &Answer<'_>| {
+        counts.is_some_and(|it| match rollout.is_canary_stage() {
+            true => it.trial.is_some() || node.is_older(),
+            false => it.serves >= version,
+        })
+    };
+    let serving = || nodes.iter().filter(|answer| serves(answer));
     if nodes.is_empty() {
         None
     } else if nodes.iter().all(|(node, _)| node.silent_ms.is_some()) {
@@ -245,19 +293,5 @@ fn region_silence(region: &Name, nodes: &[Answer<'_>], version: Version) -> Opti
     }
 }
 
-/// Sums the streams on some versions by region and key.
-fn streams<'a>(
-    answers: &[Answer<'a>],
-    selects: impl Fn(Version) -> bool,
-) -> BTreeMap<(&'a Name, u64), StreamCounts> {
-    let mut sums = BTreeMap::new();
-    for &(node, counts) in answers {
-        for counts in counts.iter().flat_map(|it| &it.streams).filter(|it| selects(it.version)) {
-            churn::add(sums.entry((&node.region, counts.key)).or_default(), counts);
-        }
-    }
-    sums
-}
-
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

@@ -2,19 +2,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use meridian_model::rollout::{Rollout, duration_text};
+use meridian_model::rollout::{Rollout, RolloutState, duration_text};
 use meridian_model::state::Directory;
-use meridian_model::{EnvironmentRef, KeyId, Name, Version};
+use meridian_model::{EnvironmentRef, KeyId, KeyKind, Name, Version};
 use meridian_proto::admin::RolloutProgress;
 use meridian_proto::admin::rollout::Stage;
 use meridian_proto::admin::rollout_progress::Laggard;
 use meridian_proto::raft::{RolloutHold, UptakeRequest};
 use meridian_proto::relay::{
-    LaggingClient, NameUse, NodeUptake, StreamCounts, UptakeQuestion, VersionUptake,
+    LaggingClient, NameUse, NodeUptake, TrialQuestion, UptakeQuestion, VersionUptake,
 };
 use meridian_replication::Handle;
 
-use crate::uptake::{churn, covers};
+use super::groups::{is_in_stage, proof_ms};
+use super::words::{WAYS_OUT, Words};
+use crate::uptake::{Kept, covers};
+
+/// The versions before a rollout that may have been taken back within the hour that nodes remember.
+const RECENT_VERSIONS: u64 = 32;
 
 /// An edge reports once a second, and each edge on the way adds up to a second.
 const EDGE_SILENT_MS: u64 = 4_000;
@@ -31,13 +36,14 @@ pub struct Survey {
     pub(super) nodes: Vec<Node>,
     pub(super) names: Vec<NameUse>,
     pub(super) holds: Vec<RolloutHold>,
+    pub(super) kept: Kept,
 }
 
 /// A member or an edge.
 pub(super) struct Node {
     pub(super) id: u64,
     pub(super) region: Name,
-    /// The address of an edge.
+    /// The machine and the address of an edge.
     pub(super) edge: Option<String>,
     /// The projects of an edge. Empty: all.
     scope: Vec<String>,
@@ -46,6 +52,8 @@ pub(super) struct Node {
     pub(super) silent_ms: Option<u64>,
     /// It has just failed to answer several times. Only the controller knows this.
     pub(super) is_unsteady: bool,
+    pub(super) boot: u64,
+    pub(super) uptime_ms: u64,
     streams: u64,
     pub(super) versions: BTreeMap<(String, Version), VersionUptake>,
 }
@@ -65,9 +73,16 @@ impl Node {
             is_drained: false,
             silent_ms: (answer.age_ms >= EDGE_SILENT_MS).then_some(answer.age_ms),
             is_unsteady: false,
+            boot: answer.boot,
+            uptime_ms: answer.uptime_ms,
             streams: answer.streams,
             versions: answer.versions.into_iter().filter_map(keyed).collect(),
         }
+    }
+
+    /// Whether it answers, but is too old to count for the rule.
+    pub(super) fn is_older(&self) -> bool {
+        self.silent_ms.is_none() && self.boot == 0
     }
 
     pub(super) fn name(&self) -> String {
@@ -78,10 +93,15 @@ impl Node {
 impl Survey {
     /// Asks all members about these versions. Takes a second if one of them is silent.
     pub async fn take(handle: &Handle, asked: impl IntoIterator<Item = (EnvironmentRef, Version)>) -> Self {
-        let question =
-            |(at, version): (EnvironmentRef, _)| UptakeQuestion { environment: at.to_string(), version };
+        let directory = handle.catalog().view().directory.clone();
+        let questions = asked.into_iter().map(|(at, version)| {
+            match directory.running_rollout(&at).filter(|rollout| rollout.newest == version) {
+                Some(rollout) => question(&directory, &at, rollout),
+                None => UptakeQuestion { environment: at.to_string(), version, trial: None },
+            }
+        });
         let request =
-            UptakeRequest { questions: asked.into_iter().map(question).collect(), names: Vec::new() };
+            UptakeRequest { questions: questions.collect(), recall: true, ..UptakeRequest::default() };
         Self::ask(handle, &request).await
     }
 
@@ -99,13 +119,16 @@ impl Survey {
             edges.extend(response.edges);
             survey.names.extend(response.names);
             survey.holds.extend(response.holds);
+            response.kept.into_iter().for_each(|counts| survey.kept.merge(counts));
         }
         // An edge that has changed its upstream appears twice.
         edges.sort_by_key(|edge| (edge.id, edge.age_ms));
         edges.dedup_by_key(|edge| edge.id);
         for edge in edges {
             let Ok(region) = edge.region.parse() else { continue };
-            survey.nodes.push(Node { edge: Some(edge.address.clone()), ..Node::new(edge.id, region, edge) });
+            let NodeUptake { host, address, .. } = &edge;
+            let name = if host.is_empty() { address.clone() } else { format!("{host} ({address})") };
+            survey.nodes.push(Node { edge: Some(name), ..Node::new(edge.id, region, edge) });
         }
         survey
     }
@@ -130,18 +153,26 @@ impl Survey {
     /// One stage of a running rollout.
     pub fn stage(&self, at: &EnvironmentRef, rollout: &Rollout, stage: u32) -> Stage {
         let answers = self.of_stage(at, rollout, stage);
-        let has_begun = stage <= rollout.stage();
-        Stage {
+        let mut described = Stage {
             regions: rollout.policy.regions(stage).iter().map(Name::to_string).collect(),
-            serves: if has_begun { rollout.newest } else { rollout.from },
+            serves: if stage <= rollout.stage() { rollout.newest } else { rollout.from },
             clients: sum(&answers, |it| it.clients),
             updated_clients: sum(&answers, |it| it.updated),
-            result: match self.hold(at, rollout) {
-                Some(reason) if stage == rollout.stage() => format!("held: {reason}"),
-                _ if has_begun => self.result(at, rollout, stage),
-                _ => String::new(),
-            },
+            result: rollout.stages.get(stage as usize - 1).map(|it| it.result.clone()).unwrap_or_default(),
+        };
+        if rollout.policy.is_canary_stage(stage) {
+            (described.clients, described.updated_clients) = canary_clients(&answers);
         }
+        if stage == rollout.stage() {
+            described.result = match self.hold(at, rollout) {
+                // The rest of a hold says what to type.
+                Some(reason) => {
+                    format!("held: {}", reason.rsplit_once(WAYS_OUT).map_or(reason, |(fact, _)| fact))
+                }
+                None => self.result(at, rollout, &answers),
+            };
+        }
+        described
     }
 
     /// How far a version has come. Leaves `state` and `reason` to the caller.
@@ -153,10 +184,20 @@ impl Survey {
     ) -> RolloutProgress {
         let answers = self.answers(at, version, rollout);
         let (mut nodes, mut clients) = (Vec::new(), Vec::new());
-        let running = rollout.filter(|rollout| rollout.is_running());
-        for (node, counts) in
-            answers.iter().filter(|(node, _)| running.is_none_or(|it| it.has_reached(&node.region)))
-        {
+        // Other regions never get the document of a rollout that has stopped before them.
+        let staged = rollout.filter(|rollout| rollout.state != RolloutState::Superseded);
+        for (node, counts) in &answers {
+            if staged.is_some_and(|rollout| !rollout.has_reached(&node.region)) {
+                let is_canary = |client: &&LaggingClient| {
+                    let key = self.directory.known_key(KeyId(client.key.to_be_bytes()));
+                    key.is_some_and(|key| key.kind == KeyKind::Canary)
+                };
+                if node.edge.is_none() && staged.is_some_and(|rollout| rollout.policy.has_canary_stage) {
+                    let canaries = counts.iter().flat_map(|counts| &counts.laggards).filter(is_canary);
+                    clients.extend(canaries.map(|client| self.laggard(client, node, version)));
+                }
+                continue;
+            }
             let (version, why) = match counts {
                 Some(counts) if counts.serves >= version => {
                     clients.extend(counts.laggards.iter().map(|client| self.laggard(client, node, version)));
@@ -196,34 +237,14 @@ impl Survey {
         }
     }
 
-    /// What the clients of a begun stage have shown.
-    pub(super) fn result(&self, at: &EnvironmentRef, rollout: &Rollout, stage: u32) -> String {
-        let answers = self.of_stage(at, rollout, stage);
-        if !answers.is_empty() && answered(&answers).next().is_none() {
+    /// What the clients of the current stage show at this moment.
+    fn result(&self, at: &EnvironmentRef, rollout: &Rollout, answers: &[Answer<'_>]) -> String {
+        if !answers.is_empty() && answered(answers).next().is_none() {
             return "unknown: no node answers".to_owned();
         }
-        if !answered(&answers).any(|it| it.delivered) {
-            return format!("tested nothing: no stream got version {}", rollout.newest);
-        }
-        let mut streams = StreamCounts::default();
-        for counts in answered(&answers).flat_map(|it| &it.streams).filter(|it| is_new(rollout, it.version)) {
-            churn::add(&mut streams, counts);
-        }
-        let rejected = rejections(&answers);
-        let verdict = if rollout.verdicts.iter().any(|verdict| verdict.stage == stage) {
-            "bad"
-        } else if churn::is_loop(streams.ended_early.into(), streams.opened.into()) {
-            // The guard is off, or the key is exempt.
-            "not judged"
-        } else {
-            "good"
-        };
-        format!(
-            "{verdict}: {} streams opened, {} ended early; {} reports, {rejected} rejected",
-            streams.opened,
-            streams.ended_early,
-            sum(&answers, |it| it.applied) + rejected,
-        )
+        let groups = self.groups(at, rollout);
+        let groups = Vec::from_iter(groups.iter().filter(|group| is_in_stage(rollout, &group.region)));
+        Words { at, rollout, survey: self }.result(&groups, rollout.has_baked(self.directory.ticks()))
     }
 
     /// The nodes that serve an environment.
@@ -252,7 +273,10 @@ impl Survey {
 
     pub(super) fn of_stage(&self, at: &EnvironmentRef, rollout: &Rollout, stage: u32) -> Vec<Answer<'_>> {
         let mut answers = self.answers(at, rollout.newest, Some(rollout));
-        answers.retain(|(node, _)| rollout.policy.stage_of(&node.region) == stage);
+        answers.retain(|(node, _)| match rollout.policy.is_canary_stage(stage) {
+            true => node.edge.is_none(),
+            false => rollout.policy.stage_of(&node.region) == stage,
+        });
         answers
     }
 
@@ -268,13 +292,16 @@ impl Survey {
     fn laggard(&self, client: &LaggingClient, node: &Node, version: Version) -> Laggard {
         let why = match (&client.rejected, client.unreported_ms) {
             (Some(reason), _) => format!("rejected version {version}: {reason}"),
+            (None, _) if !client.obstacle.is_empty() => {
+                format!("has not tried version {version}: {}", client.obstacle)
+            }
             (None, Some(ms)) => {
                 format!(
                     "was sent version {version} {} ago and has not reported it",
                     duration_text(ms / 1_000)
                 )
             }
-            (None, None) => format!("has not taken version {version} from its stream"),
+            (None, None) => format!("has not taken version {version} yet"),
         };
         Laggard {
             name: client.address.clone(),
@@ -286,20 +313,34 @@ impl Survey {
     }
 }
 
-/// Whether a version has the untested document. Each switch makes one version without it, and then one with it.
-pub(super) fn is_new(rollout: &Rollout, version: Version) -> bool {
-    version == rollout.version || (rollout.covers(version) && (rollout.newest - version).is_multiple_of(2))
+/// What the nodes are asked about a running rollout.
+pub(super) fn question(directory: &Directory, at: &EnvironmentRef, rollout: &Rollout) -> UptakeQuestion {
+    let oldest = rollout.version.saturating_sub(RECENT_VERSIONS);
+    let rollbacks = directory.releases(at, oldest..rollout.version);
+    let taken_back = rollbacks.filter_map(|it| Some(it.rollback_of?.max(oldest) + 1..it.version));
+    let trial = TrialQuestion {
+        rollout: rollout.version,
+        stage: rollout.stage(),
+        proof_ms: proof_ms(rollout),
+        taken_back: BTreeSet::from_iter(taken_back.flatten()).into_iter().collect(),
+    };
+    UptakeQuestion { environment: at.to_string(), version: rollout.newest, trial: Some(trial) }
 }
 
-pub(super) fn answered<'a>(answers: &[Answer<'a>]) -> impl Iterator<Item = &'a VersionUptake> {
+/// The clients of canary keys, and those of them that have the version.
+fn canary_clients(answers: &[Answer<'_>]) -> (u64, u64) {
+    let keys = answered(answers).flat_map(|it| &it.trial).flat_map(|trial| &trial.keys);
+    keys.filter(|counts| counts.is_canary).fold((0, 0), |(clients, updated), counts| {
+        let present = u64::from(counts.present);
+        let objecting = counts.rejected_by.len() as u64 + u64::from(counts.unconfirmed);
+        (clients + present + u64::from(counts.awaited), updated + present.saturating_sub(objecting))
+    })
+}
+
+fn answered<'a>(answers: &[Answer<'a>]) -> impl Iterator<Item = &'a VersionUptake> {
     answers.iter().filter_map(|(_, counts)| *counts)
 }
 
-pub(super) fn sum(answers: &[Answer<'_>], count: fn(&VersionUptake) -> u32) -> u64 {
+fn sum(answers: &[Answer<'_>], count: fn(&VersionUptake) -> u32) -> u64 {
     answered(answers).map(|it| u64::from(count(it))).sum()
-}
-
-/// Counts a client once, even if it has told several nodes.
-pub(super) fn rejections(answers: &[Answer<'_>]) -> u64 {
-    BTreeSet::from_iter(answered(answers).flat_map(|it| &it.rejected_by)).len() as u64
 }

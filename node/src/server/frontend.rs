@@ -251,6 +251,7 @@ impl Frontend {
     /// takes no writes.
     fn start_rollouts(&self, state: Backend, access: &Arc<Access>, tasks: &Supervisor) -> Option<Writes> {
         let (uptake, stopping) = (access.uptake.clone(), tasks.stopping().clone());
+        tasks.spawn("uptake-sweep", Policy::Dispensable, uptake.clone().sweep(stopping.clone()));
         match state {
             Backend::Member(handle) => {
                 uptake.clone().respond_to_peers(&handle);

@@ -1,23 +1,23 @@
-//! The version that the client of each config stream has.
+//! The streams and pollers of this node, by environment and SDK key.
 //!
-//! A client has a version once it was sent, or, if the node asked for a report, once that report came. A push
-//! locks only the record of its own stream.
+//! Operator tokens and the keys of jobs never get here. Each key has its own lock, and a push takes none of them.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize};
 
 use axum::http::HeaderMap;
 use meridian_model::{EnvironmentRef, Version};
-use meridian_proto::config::ReportConfigRequest;
 use meridian_proto::formats::{CLIENT_ID_METADATA, RECONNECT_METADATA};
-use meridian_proto::relay::{LaggingClient, VersionUptake};
-use parking_lot::{Mutex, MutexGuard};
+use meridian_proto::relay::{TrialCounts, TrialQuestion, VersionUptake};
+use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
 
-use super::churn::{Churn, EARLY, Opened};
-use crate::auth::Holder;
+use super::history::WINDOW_MS;
+use super::ledger::{Ledger, Place, Poll};
+use super::life::{Life, Report, Sight, Stream};
 use crate::millis;
 
 /// The clients of an environment that are asked for reports. Further ones count when a version is sent.
@@ -26,26 +26,17 @@ const MAX_REPORTERS: u32 = 1_000;
 /// Spreads the reports of [`MAX_REPORTERS`] over ten seconds.
 const REPORT_SPACING_MS: u32 = 10;
 
-/// A client whose report is this late has hung, and stays a laggard when its connection is given up.
-const OVERDUE: Duration = Duration::from_secs(5);
+/// Further pollers are not counted. Silent ones make room.
+pub(crate) const MAX_POLLERS: usize = 100_000;
 
-/// Bounds the hung or rejecting clients of an environment that count without a stream.
-const MAX_DEPARTED: usize = 100;
-const DEPARTED_LIFETIME: Duration = Duration::from_secs(600);
-
-/// The laggards that a node names for one version.
-const MAX_LAGGARDS: usize = 5;
-
-/// Fits into the reason of a revert, beside key and region.
-const MAX_REASON_BYTES: usize = 128;
-
-const EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
+/// Above this many keys, those without clients lose their history.
+const MAX_KEYS: usize = 16_384;
 
 /// How a client that reports introduces itself. Other clients have the id 0.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ClientId {
-    pub(super) id: u64,
-    pub(super) is_reconnect: bool,
+    pub(crate) id: u64,
+    pub(crate) is_reconnect: bool,
 }
 
 impl ClientId {
@@ -56,239 +47,281 @@ impl ClientId {
     }
 }
 
-#[derive(Default)]
-pub(crate) struct Clients(Mutex<State>);
+/// An SDK key whose clients count.
+#[derive(Clone, Copy)]
+pub(crate) struct Counted<'a> {
+    pub(crate) at: &'a EnvironmentRef,
+    pub(crate) id: u64,
+    pub(crate) is_canary: bool,
+}
+
+/// The clients to which this node serves the version of a rollout.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Exposed {
+    None,
+    CanaryKeys,
+    All,
+}
+
+pub(crate) struct Clients {
+    /// Milliseconds since the node's start.
+    clock: Box<dyn Fn() -> u64 + Send + Sync>,
+    index: RwLock<Index>,
+    serial: AtomicU64,
+    streams: AtomicU64,
+    pollers: AtomicUsize,
+}
 
 #[derive(Default)]
-struct State {
-    /// Bounded by the environments of the cluster.
+struct Index {
+    /// Bounded by the keys of the cluster.
+    keys: BTreeMap<u64, Arc<Key>>,
     environments: BTreeMap<EnvironmentRef, Environment>,
-    /// The number of environments with an open stream.
-    active: usize,
-    churn: Churn,
-    serial: u64,
-    expired_at: Option<Instant>,
 }
 
 #[derive(Default)]
 struct Environment {
-    /// By client id and serial number.
-    streams: BTreeMap<(u64, u64), Arc<Mutex<Client>>>,
-    reporters: u32,
-    departed: VecDeque<(Instant, u64, Client)>,
-    /// The last end of a stream with an SDK key. An operator's short look does not make a stage wait for streams.
-    ended_at: Option<Instant>,
-    /// The newest version that an ended stream got.
-    ended_with: Version,
+    keys: BTreeMap<u64, Arc<Key>>,
+    reporters: Arc<AtomicU32>,
+    /// The rollout, whether all keys had it, and the node's neighbours at that time.
+    neighbours: Mutex<Option<((Version, bool), u32)>>,
 }
 
-#[derive(Clone, Default)]
-struct Client {
-    address: Option<IpAddr>,
-    key: u64,
-    is_reporter: bool,
-    /// The newest served version whose content it was sent.
-    sent: Version,
-    /// The version of its document, if known. Lower than `sent` if its payload has stayed the same.
-    document: Version,
-    /// What it had before that document.
-    before: Version,
-    asked_at: Option<Instant>,
-    rejected: Option<Box<str>>,
+struct Key {
+    ledger: Mutex<Ledger>,
+    /// Those of the environment.
+    reporters: Arc<AtomicU32>,
 }
 
-impl Client {
-    fn has(&self) -> Version {
-        if self.asked_at.is_some() || self.rejected.is_some() { self.before } else { self.sent }
+impl Default for Clients {
+    fn default() -> Self {
+        let started = Instant::now();
+        Self::new(move || millis(started.elapsed()))
     }
 }
 
 impl Clients {
+    pub(crate) fn new(clock: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
+        let (index, serial, streams, pollers) = Default::default();
+        Self { clock: Box::new(clock), index, serial, streams, pollers }
+    }
+
+    pub(crate) fn uptime_ms(&self) -> u64 {
+        (self.clock)()
+    }
+
+    pub(super) fn open_streams(&self) -> u64 {
+        self.streams.load(Relaxed)
+    }
+
     /// Registers a stream that begins while this version is served.
     pub(crate) fn open(
         self: &Arc<Self>,
-        at: &EnvironmentRef,
-        holder: Holder,
+        counted: Counted<'_>,
         address: Option<IpAddr>,
         ClientId { id, is_reconnect }: ClientId,
         version: Version,
     ) -> TrackedStream {
-        let key = key_of(holder);
-        let is_reconnect = (id != 0).then_some(is_reconnect);
-        let opened =
-            Opened { environment: at.clone(), key, version, at: Instant::now(), address, is_reconnect };
-        // An operator's short look is not a crash.
-        let is_judged = matches!(holder, Holder::Key(_));
-        let state = &mut *self.state();
-        if is_judged {
-            state.churn.opened(&opened);
-        }
-        let environment = state.environments.entry(at.clone()).or_default();
-        let is_reporter = id != 0 && environment.reporters < MAX_REPORTERS;
-        environment.reporters += u32::from(is_reporter);
-        environment.departed.retain(|(_, departed, _)| *departed != id);
-        state.active += usize::from(environment.streams.is_empty());
-        state.serial += 1;
-        let client = Arc::new(Mutex::new(Client { address, key, is_reporter, ..Client::default() }));
-        let place = (id, state.serial);
-        environment.streams.insert(place, client.clone());
-        let report_within_ms = if is_reporter { environment.reporters * REPORT_SPACING_MS } else { 0 };
+        let key = self.key(counted);
+        let one_more = |reporters| (id != 0 && reporters < MAX_REPORTERS).then_some(reporters + 1);
+        let rank = key.reporters.fetch_update(Relaxed, Relaxed, one_more).map_or(0, |others| others + 1);
+        let life = Life { began: self.uptime_ms(), address, is_reconnect, ..Life::default() };
+        let place = (id, self.serial.fetch_add(1, Relaxed));
+        let mut ledger = key.ledger.lock();
+        ledger.legacy.opened(version);
+        let stream = ledger.open(place, Stream::new(life, rank * REPORT_SPACING_MS));
+        drop(ledger);
+        self.streams.fetch_add(1, Relaxed);
         TrackedStream {
             clients: self.clone(),
-            client,
+            key,
+            stream,
             place,
-            opened,
-            report_within_ms,
-            is_judged,
+            opened_on: version,
             is_ended_by_node: false,
         }
     }
 
     /// Applies a report to the client's newest stream.
-    pub(crate) fn report(&self, at: &EnvironmentRef, holder: Holder, report: &ReportConfigRequest) {
-        let (state, id) = (self.0.lock(), report.client_id);
-        let newest =
-            state.environments.get(at).and_then(|it| it.streams.range((id, 0)..=(id, u64::MAX)).next_back());
-        let Some(mut client) = newest.map(|(_, client)| client.lock()) else { return };
-        if id == 0 || client.key != key_of(holder) || report.version < client.document {
-            return;
-        }
-        client.asked_at = None;
-        // A client may bring a newer version from another region.
-        if let Some(reason) = report.rejected.as_ref().filter(|_| report.version <= client.sent) {
-            client.document = report.version;
-            client.rejected = Some(reason[..reason.floor_char_boundary(MAX_REASON_BYTES)].into());
+    pub(crate) fn report(&self, key: u64, client_id: u64, report: Report<'_>) {
+        if client_id != 0
+            && let Some(key) = self.index.read().keys.get(&key)
+            && let Some(stream) = key.ledger.lock().stream_of(client_id)
+        {
+            stream.lock().report(report);
         }
     }
 
-    pub(super) fn open_streams(&self) -> u64 {
-        self.0.lock().environments.values().map(|environment| environment.streams.len() as u64).sum()
-    }
-
-    pub(super) fn count(&self, at: &EnvironmentRef, version: Version) -> VersionUptake {
-        let state = self.state();
-        let Some(environment) = state.environments.get(at) else { return VersionUptake::default() };
-        let mut sum = VersionUptake {
-            delivered: environment.ended_with >= version,
-            idle_ms: environment.ended_at.map(|at| millis(at.elapsed())),
-            streams: state.churn.counts(at),
-            ..VersionUptake::default()
+    /// Records a poll. `counted` runs only for a key that is new to this node, and says if its clients count.
+    pub(crate) fn poll<'a>(
+        &self,
+        key: u64,
+        counted: impl FnOnce() -> Option<Counted<'a>>,
+        poll: Poll,
+        sight: impl FnOnce() -> Sight,
+    ) {
+        let index = self.index.read();
+        let created;
+        let key = match index.keys.get(&key) {
+            Some(key) => key,
+            None => {
+                drop(index);
+                let Some(counted) = counted() else { return };
+                created = self.key(counted);
+                &created
+            }
         };
-        for (_, id, client) in environment.departed.iter().filter(|(.., client)| client.sent == version) {
-            add(&mut sum, *id, client, version, true);
+        let mut ledger = key.ledger.lock();
+        if ledger.poll(poll, sight, self.pollers.load(Relaxed) < MAX_POLLERS, self.uptime_ms()) {
+            self.pollers.fetch_add(1, Relaxed);
         }
-        for ((id, _), client) in &environment.streams {
-            sum.idle_ms = Some(0);
-            add(&mut sum, *id, &client.lock(), version, false);
+    }
+
+    fn key(&self, counted: Counted<'_>) -> Arc<Key> {
+        if let Some(key) = self.index.read().keys.get(&counted.id) {
+            return key.clone();
+        }
+        let index = &mut *self.index.write();
+        let environment = index.environments.entry(counted.at.clone()).or_default();
+        let key = index.keys.entry(counted.id).or_insert_with(|| {
+            let mut ledger = Ledger::default();
+            ledger.is_canary = counted.is_canary;
+            Arc::new(Key { ledger: Mutex::new(ledger), reporters: environment.reporters.clone() })
+        });
+        environment.keys.insert(counted.id, key.clone());
+        key.clone()
+    }
+
+    /// Ends silent pollers, and frees what has become useless. `running` gives an environment's rollout, and
+    /// must not be older than its call.
+    pub(crate) fn sweep(&self, running: impl Fn(&EnvironmentRef) -> Option<Version>) {
+        let mut unused = Vec::new();
+        let index = self.index.read();
+        for (at, environment) in &index.environments {
+            for (id, key) in &environment.keys {
+                let mut ledger = key.ledger.lock();
+                let now = self.uptime_ms();
+                self.pollers.fetch_sub(ledger.expire(now), Relaxed);
+                ledger.forget(running(at), now);
+                if ledger.is_idle() && (!ledger.has_history() || index.keys.len() - unused.len() > MAX_KEYS) {
+                    unused.push((at.clone(), *id));
+                }
+            }
+        }
+        drop(index);
+        for (at, id) in unused {
+            let index = &mut *self.index.write();
+            // A request may have taken the key meanwhile. The index itself has two references.
+            let is_unused = |key: &Arc<Key>| Arc::strong_count(key) == 2 && key.ledger.lock().is_idle();
+            let Some(environment) = index.environments.get_mut(&at) else { continue };
+            if index.keys.get(&id).is_some_and(is_unused) {
+                index.keys.remove(&id);
+                environment.keys.remove(&id);
+            }
+            if environment.keys.is_empty() {
+                index.environments.remove(&at);
+            }
+        }
+    }
+
+    /// The streams that are 10 minutes old, in environments without a rollout.
+    pub(crate) fn neighbours(&self, has_rollout: impl Fn(&EnvironmentRef) -> bool) -> u32 {
+        let now = self.uptime_ms();
+        let index = self.index.read();
+        let calm = index.environments.iter().filter(|(at, _)| !has_rollout(at));
+        let lasting = |key: &Arc<Key>| {
+            key.ledger.lock().streams.values().filter(|(began, _)| began + WINDOW_MS <= now).count()
+        };
+        calm.flat_map(|(_, environment)| environment.keys.values()).map(lasting).sum::<usize>() as u32
+    }
+
+    /// How far a version has come.
+    pub(crate) fn progress(&self, at: &EnvironmentRef, version: Version) -> VersionUptake {
+        let mut sum = VersionUptake::default();
+        for (id, key) in self.index.read().environments.get(at).iter().flat_map(|it| &it.keys) {
+            let ledger = key.ledger.lock();
+            let now = self.uptime_ms();
+            ledger.legacy.add_key(&mut sum, *id, version, now);
+            ledger.add_progress(&mut sum, *id, version, now);
         }
         sum
     }
 
-    /// Locks the state and brings it up to the present.
-    fn state(&self) -> MutexGuard<'_, State> {
-        let mut guard = self.0.lock();
-        let state = &mut *guard;
-        state.churn.settle(state.active);
-        if state.expired_at.is_none_or(|at| at.elapsed() >= EXPIRY_INTERVAL) {
-            state.expired_at = Some(Instant::now());
-            state.churn.expire();
-            for environment in state.environments.values_mut() {
-                environment.departed.retain(|(at, ..)| at.elapsed() < DEPARTED_LIFETIME);
+    /// What the clients of each key do during a rollout.
+    pub(crate) fn trial(
+        &self,
+        at: &EnvironmentRef,
+        version: Version,
+        asked: &TrialQuestion,
+        exposed: Exposed,
+        neighbours: u32,
+    ) -> TrialCounts {
+        let mut trial = TrialCounts {
+            rollout: asked.rollout,
+            is_exposed: exposed != Exposed::None,
+            neighbours_before: neighbours,
+            neighbours,
+            ..TrialCounts::default()
+        };
+        let index = self.index.read();
+        let Some(environment) = index.environments.get(at) else { return trial };
+        let period = (asked.rollout, exposed == Exposed::All);
+        let mut fixed = environment.neighbours.lock();
+        fixed.take_if(|(other, _)| *other != period);
+        trial.neighbours_before = fixed.get_or_insert((period, neighbours)).1;
+        for (id, key) in &environment.keys {
+            let mut ledger = key.ledger.lock();
+            let now = self.uptime_ms();
+            self.pollers.fetch_sub(ledger.expire(now), Relaxed);
+            let mut counts = match exposed {
+                Exposed::All => ledger.count_exposed(version, asked, now),
+                Exposed::CanaryKeys if ledger.is_canary => ledger.count_exposed(version, asked, now),
+                Exposed::CanaryKeys | Exposed::None => ledger.count_control(asked, now),
+            };
+            counts.key = *id;
+            counts.is_canary = ledger.is_canary;
+            let before = counts.baseline.as_ref().map_or(0, |baseline| baseline.before);
+            let has_clients = [before, counts.present, counts.awaited, counts.short] != [0; 4];
+            if has_clients || counts.is_crowded || !counts.rejected_by.is_empty() {
+                trial.keys.push(counts);
             }
         }
-        guard
-    }
-}
-
-fn key_of(holder: Holder) -> u64 {
-    u64::from_be_bytes(holder.hash().id().0)
-}
-
-fn add(sum: &mut VersionUptake, id: u64, client: &Client, version: Version, disconnected: bool) {
-    // A version that leaves a client's payload as it is cannot be the cause of its rejection.
-    let rejected = client.rejected.as_deref().filter(|_| client.document >= version);
-    let is_updated = client.has() >= version;
-    sum.clients += 1;
-    sum.updated += u32::from(is_updated);
-    sum.delivered |= client.sent >= version;
-    sum.reporters += u32::from(client.is_reporter && rejected.is_none());
-    sum.applied += u32::from(client.is_reporter && is_updated);
-    if rejected.is_some() && sum.rejected_by.len() < MAX_REPORTERS as usize {
-        sum.rejected_by.push(id);
-    }
-    let rank = if rejected.is_some() { sum.rejected_by.len() - 1 } else { sum.laggards.len() };
-    if !is_updated && rank < MAX_LAGGARDS {
-        let laggard = LaggingClient {
-            address: client.address.map(|address| address.to_string()).unwrap_or_default(),
-            key: client.key,
-            has: client.has(),
-            unreported_ms: client.asked_at.map(|at| millis(at.elapsed())),
-            rejected: rejected.map(str::to_owned),
-            disconnected,
-        };
-        sum.laggards.insert(rank.min(sum.laggards.len()), laggard);
-        sum.laggards.truncate(MAX_LAGGARDS);
+        trial
     }
 }
 
 /// Counts a stream until dropped.
 pub(crate) struct TrackedStream {
     clients: Arc<Clients>,
-    client: Arc<Mutex<Client>>,
-    place: (u64, u64),
-    opened: Opened,
-    report_within_ms: u32,
-    is_judged: bool,
+    key: Arc<Key>,
+    stream: Arc<Mutex<Stream>>,
+    place: Place,
+    opened_on: Version,
     pub(crate) is_ended_by_node: bool,
 }
 
 impl TrackedStream {
     /// Records that the client needs no message for this version.
     pub(crate) fn unchanged(&self, version: Version) {
-        self.client.lock().sent = version;
+        self.stream.lock().life.sent = version;
     }
 
-    /// Records a message about this version, and returns its `report_within_ms`.
-    pub(crate) fn sent(
-        &self,
-        version: Version,
-        has_document: bool,
-        is_rolled_out: impl FnOnce() -> bool,
-    ) -> u32 {
-        let asks = self.report_within_ms > 0 && is_rolled_out();
-        let mut client = self.client.lock();
-        client.before = client.has();
-        (client.sent, client.document) = (version, if has_document { version } else { 0 });
-        (client.asked_at, client.rejected) = (asks.then(Instant::now), None);
-        if asks { self.report_within_ms } else { 0 }
+    /// Records a message, and returns its `report_within_ms`.
+    pub(crate) fn sent(&self, sight: Sight, has_document: bool) -> u32 {
+        // Only a rollout needs the time, so other pushes do not read the clock.
+        let now = sight.rollout.map_or(0, |_| self.clients.uptime_ms());
+        self.stream.lock().send(sight, has_document, now)
     }
 }
 
 impl Drop for TrackedStream {
     fn drop(&mut self) {
-        let state = &mut *self.clients.state();
-        let client = std::mem::take(&mut *self.client.lock());
-        if self.is_judged && self.opened.at.elapsed() < EARLY {
-            match self.is_ended_by_node || client.sent != self.opened.version {
-                true => state.churn.discard(&self.opened),
-                false => state.churn.ended_early(self.opened.clone()),
-            }
-        }
-        let Some(environment) = state.environments.get_mut(&self.opened.environment) else { return };
-        environment.streams.remove(&self.place);
-        environment.reporters -= u32::from(client.is_reporter);
-        environment.ended_with = environment.ended_with.max(client.sent);
-        environment.ended_at = self.is_judged.then(Instant::now).or(environment.ended_at);
-        state.active -= usize::from(environment.streams.is_empty());
-
-        let (id, due) = (self.place.0, OVERDUE + Duration::from_millis(self.report_within_ms.into()));
-        let has_hung = client.asked_at.is_some_and(|at| at.elapsed() >= due);
-        let is_back = environment.streams.range((id, 0)..=(id, u64::MAX)).next().is_some();
-        if (has_hung || client.rejected.is_some()) && !is_back && !self.is_ended_by_node {
-            if environment.departed.len() == MAX_DEPARTED {
-                environment.departed.pop_front();
-            }
-            environment.departed.push_back((Instant::now(), id, client));
-        }
+        let mut ledger = self.key.ledger.lock();
+        let stream = std::mem::take(&mut *self.stream.lock());
+        let now = self.clients.uptime_ms();
+        self.clients.streams.fetch_sub(1, Relaxed);
+        self.key.reporters.fetch_sub(u32::from(stream.report_within_ms > 0), Relaxed);
+        ledger.legacy.closed(&stream, self.opened_on, self.is_ended_by_node, now);
+        ledger.close(self.place, stream, self.is_ended_by_node, now);
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use meridian_model::state::Directory;
 use meridian_model::{Name, Version};
-use meridian_proto::relay::{NodeUptake, UptakeQuestion};
+use meridian_proto::relay::{NodeUptake, TrialQuestion, UptakeQuestion};
 use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::time::Instant;
@@ -30,12 +30,15 @@ const EDGE_LIFETIME_MS: u64 = 60_000;
 /// or else a report is ignored.
 const MAX_BYTES: usize = 4 << 20;
 
+/// The longest name of a machine on Linux.
+const MAX_HOST_BYTES: usize = 64;
+
 /// What an edge costs besides its report.
 const ENTRY_BYTES: usize = 256;
 
 #[derive(Default)]
 pub(crate) struct Edges {
-    questions: BTreeMap<(String, Version), Instant>,
+    questions: BTreeMap<(String, Version), (Instant, Option<TrialQuestion>)>,
     reports: BTreeMap<u64, Report>,
     bytes: usize,
 }
@@ -64,6 +67,7 @@ impl Edges {
             if edge.address.is_empty() {
                 address.clone_into(&mut edge.address);
             }
+            edge.host.truncate(edge.host.floor_char_boundary(MAX_HOST_BYTES));
             if !scope.is_empty() {
                 edge.projects =
                     scope.iter().filter(|project| covers(&edge.projects, project)).cloned().collect();
@@ -73,26 +77,35 @@ impl Edges {
             }
             self.keep(edge);
         }
-        self.questions.retain(|_, at| at.elapsed() < QUESTION_LIFETIME);
-        let visible = self.questions.keys().filter(|(environment, _)| covers(scope, environment));
-        visible.cloned().map(|(environment, version)| UptakeQuestion { environment, version }).collect()
+        self.questions.retain(|_, (at, _)| at.elapsed() < QUESTION_LIFETIME);
+        let visible = self.questions.iter().filter(|((environment, _), _)| covers(scope, environment));
+        let questions = visible.map(|((environment, version), (_, trial))| UptakeQuestion {
+            environment: environment.clone(),
+            version: *version,
+            trial: trial.clone(),
+        });
+        questions.collect()
     }
 
     /// Returns each edge with the answers that it has given to these questions, most recent first.
     pub(super) fn ask(&mut self, questions: &[UptakeQuestion]) -> Vec<NodeUptake> {
-        self.questions.retain(|_, at| at.elapsed() < QUESTION_LIFETIME);
-        for UptakeQuestion { environment, version } in questions {
+        self.questions.retain(|_, (at, _)| at.elapsed() < QUESTION_LIFETIME);
+        for UptakeQuestion { environment, version, trial } in questions {
             let question = (environment.clone(), *version);
             if self.questions.len() < MAX_QUESTIONS || self.questions.contains_key(&question) {
-                self.questions.insert(question, Instant::now());
+                // An older member asks without the trial.
+                let known = self.questions.remove(&question).and_then(|(_, trial)| trial);
+                self.questions.insert(question, (Instant::now(), trial.clone().or(known)));
             }
         }
         let current = |report: &Report| NodeUptake { age_ms: report.age_ms(), ..report.edge.clone() };
         let mut edges: Vec<_> = self.reports.values().map(current).collect();
         edges.sort_by_key(|edge| edge.age_ms);
-        let (asked, mut seen) = (HashSet::<_>::from_iter(questions), BTreeSet::new());
+        let asked: HashSet<_> = questions.iter().map(|it| (it.environment.as_str(), it.version)).collect();
+        let is_asked = |it: &UptakeQuestion| asked.contains(&(it.environment.as_str(), it.version));
+        let mut seen = BTreeSet::new();
         edges.retain_mut(|edge| {
-            edge.versions.retain(|it| it.question.as_ref().is_some_and(|question| asked.contains(question)));
+            edge.versions.retain(|it| it.question.as_ref().is_some_and(is_asked));
             let stays = seen.insert(group(edge)) || edge.age_ms < EDGE_LIFETIME_MS;
             if !stays {
                 self.remove(edge.id);

@@ -1,148 +1,210 @@
 #![allow(clippy::unwrap_used)]
 
-use meridian_model::{KeyHash, Version};
-use meridian_proto::config::ReportConfigRequest;
+use meridian_model::Version;
+use meridian_proto::relay::{KeyCounts, TrialQuestion};
 use serde_json::json;
 
-use super::clients::Clients;
 use super::*;
-use crate::auth::Holder;
 use crate::events::batch::Batch;
 
 const SHOP: &str = "shop/live";
 const BLOG: &str = "blog/live";
 
+const OLD: Sight = Sight { version: 1, rollout: None, from: 0 };
+const NEW: Sight = Sight { version: 2, rollout: Some(2), from: 1 };
+
+/// Its clients read [`SHOP`], with key 7 unless they say otherwise.
 #[derive(Default)]
 struct Node(Arc<Clients>);
-
-fn key(environment: &str) -> Holder {
-    Holder::Key(KeyHash::of(environment))
-}
 
 async fn pass(seconds: u64) {
     tokio::time::advance(Duration::from_secs(seconds)).await;
 }
 
 impl Node {
-    /// Each credential has its own host.
-    fn open_as(&self, environment: &str, holder: Holder, id: ClientId) -> TrackedStream {
-        let host = Some([10, 0, holder.hash().0[0], holder.hash().0[1]].into());
-        let stream = self.0.open(&parse(environment).unwrap(), holder, host, id, 1);
-        stream.sent(1, true, || false);
+    fn open(&self, id: u64, sight: Sight) -> TrackedStream {
+        let key = Counted { at: &parse(SHOP).unwrap(), id: 7, is_canary: false };
+        let stream = self.0.open(key, None, ClientId { id, is_reconnect: false }, sight.version);
+        stream.sent(sight, true);
         stream
     }
 
-    fn open(&self, environment: &str, id: u64) -> TrackedStream {
-        self.open_as(environment, key(environment), ClientId { id, is_reconnect: false })
+    fn poll_as(&self, key: u64, session: u64, has_session_id: bool, sight: Sight) {
+        let at = &parse(SHOP).unwrap();
+        let poll =
+            Poll { session, has_session_id, names_version: true, address: None, version: sight.version };
+        self.0.poll(key, || Some(Counted { at, id: key, is_canary: false }), poll, || sight);
     }
 
-    fn report(&self, client_id: u64, version: Version, rejected: Option<&str>) {
-        let rejected = rejected.map(str::to_owned);
-        let report = ReportConfigRequest { client_id, version, rejected, ..Default::default() };
-        self.0.report(&parse(SHOP).unwrap(), key(SHOP), &report);
+    fn reject(&self, id: u64, version: Version, reason: &str, old_too: bool) {
+        self.0.report(7, id, Report::Rejected { version, reason, old_too });
     }
 
-    fn count(&self, version: Version) -> VersionUptake {
-        self.0.count(&parse(SHOP).unwrap(), version)
+    fn progress(&self, version: Version) -> VersionUptake {
+        self.0.progress(&parse(SHOP).unwrap(), version)
     }
 
-    /// Opened, ended early, interrupted, flapping.
-    async fn churn(&self) -> (u32, u32, u32, bool) {
-        pass(3).await;
-        let [counts] = self.count(1).streams[..] else { panic!("one key has opened streams") };
-        (counts.opened, counts.ended_early, counts.interrupted, counts.flapping)
+    /// With a proof time of a minute.
+    fn count_for(&self, rollout: Version, taken_back: Vec<Version>) -> KeyCounts {
+        let asked = TrialQuestion { rollout, stage: 1, proof_ms: 60_000, taken_back };
+        self.0.trial(&parse(SHOP).unwrap(), rollout, &asked, Exposed::All, 0).keys.pop().unwrap_or_default()
+    }
+
+    /// Before, failed, present, settled and short.
+    fn count(&self) -> [u32; 5] {
+        let counts = self.count_for(2, Vec::new());
+        let baseline = counts.baseline.unwrap_or_default();
+        [baseline.before, baseline.failed, counts.present, counts.settled, counts.short]
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn early_end_counts_only_if_sdk_client_leaves_its_first_version() {
+async fn stream_fails_only_if_it_ends_by_itself_soon_after_its_payload_changed() {
     let node = Node::default();
-    let lasting = node.open(SHOP, 0);
-    drop(node.open(SHOP, 0));
-    node.open(SHOP, 0).is_ended_by_node = true;
-    node.open(SHOP, 0).sent(2, true, || true);
-    drop(node.open_as(SHOP, Holder::Operator(KeyHash::of("ann")), ClientId::default()));
+    let [sudden, mut cut, late, lasting, spared] = [0; 5].map(|id| node.open(id, OLD));
+    assert_eq!(node.count_for(2, Vec::new()).awaited, 5);
+    [&sudden, &cut, &late, &lasting].iter().for_each(|stream| _ = stream.sent(NEW, true));
+    spared.unchanged(2);
+    cut.is_ended_by_node = true;
+    drop((sudden, cut, spared, node.open(0, NEW)));
+    pass(16).await;
+    drop(late);
+    assert_eq!(node.count(), [4, 1, 1, 0, 1]);
+    // A switch restarts no clock.
+    lasting.sent(Sight { version: 4, from: 3, ..NEW }, true);
+    pass(44).await;
+    assert_eq!(node.count(), [4, 1, 1, 1, 1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rounds_count_lives_in_a_row_and_reverted_version_excuses_nothing() {
+    let node = Node::default();
+    for _ in 0..3 {
+        drop([0; 4].map(|id| node.open(id, NEW)));
+        pass(1).await;
+    }
+    let counts = node.count_for(2, Vec::new());
+    assert_eq!((counts.short, counts.rounds), (12, 3));
+    let _next = node.open(0, Sight { version: 4, rollout: Some(4), from: 3 });
+    let short_before = |taken_back| node.count_for(4, taken_back).baseline.unwrap().short.iter().sum::<u32>();
+    assert_eq!((short_before(vec![]), short_before(vec![2])), (12, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn rejection_turns_only_client_that_accepted_old_version() {
+    let node = Node::default();
+    let streams = [1, 2, 3, 4].map(|id| node.open(id, OLD));
+    node.reject(1, 1, "no program", false);
+    streams.iter().for_each(|stream| _ = stream.sent(NEW, true));
+    let _young = node.open(5, NEW);
+    for (id, old_too) in [(1, false), (2, true), (3, false), (5, false)] {
+        node.reject(id, 2, "no", old_too);
+    }
+    node.0.report(7, 4, Report::Obstacle("disk full"));
+    let counts = node.count_for(2, Vec::new());
+    assert_eq!((counts.rejected_by, counts.turned), (vec![3, 5], vec![3]));
+    assert_eq!((counts.baseline.unwrap().before, counts.unconfirmed, &*counts.obstacle), (2, 1, "disk full"));
+    node.0.report(7, 4, Report::Applied(2));
+    assert_eq!(node.count_for(2, Vec::new()).unconfirmed, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn poller_settles_only_by_polling_and_ends_after_three_intervals() {
+    let node = Node::default();
+    (1..=2).for_each(|session| node.poll_as(7, session, true, OLD));
+    node.poll_as(7, 3, false, OLD);
+    pass(30).await;
+    (1..=2).for_each(|session| node.poll_as(7, session, true, NEW));
+    for expected in [[2, 0, 2, 0, 0], [2, 0, 2, 1, 0], [2, 1, 1, 1, 0]] {
+        pass(30).await;
+        node.poll_as(7, 1, true, NEW);
+        assert_eq!(node.count(), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_poller_counts_from_its_second_poll() {
+    let node = Node::default();
+    for sight in [OLD, OLD, NEW, NEW] {
+        pass(120).await;
+        node.0.sweep(|_| Some(2));
+        node.poll_as(7, 1, false, sight);
+    }
+    assert_eq!(node.count(), [1, 0, 1, 1, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn changing_session_ids_are_bounded_and_forgotten() {
+    let node = Node::default();
+    for key in 0..110 {
+        (0..1_100).for_each(|session| node.poll_as(key, session, true, NEW));
+    }
+    assert_eq!(node.progress(2).clients as usize, clients::MAX_POLLERS);
+    assert!(node.count_for(2, Vec::new()).is_crowded);
+    pass(3_700).await;
+    node.0.sweep(|_| None);
+    node.poll_as(200, 1, true, NEW);
+    assert_eq!(node.progress(2).clients, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn older_leader_gets_early_ends() {
+    let node = Node::default();
+    let lasting = node.open(0, NEW);
+    drop(node.open(0, NEW));
+    node.open(0, NEW).is_ended_by_node = true;
     pass(10).await;
     drop(lasting);
-    assert_eq!(node.churn().await, (2, 1, 0, false));
-    pass(3_600).await;
-    assert_eq!(node.count(1).streams, []);
-}
-
-#[tokio::test(start_paused = true)]
-async fn ended_stream_of_operator_leaves_environment_without_streams() {
-    let node = Node::default();
-    drop(node.open_as(SHOP, Holder::Operator(KeyHash::of("ann")), ClientId::default()));
-    assert_eq!(node.count(2).idle_ms, None);
-    drop(node.open(SHOP, 0));
-    assert_eq!(node.count(2).idle_ms, Some(0));
-}
-
-#[tokio::test(start_paused = true)]
-async fn early_end_beside_other_environment_or_after_reconnect_is_interruption() {
-    let node = Node::default();
-    drop(node.open(SHOP, 0));
-    pass(1).await;
-    drop(node.open(BLOG, 0));
-    assert_eq!(node.churn().await, (1, 0, 1, true));
-    drop(node.open_as(SHOP, key(SHOP), ClientId { id: 7, is_reconnect: true }));
-    assert_eq!(node.churn().await, (2, 0, 2, true));
-    pass(15).await;
-    drop(node.open(SHOP, 0));
-    assert_eq!(node.churn().await, (3, 1, 2, false));
-}
-
-#[tokio::test(start_paused = true)]
-async fn early_end_of_new_process_or_of_service_with_two_environments_is_not_excused() {
-    let node = Node::default();
-    drop((node.open(SHOP, 7), node.open(BLOG, 0)));
-    assert_eq!(node.churn().await, (1, 1, 0, false));
-    drop((node.open(SHOP, 0), node.open(BLOG, 8)));
-    assert_eq!(node.churn().await, (2, 2, 0, false));
-    drop((node.open(SHOP, 0), node.open_as(BLOG, key(SHOP), ClientId::default())));
-    assert_eq!(node.churn().await, (3, 3, 0, false));
-}
-
-#[tokio::test(start_paused = true)]
-async fn early_end_is_not_excused_by_short_jobs_or_by_one_of_many_environments() {
-    let node = Node::default();
-    (0..5).for_each(|_| drop(node.open(BLOG, 0)));
-    pass(1_800).await;
-    drop((node.open(SHOP, 0), node.open(BLOG, 0)));
-    assert_eq!(node.churn().await, (1, 1, 0, false));
-    let _calm: Vec<_> = (0..20).map(|n| node.open(&format!("calm/e{n}"), 0)).collect();
-    drop((node.open(SHOP, 0), node.open("wiki/live", 0)));
-    assert_eq!(node.churn().await, (2, 2, 0, false));
+    let sum = node.progress(2);
+    let [counts] = sum.streams[..] else { panic!("one key has opened streams") };
+    assert_eq!((counts.opened, counts.ended_early, sum.delivered, sum.idle_ms), (3, 1, true, Some(0)));
 }
 
 #[tokio::test(start_paused = true)]
 async fn client_has_version_when_sent_spared_or_reported() {
     let node = Node::default();
-    let [foreign, good, hung, bad, spared] = [0, 1, 2, 3, 4].map(|id| node.open(SHOP, id));
-    assert_eq!([&foreign, &good, &hung, &bad].map(|stream| stream.sent(2, true, || true)), [0, 10, 20, 30]);
+    let [foreign, good, hung, bad, spared] = [0, 1, 2, 3, 4].map(|id| node.open(id, OLD));
+    assert_eq!([&foreign, &good, &hung, &bad].map(|stream| stream.sent(NEW, true)), [0, 10, 20, 30]);
     spared.unchanged(2);
-    node.report(0, 2, Some("has no id"));
-    node.report(1, 2, None);
-    node.report(2, 1, None);
-    node.report(3, 2, Some(&"ä".repeat(500)));
+    node.reject(0, 2, "has no id", false);
+    node.0.report(7, 1, Report::Applied(2));
+    node.0.report(7, 2, Report::Applied(1));
+    node.0.report(8, 2, Report::Applied(2));
+    node.reject(3, 2, &"ä".repeat(500), false);
     pass(30).await;
     drop((hung, bad));
-    let counts = node.count(2);
+    let counts = node.progress(2);
     assert_eq!((counts.clients, counts.updated, counts.rejected_by), (5, 3, vec![3]));
     let laggards = counts.laggards.iter().map(|it| (it.has, it.unreported_ms, it.rejected.clone()));
     assert_eq!(Vec::from_iter(laggards), [(1, None, Some("ä".repeat(64))), (1, Some(30_000), None)]);
-    assert_eq!(node.count(3).clients, 3, "a departed client does not lag behind later versions");
+    assert_eq!(node.progress(3).clients, 3, "a departed client does not lag behind later versions");
     pass(600).await;
-    assert_eq!(node.count(2).clients, 3);
+    node.0.sweep(|_| Some(2));
+    assert_eq!(node.progress(2).clients, 3);
 }
 
 #[test]
 fn node_asks_thousand_clients_within_ten_seconds() {
     let node = Node::default();
-    let streams: Vec<_> = (1..1_200).map(|id| node.open(SHOP, id)).collect();
-    let asked: Vec<_> = streams.iter().map(|it| it.sent(2, true, || true)).filter(|ms| *ms > 0).collect();
+    let streams: Vec<_> = (1..1_200).map(|id| node.open(id, OLD)).collect();
+    let asked: Vec<_> = streams.iter().map(|it| it.sent(NEW, true)).filter(|ms| *ms > 0).collect();
     assert_eq!((asked.len(), asked.last()), (1_000, Some(&10_000)));
-    assert_eq!((node.count(2).updated, node.count(2).laggards.len()), (199, 5));
+    assert_eq!((node.progress(2).updated, node.progress(2).laggards.len()), (199, 5));
+}
+
+#[test]
+fn counting_fits_into_32_mb() {
+    // No time passes, so that no poller ends.
+    let node = Node(Arc::new(Clients::new(|| 0)));
+    let (at, mut sessions) = (&parse(SHOP).unwrap(), fastrand::Rng::with_seed(1));
+    let measured = allocation_counter::measure(|| {
+        let key = |number: u64| Counted { at, id: number % 500, is_canary: false };
+        let open = |number| node.0.open(key(number), None, ClientId::default(), 1);
+        let _streams: Vec<_> = (0..50_000).map(open).collect();
+        (0..100_000).for_each(|number| node.poll_as(key(number).id, sessions.u64(..), true, OLD));
+        assert_eq!(node.progress(1).clients, 150_000);
+    });
+    assert!(measured.bytes_max <= 32_000_000, "{} bytes", measured.bytes_max);
 }
 
 #[tokio::test(start_paused = true)]
@@ -170,7 +232,8 @@ async fn names_keep_misses_for_an_hour_and_uses_for_a_day() {
 #[tokio::test(start_paused = true)]
 async fn edges_stay_in_scope_and_last_of_region_is_remembered() {
     let mut edges = edges::Edges::default();
-    let questions = [SHOP, BLOG].map(|it| UptakeQuestion { environment: it.to_owned(), version: 2 });
+    let questions =
+        [SHOP, BLOG].map(|it| UptakeQuestion { environment: it.to_owned(), version: 2, trial: None });
     let edge = |id, age_ms| NodeUptake { id, age_ms, region: "canary".into(), ..Default::default() };
     let foreign = NodeUptake { projects: vec!["blog".into()], ..edge(3, 0) };
     edges.ask(&questions);

@@ -49,6 +49,43 @@ fn follow_failed_check_reverts_rollout() {
 }
 
 #[test]
+fn follow_that_fails_with_old_file_or_operator_token_reverts_nothing() {
+    let (at, mut sick) = following("sick", &["--check", "false {}"]);
+    let path = at.path("other.json");
+    let line = ["follow", &at.environment, path.to_str().unwrap(), "--check", "grep 1 {}"];
+    let variables =
+        [("MERIDIAN_ENDPOINTS", at.cluster.solo()), ("MERIDIAN_TOKEN", &at.cluster.operator_token)];
+    let mut operator = Process::start_with(&variables, line);
+    assert!(operator.line().unwrap().ends_with("has version 1"));
+    at.cluster.publish(&at.environment, "json", "[2]", &[]).ok();
+    assert!(sick.json_line()["reason"].as_str().unwrap().ends_with("it fails with the old file too"));
+    assert!(operator.line().unwrap().starts_with("rejected version 2"));
+    until("the node has the rejection", || {
+        at.run("rollout wait ENV --wait-for 1s").stdout.contains("rejected version 2")
+    });
+    at.says("rollout status ENV", 0, &["0 of 1", "tested nothing"]);
+    assert_eq!(at.served(), json!([2]));
+    sick.kill();
+    operator.kill();
+}
+
+#[test]
+fn follow_failed_write_holds_rollout_until_it_succeeds() {
+    let (at, mut follow) = following("unwritable", &[]);
+    let obstacle = at.path(&format!("{FILE}.previous"));
+    fs::create_dir(&obstacle).unwrap();
+    at.cluster.publish(&at.environment, "json", "[2]", &[]).ok();
+    let status = || at.run("rollout status ENV").ok();
+    until("the rollout is held", || {
+        status().contains("have not confirmed version 2; one says \"cannot write")
+    });
+    fs::remove_dir(&obstacle).unwrap();
+    until("the client confirms", || !status().contains("held: 1 of 1"));
+    assert_eq!(follow.json_line(), json!({"version": 2, "result": "applied"}));
+    follow.kill();
+}
+
+#[test]
 fn follow_failed_reload_restores_old_file() {
     let (at, mut follow) = following("reloaded", &["--reload", "cat {} >> {}.seen; ! grep 2 {}"]);
     at.cluster.publish(&at.environment, "json", "[2]", &[]).ok();

@@ -44,14 +44,16 @@ impl<'a> Environment<'a> {
 fn crash_loop_reverts(cluster: &ManualCluster, edge: &Node) {
     let (shop, endpoint) = (Environment::new(cluster, "crashes"), edge.listen.grpc.to_string());
     let variables = [("MERIDIAN_ENDPOINTS", &*endpoint), ("MERIDIAN_TOKEN", &shop.key)];
-    let mut healthy = Process::start_with(&variables, ["watch", &shop.name]);
-    healthy.line().unwrap();
+    let mut service = Process::start_with(&variables, ["watch", &shop.name]);
+    service.line().unwrap();
     shop.publish(&["kept"], &[]).ok();
-    shop.shows(&["1 of 1", "1 reports, 0 rejected"]);
-    for _ in 0..5 {
+    shop.shows(&["baking: 1 of 1 clients have version 2"]);
+    service.kill();
+    shop.shows(&["held: key checkout", "in canary had 1 client; 0 have version 2"]);
+    for _ in 0..3 {
         meridian_with(&variables, &["watch", &shop.name, "--count", "1"]).ok();
     }
-    shop.shows(&["reverted", "key checkout", "in canary ended 5 of 5"]);
+    shop.shows(&["reverted", "key checkout", "3 started on it and ended"]);
     cluster.nodes[0].wait_counted(r#"meridian_rollouts_ended_total{result="reverted",signal="crash-loop"}"#);
 }
 
@@ -68,6 +70,24 @@ fn rejection_reverts(cluster: &ManualCluster, edge: &Node) {
     config.reject("needs a banner");
     until("the revert arrives", || config.status().version == 3);
     shop.shows(&["reverted", "rejected: 1 of 1", "needs a banner"]);
+}
+
+fn poller_counts(cluster: &ManualCluster, edge: &Node) {
+    let shop = Environment::new(cluster, "polls");
+    let (address, key) = (edge.listen.http.to_string(), format!("statsig-api-key: {}", shop.key));
+    let poll = |session: &str, gate: &str| {
+        let headers = [&*key, &format!("statsig-server-session-id: {session}")];
+        eventually("the edge serves the gate", SOON, || {
+            let answer =
+                http_post_with(&address, "/v2/download_config_specs", &headers, r#"{"sinceTime":1}"#);
+            answer.filter(|(_, body)| body.contains(gate))
+        });
+    };
+    poll("one", "kept");
+    poll("two", "kept");
+    shop.publish(&["kept", "old_banner", "added"], &[]).ok();
+    poll("one", "added");
+    shop.shows(&["1 of 2", "baking: 1 of 1 clients have version 2"]);
 }
 
 fn missing_name_holds(cluster: &ManualCluster, edge: &Node) {
@@ -101,6 +121,7 @@ fn guards_see_clients_behind_edges_and_hold_on_silence() {
     until("the region of the edges is known", || cluster.meridian(&policy).code == 0);
     crash_loop_reverts(&cluster, &far);
     rejection_reverts(&cluster, &far);
+    poller_counts(&cluster, &far);
     missing_name_holds(&cluster, &far);
     near.kill();
     // The node remembers the region across a restart.

@@ -1754,6 +1754,12 @@ pub struct UptakeRequest {
     pub questions: ::prost::alloc::vec::Vec<super::super::relay::v1::UptakeQuestion>,
     #[prost(message, repeated, tag = "2")]
     pub names: ::prost::alloc::vec::Vec<uptake_request::Names>,
+    /// Each member stores these, so that they outlive the node that counted them, and the leader.
+    #[prost(message, repeated, tag = "3")]
+    pub kept: ::prost::alloc::vec::Vec<KeptCounts>,
+    /// Asks for the stored counts of the rollouts in `questions`.
+    #[prost(bool, tag = "4")]
+    pub recall: bool,
 }
 /// Nested message and enum types in `UptakeRequest`.
 pub mod uptake_request {
@@ -1764,6 +1770,31 @@ pub mod uptake_request {
         #[prost(string, repeated, tag = "2")]
         pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     }
+}
+/// The baselines that one run of a member or an edge has reported for a rollout.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KeptCounts {
+    #[prost(string, tag = "1")]
+    pub environment: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub rollout: u64,
+    #[prost(uint64, tag = "3")]
+    pub node: u64,
+    #[prost(fixed64, tag = "4")]
+    pub boot: u64,
+    #[prost(string, tag = "5")]
+    pub region: ::prost::alloc::string::String,
+    /// The stage in which the member started without any numbers of its earlier run. 0: none.
+    #[prost(uint32, tag = "6")]
+    pub lost_in_stage: u32,
+    #[prost(uint32, tag = "7")]
+    pub neighbours_before: u32,
+    /// Only `key` and `baseline` are set.
+    #[prost(message, repeated, tag = "8")]
+    pub keys: ::prost::alloc::vec::Vec<super::super::relay::v1::KeyCounts>,
+    /// The node's uptime at that report. The higher one is newer.
+    #[prost(uint64, tag = "9")]
+    pub uptime_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UptakeResponse {
@@ -1777,6 +1808,8 @@ pub struct UptakeResponse {
     /// Only the leader has any.
     #[prost(message, repeated, tag = "4")]
     pub holds: ::prost::alloc::vec::Vec<RolloutHold>,
+    #[prost(message, repeated, tag = "5")]
+    pub kept: ::prost::alloc::vec::Vec<KeptCounts>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RolloutHold {

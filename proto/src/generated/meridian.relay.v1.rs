@@ -89,6 +89,23 @@ pub struct UptakeQuestion {
     pub environment: ::prost::alloc::string::String,
     #[prost(uint64, tag = "2")]
     pub version: u64,
+    /// Present while the version is rolled out. An older leader leaves it out.
+    #[prost(message, optional, tag = "3")]
+    pub trial: ::core::option::Option<TrialQuestion>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TrialQuestion {
+    /// The version that began the rollout.
+    #[prost(uint64, tag = "1")]
+    pub rollout: u64,
+    #[prost(uint32, tag = "2")]
+    pub stage: u32,
+    /// A client has settled when it has had the version for this long.
+    #[prost(uint64, tag = "3")]
+    pub proof_ms: u64,
+    /// Recent versions whose crashes must not excuse new ones.
+    #[prost(uint64, repeated, tag = "4")]
+    pub taken_back: ::prost::alloc::vec::Vec<u64>,
 }
 /// What the clients of one member or edge do with some versions.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -98,11 +115,19 @@ pub struct NodeUptake {
     pub id: u64,
     #[prost(string, tag = "2")]
     pub region: ::prost::alloc::string::String,
-    /// Open config streams of all environments.
+    /// Open config streams of all environments, without those of operators and jobs.
     #[prost(uint64, tag = "3")]
     pub streams: u64,
     #[prost(message, repeated, tag = "4")]
     pub versions: ::prost::alloc::vec::Vec<VersionUptake>,
+    /// Random, and new after each start. 0: the node is too old to answer a `TrialQuestion`.
+    #[prost(fixed64, tag = "8")]
+    pub boot: u64,
+    #[prost(uint64, tag = "9")]
+    pub uptime_ms: u64,
+    /// The name of an edge's machine, if it knows that.
+    #[prost(string, tag = "10")]
+    pub host: ::prost::alloc::string::String,
     /// The other fields describe an edge, and its upstream sets them.
     #[prost(string, tag = "5")]
     pub address: ::prost::alloc::string::String,
@@ -120,11 +145,12 @@ pub struct VersionUptake {
     /// The version that the node serves.
     #[prost(uint64, tag = "2")]
     pub serves: u64,
-    /// Clients with a stream, and those of them that have the version.
+    /// Streams and pollers, and those of them that have the version.
     #[prost(uint32, tag = "3")]
     pub clients: u32,
     #[prost(uint32, tag = "4")]
     pub updated: u32,
+    /// Fields 5 to 9 and 11 are for older leaders.
     /// Whether any stream got the version, even one that has ended.
     #[prost(bool, tag = "5")]
     pub delivered: bool,
@@ -144,6 +170,92 @@ pub struct VersionUptake {
     pub laggards: ::prost::alloc::vec::Vec<LaggingClient>,
     #[prost(message, repeated, tag = "11")]
     pub streams: ::prost::alloc::vec::Vec<StreamCounts>,
+    /// Absent if the node does not know that rollout.
+    #[prost(message, optional, tag = "12")]
+    pub trial: ::core::option::Option<TrialCounts>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TrialCounts {
+    /// The version that began the rollout.
+    #[prost(uint64, tag = "1")]
+    pub rollout: u64,
+    /// Whether the node serves the version, at least to canary keys.
+    #[prost(bool, tag = "2")]
+    pub is_exposed: bool,
+    #[prost(message, repeated, tag = "3")]
+    pub keys: ::prost::alloc::vec::Vec<KeyCounts>,
+    /// Streams of environments without a rollout that are 10 minutes old: when the version arrived, and now.
+    #[prost(uint32, tag = "4")]
+    pub neighbours_before: u32,
+    #[prost(uint32, tag = "5")]
+    pub neighbours: u32,
+    /// The keys did not fit into the answer.
+    #[prost(bool, tag = "6")]
+    pub is_truncated: bool,
+}
+/// The clients of one SDK key on one node. The manual's page on guards defines the terms.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyCounts {
+    #[prost(fixed64, tag = "1")]
+    pub key: u64,
+    /// False: they have the old version, and are a control group since the stage began.
+    #[prost(bool, tag = "2")]
+    pub is_exposed: bool,
+    #[prost(bool, tag = "3")]
+    pub is_canary: bool,
+    #[prost(message, optional, tag = "4")]
+    pub baseline: ::core::option::Option<Baseline>,
+    /// Clients that have the version, those that have had it for the proof time, and those that have yet to fetch it.
+    #[prost(uint32, tag = "5")]
+    pub present: u32,
+    #[prost(uint32, tag = "6")]
+    pub settled: u32,
+    #[prost(uint32, tag = "7")]
+    pub awaited: u32,
+    /// Short lives that ended in the last 10 minutes, and their longest chain.
+    #[prost(uint32, tag = "8")]
+    pub short: u32,
+    #[prost(uint32, tag = "9")]
+    pub rounds: u32,
+    /// The ids of the clients that reject the version, and of those among them that accepted the old one.
+    #[prost(fixed64, repeated, tag = "10")]
+    pub rejected_by: ::prost::alloc::vec::Vec<u64>,
+    #[prost(fixed64, repeated, tag = "11")]
+    pub turned: ::prost::alloc::vec::Vec<u64>,
+    /// The reason of one of them.
+    #[prost(string, tag = "12")]
+    pub rejection: ::prost::alloc::string::String,
+    /// Clients whose confirmation is overdue, and the obstacle that one of them has reported.
+    #[prost(uint32, tag = "13")]
+    pub unconfirmed: u32,
+    #[prost(string, tag = "14")]
+    pub obstacle: ::prost::alloc::string::String,
+    /// The node has turned pollers away in the last minute, because it counts no more of them.
+    #[prost(bool, tag = "15")]
+    pub is_crowded: bool,
+}
+/// What a node cannot count again after a restart.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Baseline {
+    /// Clients that were there when the version arrived.
+    #[prost(uint32, tag = "1")]
+    pub before: u32,
+    /// Those of them that were a minute old, and those that were as old as the proof time.
+    #[prost(uint32, tag = "2")]
+    pub established: u32,
+    #[prost(uint32, tag = "3")]
+    pub steady: u32,
+    /// Those of them that ended within 15 s of getting the version, or without confirming it.
+    #[prost(uint32, tag = "4")]
+    pub failed: u32,
+    /// Ends and short lives in each 10 minutes of the hour before, newest first. Empty: none.
+    #[prost(uint32, repeated, tag = "5")]
+    pub ends: ::prost::alloc::vec::Vec<u32>,
+    #[prost(uint32, repeated, tag = "6")]
+    pub short: ::prost::alloc::vec::Vec<u32>,
+    /// Short lives in the minute before.
+    #[prost(uint32, tag = "7")]
+    pub last_minute: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LaggingClient {
@@ -161,8 +273,11 @@ pub struct LaggingClient {
     pub rejected: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(bool, tag = "6")]
     pub disconnected: bool,
+    /// Why it cannot confirm the version.
+    #[prost(string, tag = "7")]
+    pub obstacle: ::prost::alloc::string::String,
 }
-/// The streams that clients opened with one SDK key on one version in the last hour.
+/// The streams that clients opened with one SDK key on one version. Only older leaders read this.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StreamCounts {
     #[prost(fixed64, tag = "1")]

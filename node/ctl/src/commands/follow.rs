@@ -4,7 +4,7 @@ mod file;
 mod hook;
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
@@ -20,8 +20,10 @@ use crate::text::clean;
 use crate::view::line;
 use file::FollowedFile;
 
-/// The pause after a failed write. A full disk says nothing about the version, so it is not a rejection.
+/// The pause after a failed write. A full disk says nothing about the version, so it holds a rollout.
 const WRITE_RETRY: Duration = Duration::from_secs(5);
+
+const OLD_TOO: &str = "; it fails with the old file too";
 
 #[derive(Clone, Debug, Args)]
 pub struct Follow {
@@ -60,6 +62,9 @@ enum Verdict {
     Applied,
     Unchanged,
     Rejected(String),
+    /// The same command fails with the old file, so the version is not the cause.
+    #[serde(rename = "rejected")]
+    RejectedLikeOld(String),
 }
 
 /// Runs until a signal, or until a node refuses for good. Without a node the file stays as it is.
@@ -79,6 +84,7 @@ pub(crate) async fn run(client: &Client, args: Follow, output: Output) -> Result
     let mut watch = client.watch(&project, &environment, 0).patched(None);
     let reporter = watch.manual_reports();
     let mut pending = None;
+    let mut has_rejected = false;
     loop {
         tokio::select! {
             biased;
@@ -98,19 +104,31 @@ pub(crate) async fn run(client: &Client, args: Follow, output: Output) -> Result
             Ok(Some(verdict)) => verdict,
             Ok(None) => return Ok(()),
             Err(error) => {
+                reporter.obstructed(&format!("cannot write its file: {error}"));
                 output.error(&cannot_write(error));
                 continue;
             }
         };
+        let verdict = match verdict {
+            // Without a file, this host has taken no version yet.
+            Verdict::Rejected(reason) if has_rejected && !file.path.exists() => {
+                Verdict::RejectedLikeOld(reason + "; the version before failed too")
+            }
+            verdict => verdict,
+        };
+        has_rejected = matches!(verdict, Verdict::Rejected(_) | Verdict::RejectedLikeOld(_));
         pending = None;
         match &verdict {
             Verdict::Applied | Verdict::Unchanged => reporter.applied(version),
             Verdict::Rejected(reason) => reporter.rejected(version, reason),
+            Verdict::RejectedLikeOld(reason) => reporter.rejected_like_old(version, reason),
         }
         output.show(&line(Report { version, verdict }, |report, _| match &report.verdict {
             Verdict::Applied => format!("{name} has version {version}"),
             Verdict::Unchanged => format!("{name} has version {version} already"),
-            Verdict::Rejected(reason) => format!("rejected version {version}: {reason}"),
+            Verdict::Rejected(reason) | Verdict::RejectedLikeOld(reason) => {
+                format!("rejected version {version}: {reason}")
+            }
         }))?;
     }
 }
@@ -128,12 +146,22 @@ async fn install(
         return Ok(Some(Verdict::Unchanged));
     }
     let staged = file.stage(document)?;
-    let checked = tokio::select! {
-        () = stop.requested() => return Ok(None),
-        checked = hook::run("check", args.check.as_deref(), &staged, args.check_timeout) => checked,
+    let check = async |path: &Path| hook::run("check", args.check.as_deref(), path, args.check_timeout).await;
+    let checks = async {
+        let reason = check(&staged).await.err()?;
+        // A copy, because a check may change its file.
+        let old = old.as_deref().and_then(|old| file.stage(old).ok());
+        let old_too = match &old {
+            Some(old) => check(old).await.is_err(),
+            None => false,
+        };
+        Some(if old_too { Verdict::RejectedLikeOld(reason + OLD_TOO) } else { Verdict::Rejected(reason) })
     };
-    if let Err(reason) = checked {
-        return Ok(Some(Verdict::Rejected(reason)));
+    tokio::select! {
+        () = stop.requested() => return Ok(None),
+        rejected = checks => if rejected.is_some() {
+            return Ok(rejected);
+        },
     }
     file.replace(staged, old.as_deref())?;
     let reload = || hook::run("reload", args.reload.as_deref(), &file.path, args.reload_timeout);
@@ -143,7 +171,7 @@ async fn install(
         if let Err(error) = file.restore() {
             reason += &format!("; the old file cannot be restored: {error}");
         } else if reload().await.is_err() {
-            reason += "; it fails with the old file too";
+            return Ok(Some(Verdict::RejectedLikeOld(reason + OLD_TOO)));
         }
     }
     Ok(Some(Verdict::Rejected(reason)))

@@ -29,6 +29,7 @@ use crate::auth::{self, Credential, DeniedError, Holder};
 use crate::http::negotiation::Accepted;
 use crate::http::{Call, Context, Refusal, authenticate};
 use crate::reads::access::{AccessError, Reader};
+use crate::reads::counting::Poller;
 use crate::render::coding::Coding;
 
 /// SDKs send `sinceTime` and a little metadata.
@@ -141,6 +142,8 @@ async fn project(
         // SDKs retry most other statuses three times at once.
         return Err(Refusal::new(StatusCode::BAD_REQUEST, text, OTHER_FORMAT_HINT));
     }
+    let poller = Poller { headers: &call.head.headers, from: call.from, names_version: since_ms > 0 };
+    access.count_poll(reader, &visible, poller);
     let served = visible.served_as(Format::Statsig);
     let newest_ms = time_for(&visible, since_ms).unwrap_or(EMPTY_TIME_MS);
     let mut stamped = HeaderMap::new();

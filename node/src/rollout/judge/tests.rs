@@ -2,48 +2,62 @@
 
 use std::sync::Arc;
 
-use meridian_model::rollout::{Guards, Policy, RolloutState, Stage, Verdict};
+use meridian_model::rollout::{self, Guards, Policy, RolloutState, Stage};
 use meridian_proto::relay::name_use::Miss;
-use meridian_proto::relay::{LaggingClient, NameUse, NodeUptake, VersionUptake};
+use meridian_proto::relay::{
+    Baseline, KeyCounts, LaggingClient, NameUse, NodeUptake, TrialCounts, VersionUptake,
+};
 
 use super::*;
 use crate::rollout::survey::Node;
 
 const SHOP: &str = "shop/live";
 
+/// Version 42 in its first stage, which is the region `canary`.
+pub(in crate::rollout) fn rollout(bake_s: u64) -> Rollout {
+    Rollout {
+        version: 42,
+        newest: 42,
+        from: 41,
+        policy_name: "default".parse().unwrap(),
+        policy: Arc::new(Policy {
+            stages: vec![vec!["canary".parse().unwrap()]],
+            bake_s,
+            ..Policy::default()
+        }),
+        stages: vec![Stage { began_at_ms: 0, result: String::new() }],
+        since_tick: 0,
+        baked_ticks: 0,
+        state: RolloutState::Baking,
+        operator: String::new(),
+        reason: String::new(),
+        changed_at_ms: 0,
+        signal: None,
+        verdicts: Vec::new(),
+        digests: Vec::new(),
+        passed_checks: Vec::new(),
+    }
+}
+
 /// Version 42 has baked in `canary`, which has nodes 0 and 1. Node 2 is in `rest`.
 struct Case {
     rollout: Rollout,
     survey: Survey,
     levels: Vec<ServiceLevel>,
+    seen: Seen,
+    now_ms: u64,
 }
 
 impl Case {
     fn new() -> Self {
-        let policy =
-            Policy { stages: vec![vec!["canary".parse().unwrap()]], bake_s: 10, ..Policy::default() };
-        let rollout = Rollout {
-            passed_checks: Vec::new(),
-            version: 42,
-            newest: 42,
-            from: 41,
-            policy_name: "default".parse().unwrap(),
-            policy: Arc::new(policy),
-            stages: vec![Stage { began_at_ms: 0, result: String::new() }],
-            since_tick: 0,
-            baked_ticks: 0,
-            state: RolloutState::Baking,
-            operator: String::new(),
-            reason: String::new(),
-            changed_at_ms: 0,
-            signal: None,
-            verdicts: Vec::new(),
-            digests: Vec::new(),
-        };
-        let mut case = Self { rollout, survey: Survey::default(), levels: Vec::new() };
+        let (survey, levels, seen, now_ms) = Default::default();
+        let mut case = Self { rollout: rollout(10), survey, levels, seen, now_ms };
         for (id, region, serves) in [(0, "canary", 42), (1, "canary", 42), (2, "rest", 41)] {
-            case.survey.nodes.push(Node::new(id, region.parse().unwrap(), NodeUptake::default()));
-            case.counts(id as usize).serves = serves;
+            let answer = NodeUptake { boot: 1, uptime_ms: 1_000_000, ..NodeUptake::default() };
+            case.survey.nodes.push(Node::new(id, region.parse().unwrap(), answer));
+            let counts = case.counts(id as usize);
+            counts.serves = serves;
+            counts.trial = Some(TrialCounts { rollout: 42, is_exposed: serves == 42, ..Default::default() });
         }
         case
     }
@@ -52,34 +66,75 @@ impl Case {
         self.survey.nodes[node].versions.entry((SHOP.to_owned(), self.rollout.newest)).or_default()
     }
 
-    fn streams(&mut self, node: usize, version: Version, ended_early: u32, opened: u32) -> &mut StreamCounts {
-        let streams = &mut self.counts(node).streams;
-        streams.push(StreamCounts { key: 7 << 32, version, opened, ended_early, ..Default::default() });
-        streams.last_mut().unwrap()
+    fn trial(&mut self, node: usize) -> &mut TrialCounts {
+        self.counts(node).trial.as_mut().unwrap()
+    }
+
+    /// Gives a node one key, which had `before` clients. The others have ended at once.
+    fn clients(&mut self, node: usize, before: u32, settled: u32) -> &mut KeyCounts {
+        let failed = before.saturating_sub(settled);
+        let baseline =
+            Some(Baseline { before, established: before, steady: before, failed, ..Default::default() });
+        let keys = &mut self.trial(node).keys;
+        *keys = vec![KeyCounts {
+            key: 7 << 32,
+            is_exposed: true,
+            baseline,
+            present: settled,
+            settled,
+            ..Default::default()
+        }];
+        &mut keys[0]
+    }
+
+    fn loops(&mut self) {
+        let counts = self.clients(0, 5, 0);
+        (counts.short, counts.rounds) = (15, 3);
+    }
+
+    fn restart(&mut self, node: usize) {
+        (self.survey.nodes[node].boot, self.survey.nodes[node].uptime_ms) = (2, 1_000);
+        self.trial(node).keys.clear();
     }
 
     fn policy(&mut self) -> &mut Policy {
         Arc::make_mut(&mut self.rollout.policy)
     }
 
-    #[track_caller]
-    fn expect(&self, beginning: &str) {
-        let Self { rollout, survey, levels } = self;
-        let at = &crate::uptake::parse(SHOP).unwrap();
-        let decision = match (Evidence { at, rollout, ticks: 11, survey, levels }).judge() {
+    fn round(&mut self, after_ms: u64) -> String {
+        self.now_ms += after_ms;
+        let Self { rollout, survey, levels, seen, now_ms } = self;
+        let (at, ticks) = (&crate::uptake::parse(SHOP).unwrap(), rollout.bake_s() + 1);
+        survey.keep(at, rollout, ticks);
+        match (Evidence { at, rollout, ticks, survey, levels }).judge(seen, *now_ms) {
             Decision::Propose(Step::Baked { stage: 1 }, result) => format!("advance {result}"),
             Decision::Propose(Step::Revert(_), reason) => format!("revert {reason}"),
-            Decision::Propose(step, _) => format!("{step:?}"),
+            Decision::Propose(Step::Verdict(signal), reason) => {
+                rollout.verdicts.push(rollout::Verdict {
+                    signal,
+                    stage: 1,
+                    time_ms: 0,
+                    reason: reason.clone(),
+                });
+                format!("record {reason}")
+            }
+            Decision::Propose(step, _) => panic!("{step:?}"),
             Decision::Hold(reason) => format!("hold {reason}"),
             Decision::Wait => "wait".to_owned(),
-        };
+        }
+    }
+
+    /// Checks the first decision that is not to wait, within ten seconds.
+    #[track_caller]
+    fn expect(&mut self, beginning: &str) {
+        let decision = (0..10).map(|_| self.round(1_000)).find(|it| it != "wait").unwrap_or("wait".into());
         assert!(decision.starts_with(beginning), "{decision:?} does not begin with {beginning:?}");
     }
 }
 
 #[test]
 fn stage_waits_until_baked_resumed_or_confirmed_but_still_reverts() {
-    Case::new().expect("advance tested nothing");
+    Case::new().expect("advance tested nothing: no client stayed with version 42");
     let changes: [fn(&mut Case); 3] = [
         |case| case.rollout.since_tick = 1,
         |case| case.rollout.state = RolloutState::Paused,
@@ -88,70 +143,136 @@ fn stage_waits_until_baked_resumed_or_confirmed_but_still_reverts() {
     for change in changes {
         let mut case = Case::new();
         change(&mut case);
+        case.clients(0, 5, 5);
         case.expect("wait");
-        case.streams(0, 42, 5, 5);
-        case.expect("revert crash-loop: clients with key 00000007 in canary ended 5 of 5");
+        case.loops();
+        case.expect(
+            "revert crash-loop: key 00000007 in canary had 5 clients; 0 have version 42, 5 ended within 15 s of \
+             getting it, 15 started on it and ended in the last 10 min, 3 in a row",
+        );
     }
 }
 
 #[test]
-fn crash_loop_needs_five_and_half_of_region_without_habit() {
-    for (streams, expected) in [
-        (&[(0, 42, 4, 4)][..], "advance"),
-        (&[(0, 42, 5, 10)], "advance"),
-        (&[(0, 42, 3, 4), (1, 42, 2, 5)], "revert"),
-        (&[(0, 41, 9, 9), (2, 42, 9, 9)], "advance"),
-        (&[(0, 42, 9, 9), (1, 41, 5, 49)], "advance"),
-        (&[(0, 42, 9, 9), (1, 41, 5, 50)], "revert"),
-        (&[(0, 42, 9, 9), (1, 41, 4, 4)], "revert"),
-        (&[(0, 42, 9, 9), (1, 40, 6, 6), (1, 41, 1, 1)], "advance"),
-        (&[(0, 42, 9, 9), (1, 40, 6, 6), (1, 41, 0, 1)], "revert"),
+fn verdicts_name_key_region_counts_and_way_out() {
+    let mut case = Case::new();
+    case.clients(0, 20, 0);
+    case.expect(
+        "hold key 00000007 in canary had 20 clients; 0 have version 42, 20 ended within 15 s of getting it. Take it \
+         back with `meridian rollout abort shop/live --reason TEXT`, or go on with `meridian rollout advance",
+    );
+    let mut case = Case::new();
+    case.clients(0, 50, 48).present = 50;
+    case.clients(1, 0, 0).key = 8 << 32;
+    case.expect(
+        "advance good: 48 of 50 clients lived with version 42 for 10 s; 2 ended; untested: key 00000008",
+    );
+}
+
+#[test]
+fn key_passes_only_after_clear_minute() {
+    let mut case = Case::new();
+    case.policy().bake_s = 600;
+    case.clients(0, 4, 0);
+    case.expect("hold key");
+    case.clients(0, 4, 4);
+    assert!(case.round(59_000).starts_with("hold must stay clear for 1 s more, after this: key 00000007"));
+    assert!(case.round(1_000).starts_with("advance good"));
+}
+
+#[test]
+fn clients_that_have_not_settled_or_fetched_hold() {
+    for (before, present, awaited, expected) in [
+        (3, 3, 0, "hold key 00000007 in canary had 3 clients; 0 have lived with version 42 for 10 s"),
+        (
+            0,
+            0,
+            2,
+            "hold key 00000007 in canary had 0 clients; 0 have lived with version 42 for 10 s, 2 have not",
+        ),
+        (0, 2, 0, "advance tested nothing"),
     ] {
         let mut case = Case::new();
-        for &(node, version, early, opened) in streams {
-            case.streams(node, version, early, opened);
-        }
-        case.expect(expected);
-    }
-}
-
-#[test]
-fn crash_loop_is_followed_across_switch() {
-    let mut case = Case::new();
-    (case.rollout.from, case.rollout.newest) = (43, 44);
-    for (version, early, opened) in [(42, 3, 3), (43, 0, 90), (44, 2, 2)] {
-        case.streams(0, version, early, opened);
-    }
-    case.expect("revert crash-loop");
-}
-
-#[test]
-fn flapping_network_holds_and_never_reverts_afterwards() {
-    for (flapping, expected) in [(true, "hold the network of canary"), (false, "advance")] {
-        let mut case = Case::new();
-        let streams = case.streams(0, 42, 1, 30);
-        (streams.interrupted, streams.flapping) = (28, flapping);
+        let counts = case.clients(0, before, before);
+        (counts.present, counts.settled, counts.awaited) = (present, 0, awaited);
         case.expect(expected);
     }
 }
 
 #[test]
 fn rejections_need_two_and_one_percent_or_only_client() {
-    for (ids, others, expected) in [
-        ([1, 1], 0, r#"revert rejected: 1 of 1 clients; key 00000000 in canary says "no\n""#),
-        ([1, 1], 1, "advance"),
-        ([1, 2], 198, "revert rejected: 2 of 200"),
-        ([1, 2], 199, "advance"),
+    for (ids, before, expected) in [
+        ([1, 1], 1, r#"revert rejected: 1 of 1 clients; key 00000007 in canary says "no\n""#),
+        ([1, 1], 2, "hold rejected: 1 of 2"),
+        ([1, 2], 200, "revert rejected: 2 of 200"),
+        ([1, 2], 201, "hold rejected: 2 of 201"),
     ] {
         let mut case = Case::new();
-        for (node, id) in ids.into_iter().enumerate() {
-            case.counts(node).rejected_by = vec![id];
-            case.counts(node).laggards =
-                vec![LaggingClient { rejected: Some("no\n".into()), ..Default::default() }];
+        for (node, clients) in [before, 0].into_iter().enumerate() {
+            let counts = case.clients(node, clients, clients);
+            (counts.rejected_by, counts.turned, counts.rejection) =
+                (vec![ids[node]], vec![ids[node]], "no\n".into());
         }
-        case.counts(0).reporters = others;
         case.expect(expected);
     }
+}
+
+#[test]
+fn baseline_outlives_node_and_lost_one_is_never_good() {
+    let mut case = Case::new();
+    case.clients(0, 20, 0);
+    case.expect("hold");
+    case.restart(0);
+    case.seen = Seen::default();
+    case.expect("hold key 00000007 in canary had 20 clients; 0 have");
+
+    let mut case = Case::new();
+    case.restart(0);
+    case.clients(0, 0, 4).settled = 0;
+    case.expect("hold key 00000007 in canary had 4 clients; 0 have lived");
+    case.clients(0, 0, 0);
+    case.expect("hold key 00000007 in canary had 4 clients; 0 have version");
+    case.clients(0, 0, 4);
+    case.expect("advance tested nothing: node 0 has restarted");
+}
+
+#[test]
+fn older_member_and_truncated_answer_hold_but_older_edge_does_not() {
+    let mut case = Case::new();
+    case.clients(0, 1, 1);
+    (case.survey.nodes[1].boot, case.counts(1).trial, case.counts(1).clients) = (0, None, 3);
+    case.expect("hold node 1 in canary runs an older Meridian");
+    case.survey.nodes[1].edge = Some("::1".into());
+    case.trial(0).is_truncated = true;
+    case.expect("hold node 0 in canary has more keys");
+    case.trial(0).is_truncated = false;
+    case.expect("advance good: 1 of 1 clients lived with version 42 for 10 s; untested: the older edge ::1");
+}
+
+#[test]
+fn canary_stage_judges_all_regions_and_needs_survivor() {
+    let mut case = Case::new();
+    case.policy().has_canary_stage = true;
+    case.counts(0).serves = 41;
+    case.expect("hold no client of a canary key has got");
+    case.survey.nodes[1].edge = Some("::1".into());
+    let on_edge = case.clients(1, 2, 2);
+    (on_edge.is_canary, on_edge.is_exposed) = (true, false);
+    case.expect("hold all 2 clients of canary keys are on edges");
+    case.clients(2, 3, 3).is_canary = true;
+    case.policy().required_checks = vec!["errors".parse().unwrap()];
+    case.expect("hold waits for errors");
+    case.rollout.passed_checks = vec!["errors".parse().unwrap()];
+    case.expect("advance good: 3 of 3");
+}
+
+#[test]
+fn laggards_of_reverted_rollout_are_those_of_its_stages() {
+    let mut case = Case::new();
+    case.rollout.state = RolloutState::Reverted;
+    case.counts(1).laggards = vec![LaggingClient { address: "10.0.0.7".into(), ..Default::default() }];
+    let progress = case.survey.progress(&crate::uptake::parse(SHOP).unwrap(), 42, Some(&case.rollout));
+    assert_eq!(Vec::from_iter(progress.laggards.iter().map(|it| &it.name)), ["10.0.0.7"]);
 }
 
 #[test]
@@ -191,21 +312,21 @@ fn service_level_holds_on_page_for_readers_of_stage() {
 }
 
 #[test]
-fn dry_run_records_one_verdict_and_advances() {
-    let mut case = Case::new();
-    case.streams(0, 42, 5, 5);
-    case.counts(0).delivered = true;
-    case.policy().guards = Guards::all(GuardMode::Off);
-    case.expect("advance not judged: 5 streams");
-    case.policy().guards = Guards::all(GuardMode::Watch);
-    case.expect("Verdict(CrashLoop)");
-    case.rollout.verdicts.push(Verdict {
-        signal: Signal::CrashLoop,
-        stage: 1,
-        time_ms: 0,
-        reason: String::new(),
-    });
-    case.expect("advance bad: 5 streams opened, 5 ended early; 0 reports, 0 rejected");
+fn watching_guard_records_one_verdict_and_advances() {
+    let dies: fn(&mut Case) = |case| _ = case.clients(0, 5, 0);
+    for (harm, recorded, result) in [
+        (Case::loops as fn(&mut Case), "record crash-loop: key", "advance bad: crash-loop: key"),
+        (dies, "record crash-loop would only hold: key", "advance unclear: key 00000007 in canary had 5"),
+    ] {
+        let mut case = Case::new();
+        harm(&mut case);
+        case.policy().guards = Guards::all(GuardMode::Off);
+        case.expect("advance not judged: key");
+        case.seen = Seen::default();
+        case.policy().guards = Guards::all(GuardMode::Watch);
+        case.expect(recorded);
+        case.expect(result);
+    }
 }
 
 #[test]
@@ -233,61 +354,4 @@ fn silence_holds_even_without_guards() {
         case.survey.nodes[..2].iter_mut().for_each(change);
         case.expect(expected);
     }
-}
-
-#[test]
-fn stage_that_had_streams_is_held_until_one_gets_version() {
-    for (idle_ms, delivered, expected) in [
-        (3_600_000, false, "hold no stream got version 42"),
-        (3_700_000, false, "advance tested nothing"),
-        (0, true, "advance good"),
-    ] {
-        let mut case = Case::new();
-        (case.counts(0).idle_ms, case.counts(1).delivered) = (Some(idle_ms), delivered);
-        case.expect(expected);
-    }
-}
-
-#[test]
-fn version_has_arrived_with_its_first_node_and_expected_stream() {
-    let has_arrived = |change: fn(&mut Case)| {
-        let mut case = Case::new();
-        change(&mut case);
-        let Case { rollout, survey, levels } = &case;
-        Evidence { at: &crate::uptake::parse(SHOP).unwrap(), rollout, ticks: 1, survey, levels }.has_arrived()
-    };
-    assert_eq!(has_arrived(|case| case.counts(0).serves = 41), Some(true));
-    assert_eq!(
-        has_arrived(|case| case.survey.nodes[..2].iter_mut().for_each(|it| it.silent_ms = Some(0))),
-        None
-    );
-    assert_eq!(has_arrived(|case| case.counts(0).idle_ms = Some(0)), Some(false));
-}
-
-/// The probability that the rule ever fires if each stream ends early with probability `p`, independently.
-/// It sums all sequences of up to 400 streams. Longer ones add less than 10⁻⁸⁰ for `p` up to a tenth.
-fn false_alarm(p: f64) -> f64 {
-    // The probability of each number of early ends without an alarm so far.
-    let (mut calm, mut alarm) = (vec![1.0], 0.0);
-    for opened in 1..=400 {
-        let mut next = vec![0.0; calm.len() + 1];
-        for (early, probability) in calm.into_iter().enumerate() {
-            next[early] += probability * (1.0 - p);
-            match is_loop(early as u64 + 1, opened) {
-                true => alarm += probability * p,
-                false => next[early + 1] += probability * p,
-            }
-        }
-        calm = next;
-    }
-    alarm
-}
-
-#[test]
-fn false_alarms_match_manual_and_stay_below_one_in_a_million() {
-    let one_in = [0.0001, 0.01, 0.05, 0.1].map(|p| format!("{:.1e}", 1.0 / false_alarm(p)));
-    assert_eq!(one_in, ["7.9e17", "8.1e7", "2.9e4", "1.0e3"]);
-    // A process that restarts once a day, at any moment. Each of 1,000 keys is judged in 64 regions.
-    let daily = false_alarm(EARLY.as_secs_f64() / 86_400.0);
-    assert!(daily * 1_000.0 * 64.0 < 1e-6, "{daily}");
 }

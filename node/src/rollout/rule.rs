@@ -1,0 +1,122 @@
+//! The rule that judges the clients of one SDK key in one region.
+//!
+//! They are good when they are still there, and have lived with the version. They are bad when they reject it, or
+//! keep dying far more than any control group. Everything between is unclear. The control groups are the key's last
+//! hour, the key in regions with the old version, and the region's streams of other environments. A control group
+//! can excuse a loss, but it never stands in for a survivor.
+
+/// One key in one region.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Counts {
+    /// The clients that were there when the version arrived.
+    pub(super) before: u32,
+    /// Those of them that were a minute old, or as old as a shorter proof time.
+    pub(super) established: u32,
+    /// Those of them that were as old as the proof time.
+    pub(super) steady: u32,
+    /// Those of them that ended within 15 s of getting the version, or while they owed its confirmation.
+    pub(super) failed: u32,
+    /// The clients that usually end within a proof time, for any cause.
+    pub(super) usual_ends: f64,
+    /// The short lives in 10 minutes of the hour before: the lower median, and the maximum.
+    pub(super) usual_short: u32,
+    pub(super) worst_short: u32,
+    /// The clients that have the version now, have had it for the proof time, and have yet to fetch it.
+    pub(super) present: u32,
+    pub(super) settled: u32,
+    pub(super) awaited: u32,
+    /// The short lives that began on the version and ended in the last 10 minutes, and their longest chain.
+    pub(super) short: u32,
+    pub(super) rounds: u32,
+    /// The clients that reject the version, and those of them that accepted the old one.
+    pub(super) rejecting: u32,
+    pub(super) turned: u32,
+    /// The clients whose confirmation is overdue.
+    pub(super) unconfirmed: u32,
+    /// A node has more pollers than it counts.
+    pub(super) is_crowded: bool,
+}
+
+/// What the clients of a key are compared with.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Controls {
+    /// The same key on the old version.
+    pub(super) elsewhere: Counts,
+    /// The region's streams of other environments that are 10 minutes old: when the version arrived, and now.
+    pub(super) neighbours_before: u32,
+    pub(super) neighbours: u32,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Bad,
+    Unclear(Doubt),
+    Good,
+    Untested,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Doubt {
+    Missing,
+    MayLoop,
+    MostFailed,
+    Crowded,
+    Rejected,
+    Unconfirmed,
+    /// Only time is lacking, as in every stage that still bakes.
+    Settling,
+}
+
+/// The guard `crash-loop`: whether the clients live on.
+pub(super) fn judge_lives(key: &Counts, controls: &Controls) -> Verdict {
+    let Controls { elsewhere, neighbours_before, neighbours } = *controls;
+    let [before, present, settled, short] = [key.before, key.present, key.settled, key.short].map(f64::from);
+
+    // Counts from elsewhere are scaled down to this region's size, and never up.
+    let scale = (before.max(1.0) / f64::from(elsewhere.before.max(1))).min(1.0);
+    let lost_elsewhere = f64::from(elsewhere.before.saturating_sub(elsewhere.present)) * scale;
+    let short_elsewhere = if elsewhere.rounds >= 2 { f64::from(elsewhere.short) * scale } else { 0.0 };
+    let is_disturbed = f64::from(neighbours) < 0.75 * f64::from(neighbours_before);
+
+    // An autoscaler may take a quarter away.
+    let excused = ((before / 4.0).round() + lost_elsewhere).min((before / 2.0).floor());
+    let many_missing = present < before - excused;
+    let unreplaced = if key.failed > 0 { key.established.saturating_sub(key.present) } else { 0 };
+    let lasting = f64::from(key.steady).max(before - key.usual_ends);
+    let loops = key.rounds >= 3 && short > 3.0 * short_elsewhere.max(key.worst_short.into()) + 2.0;
+    let may_loop = key.rounds >= 2 && short > 3.0 * short_elsewhere.max(key.usual_short.into());
+    let most_failed = f64::from(key.failed) > (before / 2.0 + key.usual_ends).max(1.0);
+
+    if loops && (many_missing || unreplaced >= 2) && !is_disturbed {
+        Verdict::Bad
+    } else if many_missing || unreplaced > 0 {
+        Verdict::Unclear(Doubt::Missing)
+    } else if key.is_crowded && key.before == 0 && key.settled == 0 {
+        Verdict::Unclear(Doubt::Crowded)
+    } else if may_loop {
+        Verdict::Unclear(Doubt::MayLoop)
+    } else if most_failed {
+        Verdict::Unclear(Doubt::MostFailed)
+    } else if settled < lasting - excused || (key.settled == 0 && key.awaited > 0) {
+        Verdict::Unclear(Doubt::Settling)
+    } else if key.settled > 0 {
+        Verdict::Good
+    } else {
+        Verdict::Untested
+    }
+}
+
+/// The guard `rejected`: whether the clients accept the version. Reports alone never make it good.
+pub(super) fn judge_reports(key: &Counts) -> Verdict {
+    let clients = u64::from(key.before) + u64::from(key.awaited);
+    let turned = u64::from(key.turned);
+    if (turned >= 2 && 100 * turned >= clients) || (turned == 1 && clients == 1) {
+        Verdict::Bad
+    } else if key.rejecting > 0 {
+        Verdict::Unclear(Doubt::Rejected)
+    } else if key.unconfirmed > 0 {
+        Verdict::Unclear(Doubt::Unconfirmed)
+    } else {
+        Verdict::Untested
+    }
+}

@@ -195,14 +195,14 @@ pub(super) fn all() -> Vec<Fleet> {
 /// Each looks like a fleet of the other kind. `expected` is what the rule does, not what an operator would wish.
 #[rustfmt::skip]
 pub(super) fn look_alikes() -> Vec<Fleet> {
-    let random = |name, size| Fleet { harm: Harm::RandomCrash, after: 1_200.0, ..bad(name, size, size, &[End::Good, End::Held]) };
+    let random = |name, size, expected| Fleet { harm: Harm::RandomCrash, after: 1_200.0, ..bad(name, size, size, expected) };
     vec![
         Fleet { scale: Some((20.0..590.0, 0.6)), expected: HELD, ..healthy("50 shrink to 30 here", 50) },
         Fleet { jobs: nightly(-200.0..0.0), expected: &[End::Held, End::Untested], ..healthy("nightly job under way", 0) },
         Fleet { outage: Some(100.0..400.0), expected: REVERTED, ..healthy("5, bad deployment here", 5) },
         Fleet { flaps: Some(30.0..300.0), neighbours: 0, expected: REVERTED, ..healthy("5 flagd, flaps, no neighbours", 5) },
         Fleet { after: 120.0, expected: GOOD, ..dying("10 of 50 die after 2 min", 10, 50) },
-        random("5 crash at random, every 20 min", 5),
-        random("50 crash at random, every 20 min", 50),
+        random("5 crash at random, every 20 min", 5, GOOD),
+        random("50 crash at random, every 20 min", 50, STOPPED),
     ]
 }

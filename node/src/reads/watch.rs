@@ -176,7 +176,8 @@ impl<F: Feed> Watch<F> {
     /// Counts this stream for rollouts.
     pub(crate) fn tracked(mut self, from: Option<SocketAddr>, client: ClientId) -> Self {
         let view = self.access.replica.catalog().view();
-        let version = view.served(&self.reader.environment).map_or(0, |served| served.release.version);
+        let served = view.served_to(&self.reader.environment, self.access.kind_of(&self.reader));
+        let version = served.map_or(0, |served| served.release.version);
         let address = from.map(|from| from.ip());
         let open = |key| Box::new(self.access.uptake.clients.open(key, address, client, version));
         self.tracked = self.reader.counted(&view.directory).map(open);

@@ -10,8 +10,9 @@ use meridian_client::proto::admin::{self as v1, object_change, rollout};
 use meridian_client::proto::admin_v2::amend_request::Amendment;
 use meridian_client::proto::admin_v2::{self as v2, Effect, PinEffect, write_request};
 use meridian_client::proto::config::{Demand, GetConfigRequest};
-use meridian_client::{Client, Error, Event, Fetched, IdSet, Options, Outcome};
+use meridian_client::{Client, Error, Fetched, IdSet, Options, Outcome, Reporter};
 use serde_json::{Value, json};
+use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::operators::OPERATORS;
@@ -25,12 +26,29 @@ use crate::plan::Plan;
 const PROJECT: &str = "shop";
 const ENVIRONMENT: &str = "live";
 const REASON: &str = "simulated";
+const SECRET: &str = "simulated-secret-of-the-application";
 
 /// Outlasts an election, and the joins after a restore.
 const PATIENCE: Duration = Duration::from_secs(60);
 
+/// The leader asks the nodes for rejections once a second.
+const GUARD_TIME: Duration = Duration::from_secs(3);
+
+pub(super) struct Application {
+    reporter: Reporter,
+    reading: JoinHandle<()>,
+}
+
+impl Drop for Application {
+    fn drop(&mut self) {
+        self.reading.abort();
+    }
+}
+
 pub(super) struct Calls {
     admin: Client,
+    /// Has an SDK key, because the guards do not count tokens.
+    application: Client,
     operators: BTreeMap<&'static str, Client>,
     /// Each knows only the node of its region. They are in the order of the stages.
     regions: Vec<Client>,
@@ -45,6 +63,7 @@ impl Calls {
         let operator = |name| Ok((name, client(&token(name), 0..plan.nodes())?));
         Ok(Self {
             admin: client(TOKEN, 0..plan.nodes())?,
+            application: client(SECRET, 0..1)?,
             operators: OPERATORS.into_iter().map(operator).collect::<Result<_>>()?,
             regions: (0..plan.nodes()).map(|node| client(TOKEN, node..node + 1)).collect::<Result<_>>()?,
         })
@@ -60,6 +79,13 @@ impl Calls {
             ..Default::default()
         };
         self.admin.create_environment(environment).await?;
+        let key = v1::CreateKeyRequest {
+            project: PROJECT.into(),
+            environment: ENVIRONMENT.into(),
+            secret: SECRET.into(),
+            ..Default::default()
+        };
+        self.admin.create_key(key).await?;
         for name in OPERATORS {
             let role = v1::Role::Publisher.into();
             let operator = v1::CreateOperatorRequest {
@@ -190,20 +216,27 @@ impl Calls {
         Ok(())
     }
 
-    /// Rejects the newest version as a client of the first stage, until the guard has reverted it.
-    pub(super) async fn reject(&self, version: u64) -> Result<()> {
-        let mut watch = self.regions[0].watch(PROJECT, ENVIRONMENT, 0);
+    /// Starts a client in the first stage, which reads until it is dropped.
+    pub(super) fn application(&self) -> Application {
+        let mut watch = self.application.watch(PROJECT, ENVIRONMENT, 0);
         let reporter = watch.manual_reports();
-        let reverted = async {
+        let reading = tokio::spawn(async move {
             loop {
-                match watch.next().await {
-                    Ok(Event::Config(config)) if config.release.version > version => break,
-                    Ok(Event::Config(_)) => reporter.rejected(version, REASON),
-                    Ok(_) | Err(_) => {}
-                }
+                let _ = watch.next().await;
             }
-        };
-        tokio::time::timeout(PATIENCE, reverted).await.context("no guard reverts the rejected version")
+        });
+        Application { reporter, reading }
+    }
+
+    /// Returns whether the guard has reverted the version. It only holds the rollout if the application has connected
+    /// after the rollout began, as after a crash of its node.
+    pub(super) async fn reject(&self, application: Application, version: u64) -> Result<bool> {
+        application.reporter.rejected(version, REASON);
+        sleep(GUARD_TIME).await;
+        drop(application);
+        // A verdict may be on its way.
+        sleep(GUARD_TIME).await;
+        Ok(self.stage().await?.is_none())
     }
 
     /// Waits until the queue has decided a change, or has begun a rollout without it.

@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use tokio::time::sleep;
 
 use super::Order;
-use super::calls::{Calls, new_id};
+use super::calls::{Application, Calls, new_id};
 use super::journal::Journal;
 use super::model::Model;
 use super::operators::{Operators, Step};
@@ -25,6 +25,7 @@ const STEPS: u64 = 150;
 struct Driver {
     plan: Plan,
     calls: Calls,
+    application: Application,
     orders: Rc<RefCell<Vec<Order>>>,
     journal: Rc<RefCell<Journal>>,
     known: Known,
@@ -57,7 +58,9 @@ pub(super) async fn run(
     let calls = Calls::new(&plan)?;
     calls.prepare(&plan).await.context("cannot prepare the cluster")?;
     let known = Known { models: vec![Model::default()], made: Vec::new() };
-    let mut driver = Driver { plan, calls, orders, journal, known, backed_up: None, misfits: Vec::new() };
+    let application = calls.application();
+    let mut driver =
+        Driver { plan, calls, application, orders, journal, known, backed_up: None, misfits: Vec::new() };
     let mut step = Step::Write(operators.first_write());
     for number in 1..=STEPS {
         driver.note(format!("step {number}"));
@@ -96,10 +99,12 @@ impl Driver {
                 Ok(())
             }
             Step::Reject => {
-                self.calls.reject(self.model().version()).await?;
-                let version = self.calls.release(0).await?.version;
-                self.count("reverts");
-                self.change(|model| model.revert(version));
+                let application = std::mem::replace(&mut self.application, self.calls.application());
+                if self.calls.reject(application, self.model().version()).await? {
+                    let version = self.calls.release(0).await?.version;
+                    self.count("reverts");
+                    self.change(|model| model.revert(version));
+                }
                 Ok(())
             }
             Step::ResumeQueue => {

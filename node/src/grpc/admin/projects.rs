@@ -8,6 +8,7 @@ use meridian_proto::admin::{
     CreateEnvironmentRequest, CreateEnvironmentResponse, CreateProjectRequest, CreateProjectResponse,
     Environment, ListProjectsResponse, Project,
 };
+use meridian_replication::failpoint::planted;
 use tonic::Status;
 
 use super::caller::Caller;
@@ -26,7 +27,8 @@ impl Caller {
         change.commit(Mutation::CreateProject { project: project.clone() }).await?;
         let view = self.handle().catalog().view();
         // A cluster with its first project has no earlier release to go back to. An older member keeps it as it is.
-        if view.directory.project_count() == 1 {
+        // The planted bug exists only in state version 1.
+        if view.directory.project_count() == 1 && !planted("expire-on-jump") {
             let _ = self.handle().raise_state_version(self.time_left().min(RAISE_TIMEOUT)).await;
         }
         let created_at_ms = view.directory.project(&project).map_or(0, |created| created.created_at_ms);

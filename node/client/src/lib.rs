@@ -50,6 +50,9 @@
 //! - **The network goes silent.** New reads avoid the node after three times its usual latency. [`Keepalive`]
 //!   closes the connection within 0.9 s.
 //!
+//! - **A node is cut off from the others.** After 5 s it calls itself stale, and watches move to a fresh node.
+//!   If there is none, they stay and raise their [`StaleAlarm`].
+//!
 //! - **A node sheds load.** The client uses other nodes until the retry-after time. If the project or key is
 //!   over its quota, all calls wait, or fail with [`Error::Busy`].
 //!
@@ -61,7 +64,7 @@
 //!
 //! - **A name's addresses change.** The client resolves it every 30 s, and when its nodes fail.
 //!
-//! - **A preferred region returns.** Reads move back. Watches check for it about every 20 s.
+//! - **A preferred region returns.** Reads move back. Watches check about every 20 s whether it is fresh.
 //!
 //! - **All nodes fail.** [`Error::Unavailable`] names each with its reason. Hedges stay within 10 % of the
 //!   reads. Retries stay within 20 %, plus a burst and ten a second.
@@ -110,6 +113,7 @@ mod client;
 mod dial;
 mod endpoint;
 mod error;
+mod failover;
 mod handshake_error;
 mod health;
 mod latency;
@@ -151,6 +155,7 @@ pub use client::{Client, Counts, NodeHealth};
 pub use dial::Keepalive;
 pub use endpoint::{Endpoint, EndpointError};
 pub use error::Error;
+pub use failover::{AllStale, StaleAlarm};
 pub use health::Circuit;
 pub use meridian_proto as proto;
 pub use options::Options;

@@ -185,6 +185,11 @@ pub(crate) struct Rotation {
 }
 
 impl Rotation {
+    /// Tries this node before the first round.
+    pub(crate) fn of(first: Option<Arc<Peer>>) -> Self {
+        Self { round: first.into_iter().collect() }
+    }
+
     /// Returns the next node. The error is an empty round, with the reasons.
     pub(crate) async fn next(&mut self, pool: &Pool, deadline: Instant) -> Result<Arc<Peer>, Round> {
         if let Some(peer) = self.round.pop_front() {

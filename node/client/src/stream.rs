@@ -9,22 +9,19 @@ use tonic::Streaming;
 use crate::backoff::Backoff;
 use crate::backpressure::Pause;
 use crate::call::{Caller, Rpc, classify_on};
+use crate::failover::{Failover, Move, Probe, StaleAlarm};
 use crate::peer::{Connection, Peer};
 use crate::pool::{Rotation, Round};
 use crate::retry_policy::AttemptError;
 use crate::stubs::Messages;
 use crate::{Endpoint, Error};
 
-/// How often a stream checks for a node in a preferred region. Jitter of ±50 % keeps clients from returning
-/// all at once.
-const FAILBACK_INTERVAL: Duration = Duration::from_secs(20);
-
 pub(crate) enum Step<M> {
     Connected(Arc<Peer>),
     Message(M),
     Disconnected(Disconnect),
-    /// A node in a preferred region is available. The stream stays open.
-    Failback(Arc<Peer>),
+    /// The stream should move to a fresh node. It stays open.
+    Move(Move),
     /// No message arrived in time. The stream stays open.
     Idle,
 }
@@ -37,6 +34,7 @@ pub(crate) struct Disconnect {
 
 pub(crate) struct ReconnectingStream<M> {
     pub(crate) caller: Arc<Caller>,
+    failover: Failover,
     rotation: Rotation,
     backoff: Backoff,
     open: Option<Box<Open<M>>>,
@@ -48,13 +46,13 @@ struct Open<M> {
     peer: Arc<Peer>,
     connection: Connection,
     messages: Messages<M>,
-    failback_at: Instant,
 }
 
 impl<M> ReconnectingStream<M> {
-    pub(crate) fn new(caller: Arc<Caller>) -> Self {
+    pub(crate) fn new(caller: Arc<Caller>, probe: Probe) -> Self {
+        let failover = Failover::new(caller.clone(), probe);
         let (rotation, backoff) = (Rotation::default(), Backoff::between_streams());
-        Self { caller, rotation, backoff, open: None, retry_at: Instant::now() }
+        Self { caller, failover, rotation, backoff, open: None, retry_at: Instant::now() }
     }
 
     /// Waits for the next step, and calls `request` if it opens a stream. An error is a node's definite
@@ -69,28 +67,21 @@ impl<M> ReconnectingStream<M> {
             sleep_until(self.retry_at).await;
             return self.connect(request(), send).await;
         };
-        let failure = loop {
-            tokio::select! {
-                // A caller that polls late must see a waiting message before the idle timeout.
-                biased;
-                () = sleep_until(open.failback_at) => {
-                    open.failback_at = next_failback();
-                    if let Some(peer) = self.caller.pool.better_than(open.peer.rank) {
-                        return Ok(Step::Failback(peer));
-                    }
+        let failure = tokio::select! {
+            // A caller that polls late must see a waiting message before the idle timeout.
+            biased;
+            found = self.failover.next_move(&open.peer) => return Ok(Step::Move(found)),
+            message = open.messages.next() => match message {
+                Ok(Some(message)) => {
+                    open.peer.pushed();
+                    self.backoff.reset();
+                    return Ok(Step::Message(message));
                 }
-                message = open.messages.next() => match message {
-                    Ok(Some(message)) => {
-                        open.peer.pushed();
-                        self.backoff.reset();
-                        return Ok(Step::Message(message));
-                    }
-                    Ok(None) => break elsewhere("the stream ended"),
-                    Err(status) => break classify_on(&status, &open.connection.handshake),
-                },
-                () = sleep_until(idle_at.unwrap_or(self.retry_at)), if idle_at.is_some() => {
-                    return Ok(Step::Idle);
-                }
+                Ok(None) => elsewhere("the stream ended"),
+                Err(status) => classify_on(&status, &open.connection.handshake),
+            },
+            () = sleep_until(idle_at.unwrap_or(self.retry_at)), if idle_at.is_some() => {
+                return Ok(Step::Idle);
             }
         };
         self.close(failure).map(Step::Disconnected)
@@ -123,8 +114,8 @@ impl<M> ReconnectingStream<M> {
         send: &impl Rpc<R, Streaming<M>>,
     ) -> Result<(), AttemptError> {
         let (connection, messages) = self.caller.open(peer, request, send).await?;
-        let open = Open { peer: peer.clone(), connection, messages, failback_at: next_failback() };
-        self.open = Some(Box::new(open));
+        self.open = Some(Box::new(Open { peer: peer.clone(), connection, messages }));
+        self.failover.reset();
         Ok(())
     }
 
@@ -133,14 +124,31 @@ impl<M> ReconnectingStream<M> {
         self.open.as_ref().map_or_else(Weak::new, |open| Arc::downgrade(&open.peer))
     }
 
-    /// Reconnects without a pause and without blaming the node.
-    pub(crate) fn restart(&mut self) {
-        *self = Self::new(self.caller.clone());
+    /// Records whether the node of the open stream is stale. [`Step::Move`] follows once another one is fresh.
+    pub(crate) fn set_stale(&mut self, is_stale: bool) {
+        match &self.open {
+            Some(open) if is_stale => self.failover.stale(&open.peer),
+            Some(_) => self.failover.fresh(),
+            None => {}
+        }
+    }
+
+    pub(crate) fn stale_alarm(&self) -> StaleAlarm {
+        self.failover.alarm()
+    }
+
+    /// Reconnects to this node without a pause, and blames no node.
+    pub(crate) fn restart_at(&mut self, peer: Option<Arc<Peer>>) {
+        self.open = None;
+        self.failover.reset();
+        self.rotation = Rotation::of(peer);
+        self.retry_at = Instant::now();
     }
 
     /// Closes the stream, which must be open.
     pub(crate) fn close(&mut self, failure: AttemptError) -> Result<Disconnect, Error> {
         let open = self.open.take().expect("callers close only an open stream");
+        self.failover.reset();
         if let AttemptError::Ambiguous { why, is_broken: true } | AttemptError::Handshake { why } = &failure {
             open.peer.broke(open.connection.number, why);
         }
@@ -180,8 +188,4 @@ impl<M> ReconnectingStream<M> {
 /// The verdict that makes a stream try other nodes first.
 pub(crate) fn elsewhere(why: &str) -> AttemptError {
     AttemptError::Elsewhere { leader: None, why: why.to_owned() }
-}
-
-fn next_failback() -> Instant {
-    Instant::now() + FAILBACK_INTERVAL.mul_f64(0.5 + fastrand::f64())
 }

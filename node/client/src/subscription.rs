@@ -11,7 +11,7 @@
 //! - **It starts without a reachable node**, from the cache file or the defaults. [`Builder::init`] says
 //!   which.
 //! - **It never serves a damaged cache file**, or one of another environment.
-//! - **It leaves a partitioned node** only if [`Builder::max_staleness`] is set.
+//! - **It leaves a stale node** for a fresh one. If there is none, see [`Subscription::stale_alarm`].
 //! - **It runs until its last clone is dropped.** It replaces lost streams, and polls while it has none.
 //!
 //! ```no_run

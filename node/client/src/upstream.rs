@@ -11,12 +11,22 @@ use tokio::time::Instant;
 use tonic::Request;
 
 use crate::call::{Caller, any_request, downcast};
+use crate::failover::{FRESH_WITHIN, Move, Probe, Reason, StaleAlarm, too_stale};
 use crate::peer::Peer;
 use crate::retry_policy::AttemptError;
 use crate::stream::{Disconnect, ReconnectingStream, Step, elsewhere};
 use crate::stubs::Stubs;
 use crate::sync::lock;
 use crate::{Endpoint, Error};
+
+/// As a node's `freshness.degraded_after_ms`.
+const DEFAULT_STALE_AFTER: Duration = Duration::from_secs(5);
+
+/// A healthy node sends only the leader's tick, once a second. It must also exceed [`FRESH_WITHIN`].
+const MIN_STALE_AFTER: Duration = Duration::from_secs(3);
+
+/// How often a silent stream is judged.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// An event of an [`Upstream`].
 #[derive(Clone, Debug, PartialEq)]
@@ -39,24 +49,56 @@ pub enum UpstreamEvent {
     },
 }
 
-/// Streams the state from one node at a time while [`Upstream::next`] is called. It replaces a lost node, and
-/// returns to a preferred region when one is available.
+/// Streams the state from one node at a time while [`Upstream::next`] is called. It replaces a lost node, leaves
+/// a stale one for a fresh one, and returns to a preferred region when that is fresh.
+///
+/// A node is stale if it sends nothing, or if its last answer to a [`FreshnessProver`] says so.
 pub struct Upstream {
     stream: ReconnectingStream<FollowResponse>,
-    /// The connected node, shared with each [`FreshnessProver`].
-    connected: Arc<Mutex<Option<Arc<Peer>>>>,
+    /// Shared with each [`FreshnessProver`].
+    connected: Arc<Mutex<Option<Connected>>>,
+    stale_after: Duration,
+    /// The time of the stream's last message, or of its start.
+    heard_at: Instant,
+    check_at: Instant,
+    /// Whether the full copy has come, so that each further message shows that the node hears from a leader.
+    has_copy: bool,
+}
+
+struct Connected {
+    peer: Arc<Peer>,
+    /// From the node's last proof.
+    staleness: Duration,
 }
 
 /// Asks the connected upstream node for a proof of freshness. Cheap to clone.
 #[derive(Clone)]
 pub struct FreshnessProver {
     caller: Arc<Caller>,
-    connected: Arc<Mutex<Option<Arc<Peer>>>>,
+    connected: Arc<Mutex<Option<Connected>>>,
 }
 
 impl Upstream {
     pub(crate) fn new(caller: Arc<Caller>) -> Self {
-        Self { stream: ReconnectingStream::new(caller), connected: Arc::default() }
+        Self {
+            stream: ReconnectingStream::new(caller.clone(), probe(caller)),
+            connected: Arc::default(),
+            stale_after: DEFAULT_STALE_AFTER,
+            heard_at: Instant::now(),
+            check_at: Instant::now(),
+            has_copy: false,
+        }
+    }
+
+    /// Sets the staleness from which the upstream looks for a fresh node; 5 s by default, and at least 3 s.
+    pub fn stale_after(mut self, staleness: Duration) -> Self {
+        self.stale_after = staleness.max(MIN_STALE_AFTER);
+        self
+    }
+
+    /// Returns a handle that tells when no node is fresh.
+    pub fn stale_alarm(&self) -> StaleAlarm {
+        self.stream.stale_alarm()
     }
 
     /// Returns a handle that proves how fresh the copy is.
@@ -77,22 +119,52 @@ impl Upstream {
         let send = |stubs: Stubs, request| async move {
             stubs.relay().follow(versioned(request, formats::STATE)).await
         };
-        let end = match self.stream.next(ask, &send, None).await {
-            Ok(Step::Connected(peer)) => {
-                *lock(&self.connected) = Some(peer.clone());
-                return Ok(UpstreamEvent::Connected { endpoint: peer.endpoint.clone() });
+        let mut ask = Some(ask);
+        let end = loop {
+            let ask = || ask.take().expect("an attempt to connect ends the loop")();
+            match self.stream.next(ask, &send, Some(self.check_at)).await {
+                Ok(Step::Connected(peer)) => {
+                    let endpoint = peer.endpoint.clone();
+                    *lock(&self.connected) = Some(Connected { peer, staleness: Duration::ZERO });
+                    self.heard_at = Instant::now();
+                    self.has_copy = false;
+                    return Ok(UpstreamEvent::Connected { endpoint });
+                }
+                Ok(Step::Message(message)) => {
+                    self.heard_at = Instant::now();
+                    if self.has_copy {
+                        self.stream.set_stale(self.is_stale());
+                    }
+                    self.has_copy |= message.position.is_some();
+                    return Ok(UpstreamEvent::Message(Box::new(message)));
+                }
+                Ok(Step::Idle) => {
+                    self.check_at = Instant::now() + CHECK_INTERVAL;
+                    if self.is_stale() {
+                        self.stream.set_stale(true);
+                    }
+                }
+                Ok(Step::Disconnected(disconnect)) => break Ok(disconnect),
+                // Unlike a watch, an edge closes the old stream first. It serves from its copy meanwhile.
+                Ok(Step::Move(Move { to, reason })) => {
+                    let why = match reason {
+                        Reason::Stale => format!("it is stale, and {} is fresh", to.label),
+                        Reason::Failback => "a node of a preferred region is back".to_owned(),
+                    };
+                    let closed = self.stream.close(AttemptError::Aged { why });
+                    self.stream.restart_at(Some(to));
+                    break closed.map(|closed| Disconnect { retry_in: Duration::ZERO, ..closed });
+                }
+                Err(error) => break Err(error),
             }
-            Ok(Step::Message(message)) => return Ok(UpstreamEvent::Message(Box::new(message))),
-            Ok(Step::Disconnected(disconnect)) => Ok(disconnect),
-            // Unlike a watch, an edge closes the old stream first. It serves from its copy meanwhile.
-            Ok(Step::Failback(_)) => self
-                .stream
-                .close(AttemptError::Aged { why: "a node of a preferred region is back".to_owned() }),
-            Ok(Step::Idle) => unreachable!("an upstream has no idle timeout"),
-            Err(error) => Err(error),
         };
         *lock(&self.connected) = None;
         end.map(disconnected)
+    }
+
+    fn is_stale(&self) -> bool {
+        let proved = lock(&self.connected).as_ref().map(|connected| connected.staleness);
+        self.heard_at.elapsed().max(proved.unwrap_or_default()) > self.stale_after
     }
 
     /// Closes the open stream, if any, and prefers other nodes for the next one.
@@ -114,7 +186,7 @@ fn disconnected(Disconnect { endpoint, why, retry_in }: Disconnect) -> UpstreamE
 impl FreshnessProver {
     /// The connected node, if any.
     pub fn endpoint(&self) -> Option<Endpoint> {
-        lock(&self.connected).as_ref().map(|peer| peer.endpoint.clone())
+        self.peer().map(|peer| peer.endpoint.clone())
     }
 
     /// Sends the edge's counts, without retries. A failure does not count against the node's health, because
@@ -124,7 +196,7 @@ impl FreshnessProver {
         report: ReportUptakeRequest,
         timeout: Duration,
     ) -> Option<ReportUptakeResponse> {
-        let peer = lock(&self.connected).clone()?;
+        let peer = self.peer()?;
         let call = async {
             let stubs = self.caller.stubs(&peer).await.ok()?;
             let request = stubs.request(report);
@@ -146,17 +218,49 @@ impl FreshnessProver {
         timeout: Duration,
     ) -> Result<ProveResponse, Error> {
         let unavailable = |message: String| Error::Unavailable { message };
-        let peer = lock(&self.connected)
-            .clone()
-            .ok_or_else(|| unavailable("no upstream node is connected".to_owned()))?;
-        let send = move |stubs: Stubs, request| async move {
-            stubs.relay().prove(versioned(request, state_version)).await
-        };
-        let request = any_request(ProveRequest { confirm }, send);
-        let answered = self.caller.attempt(&peer, Instant::now() + timeout, &request).await;
-        answered.map(downcast).map_err(|failure| match failure {
+        let peer = self.peer().ok_or_else(|| unavailable("no upstream node is connected".to_owned()))?;
+        let proof = prove(&self.caller, &peer, state_version, confirm, timeout).await;
+        let proof = proof.map_err(|failure| match failure {
             AttemptError::Final(error) => error,
             failure => unavailable(failure.why()),
-        })
+        })?;
+        if let Some(connected) = lock(&self.connected).as_mut().filter(|now| Arc::ptr_eq(&now.peer, &peer)) {
+            connected.staleness = Duration::from_millis(proof.staleness_ms);
+        }
+        Ok(proof)
     }
+
+    fn peer(&self) -> Option<Arc<Peer>> {
+        lock(&self.connected).as_ref().map(|connected| connected.peer.clone())
+    }
+}
+
+async fn prove(
+    caller: &Caller,
+    peer: &Peer,
+    state_version: u32,
+    confirm: bool,
+    timeout: Duration,
+) -> Result<ProveResponse, AttemptError> {
+    let send = move |stubs: Stubs, request| async move {
+        stubs.relay().prove(versioned(request, state_version)).await
+    };
+    let request = any_request(ProveRequest { confirm }, send);
+    caller.attempt(peer, Instant::now() + timeout, &request).await.map(downcast)
+}
+
+fn probe(caller: Arc<Caller>) -> Probe {
+    Arc::new(move |peer| {
+        let caller = caller.clone();
+        Box::pin(async move {
+            let proof = prove(&caller, &peer, formats::STATE, false, caller.attempt_timeout).await?;
+            if Duration::from_millis(proof.staleness_ms) > FRESH_WITHIN {
+                return Err(too_stale(format!(
+                    "this node may have missed the last {} ms",
+                    proof.staleness_ms
+                )));
+            }
+            Ok(())
+        })
+    })
 }

@@ -1,23 +1,29 @@
-//! Streams the config of one environment. On failback the new stream opens before the old one closes.
+//! Streams the config of one environment. On a move the new stream opens before the old one closes.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use meridian_proto::config::{
-    Demand, Freshness, Release, ReportConfigRequest, WatchConfigRequest, WatchConfigUpdate,
+    Demand, Freshness, GetConfigRequest, GetConfigResponse, Release, ReportConfigRequest, WatchConfigRequest,
+    WatchConfigUpdate,
 };
 use meridian_proto::formats::{CLIENT_ID_METADATA, RECONNECT_METADATA};
 use tokio::time::Instant;
 use tonic::Request;
 use tonic::metadata::MetadataValue;
 
-use crate::call::Caller;
+use crate::call::{Caller, any_request, downcast};
+use crate::failover::{FRESH_WITHIN, Move, Probe, Reason, StaleAlarm, too_stale};
 use crate::peer::Peer;
 use crate::report::{ReportTask, Reporter};
+use crate::retry_policy::AttemptError;
 use crate::stream::{Disconnect, ReconnectingStream, Step, elsewhere};
 use crate::stubs::Stubs;
 use crate::{Config, Endpoint, Error};
+
+/// A heartbeat tells whether the node is stale, so this bounds how late a watch learns of it.
+const HEARTBEAT_INTERVAL_MS: u32 = 1_000;
 
 /// A stream is closed after this many missed heartbeats. Pings cannot detect a stuck handler on a live
 /// connection.
@@ -63,6 +69,7 @@ pub(crate) enum Update {
 /// - A slow reader skips to the newest config.
 /// - A lost node is replaced after a short random pause. [`Keepalive`](crate::Keepalive) detects a silent
 ///   one.
+/// - A stale node is replaced by a fresh one. If there is none, see [`Watch::stale_alarm`].
 /// - The watch honours retry-after, for one node or, over quota, for all.
 /// - During a rollout it reports each config that it returns as applied. See [`Watch::manual_reports`].
 pub struct Watch {
@@ -99,11 +106,17 @@ struct Progress {
 impl Watch {
     pub(crate) fn new(caller: Arc<Caller>, project: &str, environment: &str, since_version: u64) -> Self {
         let (project, environment) = (project.to_owned(), environment.to_owned());
-        let message =
-            WatchConfigRequest { project, environment, since_version, ..WatchConfigRequest::default() };
+        let message = WatchConfigRequest {
+            project,
+            environment,
+            since_version,
+            stamp_interval_ms: HEARTBEAT_INTERVAL_MS,
+            ..WatchConfigRequest::default()
+        };
+        let probe = probe(caller.clone(), &message);
         Self {
             first_message_timeout: caller.attempt_timeout,
-            stream: ReconnectingStream::new(caller),
+            stream: ReconnectingStream::new(caller, probe),
             message,
             is_patched: false,
             document: None,
@@ -144,10 +157,9 @@ impl Watch {
         self.reporter.clone()
     }
 
-    /// Asks for a heartbeat after this long without a message.
-    pub(crate) fn with_heartbeats(mut self, interval_ms: u32) -> Self {
-        self.message.stamp_interval_ms = interval_ms;
-        self
+    /// Returns a handle that tells when no node is fresh.
+    pub fn stale_alarm(&self) -> StaleAlarm {
+        self.stream.stale_alarm()
     }
 
     /// Records that the reader has this config.
@@ -191,10 +203,15 @@ impl Watch {
                     }
                 }
                 Step::Disconnected(disconnect) => break disconnect,
-                Step::Failback(peer) => match self.stream.open(&peer, self.message.clone(), &send).await {
-                    Ok(()) => return Ok(self.connected(&peer)),
-                    Err(failure) => drop(self.stream.caller.lost(&peer, failure)),
-                },
+                Step::Move(Move { to, reason }) => {
+                    if let Some(own) = self.stream.peer().upgrade().filter(|_| reason == Reason::Stale) {
+                        tracing::warn!("{} is stale: moving to {}", own.label, to.label);
+                    }
+                    match self.stream.open(&to, self.message.clone(), &send).await {
+                        Ok(()) => return Ok(self.connected(&to)),
+                        Err(failure) => drop(self.stream.caller.lost(&to, failure)),
+                    }
+                }
                 Step::Idle if self.progress.has_received => {
                     break self.stream.close(elsewhere("the node has stopped sending stamps"))?;
                 }
@@ -223,9 +240,11 @@ impl Watch {
     /// Handles a message; `None` if it is outdated. A failed patch restarts the stream to get the whole
     /// document.
     fn take(&mut self, mut message: WatchConfigUpdate) -> Option<Update> {
+        if let Some(freshness) = &message.freshness {
+            self.stream.set_stale(!freshness.degraded.is_empty());
+        }
         let progress = &mut self.progress;
-        let is_heartbeat =
-            message.not_modified && progress.has_received && self.message.stamp_interval_ms > 0;
+        let is_heartbeat = message.not_modified && progress.has_received;
         if !std::mem::replace(&mut progress.has_received, true) {
             self.reporter.connected(self.stream.peer());
         }
@@ -240,7 +259,7 @@ impl Watch {
             let held = self.document.as_deref().unwrap_or_default();
             let Some(document) = self.stream.caller.patched(held, &message.patch, release) else {
                 self.document = None;
-                self.stream.restart();
+                self.stream.restart_at(self.stream.peer().upgrade());
                 return None;
             };
             message.document = document;
@@ -263,4 +282,33 @@ impl Watch {
             None => freshness.map(|freshness| Update::Heartbeat { freshness, serves }),
         }
     }
+}
+
+/// Reads the config with a staleness limit, so that a stale node sends no document. The request names no version,
+/// because the guards would count it as a poller that has died.
+fn probe(caller: Arc<Caller>, watched: &WatchConfigRequest) -> Probe {
+    let message = GetConfigRequest {
+        project: watched.project.clone(),
+        environment: watched.environment.clone(),
+        demand: Some(Demand { max_staleness_ms: Some(FRESH_WITHIN.as_secs() * 1_000), ..Demand::default() }),
+        ..GetConfigRequest::default()
+    };
+    let send = |stubs: Stubs, request| async move { stubs.config().get_config(request).await };
+    let request = any_request(message, send);
+    Arc::new(move |peer| {
+        let (caller, request) = (caller.clone(), request.clone());
+        Box::pin(async move {
+            match caller.attempt(&peer, Instant::now() + caller.deadline, &request).await {
+                Ok(response) => match downcast::<GetConfigResponse>(response).freshness {
+                    Some(Freshness { degraded, .. }) if !degraded.is_empty() => Err(too_stale(degraded)),
+                    _ => Ok(()),
+                },
+                // The node checks its staleness first.
+                Err(AttemptError::Final(Error::NotFound { reason, .. })) if reason == "nothing-published" => {
+                    Ok(())
+                }
+                Err(failure) => Err(failure),
+            }
+        })
+    })
 }

@@ -1,18 +1,19 @@
 //! Writes results to stdout, and notes and errors to stderr.
 
+use std::convert::Infallible;
 use std::fmt;
 use std::io::{self, ErrorKind, Write};
 use std::process::ExitCode;
 use std::sync::{Mutex, PoisonError};
 
-use meridian_client::Error;
+use meridian_client::{Error, StaleAlarm};
 use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Level, Metadata, Subscriber};
 
 use crate::error::CommandError;
 use crate::exit;
-use crate::text::now_ms;
+use crate::text::{clean, now_ms};
 use crate::view::{OutputFormat, View, write_view};
 
 /// Ends a command early.
@@ -55,11 +56,19 @@ impl Output {
             ErrorKind::BrokenPipe => Exit::Code(exit::OK),
             _ => CommandError::local(format!("cannot write the result: {error}")).into(),
         })?;
-        for message in WARNINGS.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
-            let warning = serde_json::json!({ "warning": { "message": message } });
-            let _ = writeln!(io::stderr().lock(), "{warning}");
-        }
+        print_held_warnings();
         Ok(())
+    }
+
+    /// Says when a reader has no fresh node, and when it has one again. Cancel safe.
+    pub(crate) async fn tell_staleness(self, alarm: &mut StaleAlarm) -> Infallible {
+        loop {
+            match alarm.changed().await {
+                // The library's warning must not wait for a result, because none comes from a stale node.
+                Some(_) => print_held_warnings(),
+                None => self.note("the node is fresh again"),
+            }
+        }
     }
 
     /// Prints the text of a change at once. Its JSON comes after the wait, in one line with the result.
@@ -107,6 +116,13 @@ impl Output {
 /// stderr of a failed command.
 static WARNINGS: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
+fn print_held_warnings() {
+    for message in WARNINGS.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
+        let warning = serde_json::json!({ "warning": { "message": message } });
+        let _ = writeln!(io::stderr().lock(), "{warning}");
+    }
+}
+
 /// Collects the warnings of the client library.
 struct Warnings(OutputFormat);
 
@@ -121,7 +137,7 @@ impl Subscriber for Warnings {
         event.record(&mut |field: &Field, value: &dyn fmt::Debug| match self.0 {
             _ if field.name() != "message" => {}
             OutputFormat::Text => {
-                let _ = writeln!(io::stderr().lock(), "warning: {value:?}");
+                let _ = writeln!(io::stderr().lock(), "warning: {}", clean(&format!("{value:?}")));
             }
             OutputFormat::Json => {
                 WARNINGS.lock().unwrap_or_else(PoisonError::into_inner).push(format!("{value:?}"));

@@ -1,4 +1,4 @@
-//! Keeps an edge's copy up to date from one upstream, and switches when that is lost or stale.
+//! Keeps an edge's copy up to date from one upstream. The client library replaces a lost or stale one.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -7,25 +7,20 @@ use meridian_client::{News, Upstream, Witness};
 use meridian_proto::formats;
 use meridian_replication::edge::{self, EdgeReplica, Receiver, Taken};
 use meridian_replication::platform::offload;
-use meridian_replication::{BarrierError, Proof, ProofSource, Replica as _, StartError};
+use meridian_replication::{BarrierError, Proof, ProofSource, StartError};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
 use prost::Message as _;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
-
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// An upstream that sent invalid state, or that of another cluster, would send it again at once. The pause
 /// doubles up to the maximum, because each attempt transfers all rows.
 const MIN_INVALID_STATE_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_INVALID_STATE_BACKOFF: Duration = Duration::from_secs(60);
-
-/// Caps the backoff between switches while all upstreams are stale. Each switch transfers all rows.
-const MAX_STAY: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Debug, Default)]
 pub struct Metrics {
@@ -61,12 +56,7 @@ pub(crate) struct UpstreamSync {
     receiver: Receiver,
     replica: EdgeReplica,
     metrics: Metrics,
-    /// The staleness beyond which the edge looks for another upstream.
-    stale_after: Duration,
-    /// The minimum time on an upstream, even a stale one.
-    stay: Duration,
     invalid_state_backoff: Duration,
-    connected_at: Option<Instant>,
     /// Whether the lag of this upstream was logged.
     logged_behind: bool,
 }
@@ -82,16 +72,12 @@ pub(crate) async fn open(
     let opened = offload(move || edge::open(&data_dir, &cluster_id, &region, ask)).await;
     let (replica, receiver) =
         opened.unwrap_or_else(|panicked| std::panic::resume_unwind(panicked.into_panic()))?;
-    let stale_after = config.freshness.degraded_after;
     let follower = UpstreamSync {
-        upstream,
+        upstream: upstream.stale_after(config.freshness.degraded_after),
         receiver,
         replica: replica.clone(),
         metrics,
-        stale_after,
-        stay: stale_after,
         invalid_state_backoff: MIN_INVALID_STATE_BACKOFF,
-        connected_at: None,
         logged_behind: false,
     };
     Ok((replica, follower))
@@ -120,42 +106,19 @@ impl UpstreamSync {
     }
 
     async fn step(&mut self) {
-        let Self { upstream, receiver, replica, connected_at, stale_after, stay, .. } = self;
-        let outstayed = async {
-            loop {
-                sleep(POLL_INTERVAL).await;
-                let is_stale = replica.staleness().is_none_or(|staleness| staleness > *stale_after);
-                if is_stale && connected_at.is_some_and(|at| at.elapsed() > *stay) {
-                    return;
-                }
-            }
-        };
-        let news = tokio::select! {
-            news = upstream.next(|| receiver.begin()) => news,
-            () = outstayed => {
-                self.stay = (self.stay * 2).min(MAX_STAY);
-                self.leave("it may have missed something for too long");
-                return;
-            }
-        };
-        match news {
+        match self.upstream.next(|| self.receiver.begin()).await {
             Ok(News::Connected { endpoint }) => {
                 tracing::info!(%endpoint, "following");
                 self.replica.waits_for(format!("{endpoint} has begun to send one"));
                 self.metrics.connects.inc();
                 self.metrics.connected.set(1);
-                (self.connected_at, self.logged_behind) = (Some(Instant::now()), false);
+                self.logged_behind = false;
             }
             Ok(News::Message(message)) => {
                 self.metrics.received.inc_by(message.encoded_len() as u64);
                 match self.receiver.take(*message).await {
                     Ok(Taken::Part) => {}
-                    Ok(Taken::Shown(_)) => {
-                        self.invalid_state_backoff = MIN_INVALID_STATE_BACKOFF;
-                        if self.replica.staleness().is_some_and(|staleness| staleness <= self.stale_after) {
-                            self.stay = self.stale_after;
-                        }
-                    }
+                    Ok(Taken::Shown(_)) => self.invalid_state_backoff = MIN_INVALID_STATE_BACKOFF,
                     Ok(Taken::Behind { told, shown }) => self.note_behind(told, shown),
                     Err(error) => {
                         self.leave(&error.to_string());
@@ -194,6 +157,5 @@ impl UpstreamSync {
         tracing::warn!(why, "no upstream: serving the local copy");
         self.replica.waits_for(why);
         self.metrics.connected.set(0);
-        self.connected_at = None;
     }
 }

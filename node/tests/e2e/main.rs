@@ -21,6 +21,7 @@ mod doctor;
 mod drills;
 mod edge;
 mod exposure;
+mod failover;
 mod follow;
 mod gitops;
 mod gitops_pins;

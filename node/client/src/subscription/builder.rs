@@ -95,7 +95,7 @@ impl Builder {
     }
 
     /// Uses only nodes whose staleness is within this bound, which must be at least 1 s. By default the
-    /// subscription stays with a partitioned node that still responds. If no node qualifies, it keeps serving
+    /// subscription prefers fresh nodes, and takes configs from a stale one if there is none. If no node qualifies, it keeps serving
     /// its config, and [`Subscription::status`] reports the problem.
     pub fn max_staleness(mut self, max_staleness: Duration) -> Self {
         self.max_staleness = Some(max_staleness);
@@ -136,6 +136,8 @@ impl Builder {
             max_staleness_ms: Some(u64::try_from(max_staleness.as_millis()).unwrap_or(u64::MAX)),
             ..Demand::default()
         });
+        let watch = self.client.watch(&self.project, &self.environment, 0);
+        let stale_alarm = watch.stale_alarm();
         let follow = follow::Follow {
             client: self.client,
             project: self.project,
@@ -144,8 +146,9 @@ impl Builder {
             poll_every: self.poll_every,
             state: state.clone(),
         };
-        let following = tokio::spawn(follow.run()).abort_handle();
-        let subscription = Subscription { inner: Arc::new(Inner { state: state.clone(), following }) };
+        let following = tokio::spawn(follow.run(watch)).abort_handle();
+        let subscription =
+            Subscription { inner: Arc::new(Inner { state: state.clone(), following, stale_alarm }) };
         let _ = timeout(self.wait, state.live()).await;
         let source = state.current().source();
         (subscription, source)

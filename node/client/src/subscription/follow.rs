@@ -11,10 +11,7 @@ use tokio::time::timeout;
 use super::state::State;
 use super::{Link, Source};
 use crate::watch::Update;
-use crate::{Client, Endpoint, Event, Fetched};
-
-/// The heartbeat interval of the stream, which bounds the age of the status.
-const HEARTBEAT_INTERVAL_MS: u32 = 1_000;
+use crate::{Client, Endpoint, Event, Fetched, Watch};
 
 /// Gives a lost stream time to move to another node before polling starts.
 const POLL_AFTER: Duration = Duration::from_secs(1);
@@ -29,14 +26,12 @@ pub(super) struct Follow {
 }
 
 impl Follow {
-    pub(super) async fn run(self) {
-        tokio::join!(self.stream(), self.poll());
+    pub(super) async fn run(self, watch: Watch) {
+        tokio::join!(self.stream(watch), self.poll());
     }
 
-    async fn stream(&self) {
-        let mut watch =
-            self.client.watch(&self.project, &self.environment, 0).with_heartbeats(HEARTBEAT_INTERVAL_MS);
-        watch = watch.patched(self.state.peek().config());
+    async fn stream(&self, watch: Watch) {
+        let mut watch = watch.patched(self.state.peek().config());
         if let Some(demand) = self.demand {
             watch = watch.consistency(demand);
         }

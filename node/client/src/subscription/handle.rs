@@ -8,6 +8,7 @@ use tokio::task::AbortHandle;
 
 use super::state::State;
 use super::{Changes, Snapshot, Status, ValueError};
+use crate::StaleAlarm;
 
 /// The config of one environment, from [`Client::subscribe`](crate::Client::subscribe). The [module](super)
 /// lists the guarantees.
@@ -21,6 +22,7 @@ pub struct Subscription {
 pub(super) struct Inner {
     pub(super) state: Arc<State>,
     pub(super) following: AbortHandle,
+    pub(super) stale_alarm: StaleAlarm,
 }
 
 impl Drop for Inner {
@@ -53,6 +55,11 @@ impl Subscription {
     /// Returns the current version, its freshness, and the state of the connection.
     pub fn status(&self) -> Status {
         self.inner.state.status()
+    }
+
+    /// Returns a handle that tells when no node is fresh.
+    pub fn stale_alarm(&self) -> StaleAlarm {
+        self.inner.stale_alarm.clone()
     }
 
     /// The snapshots that follow the one served now.

@@ -6,6 +6,7 @@ mod admin;
 mod backpressure;
 mod bundles;
 mod changes;
+mod failover;
 mod fake;
 mod hedging;
 mod names;

@@ -83,12 +83,14 @@ pub(crate) async fn run(client: &Client, args: Follow, output: Output) -> Result
     let (project, environment) = args.environment.parts();
     let mut watch = client.watch(&project, &environment, 0).patched(None);
     let reporter = watch.manual_reports();
+    let mut alarm = watch.stale_alarm();
     let mut pending = None;
     let mut has_rejected = false;
     loop {
         tokio::select! {
             biased;
             () = stop.requested() => return Ok(()),
+            never = output.tell_staleness(&mut alarm) => match never {},
             event = watch.next() => match event? {
                 Event::Config(config) => pending = Some(config),
                 Event::Connected { endpoint } => output.note(&format!("following at {endpoint}")),

@@ -129,6 +129,7 @@ pub(crate) async fn watch(
     if let Some(demand) = consistency.demand() {
         watch = watch.consistency(demand);
     }
+    let mut alarm = watch.stale_alarm();
     let mut interrupted = pin!(tokio::signal::ctrl_c());
     let mut connect_timeout = pin!(tokio::time::sleep(deadline));
     let mut was_connected = false;
@@ -138,6 +139,7 @@ pub(crate) async fn watch(
         let event = tokio::select! {
             Ok(()) = &mut interrupted => return Ok(()),
             () = &mut connect_timeout, if !was_connected => return Err(Error::Unavailable { message: last_loss }.into()),
+            never = output.tell_staleness(&mut alarm) => match never {},
             event = watch.next() => event?,
         };
         match event {

@@ -2,6 +2,7 @@
 
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command, ExitStatus, Stdio};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -15,6 +16,8 @@ pub(crate) struct Process {
     stdin: Option<ChildStdin>,
     stdout: Option<BufReader<ChildStdout>>,
     stderr: Option<JoinHandle<String>>,
+    /// The lines of stderr so far.
+    said: Arc<Mutex<String>>,
 }
 
 impl Process {
@@ -35,10 +38,12 @@ impl Process {
             .spawn()
             .unwrap();
         let stderr = child.stderr.take().unwrap();
+        let said = Arc::<Mutex<String>>::default();
         Self {
+            said: said.clone(),
             stdin: child.stdin.take(),
             stdout: child.stdout.take().map(BufReader::new),
-            stderr: Some(std::thread::spawn(move || read_all(stderr))),
+            stderr: Some(std::thread::spawn(move || read_all(stderr, &said))),
             child,
         }
     }
@@ -79,6 +84,11 @@ impl Process {
     pub(crate) fn stderr(&mut self, within: Duration) -> String {
         self.wait(within);
         self.stderr.take().expect("asked for once").join().unwrap()
+    }
+
+    /// Waits until the running process has written this to stderr.
+    pub(crate) fn wait_says(&self, text: &str) {
+        eventually(text, SOON, || self.said.lock().unwrap().contains(text).then_some(()));
     }
 
     pub(crate) fn close_stdin(&mut self) {
@@ -138,8 +148,9 @@ pub(crate) fn is_alive(pid: u32) -> bool {
     exists && !has_ended
 }
 
-fn read_all(mut stderr: ChildStderr) -> String {
-    let mut bytes = Vec::new();
-    let _ = stderr.read_to_end(&mut bytes);
-    String::from_utf8_lossy(&bytes).into_owned()
+fn read_all(stderr: ChildStderr, said: &Mutex<String>) -> String {
+    for line in BufReader::new(stderr).split(b'\n').map_while(Result::ok) {
+        *said.lock().unwrap() += &format!("{}\n", String::from_utf8_lossy(&line));
+    }
+    said.lock().unwrap().clone()
 }

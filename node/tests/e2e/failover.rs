@@ -1,0 +1,40 @@
+//! `follow`, `watch` and edges leave a node that is cut off, and stay when all nodes are stale.
+
+use super::support::{ManualCluster, Process, until};
+
+#[test]
+fn readers_leave_cut_off_node_and_say_when_all_are_stale() {
+    let mut cluster = ManualCluster::seeded(3, "1");
+    cluster.meridian(&["status", "--wait", "healthy"]).ok();
+    let key = cluster.meridian(&["key", "create", "shop/live"]).ok().trim().to_owned();
+    let token = cluster.meridian(&["operator", "create", "edges", "--role", "edge"]).ok().trim().to_owned();
+    let leader = cluster.leader();
+    let [apart, bystander] = [(leader + 1) % 3, (leader + 2) % 3];
+    let endpoints = [apart, bystander].map(|at| cluster.nodes[at].listen.grpc.to_string()).join(",");
+    let variables = [("MERIDIAN_ENDPOINTS", &*endpoints), ("MERIDIAN_TOKEN", &key)];
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("app.json");
+    let mut readers = [
+        Process::start_with(&variables, ["watch", "shop/live", "--output", "json"]),
+        Process::start_with(&variables, ["follow", "shop/live", file.to_str().unwrap(), "--output", "json"]),
+    ];
+    let mut edge = cluster.edge(0, &endpoints, &token);
+    edge.start_ready();
+    readers.iter_mut().for_each(|reader| assert_eq!(reader.json_line()["version"], 1));
+
+    let id = (apart + 1).to_string();
+    let mut drill = cluster.spawn(&["drill", "peer-cut", &id, "--yes", "--for", "5m"]);
+    cluster.nodes[apart].wait_counted("meridian_drill_cut_peers");
+    cluster.publish("2").ok();
+    readers.iter_mut().for_each(|reader| assert_eq!(reader.json_line()["version"], 2));
+    let at_edge = ["get", "shop/live", "--token", &key, "--at-least-version", "2"];
+    until("the edge has it", || edge.meridian(&at_edge).code == 0);
+
+    drill.kill();
+    cluster.nodes[leader].kill();
+    cluster.nodes[apart].kill();
+    for reader in &mut readers {
+        reader.wait_says("no node is fresh");
+        reader.kill();
+    }
+}

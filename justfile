@@ -206,6 +206,10 @@ bench-short BINARY="target/release/meridian":
 bench-publish *ARGS: build-dist
     chaos/bench/loopback.sh python3 chaos/bench/publish.py target/dist/meridian {{ARGS}}
 
+# Measure an agent with flagd's provider behind it: failover, a start from disk, added time, memory. Needs PyPI.
+bench-agent *ARGS: build-dist
+    chaos/bench/agent.sh target/dist/meridian {{ARGS}}
+
 # Measure the write outage after a leader loss, on a LAN and at 80 ms. Needs root and TUN. 15 minutes.
 bench-failover REPORT="target/failover" *ARGS:
     for profile in lan default wan; do \
@@ -292,6 +296,11 @@ guards-replay:
 # Statsig's and flagd's Python SDKs under faults. Two minutes. Needs PyPI.
 chaos-sdks BINARY="target/release/meridian" CHAOS="target/release/meridian-chaos":
     chaos/sdks.sh {{BINARY}} {{CHAOS}}
+
+# The same SDKs behind agents, under the faults of `ci`. Five minutes. Needs PyPI.
+chaos-agent:
+    cargo build --release -p meridian -p meridian-chaos
+    chaos/sdks.sh target/release/meridian target/release/meridian-chaos agent
 
 # Faults that all nodes share, including ten minutes of full disks. A quarter of an hour.
 chaos-common-mode *ARGS:

@@ -183,6 +183,9 @@ class Node(Server):
         grpc, self.http, self.admin = ports
         super().__init__(binary, f"127.0.0.1:{grpc}")
         self.settings, self.data_dir = settings, data_dir
+        # All nodes of its cluster, by id.
+        self.nodes: list[Node] = []
+        self.is_killed = False
         self.log, self.config_file = data_dir.with_suffix(".log"), data_dir.with_suffix(".json")
         self.command = [binary, verb, "--config", str(self.config_file), "--until-stdin-closes"]
         listen = {name: f"127.0.0.1:{port}" for name, port in zip(("grpc", "http", "admin"), ports, strict=True)}
@@ -202,6 +205,11 @@ class Node(Server):
         self.process.terminate()
         if self.process.wait(60) != 0:
             self.check_alive()
+
+    def stop_at_once(self) -> None:
+        self.process.kill()
+        self.process.wait()
+        self.is_killed = True
 
     def check_alive(self) -> None:
         if self.process.poll() is not None:
@@ -265,12 +273,13 @@ def cluster(binary: str, settings: dict[str, str], size: int = 3, launcher: Sequ
             node.config["listen"]["peer"] = f"127.0.0.1:{peer}"
             node.config["auth"] = {"operator_token_sha256": [hashlib.sha256(TOKEN.encode()).hexdigest()]}
             nodes.append(node)
+            node.nodes = nodes
         for node in nodes:
             stack.enter_context(node)
         until(lambda: all(node.is_ready() for node in nodes), "the cluster to be ready")
         yield nodes[next(member["id"] for member in nodes[0].members() if member["is_leader"]) - 1]
         for node in nodes:
-            if node.process.poll():
+            if node.process.poll() and not node.is_killed:
                 node.check_alive()
 
 

@@ -28,6 +28,15 @@ macro_rules! shipped {
 }
 
 const ALL: &[Shipped] = &[
+    shipped!(
+        "agent",
+        "sdks/application.py",
+        "sdks/behind-agent.sh",
+        "sdks/flags.flagd.json",
+        "sdks/gates.statsig.json",
+        "sdks/precheck.sh",
+        "sdks/requirements.txt"
+    ),
     shipped!("ci"),
     shipped!("common-mode"),
     shipped!("crash-loop"),

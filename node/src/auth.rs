@@ -38,6 +38,8 @@ pub struct Auth {
     probe_keys: ProbeKeys,
     denials: Denials,
     last_use: LastUse,
+    /// An agent knows one key, so it cannot tell whether the cluster knows another.
+    is_agent: bool,
 }
 
 /// A valid credential.
@@ -67,6 +69,8 @@ pub enum DeniedError {
     Expired,
     #[error("this sdk key reads another environment than the one asked for")]
     OtherEnvironment,
+    #[error("this agent serves only the sdk key with which it was started")]
+    NotTheAgentsKey,
     #[error(transparent)]
     Permission(#[from] PermissionError),
 }
@@ -75,7 +79,7 @@ impl DeniedError {
     pub fn reason(&self) -> Reason {
         match self {
             Self::Unknown | Self::Expired => Reason::Unknown,
-            Self::OtherEnvironment => Reason::Scope,
+            Self::OtherEnvironment | Self::NotTheAgentsKey => Reason::Scope,
             Self::Permission(lack) => lack.reason(),
         }
     }
@@ -90,12 +94,24 @@ impl Auth {
     ) -> Self {
         let configured: Vec<_> = operator_token_sha256.into_iter().map(Operator::of_configuration).collect();
         let last_use = LastUse::new(configured.iter().map(Operator::id).collect());
-        Self { configured, anonymous: None, catalog, probe_keys: ProbeKeys::default(), denials, last_use }
+        Self {
+            configured,
+            anonymous: None,
+            catalog,
+            probe_keys: ProbeKeys::default(),
+            denials,
+            last_use,
+            is_agent: false,
+        }
     }
 
     /// Lets visitors of the console read the whole cluster without a token.
     pub fn with_anonymous_console(self) -> Self {
         Self { anonymous: Some(Operator::anonymous()), ..self }
+    }
+
+    pub(crate) fn of_agent(self) -> Self {
+        Self { is_agent: true, ..self }
     }
 
     /// Looks up a key or token that a client presents, and records its use.
@@ -113,6 +129,7 @@ impl Auth {
     pub(crate) fn denial(&self, credential: &str) -> DeniedError {
         match self.catalog.view().directory.has_expired(&KeyHash::of(credential)) {
             true => DeniedError::Expired,
+            false if self.is_agent => DeniedError::NotTheAgentsKey,
             false => DeniedError::Unknown,
         }
     }

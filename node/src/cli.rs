@@ -18,6 +18,7 @@ use meridian_proto::formats;
 /// Create a cluster:  meridian init --help
 /// Run a node:        meridian check-config node.toml
 ///                    meridian serve --config node.toml
+/// Serve one app:     meridian agent --help
 /// Scale reads:       meridian edge --help
 /// Publish:           meridian publish shop/live config.json --format json
 /// Find problems:     meridian doctor
@@ -28,7 +29,7 @@ use meridian_proto::formats;
     long_version = version(),
     verbatim_doc_comment,
     after_help = "`meridian help TOPIC` prints a guide, an operations page or an alert's runbook; `meridian help topics` lists them.\n\n\
-                  Exit codes of init, serve, edge, check-config, token, cert, bundle and dev: 0 done, 1 failed, 2 wrong usage or configuration. \
+                  Exit codes of init, serve, edge, agent, check-config, token, cert, bundle and dev: 0 done, 1 failed, 2 wrong usage or configuration. \
                   The operator commands list theirs in their own help."
 )]
 pub(crate) struct Cli {
@@ -74,6 +75,18 @@ pub(crate) enum Command {
         --set upstream.token_file=edge.token\n  \
         meridian edge --config edge.toml --check")]
     Edge(Edge),
+
+    /// Run beside an application, and give any SDK failover and a cache on disk
+    ///
+    /// The agent follows the environment of one SDK key, and serves it on loopback in every protocol of a node.
+    /// Local clients send the same key. The agent leaves a lost or stale node, never serves a lower version,
+    /// and starts from its cache while no node answers. Its clients count for the guards of rollouts.
+    #[command(after_help = "Examples:\n  \
+        export MERIDIAN_ENDPOINTS=https://10.0.0.1:7400,https://10.1.0.1:7400\n  \
+        export MERIDIAN_SDK_KEY=$(meridian key create shop/live)\n  \
+        meridian agent --cache-dir /var/cache/meridian-agent\n  \
+        meridian agent --cache-dir ./cache --base-port 7500")]
+    Agent(Agent),
 
     /// Check a configuration and show the effective settings
     ///
@@ -211,6 +224,19 @@ pub(crate) struct Edge {
     pub(crate) check: bool,
 
     /// Stop when stdin closes, so that an edge does not outlive the program that started it
+    #[arg(long, hide = true)]
+    pub(crate) until_stdin_closes: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Agent {
+    #[command(flatten)]
+    pub(crate) args: meridian::commands::agent::Args,
+
+    #[command(flatten)]
+    pub(crate) overrides: Overrides,
+
+    /// Stop when stdin closes, so that an agent does not outlive the program that started it
     #[arg(long, hide = true)]
     pub(crate) until_stdin_closes: bool,
 }

@@ -1,5 +1,6 @@
 //! The subcommands that need the code of a node. `meridian-ctl` has the ones that only call a cluster.
 
+pub mod agent;
 pub mod audit;
 pub mod backup;
 pub mod bench;

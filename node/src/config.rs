@@ -5,6 +5,7 @@
 //! too. This module opens no socket and does not read the data directory.
 
 mod address;
+pub mod agent;
 pub mod edge;
 mod error;
 mod explain;

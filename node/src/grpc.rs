@@ -22,6 +22,7 @@ use crate::reads::access::Access;
 use crate::writes::Writes;
 
 pub(crate) mod admin;
+mod agent;
 mod call;
 mod config;
 mod edge;
@@ -67,27 +68,22 @@ pub enum Backend {
     Member(Handle),
     /// An edge, which knows only its upstream.
     Edge(EdgeReplica, Witness),
+    /// An agent, which also knows only its own key.
+    Agent(EdgeReplica, Witness),
 }
 
 impl Backend {
     pub fn replica(&self) -> Arc<dyn Replica> {
         match self {
             Self::Member(handle) => Arc::new(handle.clone()),
-            Self::Edge(replica, _) => Arc::new(replica.clone()),
+            Self::Edge(replica, _) | Self::Agent(replica, _) => Arc::new(replica.clone()),
         }
     }
 
     pub fn member(&self) -> Option<&Handle> {
         match self {
             Self::Member(handle) => Some(handle),
-            Self::Edge(..) => None,
-        }
-    }
-
-    fn cluster_id(&self) -> &str {
-        match self {
-            Self::Member(handle) => handle.cluster_id(),
-            Self::Edge(replica, _) => replica.cluster_id(),
+            Self::Edge(..) | Self::Agent(..) => None,
         }
     }
 }
@@ -166,7 +162,7 @@ pub fn service(services: Services, admin: Option<Admin>) -> anyhow::Result<Calls
                 .add_service(InterceptedService::new(bodies.guard(released), interceptor.clone()))
                 .add_service(InterceptedService::new(bodies.guard(growing), interceptor))
         }
-        Backend::Edge(_, followed) => routes
+        Backend::Edge(_, followed) | Backend::Agent(_, followed) => routes
             .add_service(edge_admin_stub::EdgeAdminStub::<1>(followed.clone()))
             .add_service(edge_admin_stub::EdgeAdminStub::<2>(followed)),
     };
@@ -195,5 +191,5 @@ pub fn sdk_service(services: Services) -> anyhow::Result<Calls> {
 }
 
 fn sdk_services(foreign: &[SdkService]) -> Vec<SdkService> {
-    [&[config::SERVICE, config::WATCH_SERVICE], foreign].concat()
+    [&[config::SERVICE, config::WATCH_SERVICE, agent::SERVICE], foreign].concat()
 }

@@ -94,7 +94,9 @@ pub(crate) async fn authenticate(access: &Access, secret: &str) -> Result<Creden
     if let Some(known) = access.auth.authenticate(secret) {
         return Ok(known);
     }
-    catch_up(access).await?;
+    if access.auth.denial(secret).reason() == Reason::Unknown {
+        catch_up(access).await?;
+    }
     access.auth.authenticate(secret).ok_or_else(|| Refusal::invalid_key(&access.auth.denial(secret)))
 }
 

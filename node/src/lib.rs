@@ -3,14 +3,15 @@
 //! | module | role |
 //! |---|---|
 //! | [`commands`] | command-line tools: `dev`, `init`, `bench`, `doctor` and others |
-//! | [`server`] | startup and shutdown of members and edges |
+//! | [`server`] | startup and shutdown of members, edges and agents |
 //! | [`protocols`] | Statsig and flagd, and how to add a document format |
 //! | [`http`] | HTTP routes for configs, events, health and metrics |
 //! | [`console`] | the feed of the console, and the admin calls of its HTTP routes |
-//! | [`grpc`] | the native API, the admin API and the service for edges |
+//! | [`grpc`] | the native API, the admin API and the services for edges and agents |
 //! | [`rollout`] | the controller of rollouts, and its guards |
 //! | [`writes`] | the one way by which documents, objects and ID lists change |
 //! | [`reads`] | access, consistency and streams, for all protocols |
+//! | `intake` | batches of SDK events, from their arrival to their counts |
 //! | `uptake` | what the clients of this node do with each version |
 //! | [`events`] | SDK events and the activity of projects |
 //! | [`backup`] | scheduled and manual backups |
@@ -38,6 +39,7 @@ mod counters;
 pub mod events;
 pub mod grpc;
 pub mod http;
+mod intake;
 pub mod lifecycle;
 pub mod listener;
 pub mod objects;

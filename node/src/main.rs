@@ -11,8 +11,8 @@ use meridian::commands::{
 use meridian::config::{self, ConfigError, Loaded, Log, LogFormat, Sources};
 use meridian::observability::telemetry;
 use meridian::server::{self, Load, Process, Reloader};
-use meridian_ctl::OutputFormat;
 use meridian_ctl::exit::{FAILED, USAGE};
+use meridian_ctl::{Global, OutputFormat};
 use rustix::fs::Mode;
 use rustix::process::umask;
 use tokio::runtime::Runtime;
@@ -25,7 +25,7 @@ mod manual;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-use cli::{CheckConfig, Cli, Command, Doctor, Edge, Restore, Serve};
+use cli::{Agent, CheckConfig, Cli, Command, Doctor, Edge, Restore, Serve};
 
 fn main() -> ExitCode {
     let result = match manual::requested_topic() {
@@ -48,6 +48,7 @@ fn run(Cli { global, command }: Cli) -> CommandResult {
     match command {
         Command::Serve(args) => return run_node(args),
         Command::Edge(args) => return run_edge(args, as_json),
+        Command::Agent(args) => return run_agent(args, global),
         Command::CheckConfig(args) => return check(args, as_json),
         Command::Doctor(Doctor { try_access: Some(path), .. }) => {
             print(&doctor::permissions::obstacle(&path).unwrap_or_default())?;
@@ -85,9 +86,11 @@ fn run(Cli { global, command }: Cli) -> CommandResult {
 /// create.
 fn restrict_new_files(command: &Command) {
     umask(match command {
-        Command::Serve(_) | Command::Edge(_) | Command::Backup(_) | Command::Recover(_) => {
-            Mode::RWXG | Mode::RWXO
-        }
+        Command::Serve(_)
+        | Command::Edge(_)
+        | Command::Agent(_)
+        | Command::Backup(_)
+        | Command::Recover(_) => Mode::RWXG | Mode::RWXO,
         // The node's user must be able to pass through the parent directories that root creates.
         Command::Restore(_) => Mode::RGRP | Mode::WGRP | Mode::ROTH | Mode::WOTH,
         _ => return,
@@ -104,8 +107,15 @@ type CommandResult = anyhow::Result<ExitCode>;
 
 fn run_node(args: Serve) -> CommandResult {
     let sources = Sources::of_process(args.config, args.overrides.set);
-    let process = |config, reloader| server::process(config, reloader, args.until_stdin_closes);
-    run_process(config::load(sources.clone()), config::load, sources, |config| &config.log, process)
+    let process = |config, reloader| Ok(server::process(config, reloader, args.until_stdin_closes));
+    run_process(
+        server::runtime()?,
+        config::load(sources.clone())?,
+        config::load,
+        sources,
+        |config| &config.log,
+        process,
+    )
 }
 
 fn run_edge(args: Edge, as_json: bool) -> CommandResult {
@@ -120,27 +130,44 @@ fn run_edge(args: Edge, as_json: bool) -> CommandResult {
         let Loaded { config, settings, warnings } = config::edge::load(sources)?;
         Ok(Loaded { config: config.common, settings, warnings })
     };
-    let process = |edge, reloader| server::edge::process(edge, reloader, args.until_stdin_closes);
-    run_process(loaded, reload, sources, |edge| &edge.common.log, process)
+    let process = |edge, reloader| Ok(server::edge::process(edge, reloader, args.until_stdin_closes));
+    run_process(server::runtime()?, loaded?, reload, sources, |edge| &edge.common.log, process)
 }
 
-/// Runs a node or an edge until it stops.
+fn run_agent(Agent { args, overrides, until_stdin_closes }: Agent, global: Global) -> CommandResult {
+    let sources = args.sources(overrides.set);
+    let loaded = config::agent::load(sources.clone())?;
+    let process = |config, reloader| {
+        // Runs after the log has started, because it would otherwise print warnings as a command does.
+        let upstream = args.upstream(global, &config)?;
+        Ok(server::agent::process(config, upstream, reloader, until_stdin_closes))
+    };
+    run_process(
+        server::agent::runtime()?,
+        loaded,
+        config::agent::load,
+        sources,
+        |config| &config.log,
+        process,
+    )
+}
+
+/// Runs a node, an edge or an agent until it stops.
 fn run_process<C>(
-    loaded: Result<Loaded<C>, ConfigError>,
+    runtime: Runtime,
+    loaded: Loaded<C>,
     reload: Load,
     sources: Sources,
     log: fn(&C) -> &Log,
-    process: impl FnOnce(C, Reloader) -> Process,
+    process: impl FnOnce(C, Reloader) -> Result<Process, ConfigError>,
 ) -> CommandResult {
-    let loaded = loaded?;
     telemetry::start(log(&loaded.config));
     for warning in &loaded.warnings {
         tracing::warn!("{warning}");
     }
     let log_format = log(&loaded.config).format;
-    let runtime = server::runtime()?;
     let reloader = runtime.block_on(async { Reloader::new(reload, sources, loaded.settings) })?;
-    let served = runtime.block_on(process(loaded.config, reloader));
+    let served = runtime.block_on(process(loaded.config, reloader)?);
     // Does not wait for leftover tasks, because the process is about to exit.
     runtime.shutdown_background();
     let Err(error) = served else { return Ok(ExitCode::SUCCESS) };

@@ -1,6 +1,7 @@
 //! The protocol-independent part of reading configs: access, consistency, payloads and streams.
 
 pub mod access;
+pub(crate) mod agents;
 pub mod consistency;
 pub(crate) mod counting;
 pub mod payloads;

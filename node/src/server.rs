@@ -33,6 +33,8 @@ use crate::reads::streams::Streams;
 use crate::server::supervisor::{Policy, Supervisor};
 use crate::{grpc, http};
 
+#[cfg(not(feature = "simulation"))]
+pub mod agent;
 mod drain;
 pub mod edge;
 pub mod edge_upstream;
@@ -149,7 +151,7 @@ pub fn process(config: Config, reloader: Reloader, until_stdin_closes: bool) -> 
     })
 }
 
-/// A running node or edge. Boxed, because the binary would otherwise compile the daemon's future again.
+/// A running node, edge or agent. Boxed, because the binary would otherwise compile the daemon's future again.
 #[cfg(not(feature = "simulation"))]
 pub type Process = LocalBoxFuture<'static, anyhow::Result<()>>;
 

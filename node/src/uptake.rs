@@ -10,6 +10,7 @@
 //! | `kept` | the baselines of all nodes, as the leader hands them out |
 //! | `names` | objects for which Statsig SDKs ask |
 //! | `edges` | the same counts from the edges behind this node |
+//! | `local` | what an agent tells its upstream about its clients |
 //!
 //! The counts begin at 0 after a restart. A request that names no version and no session is not counted.
 
@@ -35,6 +36,7 @@ mod kept;
 mod ledger;
 mod legacy;
 mod life;
+mod local;
 mod names;
 
 pub(crate) use clients::{ClientId, Clients, Counted, Exposed, TrackedStream};
@@ -42,6 +44,7 @@ pub(crate) use history::{WINDOW_MS, WINDOWS};
 pub(crate) use kept::Kept;
 pub(crate) use ledger::Poll;
 pub(crate) use life::{Report, SUDDEN_MS, Sight};
+pub(crate) use local::MAX_LOCAL_CLIENTS;
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
 

@@ -8,7 +8,7 @@ use std::path::Path;
 use prost::Message as _;
 
 /// The contracts of the product.
-const CONTRACTS: [&str; 9] = [
+const CONTRACTS: [&str; 10] = [
     "meridian/config/v1/config.proto",
     "meridian/admin/v1/admin.proto",
     "meridian/admin/v2/admin.proto",
@@ -16,6 +16,7 @@ const CONTRACTS: [&str; 9] = [
     "meridian/raft/v1/row.proto",
     "meridian/raft/v1/peer.proto",
     "meridian/relay/v1/relay.proto",
+    "meridian/relay/v1/agent.proto",
     "vendor/statsig/statsig_forward_proxy.proto",
     "vendor/flagd/sync.proto",
 ];

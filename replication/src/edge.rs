@@ -1,4 +1,4 @@
-//! A read-only copy of the state outside of Raft, from which an edge serves readers.
+//! A read-only copy of the state outside of Raft, from which an edge or an agent serves readers.
 //!
 //! ```text
 //! upstream Catalog ──▶ Sender ══ messages ══▶ Decoder ──▶ EdgeLog (disk) ──▶ Catalog ──▶ readers, other
@@ -8,20 +8,23 @@
 //! A [`Sender`] streams from a member or from another edge, so edges can be chained. An [`EdgeReplica`]
 //! starts from its disk and serves from memory. Its revision never decreases, whichever upstream it follows.
 //! It proves freshness like a member. The daemon provides the transport.
+//!
+//! An agent is an edge whose messages come from [`Excerpts`], and hold only what one SDK key may read.
 
 mod decoder;
+mod excerpts;
 mod log;
 mod sender;
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use meridian_model::row::RowKey;
-use meridian_model::{Document, Name, Release};
+use meridian_model::{Document, KeyId, Name, Release};
 use meridian_proto::relay::{Beginning, FollowRequest, FollowResponse};
 use parking_lot::Mutex;
 
@@ -36,6 +39,7 @@ use crate::reads::replica::Replica;
 use decoder::Decoder;
 use log::EdgeLog;
 
+pub use excerpts::{Change, Excerpts};
 pub use sender::{Scope, SendError, Sender};
 
 /// Bounds the age of the freshness time on disk, which readers see after a restart.
@@ -46,7 +50,8 @@ const MARK_INTERVAL: Duration = Duration::from_secs(10);
 pub struct EdgeReplica(Arc<Inner>);
 
 struct Inner {
-    cluster_id: String,
+    /// An agent learns it with its first copy.
+    cluster_id: OnceLock<String>,
     catalog: Arc<Catalog>,
     prover: Prover,
     /// The reason why there is no copy yet, for the readiness check.
@@ -64,6 +69,8 @@ pub struct Receiver {
     /// `None` during a write.
     log: Option<EdgeLog>,
     marked_at: Instant,
+    /// An agent's upstreams serve their own regions' versions, so a later revision can have an older release.
+    is_agent: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -72,6 +79,11 @@ pub enum TakeError {
         "it serves cluster {found:?}, and this edge belongs to {expected:?}: correct cluster_id, or the upstream"
     )]
     OtherCluster { found: String, expected: String },
+    #[error(
+        "it serves cluster {found:?}, and this agent's cache is of {expected:?}: correct the endpoints, or stop the \
+         agent and empty its --cache-dir"
+    )]
+    OtherClusterThanCache { found: String, expected: String },
     /// The caller should open a new stream.
     #[error("it sent a malformed state: {0}")]
     Malformed(String),
@@ -95,15 +107,37 @@ pub fn open(
     region: &Name,
     proofs: ProofSource,
 ) -> Result<(EdgeReplica, Receiver), StartError> {
-    let beginning = Beginning { cluster_id: cluster_id.to_string(), region: region.to_string() };
+    let beginning =
+        Beginning { cluster_id: cluster_id.to_string(), region: region.to_string(), key_id: String::new() };
+    open_as(dir, beginning, region, proofs)
+}
+
+/// Like [`open`], for an agent. The region only labels its responses.
+pub fn open_for_key(
+    dir: &Path,
+    key: KeyId,
+    region: &Name,
+    proofs: ProofSource,
+) -> Result<(EdgeReplica, Receiver), StartError> {
+    open_as(dir, Beginning { key_id: key.to_string(), ..Beginning::default() }, region, proofs)
+}
+
+fn open_as(
+    dir: &Path,
+    beginning: Beginning,
+    region: &Name,
+    proofs: ProofSource,
+) -> Result<(EdgeReplica, Receiver), StartError> {
+    let is_agent = !beginning.key_id.is_empty();
     let scope = Scope { region: region.clone(), projects: Vec::new() };
     let opened = EdgeLog::open(dir, beginning, scope);
-    let (log, view) = opened.map_err(|error| StartError::Storage(error.to_string()))?;
+    let (log, view) = opened.map_err(|error| StartError::Storage(error.with_cause()))?;
+    let cluster_id = log.cluster_id().map_or_else(OnceLock::new, |id| id.to_owned().into());
     let view = view.unwrap_or_default();
     let decoder = Decoder::with_documents_of(region.clone(), &view);
     let catalog = Arc::new(Catalog::new(region.clone(), view));
     let edge = EdgeReplica(Arc::new(Inner {
-        cluster_id: cluster_id.to_string(),
+        cluster_id,
         prover: Prover::new(catalog.clone(), covering(catalog.clone(), proofs)),
         catalog,
         waits_for: Mutex::new("no upstream was asked yet".to_owned()),
@@ -115,6 +149,7 @@ pub fn open(
         is_in_step: false,
         log: Some(log),
         marked_at: Instant::now(),
+        is_agent,
     };
     Ok((edge, receiver))
 }
@@ -145,21 +180,19 @@ impl Receiver {
     /// Applies a message. A complete state is written to disk and then published, unless it is older than the
     /// served one. It is published even if the write fails.
     pub async fn take(&mut self, message: FollowResponse) -> Result<Taken, TakeError> {
-        let expected = &self.edge.0.cluster_id;
-        if let Some(Beginning { cluster_id: found, .. }) = &message.beginning
-            && found != expected
-        {
-            return Err(TakeError::OtherCluster { found: found.clone(), expected: expected.clone() });
+        if let Some(Beginning { cluster_id, .. }) = &message.beginning {
+            self.check_cluster(cluster_id)?;
         }
         let taken = self.decoder.take(message).map_err(|error| TakeError::Malformed(error.to_string()))?;
         let Some(changed) = taken else { return Ok(Taken::Part) };
         let catalog = self.edge.catalog().clone();
-        let (before, view) = (catalog.view(), self.decoder.view().clone());
+        let (before, mut view) = (catalog.view(), self.decoder.view().clone());
         if view.revision < before.revision {
             self.is_in_step = false;
             return Ok(Taken::Behind { told: view.revision, shown: before.revision });
         }
-        let changed = match std::mem::replace(&mut self.is_in_step, true) {
+        let is_as_told = !(self.is_agent && keep_newer_releases(&before, &mut view));
+        let changed = match std::mem::replace(&mut self.is_in_step, is_as_told) && is_as_told {
             true => changed,
             false => before.difference(&view),
         };
@@ -185,6 +218,21 @@ impl Receiver {
         Ok(Taken::Shown(revision))
     }
 
+    fn check_cluster(&mut self, found: &str) -> Result<(), TakeError> {
+        let expected = self.edge.0.cluster_id.get_or_init(|| found.to_owned()).clone();
+        if found != expected {
+            let found = found.to_owned();
+            return Err(match self.is_agent {
+                true => TakeError::OtherClusterThanCache { found, expected },
+                false => TakeError::OtherCluster { found, expected },
+            });
+        }
+        if let Some(log) = &mut self.log {
+            log.set_cluster_id(expected);
+        }
+        Ok(())
+    }
+
     async fn write(&mut self, base: sender::Base, view: Arc<View>) {
         let Some(mut log) = self.log.take() else { return };
         let written = offload(move || {
@@ -196,7 +244,10 @@ impl Receiver {
                 self.edge.0.is_read_only.store(log.is_behind(), Ordering::Relaxed);
                 self.log = Some(log);
                 if let Err(error) = written {
-                    tracing::warn!(%error, "the copy on disk is behind: a restart without upstream would serve it");
+                    tracing::warn!(
+                        error = error.with_cause(),
+                        "the copy on disk is behind: a restart without upstream would serve it"
+                    );
                 }
             }
             Err(error) => tracing::error!(%error, "writing the copy panicked: nothing more is written"),
@@ -204,11 +255,24 @@ impl Receiver {
     }
 }
 
-impl EdgeReplica {
-    pub fn cluster_id(&self) -> &str {
-        &self.0.cluster_id
+/// Puts back each release of `before` that `view` would replace with an older one. Returns whether there was any.
+fn keep_newer_releases(before: &View, view: &mut View) -> bool {
+    let mut has_kept = false;
+    for (at, served) in &before.served {
+        let version = served.release.version;
+        if view.served(at).is_none_or(|told| told.release.version < version) {
+            for key in [RowKey::Environment(at.clone()), RowKey::Release(at.clone(), version)] {
+                let row = before.directory.edge_row(&key).expect("a served release has its rows");
+                view.directory.put_row(&key, &row).expect("an encoded row decodes");
+            }
+            view.served.insert_mut(at.clone(), served.clone());
+            has_kept = true;
+        }
     }
+    has_kept
+}
 
+impl EdgeReplica {
     /// Sets the reason that the readiness check gives while there is no copy.
     pub fn waits_for(&self, why: impl Into<String>) {
         *self.0.waits_for.lock() = why.into();
@@ -216,6 +280,8 @@ impl EdgeReplica {
 
     /// Proves freshness periodically. Never returns.
     pub async fn keep_proving(&self) {
+        // The first proof then follows the first copy at once, and the first readers are not told that it is stale.
+        self.0.catalog.reached(1).await;
         self.0.prover.run(|| std::future::ready(Ok::<(), ()>(()))).await;
     }
 }
@@ -223,6 +289,10 @@ impl EdgeReplica {
 impl Replica for EdgeReplica {
     fn catalog(&self) -> &Arc<Catalog> {
         &self.0.catalog
+    }
+
+    fn cluster_id(&self) -> &str {
+        self.0.cluster_id.get().map_or("", String::as_str)
     }
 
     /// An edge has no node id.
@@ -262,7 +332,7 @@ impl Replica for EdgeReplica {
 
 impl std::fmt::Debug for EdgeReplica {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "EdgeReplica of cluster {}", self.0.cluster_id)
+        write!(f, "EdgeReplica of cluster {}", self.cluster_id())
     }
 }
 

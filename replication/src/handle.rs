@@ -358,6 +358,10 @@ impl Handle {
 }
 
 impl Replica for Handle {
+    fn cluster_id(&self) -> &str {
+        Handle::cluster_id(self)
+    }
+
     fn catalog(&self) -> &Arc<Catalog> {
         self.catalog()
     }

@@ -44,6 +44,7 @@ pub(super) fn of(
         ("CHAOS_REGION", cluster.regions[region].clone().into()),
         ("CHAOS_ENVIRONMENT", format!("{PROJECT}/{}", environment_name(served.environment)).into()),
         ("CHAOS_END_FILE", end_file.into()),
+        ("CHAOS_MERIDIAN", cluster.nodes[0].binary.clone().into()),
         // Without it, glibc returns only the first address that the hosts file has for a name.
         ("RESOLV_MULTI", "on".into()),
     ];

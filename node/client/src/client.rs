@@ -16,6 +16,7 @@ use crate::health::Circuit;
 use crate::pool::Pool;
 use crate::read::ReadMode;
 use crate::stubs::Stubs;
+use crate::upstream::Role;
 use crate::{Endpoint, Error, Fetched, Options, Secret, Upstream, Watch};
 
 /// A client of one cluster. Clones are cheap, and share connections and node health.
@@ -127,7 +128,12 @@ impl Client {
 
     /// Streams all state that the token may read, as an edge does. See [`Upstream`].
     pub fn upstream(&self) -> Upstream {
-        Upstream::new(self.caller.clone())
+        Upstream::new(self.caller.clone(), Role::Edge)
+    }
+
+    /// Streams what the SDK key may read, as an agent does.
+    pub fn agent_upstream(&self) -> Upstream {
+        Upstream::new(self.caller.clone(), Role::Agent { id: fastrand::u64(1..) })
     }
 
     /// Returns the health of each node, most preferred first. Unresolved endpoints come last.

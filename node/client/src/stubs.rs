@@ -5,6 +5,7 @@ use meridian_proto::admin_v2::admin_service_client::AdminServiceClient as AdminV
 use meridian_proto::codec::Prost;
 use meridian_proto::config::config_service_client::ConfigServiceClient;
 use meridian_proto::config::{WatchConfigRequest, WatchConfigUpdate};
+use meridian_proto::relay::agent_service_client::AgentServiceClient;
 use meridian_proto::relay::relay_service_client::RelayServiceClient;
 use tonic::client::Grpc;
 use tonic::codec::CompressionEncoding;
@@ -56,6 +57,10 @@ impl Stubs {
 
     pub(crate) fn relay(self) -> RelayServiceClient<Channel> {
         RelayServiceClient::new(self.connection.channel).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    }
+
+    pub(crate) fn agent(self) -> AgentServiceClient<Channel> {
+        AgentServiceClient::new(self.connection.channel).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
     pub(crate) fn request<M>(&self, message: M) -> Request<M> {

@@ -1,19 +1,20 @@
-//! The stream through which an edge copies all state that its token may read.
+//! The stream through which an edge or an agent copies all state that its credential may read.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use meridian_proto::formats;
 use meridian_proto::relay::{
-    FollowRequest, FollowResponse, ProveRequest, ProveResponse, ReportUptakeRequest, ReportUptakeResponse,
+    FollowRequest, FollowResponse, ProveRequest, ProveResponse, ReportClientsRequest, ReportUptakeRequest,
+    ReportUptakeResponse, SendEventsRequest,
 };
 use tokio::time::Instant;
-use tonic::Request;
+use tonic::{Request, Response, Status};
 
 use crate::call::{Caller, any_request, downcast};
 use crate::failover::{FRESH_WITHIN, Move, Probe, Reason, StaleAlarm, too_stale};
 use crate::peer::Peer;
-use crate::retry_policy::AttemptError;
+use crate::retry_policy::{AttemptError, classify};
 use crate::stream::{Disconnect, ReconnectingStream, Step, elsewhere};
 use crate::stubs::Stubs;
 use crate::sync::lock;
@@ -55,6 +56,7 @@ pub enum UpstreamEvent {
 /// A node is stale if it sends nothing, or if its last answer to a [`FreshnessProver`] says so.
 pub struct Upstream {
     stream: ReconnectingStream<FollowResponse>,
+    role: Role,
     /// Shared with each [`FreshnessProver`].
     connected: Arc<Mutex<Option<Connected>>>,
     stale_after: Duration,
@@ -63,6 +65,26 @@ pub struct Upstream {
     check_at: Instant,
     /// Whether the full copy has come, so that each further message shows that the node hears from a leader.
     has_copy: bool,
+}
+
+/// Decides which service is called.
+#[derive(Clone, Copy)]
+pub(crate) enum Role {
+    Edge,
+    /// The id ties the agent's other calls to its stream.
+    Agent {
+        id: u64,
+    },
+}
+
+impl Role {
+    fn introduce<M>(self, mut request: Request<M>, state_version: u32) -> Request<M> {
+        request.metadata_mut().insert(formats::STATE_METADATA, state_version.into());
+        if let Self::Agent { id } = self {
+            request.metadata_mut().insert(formats::CLIENT_ID_METADATA, id.into());
+        }
+        request
+    }
 }
 
 struct Connected {
@@ -75,13 +97,15 @@ struct Connected {
 #[derive(Clone)]
 pub struct FreshnessProver {
     caller: Arc<Caller>,
+    role: Role,
     connected: Arc<Mutex<Option<Connected>>>,
 }
 
 impl Upstream {
-    pub(crate) fn new(caller: Arc<Caller>) -> Self {
+    pub(crate) fn new(caller: Arc<Caller>, role: Role) -> Self {
         Self {
-            stream: ReconnectingStream::new(caller.clone(), probe(caller)),
+            stream: ReconnectingStream::new(caller.clone(), probe(caller, role)),
+            role,
             connected: Arc::default(),
             stale_after: DEFAULT_STALE_AFTER,
             heard_at: Instant::now(),
@@ -103,7 +127,11 @@ impl Upstream {
 
     /// Returns a handle that proves how fresh the copy is.
     pub fn prover(&self) -> FreshnessProver {
-        FreshnessProver { caller: self.stream.caller.clone(), connected: self.connected.clone() }
+        FreshnessProver {
+            caller: self.stream.caller.clone(),
+            role: self.role,
+            connected: self.connected.clone(),
+        }
     }
 
     /// Alias of [`Upstream::prover`].
@@ -116,8 +144,13 @@ impl Upstream {
     /// An error is a node's definite response, such as a token without the edge role. Another call retries
     /// after a pause, at the next node.
     pub async fn next(&mut self, ask: impl FnOnce() -> FollowRequest) -> Result<UpstreamEvent, Error> {
-        let send = |stubs: Stubs, request| async move {
-            stubs.relay().follow(versioned(request, formats::STATE)).await
+        let role = self.role;
+        let send = move |stubs: Stubs, request| async move {
+            let request = role.introduce(request, formats::STATE);
+            match role {
+                Role::Edge => stubs.relay().follow(request).await,
+                Role::Agent { .. } => stubs.agent().follow(request).await,
+            }
         };
         let mut ask = Some(ask);
         let end = loop {
@@ -174,11 +207,6 @@ impl Upstream {
     }
 }
 
-fn versioned<M>(mut request: Request<M>, state_version: u32) -> Request<M> {
-    request.metadata_mut().insert(formats::STATE_METADATA, state_version.into());
-    request
-}
-
 fn disconnected(Disconnect { endpoint, why, retry_in }: Disconnect) -> UpstreamEvent {
     UpstreamEvent::Disconnected { endpoint, why, retry_in }
 }
@@ -196,13 +224,39 @@ impl FreshnessProver {
         report: ReportUptakeRequest,
         timeout: Duration,
     ) -> Option<ReportUptakeResponse> {
-        let peer = self.peer()?;
+        let send = |stubs: Stubs, request| async move { stubs.relay().report_uptake(request).await };
+        self.tell(report, timeout, send).await.ok()
+    }
+
+    /// Names an agent's clients, without retries.
+    pub async fn report_clients(&self, report: ReportClientsRequest, timeout: Duration) -> Result<(), Error> {
+        let send = |stubs: Stubs, request| async move { stubs.agent().report_clients(request).await };
+        self.tell(report, timeout, send).await.map(drop)
+    }
+
+    /// Passes on a batch that an agent has received, without retries.
+    pub async fn send_events(&self, batch: SendEventsRequest, timeout: Duration) -> Result<(), Error> {
+        let send = |stubs: Stubs, request| async move { stubs.agent().send_events(request).await };
+        self.tell(batch, timeout, send).await.map(drop)
+    }
+
+    /// Calls the connected node. A failure does not count against its health.
+    async fn tell<M, R, F>(
+        &self,
+        message: M,
+        timeout: Duration,
+        send: impl FnOnce(Stubs, Request<M>) -> F,
+    ) -> Result<R, Error>
+    where
+        F: Future<Output = Result<Response<R>, Status>>,
+    {
+        let peer = self.peer().ok_or_else(not_connected)?;
         let call = async {
-            let stubs = self.caller.stubs(&peer).await.ok()?;
-            let request = stubs.request(report);
-            Some(stubs.relay().report_uptake(request).await.ok()?.into_inner())
+            let stubs = self.caller.stubs(&peer).await?;
+            let request = self.role.introduce(stubs.request(message), formats::STATE);
+            send(stubs, request).await.map(Response::into_inner).map_err(|status| classify(&status))
         };
-        tokio::time::timeout(timeout, call).await.ok()?
+        tokio::time::timeout(timeout, call).await.unwrap_or(Err(AttemptError::Silent)).map_err(public)
     }
 
     /// Requests a proof for the moment of this call, without retries.
@@ -217,13 +271,9 @@ impl FreshnessProver {
         confirm: bool,
         timeout: Duration,
     ) -> Result<ProveResponse, Error> {
-        let unavailable = |message: String| Error::Unavailable { message };
-        let peer = self.peer().ok_or_else(|| unavailable("no upstream node is connected".to_owned()))?;
-        let proof = prove(&self.caller, &peer, state_version, confirm, timeout).await;
-        let proof = proof.map_err(|failure| match failure {
-            AttemptError::Final(error) => error,
-            failure => unavailable(failure.why()),
-        })?;
+        let peer = self.peer().ok_or_else(not_connected)?;
+        let proof =
+            prove(&self.caller, &peer, self.role, state_version, confirm, timeout).await.map_err(public)?;
         if let Some(connected) = lock(&self.connected).as_mut().filter(|now| Arc::ptr_eq(&now.peer, &peer)) {
             connected.staleness = Duration::from_millis(proof.staleness_ms);
         }
@@ -235,25 +285,41 @@ impl FreshnessProver {
     }
 }
 
+fn not_connected() -> Error {
+    Error::Unavailable { message: "no upstream node is connected".to_owned() }
+}
+
+fn public(failure: AttemptError) -> Error {
+    match failure {
+        AttemptError::Final(error) => error,
+        failure => Error::Unavailable { message: failure.why() },
+    }
+}
+
 async fn prove(
     caller: &Caller,
     peer: &Peer,
+    role: Role,
     state_version: u32,
     confirm: bool,
     timeout: Duration,
 ) -> Result<ProveResponse, AttemptError> {
     let send = move |stubs: Stubs, request| async move {
-        stubs.relay().prove(versioned(request, state_version)).await
+        let request = role.introduce(request, state_version);
+        match role {
+            Role::Edge => stubs.relay().prove(request).await,
+            Role::Agent { .. } => stubs.agent().prove(request).await,
+        }
     };
     let request = any_request(ProveRequest { confirm }, send);
     caller.attempt(peer, Instant::now() + timeout, &request).await.map(downcast)
 }
 
-fn probe(caller: Arc<Caller>) -> Probe {
+fn probe(caller: Arc<Caller>, role: Role) -> Probe {
     Arc::new(move |peer| {
         let caller = caller.clone();
         Box::pin(async move {
-            let proof = prove(&caller, &peer, formats::STATE, false, caller.attempt_timeout).await?;
+            let proof = prove(&caller, &peer, role, formats::STATE, false, caller.attempt_timeout).await?;
             if Duration::from_millis(proof.staleness_ms) > FRESH_WITHIN {
                 return Err(too_stale(format!(
                     "this node may have missed the last {} ms",

@@ -55,7 +55,7 @@ pub(crate) fn node_id() -> clap::builder::RangedU64ValueParser {
 }
 
 #[allow(clippy::unnecessary_wraps)] // the shape of a value parser
-pub(crate) fn secret(text: &str) -> Result<Secret, Infallible> {
+pub fn secret(text: &str) -> Result<Secret, Infallible> {
     Ok(text.into())
 }
 

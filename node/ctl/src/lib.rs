@@ -29,7 +29,7 @@ mod view;
 
 pub use cli::{Command, run};
 pub use commands::doctor::{diagnosed, doctor};
-pub use flags::{up_to_an_hour, up_to_ten_years};
+pub use flags::{secret, up_to_an_hour, up_to_ten_years};
 pub use global::Global;
 pub use json::service_levels;
 pub use output::tell;

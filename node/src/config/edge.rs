@@ -39,56 +39,60 @@ pub(super) fn read(reader: &mut Reader, directory: &Path) -> Option<Edge> {
     let region = root.required::<Name>("region");
     let zone = root.or("zone", "edge".parse().expect("it is a name"));
     let data_dir = root.required("data_dir");
-    let insecure = root.or("insecure", false);
+    let serving = read_serving(&mut root, directory);
     let upstream = read_upstream(&mut root, directory);
-    let tls = Tls::read(&mut root, directory);
-    let listen = read_listen(&mut root);
     let operator_token_hashes = read_auth(&mut root);
-    let freshness = Freshness::read(&mut root);
-    let http = Http::read(&mut root);
-    let network = Network::read(&mut root);
-    let limits = Limits::read(&mut root);
-    let (counts_requests, metrics_push) = MetricsPush::read(&mut root);
     let event_sink = EventSink::read(&mut root);
     let bundle_key_file = read_bundle(&mut root, directory);
-    let telemetry = Telemetry::read(&mut root);
-    let log = Log::read(&mut root);
     drop(root);
 
     rules::identity(reader, None, data_dir.as_ref());
-    if reader.are_valid(&["listen"]) {
-        rules::listen(reader, &listen);
-        if !insecure && reader.are_valid(&["insecure", "tls"]) {
-            rules::encryption(reader, &listen, tls.is_some(), true);
-        }
-    }
-    if let Some(upstream) = upstream.as_ref().filter(|_| !insecure && reader.are_valid(&["insecure"])) {
+    check_listeners(reader, &serving);
+    if let Some(upstream) = upstream.as_ref().filter(|_| !serving.insecure && reader.are_valid(&["insecure"]))
+    {
         encryption(reader, upstream);
     }
-    let nowhere: super::Address = "localhost:1".parse().expect("it is a host and a port");
     let region = region?;
     let upstream = Options { region: Some(region.to_string()), ..upstream? };
     let common = Config {
         cluster_id: cluster_id?,
-        node_id: 0,
-        max_state_version: meridian_proto::formats::STATE,
         region,
         zone,
         data_dir: data_dir?,
-        insecure,
-        tls,
-        listen,
         operator_token_hashes,
-        freshness,
-        http,
-        network,
-        limits,
-        counts_requests,
-        metrics_push,
         event_sink,
         bundle_key_file,
-        telemetry,
-        log,
+        ..serving
+    };
+    Some(Edge { common, upstream })
+}
+
+/// Reads the settings that edges and agents share. The caller replaces the placeholders that it needs.
+pub(super) fn read_serving(root: &mut Table<'_>, directory: &Path) -> Config {
+    let unnamed: Name = "local".parse().expect("it is a name");
+    let nowhere: super::Address = "localhost:1".parse().expect("it is a host and a port");
+    let (counts_requests, metrics_push) = MetricsPush::read(root);
+    Config {
+        insecure: root.or("insecure", false),
+        tls: Tls::read(root, directory),
+        listen: read_listen(root),
+        freshness: Freshness::read(root),
+        http: Http::read(root),
+        network: Network::read(root),
+        limits: Limits::read(root),
+        counts_requests,
+        metrics_push,
+        telemetry: Telemetry::read(root),
+        log: Log::read(root),
+        cluster_id: unnamed.clone(),
+        node_id: 0,
+        max_state_version: meridian_proto::formats::STATE,
+        region: unnamed.clone(),
+        zone: unnamed,
+        data_dir: PathBuf::new(),
+        operator_token_hashes: Vec::new(),
+        event_sink: None,
+        bundle_key_file: None,
         peer_tls: None,
         console_is_open: false,
         timing: Profile::default().timing(),
@@ -99,8 +103,16 @@ pub(super) fn read(reader: &mut Reader, directory: &Path) -> Option<Edge> {
         objectives: Objectives::default(),
         backup: None,
         founders: BTreeMap::new(),
-    };
-    Some(Edge { common, upstream })
+    }
+}
+
+pub(super) fn check_listeners(reader: &mut Reader, config: &Config) {
+    if reader.are_valid(&["listen"]) {
+        rules::listen(reader, &config.listen);
+        if !config.insecure && reader.are_valid(&["insecure", "tls"]) {
+            rules::encryption(reader, &config.listen, config.tls.is_some(), true);
+        }
+    }
 }
 
 /// An edge has no peer listener.

@@ -42,7 +42,7 @@ pub struct ConfigError {
 
 impl ConfigError {
     /// A source that cannot be used at all.
-    pub(super) fn source(origin: impl fmt::Display, problem: impl Into<String>) -> Self {
+    pub(crate) fn source(origin: impl fmt::Display, problem: impl Into<String>) -> Self {
         let origin = Some(origin.to_string());
         Self { problems: vec![Problem { key: None, value: None, origin, problem: problem.into() }] }
     }

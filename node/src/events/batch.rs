@@ -38,7 +38,11 @@ pub enum BatchError {
 impl Coding {
     pub fn of(headers: &HeaderMap) -> Result<Self, BatchError> {
         let Some(named) = headers.get(CONTENT_ENCODING) else { return Ok(Self::Identity) };
-        let name = String::from_utf8_lossy(named.as_bytes()).trim().to_ascii_lowercase();
+        Self::named(&String::from_utf8_lossy(named.as_bytes()))
+    }
+
+    pub(crate) fn named(name: &str) -> Result<Self, BatchError> {
+        let name = name.trim().to_ascii_lowercase();
         match name.as_str() {
             "" | "identity" => Ok(Self::Identity),
             "gzip" | "x-gzip" => Ok(Self::Gzip),

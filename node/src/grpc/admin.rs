@@ -47,7 +47,7 @@ mod v2;
 mod write_headers;
 mod writes;
 
-pub(super) use bodies::Bodies;
+pub(super) use bodies::{Bodies, read_up_to};
 use write_headers::WriteHeaders;
 
 /// The gRPC port and the console share one, because it holds the bounds. Cheap to clone.

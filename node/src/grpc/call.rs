@@ -281,12 +281,7 @@ impl Caller<'_> {
             }
             result => result,
         };
-        let reader = result.map_err(|refused| {
-            if let Some(reason) = refused.reason {
-                self.access.auth.denials().note(reason, Some(self.from), None);
-            }
-            refused.status
-        })?;
+        let reader = result.map_err(|refused| self.deny(refused))?;
         self.requester.reads(&reader.environment.project);
         // The message may have another key than the headers.
         if self.reader.is_none_or(|charged| charged.holder != reader.holder) {
@@ -295,6 +290,14 @@ impl Caller<'_> {
         }
         self.answering.set_project(&reader.environment.project).await;
         Ok(reader)
+    }
+
+    /// Records the denial, if it is one.
+    pub(super) fn deny(&self, refused: AuthError) -> Status {
+        if let Some(reason) = refused.reason {
+            self.access.auth.denials().note(reason, Some(self.from), None);
+        }
+        refused.status
     }
 
     /// Authenticates the bearer credential. An SDK key implies the environment, but an operator must name it.

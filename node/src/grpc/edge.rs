@@ -16,6 +16,7 @@ use meridian_proto::relay::relay_service_server::RelayService;
 use meridian_proto::relay::{
     FollowRequest, FollowResponse, ProveRequest, ProveResponse, ReportUptakeRequest, ReportUptakeResponse,
 };
+use meridian_replication::Replica;
 use meridian_replication::edge::{Scope, SendError, Sender};
 use tokio::time::{Instant, sleep_until};
 use tonic::metadata::MetadataMap;
@@ -56,8 +57,8 @@ impl RelayService for EdgeService {
         let open = self.access.streams.open(operator.holder())?;
         telemetry::set_project(&extensions, None).await;
         let scope = Scope { region, projects: operator.token().projects.clone() };
-        let sender =
-            Sender::new(self.access.replica.clone(), self.state.cluster_id(), scope, digests(&request.held)?);
+        let replica = &self.access.replica;
+        let sender = Sender::new(replica.clone(), replica.cluster_id(), scope, digests(&request.held)?);
         let stream = EdgeStream {
             sender,
             state_version: state_version(&metadata),
@@ -80,18 +81,7 @@ impl RelayService for EdgeService {
         let replica = &self.access.replica;
         let address = || auth::origin(request.extensions()).map(|at| at.ip().to_string()).unwrap_or_default();
         replica.catalog().edge_versions().report(state_version(request.metadata()), address);
-        let (revision, staleness_ms) = if request.get_ref().confirm {
-            let confirmed = replica.barrier(CONFIRM_TIMEOUT).await;
-            (confirmed.map_err(|error| status::barrier(&error))?, 0)
-        } else {
-            // Reads the staleness first, because a later proof may not hold for an earlier view.
-            let staleness = replica.staleness().ok_or_else(|| {
-                Status::unavailable("this node has heard from no leader since it started: it cannot tell")
-            })?;
-            (replica.catalog().view().revision, millis(staleness) + 1)
-        };
-        let leader_clock_ms = replica.leader_clock().map_or(0, |clock| clock.at(Instant::now()));
-        Ok(Response::new(ProveResponse { revision, staleness_ms, leader_clock_ms }))
+        Ok(Response::new(proof(&**replica, request.get_ref().confirm).await?))
     }
 
     async fn report_uptake(
@@ -104,6 +94,21 @@ impl RelayService for EdgeService {
         let questions = self.access.uptake.edge_reported(report, &address, scope);
         Ok(Response::new(ReportUptakeResponse { questions }))
     }
+}
+
+pub(super) async fn proof(replica: &dyn Replica, confirm: bool) -> Result<ProveResponse, Status> {
+    let (revision, staleness_ms) = if confirm {
+        let confirmed = replica.barrier(CONFIRM_TIMEOUT).await;
+        (confirmed.map_err(|error| status::barrier(&error))?, 0)
+    } else {
+        // Reads the staleness first, because a later proof may not hold for an earlier view.
+        let staleness = replica.staleness().ok_or_else(|| {
+            Status::unavailable("this node has heard from no leader since it started: it cannot tell")
+        })?;
+        (replica.catalog().view().revision, millis(staleness) + 1)
+    };
+    let leader_clock_ms = replica.leader_clock().map_or(0, |clock| clock.at(Instant::now()));
+    Ok(ProveResponse { revision, staleness_ms, leader_clock_ms })
 }
 
 /// The operator that the interceptor authenticated, if it has the edge role.
@@ -165,7 +170,7 @@ fn sender_status(error: &SendError) -> Status {
     }
 }
 
-fn digests(held: &[u8]) -> Result<HashSet<Digest>, Status> {
+pub(super) fn digests(held: &[u8]) -> Result<HashSet<Digest>, Status> {
     let (digests, rest) = held.as_chunks::<32>();
     match rest {
         [] => Ok(digests.iter().copied().map(Digest).collect()),

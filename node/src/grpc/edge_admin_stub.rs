@@ -37,7 +37,8 @@ impl<B, const VERSION: u8> Service<Request<B>> for EdgeAdminStub<VERSION> {
 
     fn call(&mut self, _: Request<B>) -> Self::Future {
         let such_as = self.0.endpoint().map(|endpoint| format!(", such as {endpoint}")).unwrap_or_default();
-        let text = format!("this is an edge, which serves only reads: ask a cluster member{such_as}");
+        let text =
+            format!("this is an edge or an agent, which serves only reads: ask a cluster member{such_as}");
         ready(Ok(status::because(Code::FailedPrecondition, reason::EDGE, text).into_http()))
     }
 }

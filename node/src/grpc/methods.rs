@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::ensure;
+use axum::body::Body;
 use axum::http::Response;
 use axum::http::header::CONTENT_TYPE;
 use bytes::Bytes;
@@ -47,16 +48,19 @@ pub(crate) enum Handler {
     GetConfig,
     Unary(HandlerFn<GrpcFrame>),
     Stream(HandlerFn<FrameStream>),
+    /// A call by which an agent keeps its stream. It is admitted like one of an edge, and gets its body unread.
+    Upkeep(HandlerFn<GrpcFrame, Body>),
 }
 
 /// Receives the request body, which [`decode`] turns into the message.
-type HandlerFn<R> = for<'a> fn(&'a Caller<'a>, Bytes) -> BoxFuture<'a, Result<Response<R>, Status>>;
+type HandlerFn<R, B = Bytes> = for<'a> fn(&'a Caller<'a>, B) -> BoxFuture<'a, Result<Response<R>, Status>>;
 
 impl Handler {
     fn class(self) -> Class {
         match self {
             Self::GetConfig | Self::Unary(_) => Class::Fetch,
             Self::Stream(_) => Class::Stream,
+            Self::Upkeep(_) => Class::Edge,
         }
     }
 
@@ -65,22 +69,26 @@ impl Handler {
         caller: &Caller<'_>,
         body: impl RequestBody,
     ) -> Result<Response<BodySource>, Status> {
-        let body = Limited::new(body, PREFIX_BYTES + MAX_SDK_REQUEST_BYTES).collect().await;
-        let body = body.map_err(|error| match error.is::<LengthLimitError>() {
-            true => Status::out_of_range(format!(
-                "the message is too large: send {MAX_SDK_REQUEST_BYTES} bytes at most"
-            )),
-            false => Status::from_error(error),
-        })?;
-        let body = body.to_bytes();
         let mut response = match self {
-            Self::GetConfig => config::get_config(caller, body).await?.map(SdkBody::from),
-            Self::Unary(handler) => handler(caller, body).await?.map(SdkBody::from),
-            Self::Stream(handler) => handler(caller, body).await?.map(SdkBody::from),
+            Self::GetConfig => config::get_config(caller, read_body(body).await?).await?.map(SdkBody::from),
+            Self::Unary(handler) => handler(caller, read_body(body).await?).await?.map(SdkBody::from),
+            Self::Stream(handler) => handler(caller, read_body(body).await?).await?.map(SdkBody::from),
+            Self::Upkeep(handler) => handler(caller, Body::new(body)).await?.map(SdkBody::from),
         };
         response.headers_mut().insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);
         Ok(response.map(BodySource::Sdk))
     }
+}
+
+pub(super) async fn read_body(body: impl RequestBody) -> Result<Bytes, Status> {
+    let body = Limited::new(body, PREFIX_BYTES + MAX_SDK_REQUEST_BYTES).collect().await;
+    let body = body.map_err(|error| match error.is::<LengthLimitError>() {
+        true => Status::out_of_range(format!(
+            "the message is too large: send {MAX_SDK_REQUEST_BYTES} bytes at most"
+        )),
+        false => Status::from_error(error),
+    })?;
+    Ok(body.to_bytes())
 }
 
 /// Decodes the only message of a request body.

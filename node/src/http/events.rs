@@ -2,9 +2,6 @@
 //!
 //! A batch is parsed, recorded in [`crate::events`], queued for the sink if there is one, and answered with
 //! 202. Oversized, malformed and excess batches are refused and counted. A malformed event is dropped alone.
-//!
-//! Events do not slow down reads: they have their own byte budget, of which one project gets half at most,
-//! use one core and charge no read quota.
 
 use std::sync::Arc;
 
@@ -17,58 +14,34 @@ use axum::routing::post;
 use axum::{Json, Router};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
-use meridian_model::{EnvironmentRef, Name};
-use meridian_ratelimit::{ByteBudget, RetryAfter, budget};
-use meridian_replication::platform::offload;
+use meridian_model::EnvironmentRef;
 use serde_json::json;
-use tokio::sync::Semaphore;
 
 use super::authenticate;
 use super::refusal::Refusal;
 use crate::auth::{self, Credential, Reason};
 use crate::events::Metrics;
-use crate::events::batch::{self, BATCH_BYTES, Batch};
-use crate::events::forward::Outbox;
+use crate::events::batch::{self, BATCH_BYTES};
+use crate::intake::{IntakeError, Upload};
 use crate::reads::access::Access;
 use crate::render::coding::Coding;
-
-/// The budget for bodies that are being received or wait to be parsed.
-const BUDGET_BYTES: u64 = 32 << 20;
-
-const MAX_QUEUED_BATCHES: usize = 1_000;
-
-/// The drain rate of the queue until one is measured.
-const ASSUMED_BYTES_PER_S: u64 = 10 << 20;
-
-/// Leaves the other cores to config reads.
-const MAX_PARSERS: usize = 1;
 
 const API_KEY: &str = "statsig-api-key";
 
 /// Identifies the SDK instance.
 const SESSION_ID: &str = "statsig-server-session-id";
 
+const SEND_A_BATCH: &str = r#"send {"events":[{"eventName":"…"}]}"#;
 const SEND_IT_WHOLE: &str = "send the whole body, packed as `content-encoding` says";
 
 #[derive(Clone)]
 pub(crate) struct Receiver {
     access: Arc<Access>,
-    /// Set if a sink is configured.
-    outbox: Option<Outbox>,
     metrics: Metrics,
-    budget: ByteBudget<Name>,
-    reading: Arc<Semaphore>,
 }
 
-pub fn router(access: Arc<Access>, outbox: Option<Outbox>, metrics: Metrics) -> Router {
-    let options = budget::Options {
-        bytes: BUDGET_BYTES,
-        waiting: MAX_QUEUED_BATCHES,
-        assumed_bytes_per_s: ASSUMED_BYTES_PER_S,
-    };
-    let budget = ByteBudget::new(options, RetryAfter::default());
-    let reading = Arc::new(Semaphore::new(MAX_PARSERS));
-    routes().with_state(Receiver { access, outbox, metrics, budget, reading })
+pub fn router(access: Arc<Access>, metrics: Metrics) -> Router {
+    routes().with_state(Receiver { access, metrics })
 }
 
 pub(crate) fn routes() -> Router<Receiver> {
@@ -83,7 +56,7 @@ async fn only_post() -> Refusal {
 async fn answer(State(receiver): State<Receiver>, request: Request) -> Response {
     let from = auth::origin(request.extensions());
     let taken = receiver.take(request).await;
-    let Receiver { access, metrics, .. } = &receiver;
+    let Receiver { access, metrics } = &receiver;
     let response = match taken {
         // Without this body, SDKs resend the batch.
         Ok(()) => (StatusCode::ACCEPTED, Json(json!({ "success": true }))).into_response(),
@@ -97,40 +70,18 @@ impl Receiver {
     async fn take(&self, request: Request) -> Result<(), Refusal> {
         let (head, body) = request.into_parts();
         let at = self.sender(&head.headers).await?;
-        let encoding = Coding::of(&head.headers)?;
-        let budget = match http_body::Body::size_hint(&body).exact() {
-            Some(bytes) if bytes > BATCH_BYTES as u64 => return Err(batch::BatchError::TooLarge.into()),
-            known => {
-                let budget = self.budget.hold(&at.project, known.unwrap_or(BATCH_BYTES as u64)).await;
-                budget
-                    .map_err(|refused| Refusal::limited(&refused, "more events come than this node counts"))?
-            }
-        };
+        let coding = Coding::of(&head.headers)?;
+        let bytes = http_body::Body::size_hint(&body).exact().unwrap_or(BATCH_BYTES as u64);
+        if bytes > BATCH_BYTES as u64 {
+            return Err(batch::BatchError::TooLarge.into());
+        }
+        let intake = &self.access.intake;
+        let room = intake.reserve(&at.project, bytes).await;
+        let room =
+            room.map_err(|refused| Refusal::limited(&refused, "more events come than this node counts"))?;
         let body = collect(body).await?;
-        let turn = self.reading.clone().acquire_owned().await.expect("the semaphore is never closed");
-        let (access, outbox) = (self.access.clone(), self.outbox.clone());
         let session_id = head.headers.get(SESSION_ID).and_then(|id| id.to_str().ok()).map(str::to_owned);
-        let read = offload(move || {
-            // Held here, because the work continues if the client disconnects.
-            let _held = (turn, budget);
-            let opened = encoding.open(body)?;
-            let mended;
-            let batch = match Batch::read(&opened) {
-                Err(batch::BatchError::Json(error)) if error.is_syntax() => {
-                    mended = batch::with_null_for_non_finite(&opened);
-                    Batch::read(&mended)?
-                }
-                batch => batch?,
-            };
-            let session_id = batch.session_id().or(session_id.as_deref().map(Into::into));
-            access.events.received(&at, &batch, session_id.as_deref());
-            access.uptake.names.received(&at.to_string(), &batch, session_id.as_deref());
-            if let Some(outbox) = outbox {
-                outbox.put(&at, &batch, session_id.as_deref());
-            }
-            Ok::<_, batch::BatchError>(())
-        });
-        Ok(read.await.map_err(|_| Refusal::soon("reading the batch was interrupted"))??)
+        Ok(intake.take(at, Upload { body, coding, session_id, room }).await?)
     }
 
     /// The environment whose key is in the headers.
@@ -159,6 +110,18 @@ async fn collect(body: Body) -> Result<Bytes, Refusal> {
     }
 }
 
+impl From<IntakeError> for Refusal {
+    fn from(error: IntakeError) -> Self {
+        match error {
+            IntakeError::Batch(error) => error.into(),
+            IntakeError::Upstream(ref cause) if matches!(**cause, meridian_client::Error::Invalid { .. }) => {
+                Self::new(StatusCode::BAD_REQUEST, error, SEND_A_BATCH)
+            }
+            IntakeError::Interrupted | IntakeError::Upstream(_) => Self::soon(error),
+        }
+    }
+}
+
 impl From<batch::BatchError> for Refusal {
     fn from(error: batch::BatchError) -> Self {
         let (status, hint) = match &error {
@@ -167,7 +130,7 @@ impl From<batch::BatchError> for Refusal {
             }
             batch::BatchError::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "send fewer events at once"),
             batch::BatchError::Packed { .. } => (StatusCode::BAD_REQUEST, SEND_IT_WHOLE),
-            batch::BatchError::Json(_) => (StatusCode::BAD_REQUEST, r#"send {"events":[{"eventName":"…"}]}"#),
+            batch::BatchError::Json(_) => (StatusCode::BAD_REQUEST, SEND_A_BATCH),
         };
         let refusal = Self::new(status, error, hint);
         match status {

@@ -128,6 +128,9 @@ impl From<DeniedError> for Refusal {
                 StatusCode::FORBIDDEN,
                 "ask for the environment the key was made for, or make a key for this one",
             ),
+            DeniedError::NotTheAgentsKey => {
+                (StatusCode::FORBIDDEN, "send the agent's key, or start another agent with this key")
+            }
             DeniedError::Permission(_) => {
                 (StatusCode::FORBIDDEN, "ask an admin for a token that is for this project")
             }

@@ -11,9 +11,11 @@ use meridian_replication::Replica;
 use crate::admission::Admission;
 use crate::auth::{Auth, Holder, Reason};
 use crate::events::Events;
+use crate::intake::Intake;
 use crate::lifecycle::{Health, NotServingError};
 use crate::objects::Objects;
 use crate::observability::telemetry::Requests;
+use crate::reads::agents::Agents;
 use crate::reads::consistency::{Consistency, ConsistencyChecker, ConsistencyError, Stamp, Stamper};
 use crate::reads::payloads::{PayloadError, Payloads};
 use crate::reads::streams::{StreamPermit, Streams};
@@ -36,6 +38,8 @@ pub struct Access {
     pub streams: Arc<Streams>,
     pub requests: Requests,
     pub(crate) uptake: Arc<Uptake>,
+    pub(crate) agents: Agents,
+    pub(crate) intake: Intake,
 }
 
 /// A client that is authorized for one environment.

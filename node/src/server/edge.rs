@@ -18,7 +18,7 @@ use super::{
     wait_for_streams,
 };
 use crate::config::Edge;
-use crate::server::edge_upstream;
+use crate::server::edge_upstream::{self, Follower};
 use crate::server::supervisor::{Policy, Supervisor};
 use crate::server::systemd;
 use crate::{grpc, http};
@@ -53,17 +53,18 @@ pub fn process(edge: Edge, reloader: Reloader, until_stdin_closes: bool) -> Proc
     Box::pin(async move {
         let stop = asked_to_stop(until_stdin_closes)?;
         let listeners = Listeners::bind(&edge.common.listen)?;
-        run_with(edge, listeners, stop, Some(reloader)).await
+        run_with(edge, Follower::Edge, listeners, stop, Some(reloader)).await
     })
 }
 
 /// Runs an edge until `stop` resolves or a task fails. Needs a multi-threaded runtime.
 pub async fn run(edge: Edge, listeners: Listeners, stop: impl Future<Output = Stop>) -> anyhow::Result<()> {
-    run_with(edge, listeners, stop, None).await
+    run_with(edge, Follower::Edge, listeners, stop, None).await
 }
 
-async fn run_with(
+pub(super) async fn run_with(
     Edge { common: config, upstream }: Edge,
+    follower: Follower,
     listeners: Listeners,
     stop: impl Future<Output = Stop>,
     reloader: Option<Reloader>,
@@ -75,10 +76,17 @@ async fn run_with(
     let (admin, _stops_admin) =
         frontend.start_admin_listener(&config, listeners.admin, &metrics, &console)?;
 
-    let upstream = Client::new(upstream).context("cannot follow the upstream")?.upstream();
+    let client = Client::new(upstream).context("cannot follow the upstream")?;
+    let upstream = match follower {
+        Follower::Edge => client.upstream(),
+        Follower::Agent { .. } => client.agent_upstream(),
+    };
     let followed = upstream.witness();
-    let (replica, follower) = edge_upstream::open(&config, upstream, edge_metrics).await?;
-    let state = grpc::Backend::Edge(replica.clone(), followed);
+    let (replica, sync) = edge_upstream::open(&config, follower, upstream, edge_metrics).await?;
+    let state = match follower {
+        Follower::Edge => grpc::Backend::Edge(replica.clone(), followed),
+        Follower::Agent { .. } => grpc::Backend::Agent(replica.clone(), followed),
+    };
     let health = frontend.health.clone();
     let access = frontend.access(&config, &state);
     health.running(state.replica(), state.member().cloned(), config.freshness);
@@ -92,7 +100,7 @@ async fn run_with(
     if let Some(reloader) = reloader {
         reloader.spawn(&config, &frontend, &tasks);
     }
-    tasks.spawn("follower", Policy::Essential, follower.run(stopping.clone()));
+    tasks.spawn("follower", Policy::Essential, sync.run(stopping.clone()));
     let proving = async move { replica.keep_proving().await };
     let proving = unless_stopping::<std::convert::Infallible>(stopping.clone(), proving.map(Ok));
     tasks.spawn("freshness", Policy::Essential, proving);

@@ -1,13 +1,14 @@
-//! Keeps an edge's copy up to date from one upstream. The client library replaces a lost or stale one.
+//! Keeps the copy of an edge or an agent up to date from one upstream. The client library replaces a lost or stale one.
 
 use std::convert::Infallible;
 use std::time::Duration;
 
-use meridian_client::{News, Upstream, Witness};
+use meridian_client::{Error, News, Upstream, Witness};
+use meridian_model::{KeyId, Version};
 use meridian_proto::formats;
 use meridian_replication::edge::{self, EdgeReplica, Receiver, Taken};
 use meridian_replication::platform::offload;
-use meridian_replication::{BarrierError, Proof, ProofSource, StartError};
+use meridian_replication::{BarrierError, Proof, ProofSource, Replica as _, StartError};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
@@ -51,7 +52,17 @@ impl Metrics {
     }
 }
 
+#[derive(Clone, Copy)]
+pub(crate) enum Follower {
+    Edge,
+    #[cfg_attr(feature = "simulation", expect(dead_code, reason = "the simulation has no agents"))]
+    Agent {
+        key: KeyId,
+    },
+}
+
 pub(crate) struct UpstreamSync {
+    follower: Follower,
     upstream: Upstream,
     receiver: Receiver,
     replica: EdgeReplica,
@@ -59,28 +70,39 @@ pub(crate) struct UpstreamSync {
     invalid_state_backoff: Duration,
     /// Whether the lag of this upstream was logged.
     logged_behind: bool,
+    /// The version that an agent has logged last.
+    logged_version: Option<Version>,
+    logged_refusal: bool,
 }
 
 /// Opens the copy on disk off the runtime, because that may take seconds.
 pub(crate) async fn open(
     config: &Config,
+    follower: Follower,
     upstream: Upstream,
     metrics: Metrics,
 ) -> Result<(EdgeReplica, UpstreamSync), StartError> {
     let ask = ask(upstream.witness());
     let Config { data_dir, cluster_id, region, .. } = config.clone();
-    let opened = offload(move || edge::open(&data_dir, &cluster_id, &region, ask)).await;
+    let opened = offload(move || match follower {
+        Follower::Edge => edge::open(&data_dir, &cluster_id, &region, ask),
+        Follower::Agent { key } => edge::open_for_key(&data_dir, key, &region, ask),
+    })
+    .await;
     let (replica, receiver) =
         opened.unwrap_or_else(|panicked| std::panic::resume_unwind(panicked.into_panic()))?;
-    let follower = UpstreamSync {
+    let sync = UpstreamSync {
+        follower,
         upstream: upstream.stale_after(config.freshness.degraded_after),
         receiver,
         replica: replica.clone(),
         metrics,
         invalid_state_backoff: MIN_INVALID_STATE_BACKOFF,
         logged_behind: false,
+        logged_version: None,
+        logged_refusal: false,
     };
-    Ok((replica, follower))
+    Ok((replica, sync))
 }
 
 fn ask(witness: Witness) -> ProofSource {
@@ -101,6 +123,7 @@ fn ask(witness: Witness) -> ProofSource {
 
 impl UpstreamSync {
     pub(crate) async fn run(mut self, stopping: CancellationToken) -> Result<(), Infallible> {
+        self.note_version();
         while stopping.run_until_cancelled(self.step()).await.is_some() {}
         Ok(())
     }
@@ -113,12 +136,16 @@ impl UpstreamSync {
                 self.metrics.connects.inc();
                 self.metrics.connected.set(1);
                 self.logged_behind = false;
+                self.logged_refusal = false;
             }
             Ok(News::Message(message)) => {
                 self.metrics.received.inc_by(message.encoded_len() as u64);
                 match self.receiver.take(*message).await {
                     Ok(Taken::Part) => {}
-                    Ok(Taken::Shown(_)) => self.invalid_state_backoff = MIN_INVALID_STATE_BACKOFF,
+                    Ok(Taken::Shown(_)) => {
+                        self.invalid_state_backoff = MIN_INVALID_STATE_BACKOFF;
+                        self.note_version();
+                    }
                     Ok(Taken::Behind { told, shown }) => self.note_behind(told, shown),
                     Err(error) => {
                         self.leave(&error.to_string());
@@ -129,8 +156,34 @@ impl UpstreamSync {
                 }
             }
             Ok(News::Disconnected { endpoint, why, .. }) => self.note_lost(&format!("{endpoint}: {why}")),
+            Err(refused @ Error::PermissionDenied { .. }) => self.note_refused(&refused.to_string()),
             Err(error) => self.note_lost(&error.to_string()),
         }
+    }
+
+    fn note_version(&mut self) {
+        let Follower::Agent { key } = self.follower else { return };
+        let view = self.replica.catalog().view();
+        let Some(environment) = view.directory.key_by_id(key).map(|key| &key.environment) else { return };
+        let version = view.served(environment).map_or(0, |served| served.release.version);
+        if self.logged_version.replace(version) != Some(version) {
+            match version {
+                0 => tracing::warn!(%environment, "the environment has no release yet: publish one"),
+                _ => tracing::info!(%environment, version, "serving"),
+            }
+        }
+    }
+
+    /// Logs once, because the refusal repeats until an operator acts.
+    fn note_refused(&mut self, why: &str) {
+        if !std::mem::replace(&mut self.logged_refusal, true) {
+            tracing::error!(
+                why,
+                "the upstream refuses the credential, so no change arrives: restart with a valid one"
+            );
+        }
+        self.replica.waits_for(why);
+        self.metrics.connected.set(0);
     }
 
     /// Usually brief, while a restarted upstream catches up.
@@ -140,8 +193,8 @@ impl UpstreamSync {
             tracing::warn!(
                 told,
                 shown,
-                "the upstream has an earlier state than this edge serves: ignored until it has caught up; if \
-                 the cluster was founded anew, empty this edge's data_dir"
+                "the upstream has an earlier state than the copy: ignored until it has caught up; if the cluster \
+                 was founded anew, empty this edge's data_dir or this agent's --cache-dir"
             );
         }
     }

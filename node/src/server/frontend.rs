@@ -1,4 +1,4 @@
-//! The listeners, limits and metrics that members and edges have in common.
+//! The listeners, limits and metrics that members, edges and agents have in common.
 
 use std::sync::Arc;
 
@@ -14,12 +14,14 @@ use crate::config::{Config, IpFilter};
 use crate::console::Console;
 use crate::events::{self, Events};
 use crate::grpc::{self, Backend};
+use crate::intake::Intake;
 use crate::lifecycle::{Health, ServingState};
 use crate::listener::{self, ConnectionLimits, Protocol};
 use crate::objects::Objects;
 use crate::observability::metrics::{Metrics, Pusher, Pushes};
 use crate::observability::telemetry::{self, Export, Requests};
 use crate::reads::access::Access;
+use crate::reads::agents::Agents;
 use crate::reads::consistency::{self, ConsistencyChecker, Stamper};
 use crate::reads::payloads::{self, Payloads};
 use crate::reads::streams::Streams;
@@ -137,8 +139,15 @@ impl Frontend {
         let stamper = Stamper::new(replica.clone(), config.freshness);
         let hashes = config.operator_token_hashes.iter().copied();
         let auth = Auth::new(hashes, replica.catalog().clone(), self.denials.clone());
+        let (auth, upstream) = match state {
+            Backend::Agent(_, upstream) => (auth.of_agent(), Some(upstream.clone())),
+            Backend::Member(_) if config.console_is_open => (auth.with_anonymous_console(), None),
+            Backend::Member(_) | Backend::Edge(..) => (auth, None),
+        };
+        let events = Events::new(replica.node_id(), self.event_metrics.clone());
+        let uptake = Uptake::new(replica.catalog().clone());
         Arc::new(Access {
-            auth: if config.console_is_open { auth.with_anonymous_console() } else { auth },
+            auth,
             health: self.health.clone(),
             checker: ConsistencyChecker::new(
                 replica.clone(),
@@ -147,13 +156,15 @@ impl Frontend {
             ),
             stamper,
             admission: self.admission.clone(),
-            events: Events::new(replica.node_id(), self.event_metrics.clone()),
+            intake: Intake::new(events.clone(), uptake.clone(), upstream),
+            events,
             objects: self.objects.clone(),
             payloads: Payloads::new(replica.clone(), self.objects.clone(), self.payload_metrics.clone()),
             renderings: self.renderings.clone(),
             streams: self.streams.clone(),
             requests: self.requests.clone(),
-            uptake: Uptake::new(replica.catalog().clone()),
+            uptake,
+            agents: Agents::default(),
             replica,
         })
     }
@@ -199,20 +210,14 @@ impl Frontend {
             tasks.spawn("sdk grpc listener", Policy::Essential, serving);
         }
 
-        let outbox = match config.event_sink.clone() {
-            None => None,
-            Some(sink) => {
-                let directory = config.data_dir.join("events");
-                let (outbox, forwarder) = events::forward::spawn(
-                    sink,
-                    telemetry::resource(config),
-                    &directory,
-                    self.event_metrics.clone(),
-                )?;
-                tasks.spawn("event forwarder", Policy::Dispensable, forwarder);
-                Some(outbox)
-            }
-        };
+        if let Some(sink) = config.event_sink.clone() {
+            let directory = config.data_dir.join("events");
+            let resource = telemetry::resource(config);
+            let (outbox, forwarder) =
+                events::forward::spawn(sink, resource, &directory, self.event_metrics.clone())?;
+            tasks.spawn("event forwarder", Policy::Dispensable, forwarder);
+            access.intake.outbox.get_or_init(|| outbox);
+        }
         let metrics = self.http_metrics.clone();
         let caching = http::config::Caching::new(&config.http);
         let context =
@@ -227,7 +232,7 @@ impl Frontend {
         let router = configs
             .merge(http::bundle::routes().with_state(signed))
             .merge(protocols::http_routes().with_state(context))
-            .merge(http::events::router(access.clone(), outbox, self.event_metrics.clone()))
+            .merge(http::events::router(access.clone(), self.event_metrics.clone()))
             .layer(admission.http_layer())
             // Exempt from request limits, because a refused probe would move a flood on to the next region.
             .merge(http::health::routes().with_state(self.health.clone()));
@@ -247,8 +252,8 @@ impl Frontend {
         Ok(())
     }
 
-    /// A member answers the leader's controller and may become it. An edge reports to its upstream, and
-    /// takes no writes.
+    /// A member answers the leader's controller and may become it. An edge or an agent reports to its
+    /// upstream, and takes no writes.
     fn start_rollouts(&self, state: Backend, access: &Arc<Access>, tasks: &Supervisor) -> Option<Writes> {
         let (uptake, stopping) = (access.uptake.clone(), tasks.stopping().clone());
         tasks.spawn("uptake-sweep", Policy::Dispensable, uptake.clone().sweep(stopping.clone()));
@@ -264,6 +269,11 @@ impl Frontend {
             }
             Backend::Edge(_, upstream) => {
                 tasks.spawn("uptake", Policy::Dispensable, uptake.report_to(upstream, stopping));
+                None
+            }
+            Backend::Agent(_, upstream) => {
+                // Without its reports, the guards would count clients that have ended.
+                tasks.spawn("uptake", Policy::Essential, uptake.report_clients_to(upstream, stopping));
                 None
             }
         }

@@ -2,22 +2,23 @@
 //!
 //! Operator tokens and the keys of jobs never get here. Each key has its own lock, and a push takes none of them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize};
+use std::sync::{Arc, OnceLock};
 
 use axum::http::HeaderMap;
 use meridian_model::{EnvironmentRef, Version};
 use meridian_proto::formats::{CLIENT_ID_METADATA, RECONNECT_METADATA};
-use meridian_proto::relay::{TrialCounts, TrialQuestion, VersionUptake};
+use meridian_proto::relay::{LocalStream, ReportClientsRequest, TrialCounts, TrialQuestion, VersionUptake};
 use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
 
 use super::history::WINDOW_MS;
 use super::ledger::{Ledger, Place, Poll};
 use super::life::{Life, Report, Sight, Stream};
+use super::local::{self, MAX_LOCAL_CLIENTS};
 use crate::millis;
 
 /// The clients of an environment that are asked for reports. Further ones count when a version is sent.
@@ -37,13 +38,15 @@ const MAX_KEYS: usize = 16_384;
 pub(crate) struct ClientId {
     pub(crate) id: u64,
     pub(crate) is_reconnect: bool,
+    /// Above 0 for the client of an agent, of which the node hears late.
+    pub(crate) age_ms: u64,
 }
 
 impl ClientId {
     pub(crate) fn from_headers(headers: &HeaderMap) -> Self {
         let id = headers.get(CLIENT_ID_METADATA).and_then(|id| id.to_str().ok()?.parse().ok());
         let is_reconnect = headers.get(RECONNECT_METADATA).is_some_and(|value| value == "true");
-        Self { id: id.unwrap_or(0), is_reconnect }
+        Self { id: id.unwrap_or(0), is_reconnect, age_ms: 0 }
     }
 }
 
@@ -70,6 +73,8 @@ pub(crate) struct Clients {
     serial: AtomicU64,
     streams: AtomicU64,
     pollers: AtomicUsize,
+    /// Set on an agent: the newest ended streams of which its upstream has not heard.
+    ended: OnceLock<Mutex<VecDeque<LocalStream>>>,
 }
 
 #[derive(Default)]
@@ -102,8 +107,8 @@ impl Default for Clients {
 
 impl Clients {
     pub(crate) fn new(clock: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
-        let (index, serial, streams, pollers) = Default::default();
-        Self { clock: Box::new(clock), index, serial, streams, pollers }
+        let (index, serial, streams, pollers, ended) = Default::default();
+        Self { clock: Box::new(clock), index, serial, streams, pollers, ended }
     }
 
     pub(crate) fn uptime_ms(&self) -> u64 {
@@ -119,13 +124,14 @@ impl Clients {
         self: &Arc<Self>,
         counted: Counted<'_>,
         address: Option<IpAddr>,
-        ClientId { id, is_reconnect }: ClientId,
+        ClientId { id, is_reconnect, age_ms }: ClientId,
         version: Version,
     ) -> TrackedStream {
         let key = self.key(counted);
         let one_more = |reporters| (id != 0 && reporters < MAX_REPORTERS).then_some(reporters + 1);
         let rank = key.reporters.fetch_update(Relaxed, Relaxed, one_more).map_or(0, |others| others + 1);
-        let life = Life { began: self.uptime_ms(), address, is_reconnect, ..Life::default() };
+        let life =
+            Life { began: self.uptime_ms().saturating_sub(age_ms), address, is_reconnect, ..Life::default() };
         let place = (id, self.serial.fetch_add(1, Relaxed));
         let mut ledger = key.ledger.lock();
         ledger.legacy.opened(version);
@@ -139,6 +145,7 @@ impl Clients {
             place,
             opened_on: version,
             is_ended_by_node: false,
+            ended_ms_ago: 0,
         }
     }
 
@@ -224,6 +231,27 @@ impl Clients {
         }
     }
 
+    pub(super) fn keep_ended(&self) {
+        self.ended.get_or_init(Mutex::default);
+    }
+
+    pub(super) fn forget_ended(&self, reported: &[LocalStream]) {
+        if let Some(ended) = self.ended.get() {
+            ended.lock().retain(|stream| reported.iter().all(|it| it.serial != stream.serial));
+        }
+    }
+
+    /// The clients of an agent, which has one key. Polls before `since_ms` are left out.
+    pub(super) fn local(&self, since_ms: u64, boot: u64) -> ReportClientsRequest {
+        let mut report = ReportClientsRequest { now_ms: self.uptime_ms(), ..ReportClientsRequest::default() };
+        for key in self.index.read().keys.values() {
+            local::add_clients(&mut report, &key.ledger.lock(), since_ms, boot);
+        }
+        // Read last, so that a stream that ends meanwhile is in both lists, and not in neither.
+        report.ended.extend(self.ended.get().iter().flat_map(|ended| ended.lock().clone()));
+        report
+    }
+
     /// The streams that are 10 minutes old, in environments without a rollout.
     pub(crate) fn neighbours(&self, has_rollout: impl Fn(&EnvironmentRef) -> bool) -> u32 {
         let now = self.uptime_ms();
@@ -298,12 +326,18 @@ pub(crate) struct TrackedStream {
     place: Place,
     opened_on: Version,
     pub(crate) is_ended_by_node: bool,
+    /// As [`ClientId::age_ms`].
+    pub(crate) ended_ms_ago: u64,
 }
 
 impl TrackedStream {
     /// Records that the client needs no message for this version.
     pub(crate) fn unchanged(&self, version: Version) {
         self.stream.lock().life.sent = version;
+    }
+
+    pub(crate) fn report(&self, report: Report<'_>) {
+        self.stream.lock().report(report);
     }
 
     /// Records a message, and returns its `report_within_ms`.
@@ -318,9 +352,20 @@ impl Drop for TrackedStream {
     fn drop(&mut self) {
         let mut ledger = self.key.ledger.lock();
         let stream = std::mem::take(&mut *self.stream.lock());
-        let now = self.clients.uptime_ms();
+        let now = self.clients.uptime_ms().saturating_sub(self.ended_ms_ago).max(stream.life.began);
         self.clients.streams.fetch_sub(1, Relaxed);
         self.key.reporters.fetch_sub(u32::from(stream.report_within_ms > 0), Relaxed);
+        if let Some(ended) = self.clients.ended.get() {
+            let mut ended = ended.lock();
+            if ended.len() == MAX_LOCAL_CLIENTS {
+                ended.pop_front();
+            }
+            ended.push_back(LocalStream {
+                is_cut: self.is_ended_by_node,
+                ended_ms: now,
+                ..local::describe(self.place, &stream)
+            });
+        }
         ledger.legacy.closed(&stream, self.opened_on, self.is_ended_by_node, now);
         ledger.close(self.place, stream, self.is_ended_by_node, now);
     }

@@ -24,7 +24,7 @@ async fn pass(seconds: u64) {
 impl Node {
     fn open(&self, id: u64, sight: Sight) -> TrackedStream {
         let key = Counted { at: &parse(SHOP).unwrap(), id: 7, is_canary: false };
-        let stream = self.0.open(key, None, ClientId { id, is_reconnect: false }, sight.version);
+        let stream = self.0.open(key, None, ClientId { id, ..ClientId::default() }, sight.version);
         stream.sent(sight, true);
         stream
     }

@@ -9,6 +9,7 @@
 #![allow(clippy::print_stdout)] // measurements, shown with --nocapture
 
 mod admin_routes;
+mod agent;
 mod audit;
 mod bad_input;
 mod bench;

@@ -32,6 +32,15 @@ impl<'a> Environment<'a> {
         self.cluster.meridian(&[&line, options].concat())
     }
 
+    /// An agent reports its clients a moment after they have come.
+    fn wait_counted(&self, clients: u64) {
+        until("the cluster counts the clients", || {
+            let line =
+                ["rollout", "wait", &self.name, "--version", "1", "--until", "regions", "--output", "json"];
+            self.cluster.meridian(&line).json()["clients"] == clients
+        });
+    }
+
     /// Waits until the status has all these parts.
     fn shows(&self, parts: &[&str]) {
         until(&format!("{} shows {parts:?}", self.name), || {
@@ -41,11 +50,12 @@ impl<'a> Environment<'a> {
     }
 }
 
-fn crash_loop_reverts(cluster: &ManualCluster, edge: &Node) {
-    let (shop, endpoint) = (Environment::new(cluster, "crashes"), edge.listen.grpc.to_string());
+fn crash_loop_reverts(shop: &Environment<'_>, edge: &Node) {
+    let endpoint = edge.listen.grpc.to_string();
     let variables = [("MERIDIAN_ENDPOINTS", &*endpoint), ("MERIDIAN_TOKEN", &shop.key)];
     let mut service = Process::start_with(&variables, ["watch", &shop.name]);
     service.line().unwrap();
+    shop.wait_counted(1);
     shop.publish(&["kept"], &[]).ok();
     shop.shows(&["baking: 1 of 1 clients have version 2"]);
     service.kill();
@@ -54,17 +64,18 @@ fn crash_loop_reverts(cluster: &ManualCluster, edge: &Node) {
         meridian_with(&variables, &["watch", &shop.name, "--count", "1"]).ok();
     }
     shop.shows(&["reverted", "key checkout", "3 started on it and ended"]);
-    cluster.nodes[0].wait_counted(r#"meridian_rollouts_ended_total{result="reverted",signal="crash-loop"}"#);
+    shop.cluster.nodes[0]
+        .wait_counted(r#"meridian_rollouts_ended_total{result="reverted",signal="crash-loop"}"#);
 }
 
-fn rejection_reverts(cluster: &ManualCluster, edge: &Node) {
-    let shop = Environment::new(cluster, "rejects");
+fn rejection_reverts(shop: &Environment<'_>, edge: &Node) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let (config, _) = runtime.block_on(async {
         let options =
             Options { token: Some(shop.key.as_str().into()), ..Options::new([edge.listen.grpc.into()]) };
         Client::new(options).unwrap().subscribe("shop", "rejects").init().await
     });
+    shop.wait_counted(1);
     shop.publish(&["kept"], &[]).ok();
     until("version 2 arrives", || config.status().version == 2);
     config.reject("needs a banner");
@@ -72,8 +83,7 @@ fn rejection_reverts(cluster: &ManualCluster, edge: &Node) {
     shop.shows(&["reverted", "rejected: 1 of 1", "needs a banner"]);
 }
 
-fn poller_counts(cluster: &ManualCluster, edge: &Node) {
-    let shop = Environment::new(cluster, "polls");
+fn poller_counts(shop: &Environment<'_>, edge: &Node) {
     let (address, key) = (edge.listen.http.to_string(), format!("statsig-api-key: {}", shop.key));
     let poll = |session: &str, gate: &str| {
         let headers = [&*key, &format!("statsig-server-session-id: {session}")];
@@ -85,13 +95,13 @@ fn poller_counts(cluster: &ManualCluster, edge: &Node) {
     };
     poll("one", "kept");
     poll("two", "kept");
+    shop.wait_counted(2);
     shop.publish(&["kept", "old_banner", "added"], &[]).ok();
     poll("one", "added");
     shop.shows(&["1 of 2", "baking: 1 of 1 clients have version 2"]);
 }
 
-fn missing_name_holds(cluster: &ManualCluster, edge: &Node) {
-    let shop = Environment::new(cluster, "names");
+fn missing_name_holds(shop: &Environment<'_>, edge: &Node) {
     shop.publish(&["kept"], &[]).ok();
     let metadata = json!({"gate": "old_banner", "reason": "Network:Unrecognized", "lcut": "99999999999999"});
     for session in ["one", "two"] {
@@ -104,6 +114,34 @@ fn missing_name_holds(cluster: &ManualCluster, edge: &Node) {
     }
     shop.shows(&["held", "2 applications ask for \"old_banner\""]);
     shop.publish(&["kept", "new"], &["--replace"]).fails(5, &["change/in-use", "old_banner"]);
+}
+
+type Check = fn(&Environment<'_>, &Node);
+
+const CHECKS: [(&str, Check); 4] = [
+    ("crashes", crash_loop_reverts),
+    ("rejects", rejection_reverts),
+    ("polls", poller_counts),
+    ("names", missing_name_holds),
+];
+
+/// The agent's own stream would be a second client in each count.
+#[test]
+fn guards_see_the_clients_of_an_agent_and_not_the_agent() {
+    let cluster = ManualCluster::seeded(1, "1");
+    let token = cluster.meridian(&["operator", "create", "edge", "--role", "edge"]).ok();
+    let mut edge = cluster.edge(0, &cluster.endpoints(), token.trim());
+    let config = fs::read_to_string(&edge.config).unwrap();
+    fs::write(&edge.config, config.replace("\"r1\"", "\"canary\"")).unwrap();
+    edge.start_ready();
+    let policy = ["rollout", "policy", "set", "default", "--stages", "canary", "--bake", "1h"];
+    until("the region of the edge is known", || cluster.meridian(&policy).code == 0);
+    for (name, check) in CHECKS {
+        let shop = Environment::new(&cluster, name);
+        let mut agent = cluster.agent(1, &edge.listen.grpc.to_string(), &shop.key);
+        agent.start_ready();
+        check(&shop, &agent);
+    }
 }
 
 #[test]
@@ -119,10 +157,9 @@ fn guards_see_clients_behind_edges_and_hold_on_silence() {
     }
     let policy = ["rollout", "policy", "set", "default", "--stages", "canary", "--bake", "1h"];
     until("the region of the edges is known", || cluster.meridian(&policy).code == 0);
-    crash_loop_reverts(&cluster, &far);
-    rejection_reverts(&cluster, &far);
-    poller_counts(&cluster, &far);
-    missing_name_holds(&cluster, &far);
+    for (name, check) in CHECKS {
+        check(&Environment::new(&cluster, name), &far);
+    }
     near.kill();
     // The node remembers the region across a restart.
     cluster.nodes[0].stop();

@@ -2,10 +2,12 @@
 
 import json
 import os
+import re
 import signal
 import subprocess
 import tempfile
 import time
+from pathlib import Path
 
 # The value of `meridian dev --tls` for each authentication mode of the SDK.
 MODES = {"none": "none", "tls": "server", "mtls": "mutual"}
@@ -24,7 +26,7 @@ class Cluster:
     """`meridian dev` on a data directory. It stops when this process ends, however that happens."""
 
     def __init__(self, binary, data_dir, mode, *options):
-        self.binary = binary
+        self.binary, self.data_dir, self.agents = binary, data_dir, []
         environment = {name: value for name, value in os.environ.items() if not name.startswith("MERIDIAN_")}
         command = [binary, "dev", "--base-port", "0", "--output", "json", "--until-stdin-closes"]
         command += ["--data-dir", data_dir, "--tls", MODES[mode], *options]
@@ -61,11 +63,27 @@ class Cluster:
                 self.meridian("publish", environment, file.name, "--format", document_format, "--output", "json", *words)
             )
 
+    def start_agent(self, key, endpoints):
+        """Returns the gRPC and HTTP address of a ready agent, which runs as long as the cluster."""
+        directory = Path(tempfile.mkdtemp(dir=Path(self.data_dir).parent))
+        command = [self.binary, "agent", "--cache-dir", directory / "cache", "--base-port", "0", "--until-stdin-closes"]
+        environment = self.environment | {"MERIDIAN_SDK_KEY": key, "MERIDIAN_ENDPOINTS": endpoints}
+        with (directory / "log").open("w") as log:
+            self.agents.append(subprocess.Popen(command, env=environment, stdin=subprocess.PIPE, stderr=log))
+        deadline = time.monotonic() + 60
+        while " serving " not in (said := (directory / "log").read_text()):
+            check(time.monotonic() < deadline, f"the agent serves nothing: {said}")
+            time.sleep(0.05)
+        return [re.search(f'listener="{name}" address=(\\S+)', said)[1] for name in ("grpc", "http")]
+
     def kill_nodes(self):
         for pid in self.ready["pids"].values():
             os.kill(pid, signal.SIGKILL)
 
     def stop(self):
+        for agent in self.agents:
+            agent.kill()
+            agent.wait()
         self.process.terminate()
         try:
             check(self.process.wait(30) == 0, f"meridian dev ended with {self.process.returncode}")

@@ -4,7 +4,7 @@
 
 Each service has two pods in the first stage, and an environment of its own. The new version turns a flag on. A pod
 "crashes" when this script kills it, after its SDK has evaluated that flag as on. The second pass kills the leader,
-which is also the node that counts the pods.
+which is also the node that counts the pods. In the third, each pod has an agent, which outlives its crashes.
 """
 
 import json
@@ -83,16 +83,21 @@ class Pod:
 
 
 class Service:
-    def __init__(self, cluster, python, sdk, harm):
+    def __init__(self, cluster, python, sdk, harm, has_agents):
         self.cluster, self.sdk, self.harm, self.name = cluster, sdk, harm, f"demo/{sdk}-{harm}"
         cluster.meridian("env", "create", self.name)
         self.publish(False)
-        key = cluster.meridian("key", "create", self.name, "--label", harm).strip()
-        grpc, http = (cluster.ready[protocol][STAGE].split("//")[-1] for protocol in ("grpc", "http"))
-        target = [grpc] if sdk == "flagd" else ["http", http]
-        self.command = [python, str(Path(__file__).with_name(f"{sdk}_app.py")), *target, key, "new"]
-        self.pods = [Pod(self.command, harm) for _ in range(2)]
+        self.key = cluster.meridian("key", "create", self.name, "--label", harm).strip()
+        self.python, self.has_agents = python, has_agents
+        self.pods = [self.start_pod() for _ in range(2)]
         self.end = None
+
+    def start_pod(self):
+        grpc, http = (self.cluster.ready[protocol][STAGE].split("//")[-1] for protocol in ("grpc", "http"))
+        if self.has_agents:
+            grpc, http = self.cluster.start_agent(self.key, grpc)
+        target = [grpc] if self.sdk == "flagd" else ["http", http]
+        return Pod([self.python, str(Path(__file__).with_name(f"{self.sdk}_app.py")), *target, self.key, "new"], self.harm)
 
     def publish(self, is_on):
         self.cluster.publish(self.name, document(self.sdk, is_on), self.sdk)
@@ -101,7 +106,7 @@ class Service:
     def deploy(self):
         """Starts each successor first."""
         for old in self.pods[:]:
-            self.pods.append(Pod(self.command, self.harm))
+            self.pods.append(self.start_pod())
             self.pods[-1].wait_until_ready()
             old.remove()
 
@@ -123,13 +128,13 @@ class Service:
         return is_right
 
 
-def run(binary, python, directory, kills_leader):
+def run(binary, python, directory, kills_leader, has_agents):
     cluster = Cluster(binary, directory, "none", "--regions", f"{STAGE},eu,us", "--restart")
     services = []
     try:
         for sdk in ("flagd", "statsig"):
             for harm in HARMS:
-                services.append(Service(cluster, python, sdk, harm))
+                services.append(Service(cluster, python, sdk, harm, has_agents))
                 for pod in services[-1].pods:
                     pod.wait_until_ready()
         # A loaded machine misses its service levels.
@@ -164,10 +169,11 @@ def run(binary, python, directory, kills_leader):
 def main():
     binary, python = sys.argv[1:]
     is_right = True
-    for kills_leader in (False, True):
-        print("== the leader is killed" if kills_leader else "== no fault", flush=True)
+    passes = {"no fault": (False, False), "the leader is killed": (True, False), "behind agents": (False, True)}
+    for name, (kills_leader, has_agents) in passes.items():
+        print(f"== {name}", flush=True)
         with tempfile.TemporaryDirectory() as directory:
-            is_right &= run(binary, python, directory + "/dev", kills_leader)
+            is_right &= run(binary, python, directory + "/dev", kills_leader, has_agents)
     check(is_right, "a rollout did not end as it should")
 
 

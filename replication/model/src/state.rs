@@ -19,6 +19,7 @@ mod audit;
 mod credentials;
 mod directory;
 mod edge_subset;
+mod excerpt;
 mod expiry;
 mod facts;
 mod fleet;
@@ -36,6 +37,7 @@ mod tally;
 
 use credentials::{Successor, expires_at};
 pub use directory::Directory;
+pub use excerpt::Excerpt;
 pub(crate) use expiry::Expiring;
 use fleet::By;
 pub use publish::PublishPlan;

@@ -1,4 +1,4 @@
-//! An edge's file on disk: the messages of a full copy, followed by those of each change.
+//! The file of an edge or an agent: the messages of a full copy, followed by those of each change.
 //!
 //! A change is synced before readers see it, so that a restart never serves an older state. The file is
 //! rewritten once the changes outgrow the copy.
@@ -31,14 +31,16 @@ const HEADER_BYTES: usize = 4 + 4 + size_of::<Checksum>();
 /// Messages are a quarter of a megabyte, or one document.
 const MAX_MESSAGE_BYTES: usize = 8 << 20;
 
-/// The file may grow by this much before a rewrite, however small the copy is.
-const MIN_REWRITE_BYTES: u64 = 64 << 20;
+/// The file may grow by this much before a rewrite, however small the copy is. A start replays all of it, and an
+/// application waits for its agent.
+const MIN_REWRITE_BYTES: u64 = 1 << 20;
 
 const ERROR_BACKOFF: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(super) struct EdgeLog {
     path: PathBuf,
+    /// An empty `cluster_id` stands for any.
     beginning: Beginning,
     scope: Scope,
     /// `None` before the first write and after a failed one.
@@ -54,7 +56,7 @@ pub(super) struct EdgeLog {
 
 impl EdgeLog {
     /// Locks the directory and loads the last served view. A copy of another cluster is an error. A copy of
-    /// another region is ignored.
+    /// another region or key is ignored, and the first write replaces it.
     pub(super) fn open(
         dir: &Path,
         beginning: Beginning,
@@ -83,14 +85,17 @@ impl EdgeLog {
         match log.load() {
             Ok(view) => Ok((log, view)),
             Err(damaged @ Error::Damaged { .. }) => {
-                tracing::error!(%damaged, "setting the copy on disk aside: this edge is ready once it has another one");
+                tracing::error!(%damaged, "setting the copy on disk aside: nothing is served until an upstream sends another one");
                 let aside = log.path.with_extension("damaged");
                 // If this fails, the next copy replaces the file.
                 let _ = files::rename(&log.path, &aside);
                 Ok((log, None))
             }
             Err(error) if error.is_disk_fault() => {
-                tracing::error!(error = error.with_cause(), "this edge is ready once it has another copy");
+                tracing::error!(
+                    error = error.with_cause(),
+                    "nothing is served until an upstream sends another copy"
+                );
                 Ok((log, None))
             }
             Err(error) => Err(error),
@@ -103,9 +108,18 @@ impl EdgeLog {
         let mut decoder = Decoder::with_documents_of(self.scope.region.clone(), &View::default());
         // `last` is the last complete view, with the offset of its end.
         let (mut read, mut last) = (0, None);
+        let mut cluster_id = String::new();
         while let Some((message, bytes)) = self.record(&mut reader)? {
             if let Some(beginning) = &message.beginning {
-                if beginning.cluster_id != self.beginning.cluster_id {
+                if beginning.key_id != self.beginning.key_id {
+                    tracing::warn!(
+                        "the copy on disk was made with another credential: nothing is served until an upstream \
+                         sends one for this credential"
+                    );
+                    return Ok(None);
+                }
+                cluster_id.clone_from(&beginning.cluster_id);
+                if self.cluster_id().is_some_and(|own| own != cluster_id) {
                     let why = format!("is a copy of cluster {:?}", beginning.cluster_id);
                     return Err(Error::Foreign { path: self.path.clone(), why });
                 }
@@ -126,6 +140,7 @@ impl EdgeLog {
             }
         }
         let Some((view, whole)) = last else { return Ok(None) };
+        self.set_cluster_id(cluster_id);
         // If the file cannot be continued, the next write begins a new one.
         let file = self.lock.as_ref().and_then(|_| OpenOptions::new().append(true).open(&self.path).ok());
         (self.file, self.bytes) = (file.filter(|file| self.cut_and_sync(file, whole).is_ok()), whole);
@@ -185,6 +200,14 @@ impl EdgeLog {
         };
         self.not_before = written.is_err().then(|| Instant::now() + ERROR_BACKOFF);
         written
+    }
+
+    pub(super) fn cluster_id(&self) -> Option<&str> {
+        Some(self.beginning.cluster_id.as_str()).filter(|id| !id.is_empty())
+    }
+
+    pub(super) fn set_cluster_id(&mut self, cluster_id: String) {
+        self.beginning.cluster_id = cluster_id;
     }
 
     pub(super) fn is_behind(&self) -> bool {

@@ -54,7 +54,11 @@ impl Sender {
     /// `held` lists the documents that the edge has. If `replica` is an edge itself, the scope must name its
     /// region, because it has no other documents.
     pub fn new(replica: Arc<dyn Replica>, cluster_id: &str, scope: Scope, held: HashSet<Digest>) -> Self {
-        let beginning = Beginning { cluster_id: cluster_id.to_owned(), region: scope.region.to_string() };
+        let beginning = Beginning {
+            cluster_id: cluster_id.to_owned(),
+            region: scope.region.to_string(),
+            key_id: String::new(),
+        };
         let (sink, messages) = mpsc::channel(0);
         let producer = produce(replica, scope, held, sink).boxed().fuse();
         Self { producer, messages, beginning: Some(beginning) }

@@ -18,7 +18,7 @@ pub enum NotReady {
     /// It may have served more than it has applied.
     #[error("catching up: applied {applied} of {target}")]
     CatchingUp { applied: u64, target: u64 },
-    /// An edge that has not received a copy yet.
+    /// An edge or an agent that has not received a copy yet.
     #[error("no copy of the state yet: {why}")]
     NoCopy { why: String },
     #[error("stopping")]

@@ -1,4 +1,4 @@
-//! The interface through which readers are served, by a member or by an edge.
+//! The interface through which readers are served, by a member, an edge or an agent.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -16,6 +16,9 @@ use crate::error::ReadError;
 /// A copy of the state, and its freshness. Only the methods that return futures wait.
 pub trait Replica: Debug + Send + Sync {
     fn catalog(&self) -> &Arc<Catalog>;
+
+    /// Empty for an agent without a copy.
+    fn cluster_id(&self) -> &str;
 
     /// 0 for an edge.
     fn node_id(&self) -> u64;

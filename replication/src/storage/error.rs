@@ -17,7 +17,7 @@ pub(crate) enum Error {
     NoSpace { path: PathBuf, needed: u64, free: u64 },
     #[error("{} is damaged: {why}; a restart rebuilds it from a verified copy", path.display())]
     Damaged { path: PathBuf, why: String },
-    #[error("{} is in use by another process: stop that one, or give each node a data directory of its own", path.display())]
+    #[error("{} is in use by another process: stop that one, or give each process a directory of its own", path.display())]
     Locked { path: PathBuf },
     /// The directory or file belongs to another node or cluster.
     #[error("{} {why}: use an empty directory or the one this node was created with", path.display())]

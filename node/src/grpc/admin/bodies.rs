@@ -209,7 +209,11 @@ fn has_too_many_fields(mut message: &[u8]) -> bool {
 }
 
 /// Appends frames until `bytes` has this length or the body ends.
-async fn read_up_to(length: usize, body: &mut Body, bytes: &mut Vec<u8>) -> Result<(), Status> {
+pub(in crate::grpc) async fn read_up_to(
+    length: usize,
+    body: &mut Body,
+    bytes: &mut Vec<u8>,
+) -> Result<(), Status> {
     while bytes.len() < length
         && let Some(frame) = body.frame().await
     {

@@ -36,7 +36,7 @@ pub(crate) struct ManualCluster {
 }
 
 pub(crate) struct Node {
-    /// 0 for an edge.
+    /// 0 for an edge or an agent.
     pub(crate) id: usize,
     pub(crate) listen: Listen,
     pub(crate) config: PathBuf,
@@ -114,6 +114,25 @@ impl ManualCluster {
         let arguments =
             ["edge", "--upstream", upstream, "--config", config.to_str().unwrap(), "--until-stdin-closes"];
         let arguments = arguments.map(str::to_owned).to_vec();
+        Node { id: 0, listen, config, data_dir, arguments, process: None }
+    }
+
+    /// Configures an agent on the spare port block `spare`.
+    pub(crate) fn agent(&self, spare: usize, endpoints: &str, key: &str) -> Node {
+        assert!(spare < SPARE);
+        let listen = self.ports.of_region(self.nodes.len() + spare);
+        let data_dir = self.directory.path().join(format!("agent-cache-{spare}"));
+        let config = self.directory.path().join(format!("agent-{spare}.toml"));
+        fs::write(&config, format!("[freshness]\n{FRESHNESS}")).unwrap();
+        let arguments = vec![
+            "agent".to_owned(),
+            format!("--cache-dir={}", data_dir.display()),
+            format!("--config={}", config.display()),
+            format!("--base-port={}", listen.grpc.port()),
+            format!("--endpoints={endpoints}"),
+            format!("--key={key}"),
+            "--until-stdin-closes".to_owned(),
+        ];
         Node { id: 0, listen, config, data_dir, arguments, process: None }
     }
 

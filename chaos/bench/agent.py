@@ -1,0 +1,158 @@
+"""Measures an agent with flagd's unmodified provider behind it, in front of three nodes on loopback.
+
+A wait runs from the start of `meridian publish` to the first evaluation with the new value. The publish begins as soon as
+the agent's node, a follower, has its fault.
+"""
+
+import argparse
+import json
+import queue
+import signal
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+from nodes import ENVIRONMENT, Node, cluster, document, free_ports, key, request, running, until
+from results import Results, main
+
+PROJECT = "shop"
+APPLICATION = Path(__file__).parents[2] / "node/tests/sdk/flagd_app.py"
+MAX_WAIT_S = {"killed": 1, "frozen": 5, "cut off": 8}
+IDLE_S = 30
+
+
+class Application:
+    def __init__(self, process: subprocess.Popen[str]) -> None:
+        self.changes: queue.Queue[str] = queue.Queue()
+        threading.Thread(target=lambda: list(map(self.changes.put, process.stdout or [])), daemon=True).start()
+
+    def sees(self, value: bool) -> float:
+        """Returns the Unix time of the next change, which must be to this value."""
+        change = json.loads(self.changes.get(timeout=60))
+        assert change["value"] is value, change
+        return float(change["at_ms"]) / 1000
+
+
+@contextmanager
+def application(python: str, endpoint: str) -> Iterator[Application]:
+    command = [python, str(APPLICATION), endpoint, key(PROJECT), "new"]
+    with running(subprocess.Popen(command, env=ENVIRONMENT | {"PAUSE_MS": "1"}, text=True, stdout=subprocess.PIPE)) as process:
+        yield Application(process)
+
+
+def agent(upstreams: list[Node]) -> Node:
+    """An agent that prefers the first upstream."""
+    first = upstreams[0]
+    settings = {"MERIDIAN_SDK_KEY": key(PROJECT), "MERIDIAN_ENDPOINTS": ",".join(f"http://{it.endpoint}" for it in upstreams)}
+    node = Node(first.binary, first.data_dir.with_name("agent"), "agent", free_ports(3), settings)
+    node.command += ["--cache-dir", str(node.data_dir)]
+    node.config = {"listen": node.config["listen"]}
+    return node
+
+
+def publish(leader: Node, is_on: bool) -> None:
+    flag = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on" if is_on else "off"}
+    leader.run("publish", f"{PROJECT}/live", "-", "--format", "flagd", stdin=json.dumps({"flags": {"new": flag}}))
+
+
+@contextmanager
+def shop(binary: str) -> Iterator[tuple[Node, Node]]:
+    """Yields the leader and a follower of a cluster with an environment and its key."""
+    with cluster(binary, {}) as leader:
+        leader.run("project", "create", PROJECT)
+        leader.run("env", "create", f"{PROJECT}/live")
+        leader.run("key", "create", f"{PROJECT}/live", "--import", "-", stdin=key(PROJECT))
+        yield leader, next(node for node in leader.nodes if node is not leader)
+
+
+@contextmanager
+def fault(name: str, node: Node, leader: Node) -> Iterator[None]:
+    with ExitStack() as stack:
+        if name == "killed":
+            node.stop_at_once()
+        elif name == "frozen":
+            node.process.send_signal(signal.SIGSTOP)
+        else:
+            stack.enter_context(running(leader.start("drill", "peer-cut", node.config["node_id"], "--yes", "--force")))
+            until(lambda: node.metrics()["meridian_staleness_seconds"] > 0.7, "the cut", interval_s=0.05)
+        yield
+
+
+def failover(args: argparse.Namespace, results: Results) -> None:
+    for name, max_wait_s in MAX_WAIT_S.items():
+        waits = []
+        for _ in range(args.rounds):
+            with shop(args.binary) as (leader, follower), agent([follower, *leader.nodes]) as sidecar:
+                publish(leader, False)
+                until(sidecar.is_ready, "the agent")
+                with application(args.python, sidecar.endpoint) as app:
+                    app.sees(False)
+                    with fault(name, follower, leader):
+                        # A cut shows only after a while, which belongs to the wait.
+                        began = time.time() - (follower.metrics()["meridian_staleness_seconds"] if name == "cut off" else 0)
+                        publish(leader, True)
+                        waits.append(app.sees(True) - began)
+        results.row(f"its node is {name}: a publish arrives, longest of {args.rounds}", max(waits), "s", at_most=max_wait_s)
+
+
+def restart(args: argparse.Namespace, results: Results) -> None:
+    with shop(args.binary) as (leader, _):
+        publish(leader, True)
+        sidecar = agent(leader.nodes)
+        with sidecar:
+            until(sidecar.is_ready, "the agent")
+        for node in leader.nodes:
+            node.stop_at_once()
+        serves, evaluates = [], []
+        for _round in range(args.rounds):
+            began = time.time()
+            with sidecar:
+                until(sidecar.is_ready, "the agent", interval_s=0.005)
+                serves.append(time.time() - began)
+                with application(args.python, sidecar.endpoint) as app:
+                    evaluates.append(app.sees(True) - began)
+    results.row("all nodes are dead: a new agent serves", serves, "s")
+    results.row("all nodes are dead: a new application has the last flags", evaluates, "s", at_most=1)
+
+
+def delay(args: argparse.Namespace, results: Results) -> None:
+    with shop(args.binary) as (leader, follower), agent([follower]) as sidecar:
+        publish(leader, False)
+        until(sidecar.is_ready, "the agent")
+        with application(args.python, follower.endpoint) as direct, application(args.python, sidecar.endpoint) as behind:
+            added_ms = []
+            for number in range(102):
+                value = number % 2 == 1
+                added_ms.append((behind.sees(value) - direct.sees(value)) * 1000)
+                publish(leader, not value)
+    # The first values come with the start.
+    results.row("time that the agent adds from publish to evaluation", added_ms[1:], "ms", at_most=5)
+
+
+def idle(args: argparse.Namespace, results: Results) -> None:
+    with shop(args.binary) as (leader, _), agent(leader.nodes) as sidecar:
+        if args.statsig:
+            leader.run("publish", f"{PROJECT}/live", args.statsig, "--format", "statsig")
+        else:
+            leader.publish(PROJECT, document(432_000))
+        until(sidecar.is_ready, "the agent")
+        with sidecar.watch(PROJECT) as watch:
+            until(watch.versions, "the document")
+            if args.statsig:
+                request(sidecar.http, f"/v2/download_config_specs/{key(PROJECT)}.json")
+            before_s = sidecar.cpu_seconds()
+            time.sleep(IDLE_S)
+            results.row("idle: share of a core", (sidecar.cpu_seconds() - before_s) / IDLE_S * 100, "%", at_most=1)
+            results.row("idle: resident memory", sidecar.memory_mb(), "MB", at_most=40)
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--python", required=True, help="an interpreter with flagd's provider")
+    parser.add_argument("--statsig", metavar="FILE", help="the project of the idle agent; default: 432 KB of JSON")
+    parser.add_argument("--rounds", type=int, default=5)
+    sys.exit(main(parser, {"failover": failover, "restart": restart, "delay": delay, "idle": idle}, enforce=True))

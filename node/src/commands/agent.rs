@@ -1,0 +1,76 @@
+//! `meridian agent`: turns its flags into settings and an upstream.
+
+use std::path::PathBuf;
+
+use meridian_client::Options;
+use meridian_ctl::Global;
+
+use crate::config::edge::NO_FILE;
+use crate::config::{Config, ConfigError, Sources};
+
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// Directory for the last config. It must outlive the agent, and only one agent may use it
+    #[arg(long, value_name = "DIR", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    cache_dir: String,
+
+    /// SDK key [default: --token]
+    #[arg(long, value_name = "KEY", env = "MERIDIAN_SDK_KEY", hide_env_values = true, value_parser = meridian_ctl::secret)]
+    key: Option<meridian_client::Secret>,
+
+    /// Prefer the endpoints of this region, as in eu-west=https://10.1.0.5:7400
+    #[arg(long, value_name = "NAME")]
+    region: Option<String>,
+
+    /// Port of gRPC on 127.0.0.1. HTTP is two above it, and health and metrics three. 0 takes free ports, and logs
+    /// them [default: 7400]
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(..=65_532))]
+    base_port: Option<u16>,
+
+    /// Further settings, TOML or JSON: the tables listen, tls, http, network, limits, freshness, metrics, telemetry
+    /// and log of a node
+    // Ignores MERIDIAN_CONFIG, because on a node's machine that names the node's file.
+    #[arg(long, value_name = "FILE", default_value = NO_FILE, hide_default_value = true)]
+    config: PathBuf,
+}
+
+impl Args {
+    /// `overrides` are those of `--set`, which win.
+    pub fn sources(&self, overrides: Vec<(String, String)>) -> Sources {
+        let mut flags = vec![("data_dir".to_owned(), self.cache_dir.clone())];
+        flags.extend(self.region.clone().map(|region| ("region".to_owned(), region)));
+        if let Some(base) = self.base_port {
+            for (listener, offset) in [("grpc", 0), ("http", 2), ("admin", 3)] {
+                let port = if base == 0 { 0 } else { base + offset };
+                flags.push((format!("listen.{listener}"), format!("127.0.0.1:{port}")));
+            }
+        }
+        flags.extend(overrides);
+        Sources::of_process(self.config.clone(), flags)
+    }
+
+    pub fn upstream(&self, global: Global, config: &Config) -> Result<Options, ConfigError> {
+        // A shell that has both variables has an operator's token in the second.
+        let key = self.key.clone().filter(|key| !key.expose().is_empty());
+        let global = Global { token: key.or(global.token), ..global };
+        let options = global.options().map_err(|error| ConfigError::source("agent", error.to_string()))?;
+        if options.token.is_none() {
+            let problem = "is not set: make a key with `meridian key create PROJECT/ENVIRONMENT`";
+            return Err(ConfigError::source("MERIDIAN_SDK_KEY", problem));
+        }
+        let own_port = format!(":{}", config.listen.grpc.port());
+        let is_own = |endpoint: &&meridian_client::Endpoint| {
+            let host = endpoint.host();
+            endpoint.authority().ends_with(&own_port)
+                && (host == "localhost" || host.parse() == Ok(config.listen.grpc.ip()))
+        };
+        if let Some(own) = options.endpoints.iter().find(is_own) {
+            let problem = format!(
+                "names {own}, where this agent would listen: name the cluster's nodes, or move the agent with \
+                 --base-port"
+            );
+            return Err(ConfigError::source("MERIDIAN_ENDPOINTS", problem));
+        }
+        Ok(Options { region: Some(config.region.to_string()), ..options })
+    }
+}

@@ -1,0 +1,62 @@
+//! The part of the state that one SDK key may read, which is what an agent receives.
+
+use std::collections::BTreeMap;
+
+use super::Directory;
+use crate::credential::SdkKey;
+use crate::id_list::{IdList, IdListName, IdListRef};
+use crate::ids::Digest;
+use crate::project::{Environment, Release, ServedPointer};
+use crate::rollout::Staged;
+use crate::row::RowKey;
+use crate::wire;
+
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Excerpt {
+    /// Encoded keys and bodies, without the chunks of lists.
+    pub rows: BTreeMap<Vec<u8>, Vec<u8>>,
+    pub id_lists: BTreeMap<IdListRef, IdList>,
+}
+
+impl Directory {
+    /// Describes a cluster that has only this key, and serves it `release` in every region.
+    ///
+    /// The key has no targets there, because `release` is its payload already. `awaited` is the digest of what the
+    /// key gets from a rollout that has not reached it.
+    pub fn excerpt(
+        &self,
+        key: &SdkKey,
+        release: Option<&Release>,
+        awaited: Option<Digest>,
+        reads_list: impl Fn(&IdListName) -> bool,
+    ) -> Excerpt {
+        let at = &key.environment;
+        let mut rows = BTreeMap::new();
+        let mut put = |key: RowKey, body| rows.insert(key.encode(), body);
+
+        let own = SdkKey { label: String::new(), targets: None, ..key.clone() };
+        put(own.row_key(), wire::key_row(&own));
+        if let Some(project) = self.project(&at.project) {
+            put(RowKey::Project(at.project.clone()), wire::project_row(project));
+        }
+        if let Some(environment) = self.environment(at) {
+            let mut served = ServedPointer::default();
+            served.move_everywhere(release.map_or(0, |release| release.version));
+            let digest = awaited.unwrap_or(Digest([0; 32]));
+            let staged = environment.staged.map(|staged| Staged { digest, ..staged });
+            let environment = Environment { served, staged, key_count: 1, ..*environment };
+            put(RowKey::Environment(at.clone()), wire::environment_row(&environment));
+        }
+        if let Some(release) = release {
+            let release = Release { provenance: Default::default(), ..release.clone() };
+            put(RowKey::Release(at.clone(), release.version), wire::release_row(&release));
+        }
+        let mut id_lists = BTreeMap::new();
+        for (at, list) in self.id_lists_of(at).filter(|(at, _)| reads_list(&at.name)) {
+            put(RowKey::IdList(at.clone()), wire::id_list_row(list));
+            id_lists.insert(at.clone(), *list);
+        }
+        Excerpt { rows, id_lists }
+    }
+}

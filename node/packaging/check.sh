@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Validates the unit, completions, man pages, release notes, Dockerfile, chart and Compose file, and starts clusters from the last two.
+# Validates the units, completions, man pages, release notes, Dockerfile, chart and Compose file, and starts clusters from the last two.
 # Parts that lack PyPI or root print SKIPPED.
 # Usage: check.sh path/to/meridian
 # shellcheck source=node/tests/harness.sh
@@ -24,23 +24,25 @@ fi
 echo "== release notes"
 "$here/notes.sh" >/dev/null
 
-echo "== systemd unit"
+echo "== systemd units"
 if command -v systemd-analyze >/dev/null 2>&1; then
     root=$work/root
     mkdir -p "$root/usr/bin" "$root/usr/lib/systemd"
     cp -r /lib/systemd/system "$root/usr/lib/systemd/"
-    cp "$here/systemd/meridian.service" "$root/usr/lib/systemd/system/"
+    cp "$here"/systemd/*.service "$root/usr/lib/systemd/system/"
     cp "$binary" "$root/usr/bin/meridian"
     install -D /bin/sh "$root/bin/sh"
-    # It exits with 0 even when it finds problems.
-    said=$(systemd-analyze verify --man=no --root="$root" meridian.service 2>&1) || true
-    [ -z "$said" ] || fail "systemd-analyze verify: $said"
-    systemd-analyze security --offline=true --threshold=20 --root="$root" meridian.service | tail -1
+    for unit in meridian.service meridian-agent@shop.service; do
+        # It exits with 0 even when it finds problems.
+        said=$(systemd-analyze verify --man=no --root="$root" $unit 2>&1) || true
+        [ -z "$said" ] || fail "systemd-analyze verify: $said"
+        systemd-analyze security --offline=true --threshold=20 --root="$root" $unit | tail -1
+    done
     mkdir "$root/etc"
     systemd-sysusers --dry-run --root="$root" - <"$here/systemd/sysusers.conf" 2>&1 | grep 'UID 740 and GID 740' ||
         fail "the user has no fixed id"
 else
-    echo "SKIPPED the unit: there is no systemd-analyze"
+    echo "SKIPPED the units: there is no systemd-analyze"
 fi
 echo "SKIPPED the Debian package under systemd: it takes an optimised build and a Debian mirror (just deb packaging-install)"
 

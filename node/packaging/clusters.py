@@ -16,7 +16,7 @@ from urllib.request import HTTPSHandler, ProxyHandler, build_opener
 
 import yaml
 from containers import PROGRAM, USER, Containers, prepare
-from manifests import NAMESPACE, RELEASE, of_kind, render
+from manifests import NAMESPACE, RELEASE, SIDECAR, of_kind, render
 
 HERE = Path(__file__).parent
 RUNBOOK = (HERE / "../../docs/operations/kubernetes.md").read_text()
@@ -139,6 +139,23 @@ def read_files(directory):
     return {path.name: path.read_text() for path in directory.iterdir()}
 
 
+def check_sidecar(release: Release, endpoint: str, document: str) -> None:
+    """Starts the agent of the chart's example on the cache of its last run, and reads as its application does."""
+    containers, spec = release.containers, SIDECAR["spec"]["template"]["spec"]
+    (agent,) = spec["initContainers"]
+    command, mounts, environment = release.container("shop", spec | {"containers": [agent]})
+    containers.serve("shop", command, mounts, environment | {"MERIDIAN_ENDPOINTS": endpoint})
+
+    def run(*words: str) -> str:
+        process = containers.start("shop", words, {}, {"MERIDIAN_TOKEN": environment["MERIDIAN_SDK_KEY"]}, stdout=subprocess.PIPE)
+        output: str = process.communicate()[0].decode()
+        return output if process.returncode == 0 else ""
+
+    containers.until("the agent's probe succeeds", lambda: run(*agent["startupProbe"]["exec"]["command"][1:]))
+    containers.until(f"the agent serves {document}", lambda: run("get", "shop/live") == document)
+    containers.stop(["shop"])
+
+
 def run_chart(containers):
     regions = [{"name": "us-east", "nodes": [1]}, {"name": "eu-west", "nodes": [2]}, {"name": "ap-south", "voters": [3]}]
     pods = {1: "meridian-us-east-0", 2: "meridian-eu-west-0", 3: "meridian-node-3-0", 4: "meridian-node-4-0"}
@@ -189,10 +206,14 @@ def run_chart(containers):
     backup = containers.volume("backups") / "acme.backup"
     containers.until("a backup is taken", lambda: meridian("backup", backup))
     os.chown(backup, USER, USER)
-    print("chart: voters, a learner and an edge are ready")
+    release.create("meridian-ca", {"ca.pem": (work / "cluster/ca.pem").read_text()})
+    release.create("shop-sdk-key", {"MERIDIAN_SDK_KEY": key})
+    check_sidecar(release, f"https://{edge}:7404", "1")
+    print("chart: voters, a learner, an edge and a sidecar are ready")
 
     release.upgrade(stopped=True)
     serves("1", f"--endpoints=https://{edge}:7404", f"--token={key}")
+    check_sidecar(release, environment["MERIDIAN_ENDPOINTS"], "1")
     for pod in pods.values():
         shutil.rmtree(containers.volume(f"data-{pod}"))
         (containers.volume(f"data-{pod}") / "lost+found").mkdir(mode=0o700)
@@ -214,6 +235,7 @@ def run_chart(containers):
     release.upgrade(regions=[{"name": "us-east", "nodes": [1], "edges": 1}])
     serves("2")
     publish("3")
+    check_sidecar(release, environment["MERIDIAN_ENDPOINTS"], "3")
     containers.stop(list(containers.running))
     print("chart: a majority was lost and recovered")
 

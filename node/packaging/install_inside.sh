@@ -87,6 +87,19 @@ meridian restore /root/acme.backup --config /etc/meridian/node.toml
 systemctl start meridian
 meridian key create shop/live >/dev/null
 
+echo "an agent has the config when it has started, also while the node is stopped"
+echo 1 | meridian publish shop/live - --format json
+install --mode 644 /tmp/cluster/ca.pem /etc/meridian-ca.pem
+key=$(meridian key create shop/live)
+printf '%s\n' "MERIDIAN_SDK_KEY=$key" MERIDIAN_CA=/etc/meridian-ca.pem "OPTIONS=--base-port 7500" >/etc/meridian/agent-shop.env
+from_agent() { meridian get shop/live --endpoints http://127.0.0.1:7500 --token "$key"; }
+systemctl start meridian-agent@shop
+[ "$(from_agent)" = 1 ]
+systemctl stop meridian
+systemctl restart meridian-agent@shop
+[ "$(from_agent)" = 1 ]
+systemctl start meridian
+
 echo "it stops in order"
 systemctl stop meridian
 [ "$(shows Result) $(shows ExecMainStatus)" = "success 0" ]

@@ -9,6 +9,7 @@ from cloudcoil.models.prometheus_operator.v1 import PodMonitor
 
 CHART = Path(__file__).parent / "chart"
 KUBERNETES = ["1.27", "1.37"]
+SIDECAR = yaml.safe_load((CHART / "examples/sidecar.yaml").read_text())
 RELEASE, NAMESPACE = "meridian", "default"
 
 EVERYTHING = {
@@ -130,5 +131,6 @@ if __name__ == "__main__":
     assert "requiredDuringScheduling" in str(default) and "requiredDuringScheduling" not in str(everything)
     check_access(everything)
     check_refusals()
+    kubernetes_validate.validate(SIDECAR, KUBERNETES[-1], strict=True)
     assert "each other's keys" in notes({"regions": [{"name": "a", "nodes": [7, 9]}]}) and "Warning" not in notes(EVERYTHING)
     print(f"{len(default + everything + plaintext)} manifests of the chart are valid")

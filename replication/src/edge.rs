@@ -278,10 +278,14 @@ impl EdgeReplica {
         *self.0.waits_for.lock() = why.into();
     }
 
+    pub async fn wait_for_copy(&self) {
+        self.0.catalog.reached(1).await;
+    }
+
     /// Proves freshness periodically. Never returns.
     pub async fn keep_proving(&self) {
         // The first proof then follows the first copy at once, and the first readers are not told that it is stale.
-        self.0.catalog.reached(1).await;
+        self.wait_for_copy().await;
         self.0.prover.run(|| std::future::ready(Ok::<(), ()>(()))).await;
     }
 }

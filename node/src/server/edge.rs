@@ -1,13 +1,15 @@
-//! Starts and stops an edge: the frontend of a node over a copy of an upstream's state.
+//! Starts and stops an edge or an agent: the frontend of a node over a copy of an upstream's state.
 //!
 //! The edge serves its copy on disk before it connects upstream. It shuts down like a member, without Raft.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use futures::FutureExt as _;
 use meridian_client::Client;
 use meridian_replication::platform;
+use tokio::time::timeout;
 
 use super::frontend::Frontend;
 use super::reload::Reloader;
@@ -22,6 +24,9 @@ use crate::server::edge_upstream::{self, Follower};
 use crate::server::supervisor::{Policy, Supervisor};
 use crate::server::systemd;
 use crate::{grpc, http};
+
+/// systemd holds an application back this long for its agent's first config, and then lets it start with defaults.
+const FIRST_COPY_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[cfg_attr(not(feature = "simulation"), derive(Debug))]
 pub struct Listeners {
@@ -101,12 +106,19 @@ pub(super) async fn run_with(
         reloader.spawn(&config, &frontend, &tasks);
     }
     tasks.spawn("follower", Policy::Essential, sync.run(stopping.clone()));
+    let awaited = replica.clone();
     let proving = async move { replica.keep_proving().await };
     let proving = unless_stopping::<std::convert::Infallible>(stopping.clone(), proving.map(Ok));
     tasks.spawn("freshness", Policy::Essential, proving);
     if systemd::is_enabled() {
         let told = systemd::report_status(health.clone(), async || (), stopping.clone());
-        tasks.spawn("systemd", Policy::Essential, told);
+        let stopping = stopping.clone();
+        tasks.spawn("systemd", Policy::Essential, async move {
+            if let Follower::Agent { .. } = follower {
+                stopping.run_until_cancelled(timeout(FIRST_COPY_TIMEOUT, awaited.wait_for_copy())).await;
+            }
+            told.await
+        });
     }
 
     tokio::select! {

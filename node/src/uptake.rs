@@ -126,7 +126,10 @@ impl Uptake {
                 }
             }
         };
-        stopping.run_until_cancelled(reporting).await.unwrap_or(Ok(()))
+        stopping.run_until_cancelled(reporting).await;
+        let edges = vec![NodeUptake { has_stopped: true, host: host.trim().to_owned(), ..self.own(id, &[]) }];
+        upstream.report_uptake(ReportUptakeRequest { edges, names: Vec::new() }, REPORT_TIMEOUT).await;
+        Ok(())
     }
 
     /// Keeps the report of an edge whose token has this scope, and returns the questions for its next one.

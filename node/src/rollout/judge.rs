@@ -84,7 +84,7 @@ impl Evidence<'_> {
         let silence = self.silence(&current).filter(|_| !planted("advance-unseen"));
         // No key passes on the counts of a part of its nodes.
         if let Some(reason) = silence.or_else(|| self.blindness(&current)) {
-            return Decision::Hold(hold.unwrap_or(reason));
+            return Decision::Hold(hold.unwrap_or_else(|| self.words().hold(&reason)));
         }
         groups.retain(|group| is_in_stage(rollout, &group.region));
         let unpassed = self.pass(groups, seen, now_ms);
@@ -95,8 +95,11 @@ impl Evidence<'_> {
             Decision::Wait
         } else if let Some(reason) = self.untested_canary(seen) {
             Decision::Hold(self.words().hold(&reason))
-        } else if !missing.is_empty() {
-            Decision::Hold(format!("waits for {}", missing.join(", ")))
+        } else if let Some(first) = missing.first() {
+            let missing = missing.join(", ");
+            Decision::Hold(format!(
+                "waits for {missing}; run `meridian rollout check {at} {first} --run CMD`"
+            ))
         } else if rollout.may_advance(ticks) || planted("advance-unbaked") {
             let result = self.words().result(&Vec::from_iter(seen.passed.values()), true);
             Decision::Propose(Step::Baked { stage: rollout.stage() }, result)
@@ -176,7 +179,7 @@ impl Evidence<'_> {
         if [Signal::CrashLoop, Signal::Rejected].iter().all(|signal| self.mode(*signal) != GuardMode::On) {
             return None;
         }
-        let reason = current.iter().filter(|(node, _)| !node.is_drained).find_map(|&(node, counts)| {
+        current.iter().filter(|(node, _)| !node.is_drained).find_map(|&(node, counts)| {
             let problem = if node.edge.is_none() && node.is_older() {
                 "runs an older Meridian, whose counts cannot show that clients live; upgrade it"
             } else if counts?.trial.as_ref()?.is_truncated {
@@ -185,8 +188,7 @@ impl Evidence<'_> {
                 return None;
             };
             Some(format!("{} in {} {problem}", node.name(), node.region))
-        })?;
-        Some(self.words().hold(&reason))
+        })
     }
 
     /// A canary stage exists only to test, so it does not end without a survivor.
@@ -204,7 +206,10 @@ impl Evidence<'_> {
         };
         let version = rollout.newest;
         Some(match (clients(false), clients(true)) {
-            (0, 0) => format!("no client of a canary key has got a change with version {version}; start one"),
+            (0, 0) => format!(
+                "no client of a canary key has got a change with version {version}; start one with a key from \
+                 `meridian key create {at} --canary`"
+            ),
             (0, on_edges) => format!(
                 "all {on_edges} clients of canary keys are on edges, which cannot serve them version {version}; \
                  connect one to a member"

@@ -162,6 +162,9 @@ impl Survey {
         };
         if rollout.policy.is_canary_stage(stage) {
             (described.clients, described.updated_clients) = canary_clients(&answers);
+        } else if stage > rollout.stage() {
+            // Clients of canary keys have the version, and belong to their own stage.
+            described.updated_clients = 0;
         }
         if stage == rollout.stage() {
             described.result = match self.hold(at, rollout) {

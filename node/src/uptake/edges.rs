@@ -115,9 +115,12 @@ impl Edges {
         edges
     }
 
-    fn keep(&mut self, edge: NodeUptake) {
-        // An edge that has moved is still passed on by its former upstream.
-        if self.reports.get(&edge.id).is_some_and(|known| known.age_ms() < edge.age_ms) {
+    fn keep(&mut self, mut edge: NodeUptake) {
+        if edge.has_stopped {
+            // It is gone at once, and not only silent.
+            edge.age_ms = u64::MAX;
+        } else if self.reports.get(&edge.id).is_some_and(|known| known.age_ms() < edge.age_ms) {
+            // An edge that has moved is still passed on by its former upstream.
             return;
         }
         self.remove(edge.id);

@@ -2,7 +2,7 @@
 
 use meridian_model::rollout::{Policy, Rollout, RolloutState, duration_text};
 use meridian_model::state::Directory;
-use meridian_model::{EnvironmentRef, Version};
+use meridian_model::{EnvironmentRef, Name, Version};
 
 use super::Schedule;
 
@@ -31,7 +31,7 @@ pub(super) fn of_objects(policy: &Policy, version: Version, baked_s: u64) -> Sch
     } else {
         format!("in {}", duration_text(everywhere_in_s))
     };
-    let text = format!("{} now, all regions {when}", policy.stage_name(1));
+    let text = format!("{} now, all regions {when}", policy.stage_name(1)) + &checks(policy);
     Schedule { version, text, everywhere_in_s, blocks_for_s: left_s(policy.stage_count()) }
 }
 
@@ -73,7 +73,16 @@ fn text(policy: &Policy, current: u32, baked_s: u64, is_paused: bool) -> String 
             format!("{stage} in {}", duration_text(left_s))
         }
     });
-    Vec::from_iter(steps).join("; ")
+    Vec::from_iter(steps).join("; ") + &checks(policy)
+}
+
+/// The times hold only while a pipeline runs the checks.
+fn checks(policy: &Policy) -> String {
+    let names = Vec::from_iter(policy.required_checks.iter().map(Name::as_str));
+    match names.as_slice() {
+        [] => String::new(),
+        names => format!("; each stage waits for `meridian rollout check` of {}", names.join(", ")),
+    }
 }
 
 #[cfg(test)]
@@ -103,5 +112,9 @@ mod tests {
             "canary now; eu-west in 29 min; all others in 34 min; done in 44 min"
         );
         assert_eq!(of_objects(&policy, 1, 0).text, "canary now, all regions in 35 min");
+        let policy = Policy { required_checks: vec!["errors".parse().unwrap()], ..policy };
+        assert!(
+            planned(&policy, 1).text.ends_with("; each stage waits for `meridian rollout check` of errors")
+        );
     }
 }

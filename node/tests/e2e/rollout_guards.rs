@@ -142,6 +142,11 @@ fn guards_see_the_clients_of_an_agent_and_not_the_agent() {
         agent.start_ready();
         check(&shop, &agent);
     }
+
+    // An edge that stops in order holds no stage that does not name its region.
+    cluster.meridian(&["rollout", "policy", "set", "default", "--stages", "r1", "--bake", "1s"]).ok();
+    edge.stop();
+    Environment::new(&cluster, "after").publish(&["kept"], &["--wait", "--wait-for", "30s"]).ok();
 }
 
 #[test]

@@ -131,6 +131,9 @@ pub struct NodeUptake {
     /// The name of an edge's machine, if it knows that.
     #[prost(string, tag = "10")]
     pub host: ::prost::alloc::string::String,
+    /// The last report of an edge that stops in order.
+    #[prost(bool, tag = "11")]
+    pub has_stopped: bool,
     /// The other fields describe an edge, and its upstream sets them.
     #[prost(string, tag = "5")]
     pub address: ::prost::alloc::string::String,

@@ -87,10 +87,11 @@ impl Policy {
         (from..until).map(|stage| self.bake_s_of(stage)).fold(0, u64::saturating_add)
     }
 
-    /// Whether a publish under this policy escapes a confirmation, a check, a guard or a limit of `other`.
+    /// Whether a publish under this policy escapes a confirmation, the canary stage, a check, a guard or a limit of `other`.
     pub fn asks_less_than(&self, other: &Self) -> bool {
         let is_on = |policy: &Self, signal| policy.guards.mode(signal) == GuardMode::On;
         other.confirm && !self.confirm
+            || other.has_canary_stage && !self.has_canary_stage
             || other.required_checks.iter().any(|name| !self.required_checks.contains(name))
             || Signal::ALL.into_iter().any(|signal| is_on(other, signal) && !is_on(self, signal))
             || self.limits.all().into_iter().zip(other.limits.all()).any(|(own, other)| own > other)

@@ -114,6 +114,10 @@ impl Auth {
         Self { is_agent: true, ..self }
     }
 
+    pub(crate) fn is_agent(&self) -> bool {
+        self.is_agent
+    }
+
     /// Looks up a key or token that a client presents, and records its use.
     pub fn authenticate(&self, credential: &str) -> Option<Credential> {
         let hash = KeyHash::of(credential);

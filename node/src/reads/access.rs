@@ -102,7 +102,8 @@ impl Access {
         // A key that was revoked before a linearizable read must not read.
         let key = self.reauthorize(reader, &view.directory)?;
         let kind = key.map_or(KeyKind::Service, |key| key.kind);
-        let Some(targets) = key.and_then(|key| key.targets.clone()) else {
+        // An agent's release is the payload already.
+        let Some(targets) = key.and_then(|key| key.targets.clone()).filter(|_| !self.auth.is_agent()) else {
             return Ok((Visible::whole(view, at, kind), stamp));
         };
         // Boxed, so that other readers do not pay for the size of this future.

@@ -22,8 +22,8 @@ pub struct Excerpt {
 impl Directory {
     /// Describes a cluster that has only this key, and serves it `release` in every region.
     ///
-    /// The key has no targets there, because `release` is its payload already. `awaited` is the digest of what the
-    /// key gets from a rollout that has not reached it.
+    /// For a key with targets, `release` is that of its payload. `awaited` is the digest of what the key gets from a
+    /// rollout that has not reached it.
     pub fn excerpt(
         &self,
         key: &SdkKey,
@@ -35,7 +35,7 @@ impl Directory {
         let mut rows = BTreeMap::new();
         let mut put = |key: RowKey, body| rows.insert(key.encode(), body);
 
-        let own = SdkKey { label: String::new(), targets: None, ..key.clone() };
+        let own = SdkKey { label: String::new(), ..key.clone() };
         put(own.row_key(), wire::key_row(&own));
         if let Some(project) = self.project(&at.project) {
             put(RowKey::Project(at.project.clone()), wire::project_row(project));

@@ -206,9 +206,9 @@ pub struct Counts {
 }
 
 fn bearer(token: &Secret) -> Result<MetadataValue<Ascii>, Error> {
-    let mut value: MetadataValue<Ascii> = format!("Bearer {}", token.expose())
-        .parse()
-        .map_err(|_| Error::Options("the token holds characters that cannot be sent"))?;
+    let mut value: MetadataValue<Ascii> = format!("Bearer {}", token.trimmed()).parse().map_err(|_| {
+        Error::Options("the token has a line end or a control character inside: give one token on one line")
+    })?;
     value.set_sensitive(true);
     Ok(value)
 }

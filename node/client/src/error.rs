@@ -81,7 +81,7 @@ pub enum Error {
         retry_after: Option<Duration>,
     },
     /// The handshake failed with every node, for example on an untrusted certificate or TLS against
-    /// plaintext. The call had no effect, and a retry cannot help.
+    /// plaintext, or something other than a node's gRPC port answered. The call had no effect, and a retry cannot help.
     #[error("no node could be spoken with: {message}")]
     Handshake {
         /// The last failure at each endpoint.

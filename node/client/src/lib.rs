@@ -56,7 +56,8 @@
 //! - **A node sheds load.** The client uses other nodes until the retry-after time. If the project or key is
 //!   over its quota, all calls wait, or fail with [`Error::Busy`].
 //!
-//! - **The handshake fails.** The client does not retry, and [`Error::Handshake`] says how to fix it.
+//! - **The handshake fails, or the port is not a node's gRPC port.** The client does not retry, and
+//!   [`Error::Handshake`] says what answered.
 //!
 //! - **A response is slower than the node's p95.** The client hedges the read in another region.
 //!
@@ -109,6 +110,7 @@ pub mod bundle;
 mod cache;
 mod call;
 mod change;
+mod channel;
 mod client;
 mod dial;
 mod endpoint;

@@ -8,11 +8,11 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use hyper_util::rt::TokioIo;
 use tokio::time::Instant;
-use tonic::transport::Channel;
 use tower::service_fn;
 
 use crate::Endpoint;
 use crate::backpressure::Throttle;
+use crate::channel::Channel;
 use crate::dial::{Dialer, Target};
 use crate::endpoint::Scheme;
 use crate::handshake_error::HandshakeFailure;
@@ -163,7 +163,7 @@ impl Peer {
                 .map(TokioIo::new)
             }
         });
-        transport.connect_with_connector(dial).await.map_err(|error| root_cause(&error))
+        transport.connect_with_connector(dial).await.map(Channel::new).map_err(|error| root_cause(&error))
     }
 
     pub(crate) fn asked(&self) {

@@ -9,6 +9,7 @@ use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
 use crate::backpressure::{self, RetryAfter};
+use crate::channel::ForeignError;
 use crate::endpoint::Scheme;
 use crate::{Endpoint, Error};
 
@@ -29,7 +30,7 @@ pub(crate) enum AttemptError {
     Final(Error),
     /// There is no connection, so the request was not sent.
     Unreachable { why: String },
-    /// The handshake failed permanently. The request had no effect.
+    /// The handshake failed permanently, or the port is not a node's. The request had no effect.
     Handshake { why: String },
     /// The node did nothing and gave a retry-after.
     Limited { limited: RetryAfter, why: String },
@@ -63,6 +64,9 @@ impl AttemptError {
 
 /// Classifies the status of a request that was sent.
 pub(crate) fn classify(status: &Status) -> AttemptError {
+    if let Some(foreign) = causes(status).find_map(|cause| cause.downcast_ref::<ForeignError>()) {
+        return classify_foreign(foreign);
+    }
     // Only statuses from the transport have a source.
     if status.source().is_some() {
         let why = root_cause(status);
@@ -74,7 +78,8 @@ pub(crate) fn classify(status: &Status) -> AttemptError {
     }
     let why = || match status.message() {
         "" if status.code() == Code::Unimplemented => {
-            "this node is too old for the call: upgrade it".to_owned()
+            "it does not know this call: it is an older node that needs an upgrade, or not a Meridian node"
+                .to_owned()
         }
         "" => status.code().description().to_owned(),
         message => message.to_owned(),
@@ -119,6 +124,19 @@ pub(crate) fn classify(status: &Status) -> AttemptError {
                 Error::Refused { reason, message: why(), findings, current_version }
             }
         }),
+    }
+}
+
+fn classify_foreign(foreign: &ForeignError) -> AttemptError {
+    let why = foreign.to_string();
+    match foreign {
+        ForeignError::PeerPort => AttemptError::Handshake { why },
+        ForeignError::Http { status, .. } => match status.as_u16() {
+            408 | 429 => AttemptError::Elsewhere { leader: None, why },
+            // A proxy may have passed the request on before it lost the node.
+            500 | 502.. => AttemptError::Ambiguous { why, is_broken: false },
+            _ => AttemptError::Handshake { why },
+        },
     }
 }
 
@@ -273,6 +291,26 @@ mod tests {
         assert!(matches!(classify(&limited), AttemptError::Limited { why, .. } if why == "slow down"));
         let busy = classify(&Status::resource_exhausted("full"));
         assert!(matches!(busy, AttemptError::Final(Error::Busy { retry_after: None, .. })));
+    }
+
+    #[test]
+    fn classify_doubts_only_pages_that_may_follow_a_change() {
+        for (code, expected) in [
+            (200, "handshake"),
+            (403, "handshake"),
+            (413, "handshake"),
+            (429, "elsewhere"),
+            (504, "ambiguous"),
+        ] {
+            let page = ForeignError::Http { status: code.try_into().unwrap(), origin: String::new() };
+            let found = match classify(&Status::from_error(Box::new(page))) {
+                AttemptError::Handshake { .. } => "handshake",
+                AttemptError::Elsewhere { .. } => "elsewhere",
+                AttemptError::Ambiguous { is_broken: false, .. } => "ambiguous",
+                other => panic!("{code}: {other:?}"),
+            };
+            assert_eq!(found, expected, "{code}");
+        }
     }
 
     #[test]

@@ -11,6 +11,11 @@ impl Secret {
     pub fn expose(&self) -> &str {
         &self.0
     }
+
+    /// Without what a file adds around it: a line end, spaces, or the byte order mark of a Windows editor.
+    pub fn trimmed(&self) -> &str {
+        self.0.trim_start_matches('\u{feff}').trim()
+    }
 }
 
 impl From<String> for Secret {

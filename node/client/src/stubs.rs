@@ -10,9 +10,9 @@ use tonic::client::Grpc;
 use tonic::codec::CompressionEncoding;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::metadata::{Ascii, MetadataValue};
-use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::channel::Channel;
 use crate::peer::Connection;
 
 /// A document has at most 4.2 MB, and a page of 1,000 releases with 1 KB messages has 2 MB.

@@ -271,8 +271,8 @@ impl From<Error> for CommandError {
                 Self { retry_after_ms, ..Self::new(Kind::Busy, message) }.hint(hint)
             }
             Error::Handshake { .. } => Self::new(Kind::Unavailable, message).hint(
-                "nothing was changed; see --ca, --client-certificate and --server-name, and write https:// or http:// \
-                 before the endpoints",
+                "nothing was changed; an endpoint is https:// or http:// and a node's gRPC port, 7400 by default. For \
+                 TLS see --ca, --client-certificate and --server-name",
             ),
             Error::Unavailable { .. } => Self::new(Kind::Unavailable, message)
                 .hint("nothing was changed; see that nodes run there, or name others with --endpoints or MERIDIAN_ENDPOINTS"),

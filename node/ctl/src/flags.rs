@@ -56,7 +56,7 @@ pub(crate) fn node_id() -> clap::builder::RangedU64ValueParser {
 
 #[allow(clippy::unnecessary_wraps)] // the shape of a value parser
 pub(crate) fn secret(text: &str) -> Result<Secret, Infallible> {
-    Ok(text.into())
+    Ok(Secret::from(text).trimmed().into())
 }
 
 /// Parses a duration from 1 ms to one hour, such as `10s` or `500ms`.

@@ -325,3 +325,30 @@ fn garbage_on_every_port_leaves_node_serving() {
     let log = fs::read_to_string(Path::new(&cluster.data_dir).join("solo.log")).unwrap();
     assert!(!log.contains("panicked"), "{log}");
 }
+
+#[test]
+fn command_at_wrong_port_names_it_and_changes_nothing() {
+    let cluster = ManualCluster::seeded(1, "1");
+    let listen = cluster.nodes[0].listen;
+    let document = file("2");
+    let publish = ["publish", "shop/live", document.path().to_str().unwrap(), "--format", "json"];
+    for (port, says) in
+        [(listen.peer, "peer port"), (listen.http, "instead of gRPC"), (listen.admin, "instead of gRPC")]
+    {
+        for line in [&publish[..], &["status"], &["get", "shop/live"], &["pin", "list", "shop/live"]] {
+            // A command that retried would outlast the test.
+            let options = ["--endpoints", &port.to_string(), "--deadline", "60m"];
+            cluster.meridian(&[line, &options].concat()).fails(7, &[says, "nothing was changed"]);
+        }
+    }
+}
+
+#[test]
+fn token_from_a_file_works_with_its_line_end() {
+    let cluster = shared();
+    let token = &cluster.operator_token;
+    for saved in [format!("{token}\n"), format!("\u{feff}{token}\r\n")] {
+        cluster.meridian(&["whoami", "--token", &saved]).ok();
+    }
+    cluster.meridian(&["whoami", "--token", &format!("{token}\n{token}")]).fails(2, &["line end"]);
+}

@@ -92,6 +92,15 @@ impl Output {
         }
     }
 
+    /// Prints a warning on stderr at once, also as JSON.
+    pub(crate) fn warn(self, message: &str) {
+        let text = match self.format {
+            OutputFormat::Text => format!("warning: {}", clean(message)),
+            OutputFormat::Json => serde_json::json!({ "warning": { "message": message } }).to_string(),
+        };
+        let _ = writeln!(io::stderr().lock(), "{text}");
+    }
+
     /// Prints an error and returns its exit code.
     pub(crate) fn error(self, error: &CommandError) -> u8 {
         let text = match self.format {
@@ -118,8 +127,7 @@ static WARNINGS: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
 fn print_held_warnings() {
     for message in WARNINGS.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
-        let warning = serde_json::json!({ "warning": { "message": message } });
-        let _ = writeln!(io::stderr().lock(), "{warning}");
+        Output::new(OutputFormat::Json).warn(&message);
     }
 }
 
@@ -136,9 +144,7 @@ impl Subscriber for Warnings {
     fn event(&self, event: &Event<'_>) {
         event.record(&mut |field: &Field, value: &dyn fmt::Debug| match self.0 {
             _ if field.name() != "message" => {}
-            OutputFormat::Text => {
-                let _ = writeln!(io::stderr().lock(), "warning: {}", clean(&format!("{value:?}")));
-            }
+            OutputFormat::Text => Output::new(self.0).warn(&format!("{value:?}")),
             OutputFormat::Json => {
                 WARNINGS.lock().unwrap_or_else(PoisonError::into_inner).push(format!("{value:?}"));
             }

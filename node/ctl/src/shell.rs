@@ -37,17 +37,18 @@ pub(crate) async fn run(
     arguments: &[&OsStr],
     limit: Duration,
 ) -> Result<Ended, Failure> {
+    let (input, output) = relay().map_err(Failure::CannotRun)?;
     let mut child = Command::new("/bin/sh")
         .args(["-c", &format!("exec 2>&1\n{}", with_arguments(command, placeholders)), name])
         .args(arguments)
         .stdin(Stdio::null())
-        .stdout(Stdio::piped())
+        .stdout(input)
         .process_group(0)
         .spawn()
         .map_err(Failure::CannotRun)?;
     let mut group = Group(child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)));
     let (sender, tail) = watch::channel(Vec::new());
-    let reader = tokio::spawn(keep_tail(child.stdout.take().expect("stdout is piped"), sender));
+    let reader = tokio::spawn(keep_tail(output, sender));
     let status = timeout(limit, child.wait()).await.map_err(|_| Failure::TimedOut)?;
     group.0.take();
     let status = status.map_err(Failure::CannotRun)?;
@@ -84,7 +85,21 @@ impl Drop for Group {
     }
 }
 
-/// Reads until the pipe closes, because a daemon that writes to a pipe without a reader dies.
+/// Starts a process that passes output on, and discards it once this process has ended. A daemon that a command
+/// starts inherits the output, and would die of a pipe without a reader. The relay ends with its last writer.
+fn relay() -> io::Result<(Stdio, ChildStdout)> {
+    let mut relay = Command::new("/bin/sh")
+        .args(["-c", "PATH=$PATH:/usr/bin:/bin; cat; exec cat >/dev/null"])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .process_group(0)
+        .spawn()?;
+    let input = relay.stdin.take().expect("stdin is piped").try_into()?;
+    Ok((input, relay.stdout.take().expect("stdout is piped")))
+}
+
+/// Reads until the pipe closes, because a daemon would block on a full pipe.
 async fn keep_tail(mut pipe: ChildStdout, tail: watch::Sender<Vec<u8>>) {
     let mut buffer = [0; MAX_TAIL_BYTES];
     while let Ok(count @ 1..) = pipe.read(&mut buffer).await {

@@ -2,9 +2,10 @@
 
 use std::fs;
 
+use rustix::process::Signal;
 use serde_json::json;
 
-use crate::support::{Process, SOON, Staged, is_alive, until};
+use crate::support::{Process, SOON, Staged, is_alive, signal, until};
 
 const FILE: &str = "it's a file.json";
 
@@ -12,6 +13,12 @@ const FILE: &str = "it's a file.json";
 fn following(project: &str, options: &[&str]) -> (Staged, Process) {
     let at = Staged::new(project, "json", "[1]");
     at.write(FILE, "[1]");
+    let mut follow = start(&at, options);
+    assert_eq!(follow.json_line(), json!({"version": 1, "result": "unchanged"}));
+    (at, follow)
+}
+
+fn start(at: &Staged, options: &[&str]) -> Process {
     let (key, path) = (at.cluster.key(&at.environment), at.path(FILE));
     let line = [
         "follow",
@@ -22,10 +29,15 @@ fn following(project: &str, options: &[&str]) -> (Staged, Process) {
         "--endpoints",
         at.cluster.solo(),
     ];
-    let mut follow = Process::start([&line, options, &["--output", "json"]].concat());
-    assert_eq!(follow.json_line(), json!({"version": 1, "result": "unchanged"}));
-    (at, follow)
+    Process::start([&line, options, &["--output", "json"]].concat())
 }
+
+fn publish_now(at: &Staged, document: &str) {
+    at.cluster.publish(&at.environment, "json", document, &["--now", "--reason", "test"]).ok();
+}
+
+/// A command that records its file in `seen`, waits while `hold` exists, and fails on a 9.
+const HELD: &str = r#"cd "$(dirname {})"; ! grep -q 9 {}; s=$?; cat {} >> seen; while [ -e hold ]; do sleep 0.05; done; exit $s"#;
 
 fn read(at: &Staged, name: &str) -> String {
     fs::read_to_string(at.path(name)).unwrap_or_default()
@@ -104,4 +116,71 @@ fn follow_endless_check_is_killed_with_its_children() {
     until("the child has ended", || !is_alive(child));
     assert_eq!(read(&at, FILE), "[1]");
     follow.kill();
+}
+
+#[test]
+fn follow_skips_versions_that_came_during_check_or_reload() {
+    for (project, option) in [("skips-reload", "--reload"), ("skips-check", "--check")] {
+        let (at, mut follow) = following(project, &[option, HELD]);
+        at.write("hold", "");
+        publish_now(&at, "[2]");
+        until("the command runs", || read(&at, "seen") == "[2]");
+        publish_now(&at, "[3]");
+        publish_now(&at, "[4]");
+        // The node pushes version 4 long before this read has started.
+        assert_eq!(at.served(), json!([4]));
+        fs::remove_file(at.path("hold")).unwrap();
+        if option == "--reload" {
+            assert_eq!(follow.json_line(), json!({"version": 2, "result": "applied"}));
+        }
+        assert_eq!(follow.json_line(), json!({"version": 4, "result": "applied"}));
+        assert_eq!(read(&at, "seen"), "[2][4]");
+    }
+}
+
+#[test]
+fn follow_killed_during_reload_judges_version_after_restart() {
+    let (at, mut follow) = following("killed", &["--reload", HELD]);
+    at.write("hold", "");
+    publish_now(&at, "[9]");
+    until("the reload runs", || read(&at, "seen") == "[9]");
+    follow.kill();
+    fs::remove_file(at.path("hold")).unwrap();
+
+    let mut follow = start(&at, &["--reload", HELD]);
+    assert_eq!(follow.json_line()["reason"], "the reload failed with exit status: 1");
+    assert_eq!([read(&at, FILE), read(&at, "seen")], ["[1]", "[9][9][1]"]);
+    publish_now(&at, "[1]");
+    assert_eq!(follow.json_line(), json!({"version": 3, "result": "unchanged"}));
+}
+
+#[test]
+fn follow_restores_deleted_or_edited_file_and_reloads() {
+    let (at, mut follow) = following("repaired", &["--reload", HELD]);
+    fs::remove_file(at.path(FILE)).unwrap();
+    until("the program has it again", || read(&at, "seen") == "[1]");
+    at.write(FILE, "by hand");
+    signal(follow.pid(), Signal::HUP);
+    until("the program has it again", || read(&at, "seen") == "[1][1]");
+    assert_eq!([read(&at, FILE), read(&at, &format!("{FILE}.edited"))], ["[1]", "by hand"]);
+    assert!(follow.stop(SOON).success());
+
+    let mut follow = start(&at, &["--keep-edits"]);
+    follow.json_line();
+    at.write(FILE, "by hand");
+    signal(follow.pid(), Signal::HUP);
+    follow.wait_says("stays so until the next version");
+    assert_eq!(read(&at, FILE), "by hand");
+}
+
+#[test]
+fn follow_leaves_program_of_its_reload_running() {
+    let daemon = r#"cd "$(dirname {})"; while [ -e hold ]; do echo up; printf . >> seen; sleep 0.05; done &"#;
+    let (at, mut follow) = following("outlived", &["--reload", daemon]);
+    at.write("hold", "");
+    publish_now(&at, "[2]");
+    assert_eq!(follow.json_line()["result"], "applied");
+    assert!(follow.stop(SOON).success());
+    let before = read(&at, "seen").len();
+    until("the program goes on writing", || read(&at, "seen").len() > before + 5);
 }

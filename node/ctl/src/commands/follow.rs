@@ -1,14 +1,17 @@
 //! `meridian follow`: keeps a file at the version that its region serves, and reports whether a program takes it.
 
+mod attributes;
 mod file;
 mod hook;
+mod install;
+mod newest;
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use meridian_client::{Client, Event};
+use meridian_client::{Client, Config};
 use serde::Serialize;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -16,14 +19,13 @@ use crate::error::CommandError;
 use crate::flags::up_to_an_hour;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
-use crate::text::clean;
 use crate::view::line;
 use file::FollowedFile;
+use install::{Installer, Verdict};
+use newest::Newest;
 
-/// The pause after a failed write. A full disk says nothing about the version, so it holds a rollout.
-const WRITE_RETRY: Duration = Duration::from_secs(5);
-
-const OLD_TOO: &str = "; it fails with the old file too";
+/// How often the command looks at the file, and repeats a write that failed.
+const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug, Args)]
 pub struct Follow {
@@ -47,6 +49,9 @@ pub struct Follow {
     /// The file's permissions, e.g. 640 [default: those of the existing file, or by the umask]
     #[arg(long, value_name = "OCTAL", value_parser = mode)]
     pub mode: Option<u32>,
+    /// Leave a change by another program in the file until the next version, and only warn
+    #[arg(long)]
+    pub keep_edits: bool,
 }
 
 #[derive(Serialize)]
@@ -56,17 +61,6 @@ struct Report {
     verdict: Verdict,
 }
 
-#[derive(Serialize)]
-#[serde(tag = "result", content = "reason", rename_all = "lowercase")]
-enum Verdict {
-    Applied,
-    Unchanged,
-    Rejected(String),
-    /// The same command fails with the old file, so the version is not the cause.
-    #[serde(rename = "rejected")]
-    RejectedLikeOld(String),
-}
-
 /// Runs until a signal, or until a node refuses for good. Without a node the file stays as it is.
 pub(crate) async fn run(client: &Client, args: Follow, output: Output) -> Result<(), Exit> {
     let name = args.file.display();
@@ -74,58 +68,46 @@ pub(crate) async fn run(client: &Client, args: Follow, output: Output) -> Result
         CommandError::local(format!("cannot write {name}: {error}"))
             .hint("its directory must exist, be writable and have room for three versions")
     };
-    let mut stop =
-        Stop::new().map_err(|error| CommandError::local(format!("cannot handle signals: {error}")))?;
-    let file = FollowedFile::open(&args.file, args.mode).map_err(cannot_write)?;
+    let no_signals = |error| CommandError::local(format!("cannot handle signals: {error}"));
+    let mut stop = Stop::new().map_err(no_signals)?;
+    let mut hangup = signal(SignalKind::hangup()).map_err(no_signals)?;
+    let file = FollowedFile::open(&args.file, args.mode, output).map_err(cannot_write)?;
     if args.check.as_ref().is_some_and(|check| !check.contains("{}")) {
         output.note("warning: the check does not see the new version, because it has no {}");
     }
-    let (project, environment) = args.environment.parts();
-    let mut watch = client.watch(&project, &environment, 0).patched(None);
-    let reporter = watch.manual_reports();
-    let mut alarm = watch.stale_alarm();
-    let mut pending = None;
-    let mut has_rejected = false;
+    let newest = Newest::start(client, &args.environment, file.path.exists(), output);
+    let mut follower = Follower { installer: Installer::new(&args, file, output), newest, judged: 0 };
     loop {
         tokio::select! {
             biased;
             () = stop.requested() => return Ok(()),
-            never = output.tell_staleness(&mut alarm) => match never {},
-            event = watch.next() => match event? {
-                Event::Config(config) => pending = Some(config),
-                Event::Connected { endpoint } => output.note(&format!("following at {endpoint}")),
-                Event::Disconnected { endpoint, why, .. } => {
-                    output.note(&format!("lost {endpoint}: {}; {name} stays as it is", clean(&why)));
-                }
-            },
-            () = tokio::time::sleep(WRITE_RETRY), if pending.is_some() => {}
+            () = follower.newest.changed() => {}
+            _ = hangup.recv() => output.note(&format!("SIGHUP: looking at {name}")),
+            () = tokio::time::sleep(LOOK_INTERVAL) => {}
         }
-        let Some(config) = &pending else { continue };
-        let version = config.release.version;
-        let verdict = match install(&args, &file, &config.document, &mut stop).await {
-            Ok(Some(verdict)) => verdict,
-            Ok(None) => return Ok(()),
+        let pass = follower.pass(&mut stop).await;
+        let reporter = &follower.newest.reporter;
+        let report = match pass {
+            Ok(Pass::Judged(report)) => report,
+            Ok(Pass::Idle) => continue,
+            Ok(Pass::Stopped) => return Ok(()),
+            Ok(Pass::Refused(error)) => return Err(error.into()),
             Err(error) => {
-                reporter.obstructed(&format!("cannot write its file: {error}"));
+                // A full disk says nothing about the version, so it holds a rollout.
+                if follower.pending().is_some() {
+                    reporter.obstructed(&format!("cannot write its file: {error}"));
+                }
                 output.error(&cannot_write(error));
                 continue;
             }
         };
-        let verdict = match verdict {
-            // Without a file, this host has taken no version yet.
-            Verdict::Rejected(reason) if has_rejected && !file.path.exists() => {
-                Verdict::RejectedLikeOld(reason + "; the version before failed too")
-            }
-            verdict => verdict,
-        };
-        has_rejected = matches!(verdict, Verdict::Rejected(_) | Verdict::RejectedLikeOld(_));
-        pending = None;
-        match &verdict {
+        let version = report.version;
+        match &report.verdict {
             Verdict::Applied | Verdict::Unchanged => reporter.applied(version),
             Verdict::Rejected(reason) => reporter.rejected(version, reason),
             Verdict::RejectedLikeOld(reason) => reporter.rejected_like_old(version, reason),
         }
-        output.show(&line(Report { version, verdict }, |report, _| match &report.verdict {
+        output.show(&line(report, |report, _| match &report.verdict {
             Verdict::Applied => format!("{name} has version {version}"),
             Verdict::Unchanged => format!("{name} has version {version} already"),
             Verdict::Rejected(reason) | Verdict::RejectedLikeOld(reason) => {
@@ -135,48 +117,53 @@ pub(crate) async fn run(client: &Client, args: Follow, output: Output) -> Result
     }
 }
 
-/// `None` if a signal ends the check. A signal does not end a reload, because the next start would find the file
-/// up to date and never reload.
-async fn install(
-    args: &Follow,
-    file: &FollowedFile,
-    document: &[u8],
-    stop: &mut Stop,
-) -> io::Result<Option<Verdict>> {
-    let old = file.read()?;
-    if old.as_deref() == Some(document) {
-        return Ok(Some(Verdict::Unchanged));
-    }
-    let staged = file.stage(document)?;
-    let check = async |path: &Path| hook::run("check", args.check.as_deref(), path, args.check_timeout).await;
-    let checks = async {
-        let reason = check(&staged).await.err()?;
-        // A copy, because a check may change its file.
-        let old = old.as_deref().and_then(|old| file.stage(old).ok());
-        let old_too = match &old {
-            Some(old) => check(old).await.is_err(),
-            None => false,
-        };
-        Some(if old_too { Verdict::RejectedLikeOld(reason + OLD_TOO) } else { Verdict::Rejected(reason) })
-    };
-    tokio::select! {
-        () = stop.requested() => return Ok(None),
-        rejected = checks => if rejected.is_some() {
-            return Ok(rejected);
-        },
-    }
-    file.replace(staged, old.as_deref())?;
-    let reload = || hook::run("reload", args.reload.as_deref(), &file.path, args.reload_timeout);
-    let Err(mut reason) = reload().await else { return Ok(Some(Verdict::Applied)) };
-    // A first file stays, because the program may need it to start.
-    if old.is_some() {
-        if let Err(error) = file.restore() {
-            reason += &format!("; the old file cannot be restored: {error}");
-        } else if reload().await.is_err() {
-            return Ok(Some(Verdict::RejectedLikeOld(reason + OLD_TOO)));
+struct Follower<'a> {
+    installer: Installer<'a>,
+    newest: Newest,
+    /// The version of the last verdict.
+    judged: u64,
+}
+
+enum Pass {
+    Idle,
+    Judged(Report),
+    Stopped,
+    Refused(meridian_client::Error),
+}
+
+impl Follower<'_> {
+    /// Compares the file with the newest version, and acts on the difference. A signal ends a check, but not a reload.
+    async fn pass(&mut self, stop: &mut Stop) -> io::Result<Pass> {
+        if let Err(error) = self.newest.get() {
+            return Ok(Pass::Refused(error));
         }
+        // The repair comes first, because a damaged file would be taken for the old version.
+        self.installer.repair().await?;
+        let mut has_skipped = false;
+        while let Some(config) = self.pending() {
+            let version = config.release.version;
+            let plan = tokio::select! {
+                biased;
+                () = stop.requested() => return Ok(Pass::Stopped),
+                plan = self.installer.plan(&config.document) => plan?,
+            };
+            // The version may have been taken back during its check. Only one is skipped, because versions that
+            // come faster than the check must not keep all of them out.
+            let is_outdated = self.pending().is_some_and(|newest| newest.release.version > version);
+            if is_outdated && !std::mem::replace(&mut has_skipped, true) {
+                continue;
+            }
+            let verdict = self.installer.carry_out(plan).await?;
+            self.judged = version;
+            return Ok(Pass::Judged(Report { version, verdict }));
+        }
+        Ok(Pass::Idle)
     }
-    Ok(Some(Verdict::Rejected(reason)))
+
+    /// The newest version, unless it has a verdict.
+    fn pending(&self) -> Option<Config> {
+        self.newest.get().ok()?.filter(|config| config.release.version > self.judged)
+    }
 }
 
 struct Stop([Signal; 2]);

@@ -1,58 +1,73 @@
 //! Replaces a file in one step, so that a reader never sees a part of it, even after a power loss.
+//!
+//! A marker beside the file says that the program may not have loaded it. While the marker exists, `FILE.previous`
+//! is the content to go back to, or is absent if there is none. Both outlive a crash.
 
 use std::ffi::OsString;
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
+use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use tempfile::TempPath;
 
+use super::attributes::Attributes;
+use crate::output::Output;
+
+/// As in Linux.
+const MAX_LINKS: usize = 40;
+
 pub(super) struct FollowedFile {
+    /// As the operator named it.
+    given: PathBuf,
     /// Absolute, so that a command never takes it for an option.
     pub(super) path: PathBuf,
     mode: Option<u32>,
+    /// From the last time that the file was there.
+    attributes: Option<Attributes>,
+    /// Keeps a lasting condition from being told with each version.
+    last_warning: String,
+    output: Output,
 }
 
 impl FollowedFile {
-    /// Resolves symbolic links, because a rename would replace the link. Fails if no version could be written.
-    pub(super) fn open(path: &Path, mode: Option<u32>) -> io::Result<Self> {
-        let path = fs::canonicalize(path).or_else(|_| std::path::absolute(path))?;
-        if path.symlink_metadata().is_ok_and(|found| !found.is_file()) {
-            return Err(io::Error::other("it is not a regular file"));
-        }
-        let file = Self { path, mode };
-        file.stage(b"")?;
+    /// Fails if no version could be written.
+    pub(super) fn open(path: &Path, mode: Option<u32>, output: Output) -> io::Result<Self> {
+        let given = std::path::absolute(path)?;
+        let mut file =
+            Self { path: given.clone(), given, mode, attributes: None, last_warning: String::new(), output };
         if let (Some(_), Some(mode)) = (file.read()?, mode) {
             fs::set_permissions(&file.path, Permissions::from_mode(mode))?;
         }
+        file.attributes = Attributes::of(&file.path).or_else(|| Attributes::of(&file.previous()));
+        file.stage(b"")?;
         Ok(file)
     }
 
-    pub(super) fn read(&self) -> io::Result<Option<Vec<u8>>> {
-        match fs::read(&self.path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            read => read.map(Some),
+    /// Looks at the file anew, because its links and attributes may have changed too.
+    pub(super) fn read(&mut self) -> io::Result<Option<Vec<u8>>> {
+        self.path = resolved(&self.given)?;
+        if let Some(attributes) = Attributes::of(&self.path) {
+            self.attributes = Some(attributes);
         }
+        absent_as_none(fs::read(&self.path))
     }
 
-    /// Writes a hidden file beside this one, with its mode and owner. The name has the same ending, because
-    /// programs choose their parser by it.
-    pub(super) fn stage(&self, content: &[u8]) -> io::Result<TempPath> {
-        let existing = fs::metadata(&self.path).ok();
-        let mode = self.mode.or(existing.as_ref().map(|found| found.mode() & 0o777));
+    /// Writes a hidden file beside this one, with its attributes. The name has the same ending, because programs
+    /// choose their parser by it.
+    pub(super) fn stage(&mut self, content: &[u8]) -> io::Result<TempPath> {
+        let has_mode = self.mode.is_some() || self.attributes.is_some();
         let mut suffix = OsString::from(".");
         suffix.push(self.path.file_name().unwrap_or_default());
         let mut staged = tempfile::Builder::new()
             .suffix(&suffix)
-            .permissions(Permissions::from_mode(if mode.is_some() { 0o600 } else { 0o666 }))
+            .permissions(Permissions::from_mode(if has_mode { 0o600 } else { 0o666 }))
             .tempfile_in(self.directory())?;
-        if let Some(existing) = existing {
-            // Only root can give a file away, and only a member can give it to a group.
-            let _ = fchown(&staged, None, Some(existing.gid()));
-            let _ = fchown(&staged, Some(existing.uid()), None);
+        let lost = self.attributes.as_ref().map(|it| it.give_to(staged.as_file())).transpose()?;
+        if let Some(lost) = lost.filter(|lost| !lost.is_empty()) {
+            self.warn_once(format!("new versions of {} lose {}", self.path.display(), lost.join(", ")));
         }
-        if let Some(mode) = mode {
+        if let Some(mode) = self.mode {
             staged.as_file().set_permissions(Permissions::from_mode(mode))?;
         }
         staged.write_all(content)?;
@@ -60,26 +75,89 @@ impl FollowedFile {
         Ok(staged.into_temp_path())
     }
 
-    /// Saves the old content first, so that a failure leaves the file as it is.
-    pub(super) fn replace(&self, staged: TempPath, old: Option<&[u8]>) -> io::Result<()> {
-        if let Some(old) = old {
-            self.stage(old)?.persist(self.previous())?;
+    /// Saves the content to go back to first, so that a failure leaves the file as it is.
+    pub(super) fn replace(&mut self, staged: TempPath, old: Option<&[u8]>, reloads: bool) -> io::Result<()> {
+        match old {
+            Some(old) => self.stage(old)?.persist(self.previous())?,
+            None => drop(absent_as_none(fs::remove_file(self.previous()))?),
         }
-        staged.persist(&self.path)?;
-        // Some file systems cannot sync a directory. After a power loss the file is then the old one.
-        let _ = File::open(self.directory()).and_then(|directory| directory.sync_all());
+        if reloads {
+            File::create(self.marker())?;
+            self.sync_directory();
+        }
+        self.move_in(&staged)
+    }
+
+    /// Undoes [`Self::replace`], if there was a file before it. It needs no free space.
+    pub(super) fn restore(&mut self) -> io::Result<()> {
+        let previous = self.previous();
+        if previous.is_file() { self.move_in(&previous) } else { Ok(()) }
+    }
+
+    /// Keeps content that is about to be overwritten, and returns its path.
+    pub(super) fn save_edit(&mut self, content: &[u8]) -> io::Result<PathBuf> {
+        let path = self.beside("", ".edited");
+        self.stage(content)?.persist(&path)?;
+        Ok(path)
+    }
+
+    /// Whether no reload has succeeded since the file was replaced.
+    pub(super) fn awaits_reload(&self) -> bool {
+        self.marker().exists()
+    }
+
+    /// What [`Self::restore`] would bring back after an unfinished replacement.
+    pub(super) fn fallback(&self) -> io::Result<Option<Vec<u8>>> {
+        if self.awaits_reload() { absent_as_none(fs::read(self.previous())) } else { Ok(None) }
+    }
+
+    /// Records that the program has the file.
+    pub(super) fn reloaded(&self) -> io::Result<()> {
+        absent_as_none(fs::remove_file(self.marker())).map(drop)
+    }
+
+    fn move_in(&mut self, from: &Path) -> io::Result<()> {
+        match fs::rename(from, &self.path) {
+            Err(error) if error.kind() == ErrorKind::ResourceBusy => {
+                self.warn_once(format!(
+                    "{} is a mount, so it is written in place and a reader can see a part of it: mount its \
+                     directory instead",
+                    self.path.display()
+                ));
+                overwrite(&self.path, &fs::read(from)?)?;
+                fs::remove_file(from)?;
+            }
+            renamed => renamed?,
+        }
+        self.sync_directory();
         Ok(())
     }
 
-    /// Undoes [`Self::replace`]. It needs no free space.
-    pub(super) fn restore(&self) -> io::Result<()> {
-        fs::rename(self.previous(), &self.path)
+    /// Some file systems cannot sync a directory. After a power loss the file is then the old one.
+    fn sync_directory(&self) {
+        let _ = File::open(self.directory()).and_then(|directory| directory.sync_all());
     }
 
-    fn previous(&self) -> OsString {
-        let mut path = self.path.clone().into_os_string();
-        path.push(".previous");
-        path
+    fn warn_once(&mut self, warning: String) {
+        if warning != self.last_warning {
+            self.output.warn(&warning);
+            self.last_warning = warning;
+        }
+    }
+
+    fn previous(&self) -> PathBuf {
+        self.beside("", ".previous")
+    }
+
+    fn marker(&self) -> PathBuf {
+        self.beside(".", ".reload")
+    }
+
+    fn beside(&self, before: &str, after: &str) -> PathBuf {
+        let mut name = OsString::from(before);
+        name.push(self.path.file_name().unwrap_or_default());
+        name.push(after);
+        self.directory().join(name)
     }
 
     fn directory(&self) -> &Path {
@@ -87,10 +165,60 @@ impl FollowedFile {
     }
 }
 
+/// Follows symbolic links, also to a file that is missing, because a rename would replace the link.
+fn resolved(path: &Path) -> io::Result<PathBuf> {
+    let mut path = path.to_owned();
+    for _ in 0..MAX_LINKS {
+        match absent_as_none(path.symlink_metadata())? {
+            None => return Ok(path),
+            Some(found) if found.is_file() => return fs::canonicalize(path),
+            Some(found) if found.is_symlink() => path = path.with_file_name(fs::read_link(&path)?),
+            Some(_) => break,
+        }
+    }
+    Err(io::Error::other("it is not a regular file"))
+}
+
+/// Grows the file first, so that a full disk leaves the old content.
+fn overwrite(path: &Path, content: &[u8]) -> io::Result<()> {
+    let file = File::options().write(true).open(path)?;
+    let old_length = file.metadata()?.len();
+    let (head, tail) = content.split_at(content.len().min(old_length.try_into().unwrap_or(usize::MAX)));
+    if let Err(error) = file.write_all_at(tail, old_length) {
+        file.set_len(old_length)?;
+        return Err(error);
+    }
+    file.write_all_at(head, 0)?;
+    file.set_len(content.len() as u64)?;
+    file.sync_all()
+}
+
+fn absent_as_none<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use std::os::unix::fs::MetadataExt as _;
+
+    use rustix::fs::{XattrFlags, getxattr, setxattr};
+
     use super::*;
+    use crate::view::OutputFormat;
+
+    fn open(path: &Path, mode: Option<u32>) -> io::Result<FollowedFile> {
+        FollowedFile::open(path, mode, Output::new(OutputFormat::Text))
+    }
+
+    fn write(file: &mut FollowedFile, content: &[u8]) {
+        let old = file.read().unwrap();
+        let staged = file.stage(content).unwrap();
+        file.replace(staged, old.as_deref(), false).unwrap();
+    }
 
     #[test]
     fn follow_file_behind_link_keeps_link_and_mode() {
@@ -100,15 +228,40 @@ mod tests {
         fs::write(at("app.json"), "1").unwrap();
         fs::set_permissions(at("app.json"), Permissions::from_mode(0o660)).unwrap();
         std::os::unix::fs::symlink("app.json", at("link")).unwrap();
-        let file = FollowedFile::open(&at("link"), None).unwrap();
-        file.replace(file.stage(b"2").unwrap(), Some(b"1")).unwrap();
+        let mut file = open(&at("link"), None).unwrap();
+        write(&mut file, b"2");
         assert_eq!([seen("app.json"), seen("app.json.previous")], [("2".into(), 0o660), ("1".into(), 0o660)]);
-        assert!(at("link").is_symlink());
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 3);
+        fs::remove_file(at("app.json")).unwrap();
+        write(&mut file, b"3");
+        assert_eq!(seen("app.json"), ("3".into(), 0o660));
+        assert!(at("link").is_symlink());
 
-        let file = FollowedFile::open(&at("new"), Some(0o440)).unwrap();
-        file.replace(file.stage(b"3").unwrap(), None).unwrap();
+        write(&mut open(&at("new"), Some(0o440)).unwrap(), b"3");
         assert_eq!(seen("new"), ("3".into(), 0o440));
-        assert!(["", "missing/app.json"].iter().all(|name| FollowedFile::open(&at(name), None).is_err()));
+        assert!(["", "missing/app.json"].iter().all(|name| open(&at(name), None).is_err()));
+    }
+
+    #[test]
+    fn follow_file_keeps_extended_attributes() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("app.json");
+        fs::write(&path, "1").unwrap();
+        if let Err(error) = setxattr(&path, "user.team", b"shop", XattrFlags::empty()) {
+            return println!("SKIPPED: this file system has no extended attributes: {error}");
+        }
+        write(&mut open(&path, None).unwrap(), b"2");
+        let mut value = [0; 4];
+        getxattr(&path, "user.team", &mut value[..]).unwrap();
+        assert_eq!(&value, b"shop");
+    }
+
+    #[test]
+    fn follow_overwrite_grows_and_shrinks() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for content in ["123", "45678", "9"] {
+            overwrite(file.path(), content.as_bytes()).unwrap();
+            assert_eq!(fs::read_to_string(file.path()).unwrap(), content);
+        }
     }
 }

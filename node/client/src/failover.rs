@@ -1,4 +1,4 @@
-//! The one rule by which a reader leaves a node that still responds. Watches, subscriptions and edges share it.
+//! The one rule by which a reader leaves a node that still responds. Every stream shares it.
 //!
 //! A reader moves only to a node that has just proved to be fresh: at once if its own node is stale, and now and
 //! then to return to a preferred region. If no node is fresh, it keeps its stream and says so. The probes run

@@ -11,6 +11,7 @@ use meridian_proto::config::config_service_server;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
+use tonic::Code;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
@@ -89,8 +90,13 @@ async fn ask_admin(address: &Address, path: &str) -> anyhow::Result<()> {
 async fn ask_grpc(global: &Global, service: &str) -> anyhow::Result<()> {
     let request = HealthCheckRequest { service: service.to_owned() };
     let response = HealthClient::new(connect(global).await?).check(request).await;
-    let response =
-        response.map_err(|status| anyhow!("{}: check the port, and https://", status.message()))?;
+    let response = response.map_err(|status| match status.code() {
+        // The library gives these codes to an HTTP page, and to a server without the health service.
+        Code::Internal | Code::Unimplemented => {
+            anyhow!("it does not answer as a node's gRPC port does: check the port, and https://")
+        }
+        _ => anyhow!("{}: check the port, and https://", status.message()),
+    })?;
     ensure!(
         response.get_ref().status() == ServingStatus::Serving,
         "it reports NOT_SERVING; --admin shows the reason"

@@ -340,6 +340,7 @@ fn command_at_wrong_port_names_it_and_changes_nothing() {
             let options = ["--endpoints", &port.to_string(), "--deadline", "60m"];
             cluster.meridian(&[line, &options].concat()).fails(7, &[says, "nothing was changed"]);
         }
+        meridian(&["health", "--endpoints", &port.to_string()]).fails(1, &["a node's gRPC port"]);
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! Errors are JSON, `{"error": …, "hint": …}`. The hint names the next step.
 
+use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -86,6 +87,15 @@ impl<'a> Call<'a> {
         self.answering.end(status.as_str(), status.is_server_error(), response.headers_mut());
         response
     }
+}
+
+/// The parameter in which Statsig's client SDKs send their key, because a header would cost a browser a preflight.
+pub(crate) const KEY_PARAMETER: &str = "k";
+
+/// The first value of a query parameter, decoded.
+pub(crate) fn parameter<'a>(head: &'a Parts, name: &str) -> Option<Cow<'a, str>> {
+    let mut parameters = form_urlencoded::parse(head.uri.query()?.as_bytes());
+    parameters.find_map(|(key, value)| (key == name).then_some(value))
 }
 
 /// Looks up a key or token for the routes of Statsig's SDKs.

@@ -1,4 +1,4 @@
-//! Event ingestion: `POST /v1/log_event`, in the format of Statsig's SDKs.
+//! Event ingestion: `POST /v1/log_event` for Statsig's server SDKs, and `POST /v1/rgstr` for its client SDKs.
 //!
 //! A batch is parsed, recorded in [`crate::events`], queued for the sink if there is one, and answered with
 //! 202. Oversized, malformed and excess batches are refused and counted. A malformed event is dropped alone.
@@ -6,12 +6,14 @@
 //! Events do not slow down reads: they have their own byte budget, of which one project gets half at most,
 //! use one core and charge no read quota.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::{Request, State};
+use axum::http::StatusCode;
 use axum::http::header::{ACCEPT_ENCODING, ALLOW};
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Json, Router};
@@ -23,8 +25,8 @@ use meridian_replication::platform::offload;
 use serde_json::json;
 use tokio::sync::Semaphore;
 
-use super::authenticate;
 use super::refusal::Refusal;
+use super::{KEY_PARAMETER, authenticate, parameter};
 use crate::auth::{self, Credential, Reason};
 use crate::events::Metrics;
 use crate::events::batch::{self, BATCH_BYTES, Batch};
@@ -72,7 +74,8 @@ pub fn router(access: Arc<Access>, outbox: Option<Outbox>, metrics: Metrics) -> 
 }
 
 pub(crate) fn routes() -> Router<Receiver> {
-    Router::new().route("/v1/log_event", post(answer).fallback(only_post))
+    let events = || post(answer).fallback(only_post);
+    Router::new().route("/v1/log_event", events()).route("/v1/rgstr", events())
 }
 
 async fn only_post() -> Refusal {
@@ -96,8 +99,10 @@ async fn answer(State(receiver): State<Receiver>, request: Request) -> Response 
 impl Receiver {
     async fn take(&self, request: Request) -> Result<(), Refusal> {
         let (head, body) = request.into_parts();
-        let at = self.sender(&head.headers).await?;
-        let encoding = Coding::of(&head.headers)?;
+        let at = self.sender(&head).await?;
+        // Client SDKs name their coding in the query too.
+        let is_gzip = parameter(&head, "gz").is_some_and(|value| value == "1");
+        let encoding = if is_gzip { Coding::Gzip } else { Coding::of(&head.headers)? };
         let budget = match http_body::Body::size_hint(&body).exact() {
             Some(bytes) if bytes > BATCH_BYTES as u64 => return Err(batch::BatchError::TooLarge.into()),
             known => {
@@ -133,13 +138,15 @@ impl Receiver {
         Ok(read.await.map_err(|_| Refusal::soon("reading the batch was interrupted"))??)
     }
 
-    /// The environment whose key is in the headers.
-    async fn sender(&self, headers: &HeaderMap) -> Result<EnvironmentRef, Refusal> {
-        let named = headers.get(API_KEY).and_then(|key| key.to_str().ok());
+    /// The environment whose key is in the request.
+    async fn sender(&self, head: &Parts) -> Result<EnvironmentRef, Refusal> {
+        let named = head.headers.get(API_KEY).and_then(|key| key.to_str().ok());
         let key = named
-            .or_else(|| auth::bearer(headers))
+            .or_else(|| auth::bearer(&head.headers))
+            .map(Cow::Borrowed)
+            .or_else(|| parameter(head, KEY_PARAMETER))
             .ok_or_else(|| Refusal::no_credential("no sdk key", "send an sdk key as `statsig-api-key: …`"))?;
-        match authenticate(&self.access, key).await? {
+        match authenticate(&self.access, &key).await? {
             Credential::Key(_, environment) => Ok(environment),
             Credential::Operator(_) => Err(Refusal::new(
                 StatusCode::FORBIDDEN,

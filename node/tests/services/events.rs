@@ -159,6 +159,30 @@ async fn event_counts_list_unreachable_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn client_sdk_sends_key_and_coding_in_query() {
+    let cluster = Cluster::start(&["a"], &[]).await;
+    let node = &cluster.nodes[0];
+    node.add_key(new_key("client-of+the/web&shop=1", None)).await;
+    let query = "k=client-of%2Bthe%2Fweb%26shop%3D1&st=js-on-device-eval-client&sv=3.33.5&ec=2";
+    let specs = daemon::get(node.listen.http, &format!("/v1/download_config_specs?{query}"), &[]).await;
+    assert_eq!(specs.json()["has_updates"], true);
+    for (query, body, status) in [
+        (query.to_owned(), sent("ada"), 202),
+        (format!("{query}&gz=1"), gzip(&sent("bo")), 202),
+        (format!("{query}&gz=1"), sent("cy"), 400),
+        ("k=client-of-a-stranger".to_owned(), sent("cy"), 403),
+        ("ec=2".to_owned(), sent("cy"), 401),
+    ] {
+        let text = [("content-type", "text/plain;charset=UTF-8")];
+        let answer = post(node.listen.http, &format!("/v1/rgstr?{query}"), &text, &body).await;
+        assert_eq!(answer.status, status, "{query}: {answer:?}");
+    }
+    let begin = next(&mut tail(node, Vec::new()).await).await.unwrap();
+    assert_eq!(begin.counts.unwrap().users, 2);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn tail_shows_only_requested_project() {
     let cluster = Cluster::start(&["a"], &[]).await;
     let node = &cluster.nodes[0];

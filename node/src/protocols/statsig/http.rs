@@ -1,11 +1,12 @@
 //! Statsig's "download config specs" over HTTP, for polling SDKs and Statsig's forward proxy.
 //!
-//! The SDK key is in `statsig-api-key` or in the path, as `/{key}.json`. No response, log line or metric may
-//! therefore contain a path. A client whose `sinceTime` is current gets `{"has_updates":false}`.
+//! The SDK key is in `statsig-api-key`, in the path as `/{key}.json`, or in the parameter `k`. No response, log
+//! line or metric may therefore contain a URL. A client whose `sinceTime` is current gets `{"has_updates":false}`.
 //!
 //! The forward proxy treats every response without `x-cache-hit: true` as a new project, and sends
 //! `x-since-time` back as its next `sinceTime`.
 
+use std::borrow::Cow;
 use std::sync::{Arc, LazyLock};
 
 use axum::Router;
@@ -27,7 +28,7 @@ use super::{OTHER_FORMAT_HINT, bytes_due, other_format, time_for};
 use crate::admission::MeteredBody;
 use crate::auth::{self, Credential, DeniedError, Holder};
 use crate::http::negotiation::Accepted;
-use crate::http::{Call, Context, Refusal, authenticate};
+use crate::http::{Call, Context, KEY_PARAMETER, Refusal, authenticate, parameter};
 use crate::reads::access::{AccessError, Reader};
 use crate::reads::counting::Poller;
 use crate::render::coding::Coding;
@@ -84,8 +85,9 @@ pub(super) async fn admit(call: &Call<'_>, file: File) -> Result<Reader, Refusal
     let in_path = file.as_ref().map(|Path(file)| file.strip_suffix(".json").unwrap_or(file));
     let in_header = call.head.headers.get(API_KEY).and_then(|key| key.to_str().ok());
     let key = in_header.or(in_path).or_else(|| auth::bearer(&call.head.headers));
+    let key = key.map(Cow::Borrowed).or_else(|| parameter(call.head, KEY_PARAMETER));
     let key = key.filter(|key| !key.is_empty()).ok_or_else(no_key)?;
-    let Credential::Key(hash, environment) = authenticate(&call.context.access, key).await? else {
+    let Credential::Key(hash, environment) = authenticate(&call.context.access, &key).await? else {
         return Err(unknown_key());
     };
     let reader = Reader { environment, holder: Holder::Key(hash) };

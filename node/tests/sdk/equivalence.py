@@ -3,8 +3,9 @@
 
     equivalence.py PATH_TO_MERIDIAN SDK=PLACE … [DOCUMENT.json …]
 
-Compares the value and the rule or variant of each gate, config, layer and flag for 400 users. Statsig's legacy SDKs cannot read
-the document itself, so the Server Core SDK of their language is their reference. Without documents it takes those of samples.py.
+Compares the value and the rule or variant of each gate, config, layer and flag for 400 users. Statsig's legacy SDKs and its
+on-device client cannot read the document itself, so the Server Core SDK of their language is their reference. Without documents it
+takes those of samples.py.
 
 Prints a JSON line for each SDK and for each subject that differs, and exits 1 if one does.
 """
@@ -80,6 +81,9 @@ def is_equal(sdk, reference_sdk, projects, are_samples):
     results = evaluate(reference_sdk, projects, "reference"), evaluate(sdk, projects, "meridian")
     for project, *of_project in zip(projects, *results, strict=True):
         for subject, expected, served in zip(project.subjects, *of_project, strict=True):
+            # The on-device client does not parse user agents.
+            if are_samples and (sdk.kind, subject) == ("statsig-device", ("gate", "browser")):
+                continue
             # Two SDKs that have loaded nothing agree too.
             varies = any(result != expected[0] for result in expected)
             check(varies or not are_samples, f"{reference_sdk.name} gives all users {expected[0]} for {subject}")

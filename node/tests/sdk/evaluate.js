@@ -41,6 +41,21 @@ async function statsigLegacy({ source, subjects, users }) {
   return results;
 }
 
+async function statsigDevice({ source, subjects, users }) {
+  const { StatsigOnDeviceEvalClient } = require("@statsig/js-on-device-eval-client");
+  const sdk = new StatsigOnDeviceEvalClient(source.key, {
+    networkConfig: { api: `http://${source.http}/v1` },
+    environment: { tier: "staging" },
+    loggingEnabled: "disabled",
+  });
+  await sdk.initializeAsync();
+  const get = { gate: "getFeatureGate", config: "getDynamicConfig", layer: "getLayer" };
+  const outcome = (result) => [result.value ?? result.__value, result.ruleID];
+  const results = subjects.map(([kind, name]) => users.map((user) => outcome(sdk[get[kind]](name, user))));
+  await sdk.shutdown();
+  return results;
+}
+
 async function flagd({ source, subjects, users }) {
   const { OpenFeature } = require("@openfeature/server-sdk");
   const { FlagdProvider } = require("@openfeature/flagd-provider");
@@ -58,7 +73,7 @@ async function flagd({ source, subjects, users }) {
 }
 
 async function main([kind, resultFile]) {
-  const evaluate = { statsig, "statsig-legacy": statsigLegacy, flagd }[kind];
+  const evaluate = { statsig, "statsig-legacy": statsigLegacy, "statsig-device": statsigDevice, flagd }[kind];
   const results = [];
   for (const job of await json(process.stdin)) {
     results.push(await evaluate(job));

@@ -81,7 +81,7 @@ def run(binary, sdks, cleanup):
 
 
 def main(binary, *installed):
-    sdks = [sdk for sdk in map(Sdk, installed) if sdk.format == "statsig"]
+    sdks = [sdk for sdk in map(Sdk, installed) if sdk.kind in ("statsig", "statsig-legacy")]
     if sdks:
         with ExitStack() as cleanup:
             run(binary, sdks, cleanup)

@@ -13,6 +13,7 @@ install() {
         statsig-node) install_packages npm "$target/sdk-$1" @statsig/statsig-node-core@0.23.2 ;;
         statsig-legacy-python) install_packages pip "$target/sdk-$1" statsig==0.72.1 ;;
         statsig-legacy-node) install_packages npm "$target/sdk-$1" statsig-node@6.5.2 ;;
+        statsig-device-node) install_packages npm "$target/sdk-$1" @statsig/js-on-device-eval-client@3.33.5 ;;
         flagd-python) install_packages pip "$target/sdk-$1" openfeature-provider-flagd==0.6.1 openfeature-sdk==0.11.0 ;;
         flagd-node)
             install_packages npm "$target/sdk-$1" \
@@ -21,7 +22,7 @@ install() {
     esac
 }
 
-statsig=(statsig{,-legacy}-{python,node}) flagd=(flagd-{python,node})
+statsig=(statsig{,-legacy}-{python,node} statsig-device-node) flagd=(flagd-{python,node})
 sdks=() documents=()
 for word in "$@"; do
     case $word in
@@ -66,4 +67,5 @@ run targets.py "${documents[@]}"
 [ ${#documents[@]} = 0 ] || exit "$status"
 run e2e.py
 run id_lists.py
+run client_keys.py
 exit "$status"

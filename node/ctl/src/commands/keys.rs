@@ -106,10 +106,28 @@ impl Import {
         self.import.as_ref().map_or_else(|| new_secret(Kind::SdkKey), input::secret)
     }
 
+    /// The secret, unless the operator has it already.
+    fn shown(&self, secret: &Secret) -> Option<String> {
+        self.import.is_none().then(|| secret.expose().to_owned())
+    }
+
     /// A generated secret is not printed when the outcome is unknown. The hint says how to recover.
     fn failed(&self, error: Error, hint: &str) -> CommandError {
         if self.import.is_some() { error.into() } else { CommandError::hint_if_unknown(error, hint) }
     }
+}
+
+/// Statsig gives this prefix to the keys that stand in pages and apps. Its own servers show them no rules.
+fn is_client_key(secret: &Secret) -> bool {
+    secret.expose().starts_with("client-")
+}
+
+/// `readable` says which rules the key reads.
+fn warn_of_visitors(output: Output, readable: &str) {
+    output.note(&format!(
+        "warning: every visitor of your application can read a client key, and download {readable} with it, \
+         including the addresses and ids that they name"
+    ));
 }
 
 pub(super) fn new_secret(kind: Kind) -> Result<Secret, CommandError> {
@@ -147,7 +165,23 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
                 output
                     .note(&format!("key {} of {environment}: its secret is shown this once", clean(&key.id)));
             }
-            output.show(&issued(key, targets, import.import.is_none().then_some(secret), None))
+            let client_key = is_client_key(&secret);
+            if client_key {
+                let readable = match targets.is_empty() {
+                    true => format!("all rules of {environment}"),
+                    false => format!("the rules of {} in {environment}", clean(&targets.join(", "))),
+                };
+                warn_of_visitors(output, &readable);
+                if targets.is_empty() || !job {
+                    output.note(&format!(
+                        "hint: run `meridian key revoke {}`, and create a key with `--target NAME --job`: \
+                         it reads only that application's rules, and its clients cannot revert a rollout",
+                        clean(&key.id)
+                    ));
+                }
+            }
+            let secret = import.shown(&secret);
+            output.show(&issued(IssuedKey { key, targets, secret, client_key, old: None }))
         }
         KeyCommand::List { environment } => {
             let (project, environment) = environment.map(|name| name.parts()).unwrap_or_default();
@@ -184,7 +218,12 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
                 let (new, old) = (clean(&key.id), clean(&old.id));
                 output.note(&format!("key {new} comes in place of {old}: its secret is shown this once"));
             }
-            output.show(&issued(key, Vec::new(), import.import.is_none().then_some(secret), Some(old)))
+            let client_key = is_client_key(&secret);
+            if client_key {
+                warn_of_visitors(output, &format!("all rules that key {} reads", clean(&old.id)));
+            }
+            let secret = import.shown(&secret);
+            output.show(&issued(IssuedKey { key, targets: Vec::new(), secret, client_key, old: Some(old) }))
         }
     }
 }
@@ -223,7 +262,7 @@ fn listed(keys: Vec<WithLastUse<ListedKey>>) -> impl View {
     list("keys", keys, COLUMNS)
 }
 
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 struct IssuedKey {
     #[serde(flatten)]
     key: SdkKey,
@@ -232,15 +271,17 @@ struct IssuedKey {
     targets: Vec<String>,
     /// `None` for an imported key, because the operator has its secret.
     secret: Option<String>,
+    /// Whether visitors can read the secret, because it is one of Statsig's client keys.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    client_key: bool,
     /// The key that a rotation replaces, with its new expiry.
     #[serde(skip_serializing_if = "Option::is_none")]
     old: Option<SdkKey>,
 }
 
 /// The text form is the bare secret, so that a shell can assign it to a variable.
-fn issued(key: SdkKey, targets: Vec<String>, secret: Option<Secret>, old: Option<SdkKey>) -> impl View {
-    let secret = secret.map(|secret| secret.expose().to_owned());
-    line(IssuedKey { key, targets, secret, old }, |IssuedKey { key, secret, .. }, _| match secret {
+fn issued(key: IssuedKey) -> impl View {
+    line(key, |IssuedKey { key, secret, .. }, _| match secret {
         Some(secret) => secret.clone(),
         None => format!("imported key {} of {}/{}", key.id, key.project, key.environment),
     })
@@ -267,6 +308,10 @@ mod tests {
         }
     }
 
+    fn generated() -> IssuedKey {
+        IssuedKey { key: key(None), secret: Some("secret-A1b2C3".into()), ..IssuedKey::default() }
+    }
+
     const FACTS: &str = r#""id":"9f86d081884c7d65","prefix":"secret-A1","project":"shop","environment":"live","label":"web","created_at_ms":1727999940000"#;
 
     #[test]
@@ -286,17 +331,17 @@ mod tests {
             ),
         );
         check(
-            &issued(key(None), Vec::new(), Some("secret-A1b2C3".into()), None),
+            &issued(generated()),
             "secret-A1b2C3\n",
             &format!(r#"{{{FACTS},"expires_at_ms":null,"secret":"secret-A1b2C3"}}"#),
         );
         check(
-            &issued(key(None), Vec::new(), None, None),
+            &issued(IssuedKey { secret: None, ..generated() }),
             "imported key 9f86d081884c7d65 of shop/live\n",
             &format!(r#"{{{FACTS},"expires_at_ms":null,"secret":null}}"#),
         );
         check(
-            &issued(key(None), Vec::new(), Some("secret-A1b2C3".into()), Some(key(Some(NOW_MS)))),
+            &issued(IssuedKey { old: Some(key(Some(NOW_MS))), ..generated() }),
             "secret-A1b2C3\n",
             &format!(
                 r#"{{{FACTS},"expires_at_ms":null,"secret":"secret-A1b2C3","old":{{{FACTS},"expires_at_ms":1728000000000}}}}"#

@@ -1,7 +1,7 @@
 //! Writes the payload of a Statsig project. The maps beside the objects keep only what belongs to the payload.
 
 use std::borrow::Cow;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use super::{Selection, filter};
 use crate::document::Format;
@@ -12,6 +12,8 @@ use crate::objects::Type;
 use crate::objects::text::{quoted, rewrite};
 
 const OVERRIDES: &str = "overrides";
+const CLIENT_KEYS: &str = "sdk_keys_to_app_ids";
+const HASHED_CLIENT_KEYS: &str = "hashed_sdk_keys_to_app_ids";
 
 pub(super) fn payload<'a>(selection: &Selection<'_>, root: Node<'a>) -> String {
     let parts = root.members();
@@ -46,6 +48,10 @@ pub(super) fn payload<'a>(selection: &Selection<'_>, root: Node<'a>) -> String {
 
     let (id_lists, targets) = (selection.id_lists(), selection.targets);
     let by_name = |map: Node<'a>| filter(map, |name, _| names.contains(name));
+    let is_own = |app: Node<'_>| app.string().is_some_and(|app| targets.iter().any(|target| *target == app));
+    // An SDK that makes a client's start values filters nothing for a client key that it does not know. The keys
+    // of other applications therefore stay, but only as hashes.
+    let hides_keys = part(CLIENT_KEYS).members().into_iter().any(|(_, app)| !is_own(app));
     let select = |key: &str, part: Node<'a>| {
         Some(Cow::from(match key {
             // A download from Statsig has new values here after each change of any application. Nodes write
@@ -58,9 +64,8 @@ pub(super) fn payload<'a>(selection: &Selection<'_>, root: Node<'a>) -> String {
             OVERRIDE_RULES => filter(part, |name, _| override_rules.contains(name)),
             "experiment_to_layer" => filter(part, |name, _| selection.has(Type::Config, name)),
             "id_lists" => filter(part, |name, _| id_lists.contains(name)),
-            "sdk_keys_to_app_ids" | "hashed_sdk_keys_to_app_ids" => filter(part, |_, app| {
-                app.string().is_some_and(|app| targets.iter().any(|target| *target == app))
-            }),
+            CLIENT_KEYS => filter(part, |_, app| is_own(app)),
+            HASHED_CLIENT_KEYS if hides_keys => return None,
             "hashed_sdk_keys_to_entities" => keep_listed(part, &names),
             "session_replay_info" => map_values(part, |key, value| match key {
                 _ if resembles(key, "session_recording_exposure_triggers") => by_name(value),
@@ -70,10 +75,29 @@ pub(super) fn payload<'a>(selection: &Selection<'_>, root: Node<'a>) -> String {
             _ => filtered.remove(key).unwrap_or_else(|| part.text().to_owned()),
         }))
     };
-    match targets {
-        [target] => rewrite(root, select, &[("app_id".to_owned(), quoted(target))]),
-        _ => rewrite(root, select, &[]),
+    let mut added = Vec::new();
+    if hides_keys {
+        added.push((HASHED_CLIENT_KEYS.to_owned(), all_hashed(part(CLIENT_KEYS), part(HASHED_CLIENT_KEYS))));
     }
+    if let [target] = targets {
+        added.push(("app_id".to_owned(), quoted(target)));
+    }
+    rewrite(root, select, &added)
+}
+
+/// Both maps of client keys as one of hashes. It has the payload's own keys too, because Server Core asks no other
+/// map once this one exists.
+fn all_hashed(clear: Node<'_>, hashed: Node<'_>) -> String {
+    let clear = clear.members().into_iter().map(|(key, app)| (key_hash(&key).to_string(), app));
+    let hashed = hashed.members().into_iter().map(|(hash, app)| (hash.into_owned(), app));
+    let apps: BTreeMap<_, _> = clear.chain(hashed).collect();
+    let entries: Vec<_> = apps.into_iter().map(|(hash, app)| (hash, app.text().to_owned())).collect();
+    rewrite(Node::of("{}"), |_, _| None, &entries)
+}
+
+/// The hash that Statsig's SDKs call djb2.
+fn key_hash(key: &str) -> u32 {
+    key.chars().fold(0, |hash, letter| hash.wrapping_mul(31).wrapping_add(letter.into()))
 }
 
 /// Keeps only these names in all lists below `node`.

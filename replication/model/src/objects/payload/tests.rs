@@ -146,6 +146,27 @@ fn statsig_payload_follows_rest_and_stores_and_names_its_application() {
 }
 
 #[test]
+fn statsig_payload_knows_client_keys_of_other_applications_only_by_hash() {
+    let (web, ios) = ("1101289042", "1101275915");
+    let both = json!({"client-web": "web", "client-ios": "ios"});
+    for (clear, hashed, expected) in [
+        (&both, json!(null), json!({web: "web", ios: "ios"})),
+        (&both, json!({ios: "ipad", "7": "tv"}), json!({web: "web", ios: "ipad", "7": "tv"})),
+        (&json!({"client-web": "web"}), json!({ios: "ios"}), json!({ios: "ios"})),
+        (&json!({"client-web": "web"}), json!(null), json!(null)),
+    ] {
+        let mut project = statsig(&[(0, Vec::new())]);
+        project["sdk_keys_to_app_ids"] = clear.clone();
+        project["hashed_sdk_keys_to_app_ids"] = hashed;
+        let text = payload(&index(Format::Statsig, &project), &["web"]);
+        assert!(formats::check(Format::Statsig, text.as_bytes()).is_accepted(), "{text}");
+        let served: Value = serde_json::from_str(&text).unwrap();
+        assert_eq!(served["sdk_keys_to_app_ids"], json!({"client-web": "web"}));
+        assert_eq!(served["hashed_sdk_keys_to_app_ids"], expected);
+    }
+}
+
+#[test]
 fn payload_of_plain_json_is_empty() {
     for document in [json!({"a": {"targetAppIDs": ["web"]}}), json!(["secret"])] {
         assert_eq!(payload(&index(Format::Json, &document), &["web"]), "{}");

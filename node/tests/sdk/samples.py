@@ -31,7 +31,11 @@ def rule(name, conditions, value, percentage=100, **more):
 def statsig_shop():
     project = StatsigProject()
     condition, add, held_out = project.condition, project.add, [project.held_out]
+    # The SDK for Go reads none of these three as they are, so nodes convert them.
+    project.document |= {"app_id": 7, "diagnostics": {"dcs": 0.5}}
+    quoted_buckets = [str(n) for n in range(0, 1000, 3)]
     conditions = {
+        "quoted": condition("user_bucket", quoted_buckets, "any", additionalValues={"salt": "q"}),
         "staff": condition("user_field", ["@shop.example"], "str_ends_with_any", "email"),
         "pattern": condition("user_field", r"^a\w+@", "str_matches", "email"),
         "größe": condition("user_field", ["groß", "XL"], "any", "size"),

@@ -4,6 +4,7 @@
 //! wipes its flags on `{}`. Such documents are refused here, with findings that give place and reason.
 //! A mistake that affects only one rule is a warning, so that it cannot block an urgent change of another flag.
 //! An unknown key that SDKs ignore is a warning too, because a later version of the format may add it.
+//! So is what only the strictest SDK refuses, because the others read it.
 //!
 //! A check is pure and never panics. Its time and memory grow in proportion to the document's length. A large
 //! project takes a core for a noticeable time, so call it where blocking is allowed.
@@ -32,6 +33,9 @@ use path::Path;
 /// Room for `has_updates`, `time` and `checksum`, which the server adds to a Statsig document. It has slack
 /// for one more member, because raising it would make published documents too large to serve.
 pub const STATSIG_ENVELOPE_BYTES: usize = 128;
+
+/// The JSON readers of .NET refuse a document that nests deeper, and no SDK raises their limit.
+const MAX_PORTABLE_LEVELS: usize = 64;
 
 /// The longest document of this format that may be published, in bytes.
 pub const fn max_document_bytes(format: Format) -> usize {
@@ -119,6 +123,7 @@ pub mod rule {
         CHANGE_SIZE = "change/size";
         CHANGE_UNCHECKED = "change/unchecked";
         DOCUMENT_MORE = "document/more";
+        DOCUMENT_NOT_PORTABLE = "document/not-portable";
         DOCUMENT_OTHER_FORMAT = "document/other-format";
         DOCUMENT_TOO_LARGE = "document/too-large";
         FLAGD_DUPLICATE_KEY = "flagd/duplicate-key";

@@ -11,8 +11,10 @@ use serde::de::{Error as _, IgnoredAny};
 
 use crate::render::object::Object;
 
-const FLAG_MEMBERS: [&str; 7] =
-    ["state", "variants", "defaultVariant", "targeting", "metadata", "source", "selector"];
+const FLAG_MEMBERS: [&str; 5] = ["state", "variants", "defaultVariant", "targeting", "metadata"];
+
+/// Typed providers reject the whole set if one of these is not a string.
+const STRING_MEMBERS: [&str; 2] = ["source", "selector"];
 
 /// Bounds the work, because references can multiply or form a cycle. It exceeds the size of a document,
 /// because whitespace and the references themselves count too.
@@ -39,7 +41,8 @@ pub(super) fn normalize<'a>(published: &Object<'a>) -> serde_json::Result<Object
 fn flag_map(set: &Object<'_>) -> serde_json::Result<Object<'static>> {
     let mut flags = Object::default();
     let mut insert = |key: &str, mut flag: Object<'_>| {
-        flag.retain(|member| FLAG_MEMBERS.contains(&member));
+        let strings = STRING_MEMBERS.map(|member| flag.get::<String>(member).map(|_| member));
+        flag.retain(|member| FLAG_MEMBERS.contains(&member) || strings.contains(&Some(member)));
         flags.set_json(key, flag.to_string());
     };
     if set.json("flags").is_some_and(|flags| flags.starts_with('[')) {
@@ -107,6 +110,13 @@ mod tests {
     fn flag_list_becomes_map_without_unknown_members() {
         let set = json!({"flags": [{"key": "größe", "state": "ENABLED", "description": "x", "owner": null}]});
         assert_eq!(normalized(&set), json!({"flags": {"größe": {"state": "ENABLED"}}}));
+    }
+
+    #[test]
+    fn source_and_selector_stay_only_as_strings() {
+        let set =
+            json!({"flags": {"a": {"source": 5, "selector": "s"}, "b": {"source": "s", "selector": {}}}});
+        assert_eq!(normalized(&set), json!({"flags": {"a": {"selector": "s"}, "b": {"source": "s"}}}));
     }
 
     #[test]

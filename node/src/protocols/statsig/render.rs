@@ -1,12 +1,13 @@
 //! Renders a Statsig project as "download config specs" version 2.
 //!
-//! The output is the published JSON, byte for byte and in order, with three exceptions:
+//! The output is the published JSON, byte for byte and in order, with four exceptions:
 //!
 //! - `has_updates`, `time` and `checksum` come first and replace the published values. An SDK applies a
 //!   document only if `time` is not older and `checksum` differs. `time` is that of the release and the
 //!   checksum covers it, so that a rollback is applied too.
 //! - A disabled spec keeps only the rules that ask a holdout, because SDKs evaluate the rules of disabled
 //!   specs. Validation warns about the others at publish.
+//! - `hashed_sdk_key_used` is dropped, because legacy SDKs refuse a project that has the hash of another key.
 //! - Whitespace between top-level members is dropped.
 //!
 //! The output grows by at most [`STATSIG_ENVELOPE_BYTES`].
@@ -64,7 +65,7 @@ pub fn render(document: &[u8], time_ms: u64) -> Result<String, Error> {
     let mut holdouts = Holdouts { project: text, conditions: None };
     for (key, value) in members(text)? {
         let name: String = serde_json::from_str(key)?;
-        if matches!(&*name, "has_updates" | "time" | "checksum") {
+        if matches!(&*name, "has_updates" | "time" | "checksum" | "hashed_sdk_key_used") {
             continue;
         }
         out.extend([",", key, ":"]);

@@ -5,6 +5,8 @@
 //!
 //! - A gate is true if the user passes a rule's percentage. `returnValue` and `defaultValue` are ignored.
 //! - The rules of a disabled spec are ignored, although they hold its holdouts.
+//!
+//! Some of them refuse the whole project for one value of another type. Such values are converted or dropped.
 
 use std::collections::BTreeMap;
 
@@ -17,9 +19,7 @@ use crate::render::object::Object;
 /// The result then fits into a shard of the render cache.
 pub(super) const MAX_REPEATED_BYTES: usize = 32 << 20;
 
-/// Legacy SDKs refuse a project whose `hashed_sdk_key_used` belongs to another key.
-const DROPPED_MEMBERS: [&str; 4] =
-    ["condition_map", "experiment_to_layer", "hashed_sdk_key_used", "response_format"];
+const DROPPED_MEMBERS: [&str; 3] = ["condition_map", "experiment_to_layer", "response_format"];
 
 const EVERYONE: &str = r#"{"type":"public","idType":"userID"}"#;
 
@@ -58,7 +58,32 @@ pub(super) fn convert(v2: &str) -> Result<String> {
         layers.entry(serde_json::from_str(layer)?).or_default().push(experiment.to_owned());
     }
     v1.set("layers", json!(layers));
+    mend_types(&project, &mut v1);
     Ok(v1.to_string())
+}
+
+/// Gives the members beside the specs the types that the SDKs for Go and Java declare.
+fn mend_types(project: &Object<'_>, v1: &mut Object<'_>) {
+    // An id is not dropped, because a client key without an application gets all objects.
+    let as_string =
+        |json: &str| if json.starts_with('"') { json.to_owned() } else { json!(json).to_string() };
+    if let Some(app) = project.json("app_id") {
+        v1.set_json("app_id", as_string(app));
+    }
+    let mut mend_entries = |key, mend: &dyn Fn(&str) -> Option<String>| {
+        let Some(Ok(map)) = project.json(key).map(Object::parse) else { return };
+        let mut mended = Object::default();
+        for (name, json) in map.members() {
+            if let Some(json) = mend(json) {
+                mended.set_json(name, json);
+            }
+        }
+        v1.set_json(key, mended.to_string());
+    };
+    mend_entries("sdk_keys_to_app_ids", &|app| Some(as_string(app)));
+    mend_entries("hashed_sdk_keys_to_app_ids", &|app| Some(as_string(app)));
+    // These only say how often an SDK reports its own timings.
+    mend_entries("diagnostics", &|rate| Some(rate.parse::<i32>().ok()?.to_string()));
 }
 
 #[derive(Default)]
@@ -150,10 +175,20 @@ impl Converter {
 fn condition(json: &str) -> Result<String> {
     let mut condition = Object::parse(json)?;
     let is_bucket = condition.has("type", "user_bucket");
-    // Version 2 may write a set as the keys of an object.
-    if (condition.has("operator", "any") || condition.has("operator", "none"))
-        && let Some(set) = condition.get::<BTreeMap<String, IgnoredAny>>("targetValue")
+    let takes_set = condition.has("operator", "any") || condition.has("operator", "none");
+    // The SDK for Go panics at a bucket that is not a number.
+    if takes_set
+        && is_bucket
+        && let Some(buckets) = condition.get::<Vec<Value>>("targetValue")
     {
+        let numbers = buckets.into_iter().filter_map(|bucket| match bucket.as_str() {
+            Some(text) => text.parse::<i64>().ok().map(Value::from),
+            None => bucket.is_number().then_some(bucket),
+        });
+        condition.set("targetValue", numbers.collect::<Value>());
+    }
+    // Version 2 may write a set as the keys of an object.
+    if takes_set && let Some(set) = condition.get::<BTreeMap<String, IgnoredAny>>("targetValue") {
         let items: Value = match is_bucket {
             true => set.keys().filter_map(|bucket| bucket.parse::<i64>().ok()).collect(),
             false => set.into_keys().collect(),

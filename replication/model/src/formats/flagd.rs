@@ -2,7 +2,7 @@
 //!
 //! Providers disagree about bad documents: one rejects the set where another skips a flag, and `{}` wipes the
 //! flags of all. Anything that a provider rejects or skips is an error. Tested with the Python and Node
-//! providers.
+//! providers. What only flagd or another provider rejects, according to its source, is a warning.
 
 mod evaluators;
 pub(crate) mod expression;
@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use super::json::{Kind, Members, Node, find};
 use super::path::{Path, Quoted};
 use super::shape::{ANY, Field, OBJECT, Rules, SCALAR, STRING, Shape, optional, required};
-use super::{Findings, rule, slips};
+use super::{Findings, MAX_PORTABLE_LEVELS, rule, slips};
 use crate::document::Format;
 use evaluators::Evaluators;
 use expression::Expression;
@@ -36,6 +36,9 @@ static FLAG_SET: [Field; 3] = [
     optional("$evaluators", OBJECT),
     optional("metadata", Shape::Map(&SCALAR)),
 ];
+
+/// The set and its `flags`.
+const LEVELS_AROUND_FLAG: usize = 2;
 
 const STATES: [&str; 2] = ["ENABLED", "DISABLED"];
 
@@ -136,15 +139,38 @@ fn check_list(flags: Node<'_>, path: &Path<'_>, evaluators: &mut Evaluators<'_>,
 
 fn check_flag(flag: Node<'_>, path: &Path<'_>, evaluators: &mut Evaluators<'_>, findings: &mut Findings) {
     RULES.check(&Shape::Record(&FLAG), flag, path, findings);
-    check_metadata(&flag.members(), path, findings);
+    let members = flag.members();
+    check_metadata(&members, path, findings);
+    check_strings(&members, path, findings);
+    let mut levels = flag.levels();
     let variants = check_variants(flag, path, findings);
     if let Some(targeting) = flag.member("targeting").map(Expression::of) {
         let path = &path.key("targeting");
         logic::check(&targeting, path, evaluators, findings);
-        if evaluators.fit(&targeting, path, findings)
-            && let Some(variants) = variants
-        {
-            logic::check_results(&targeting, path, &variants, evaluators, findings);
+        if evaluators.fit(&targeting, path, findings) {
+            levels = levels.max(1 + evaluators.levels(&targeting));
+            if let Some(variants) = variants {
+                logic::check_results(&targeting, path, &variants, evaluators, findings);
+            }
+        }
+    }
+    if LEVELS_AROUND_FLAG + levels > MAX_PORTABLE_LEVELS {
+        let text = format_args!(
+            "nests over {MAX_PORTABLE_LEVELS} levels with its evaluators in place, so the provider for .NET refuses the whole set \
+             and stops syncing: flatten it, for example into one \"if\" with several conditions"
+        );
+        findings.warning(rule::DOCUMENT_NOT_PORTABLE, path, text);
+    }
+}
+
+/// Checks the members that flagd fills in itself, and reads as strings.
+fn check_strings(flag: &Members<'_>, path: &Path<'_>, findings: &mut Findings) {
+    for key in ["source", "selector"] {
+        if find(flag, key).is_some_and(|value| !matches!(value.kind(), Kind::String | Kind::Null)) {
+            let text = format_args!(
+                "\"{key}\" is not a string, for which typed providers refuse the whole set, so nodes do not serve it to providers: remove it"
+            );
+            findings.warning(rule::DOCUMENT_NOT_PORTABLE, &path.key(key), text);
         }
     }
 }

@@ -202,6 +202,30 @@ impl<'a> Node<'a> {
         self.0.parse().ok()
     }
 
+    /// How deep its objects and arrays nest: 0 for `7`, and 2 for `[{}]`.
+    pub(crate) fn levels(self) -> usize {
+        let mut bytes = self.0.bytes();
+        let mut open = 0_usize;
+        let mut deepest = 0;
+        while let Some(byte) = bytes.next() {
+            match byte {
+                b'{' | b'[' => {
+                    open += 1;
+                    deepest = deepest.max(open);
+                }
+                b'}' | b']' => open = open.saturating_sub(1),
+                b'"' => {
+                    // Skips the string, and the byte after each backslash in it.
+                    while bytes.find(|byte| matches!(byte, b'"' | b'\\')) == Some(b'\\') {
+                        bytes.next();
+                    }
+                }
+                _ => {}
+            }
+        }
+        deepest
+    }
+
     pub(crate) fn is_false(self) -> bool {
         self.0 == "false"
     }

@@ -2,10 +2,10 @@
 
 use std::fmt;
 
-use super::Findings;
 use super::json::{Kind, Members, Node};
 use super::path::{Path, Quoted};
 use super::slips::{meant, resembles};
+use super::{Findings, rule};
 
 /// The schema of a value.
 #[derive(Clone, Copy)]
@@ -109,6 +109,12 @@ impl Rules {
                 if node.integer().is_none_or(|number| !(min..=max).contains(&number)) {
                     let text = format_args!("must be a whole number from {min} to {max}");
                     findings.error(self.out_of_range, path, text);
+                } else if node.integer().is_some_and(|number| number > i64::MAX.into()) {
+                    let text = format_args!(
+                        "is above {}, so the SDK for Go refuses the whole document: lower it",
+                        i64::MAX
+                    );
+                    findings.warning(rule::DOCUMENT_NOT_PORTABLE, path, text);
                 }
             }
             Shape::OneOf(names) => {

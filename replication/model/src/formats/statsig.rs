@@ -5,6 +5,7 @@
 //! and `checksum` are not checked, because the server overwrites them.
 
 mod conditions;
+mod portability;
 pub(crate) mod project;
 mod references;
 
@@ -293,4 +294,5 @@ pub(super) fn check(root: Node<'_>, findings: &mut Findings) {
     let project = project::Project::new(&members);
     references::check(&project, findings);
     conditions::check(&project, findings);
+    portability::check(&members, findings);
 }

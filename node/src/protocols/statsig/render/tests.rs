@@ -25,6 +25,7 @@ fn render_prepends_envelope_and_copies_rest() {
         ),
         (r#"{"a":1,"time":9,"has_updates":false,"b":2,"checksum":{"c":[]}}"#, r#","a":1,"b":2"#),
         (r#"{"tim\u0065":9,"k\u0065y":1}"#, r#","k\u0065y":1"#),
+        (r#"{"hashed_sdk_key_used":"1","a":1}"#, r#","a":1"#),
         (r#"{"a":{"time":9}}"#, r#","a":{"time":9}"#),
     ];
     for (published, rest) in rows {

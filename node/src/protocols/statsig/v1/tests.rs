@@ -12,7 +12,6 @@ fn v1_lists_specs_and_inlines_conditions() {
     let bucket = |target: Value| json!({"type": "user_bucket", "operator": "any", "targetValue": target, "additionalValues": {"salt": "s"}});
     let v2 = json!({
         "time": 7,
-        "hashed_sdk_key_used": "123",
         "sdk_flags": null,
         "layer_configs": {"page": {"enabled": true, "rules": [{"salt": null, "conditions": ["c"]}]}},
         "override_rules": {"r": {"conditions": ["c"]}},
@@ -50,6 +49,23 @@ fn v1_gate_expresses_values_as_percentages() {
         let rules: Value = rules.map(|rule| json!([rule["id"], rule["passPercentage"]])).collect();
         assert_eq!((&gate["enabled"], rules), (&json!(true), expected), "{v2}");
     }
+}
+
+#[test]
+fn v1_has_the_types_that_go_and_java_declare() {
+    let v1 = converted(&json!({
+        "app_id": 7,
+        "sdk_keys_to_app_ids": {"client-a": 7, "client-b": "web"},
+        "hashed_sdk_keys_to_app_ids": {"1": true},
+        "diagnostics": {"dcs": 0.5, "log": 1000, "idlist": 1_u64 << 31},
+        "override_rules": {"r": {"conditions": ["c"]}},
+        "condition_map": {"c": {"type": "user_bucket", "operator": "none", "targetValue": [1, "2", "x", null]}},
+    }));
+    assert_eq!(v1["app_id"], "7");
+    assert_eq!(v1["sdk_keys_to_app_ids"], json!({"client-a": "7", "client-b": "web"}));
+    assert_eq!(v1["hashed_sdk_keys_to_app_ids"], json!({"1": "true"}));
+    assert_eq!(v1["diagnostics"], json!({"log": 1000}));
+    assert_eq!(v1["override_rules"]["r"]["conditions"][0]["targetValue"], json!([1, 2]));
 }
 
 #[test]

@@ -76,6 +76,17 @@ impl<'a> Evaluators<'a> {
         self.room_bytes.is_some()
     }
 
+    /// How deep a rule nests with its evaluators in place. Only for a rule that [fits](Self::fit).
+    pub(super) fn levels(&self, expression: &Expression<'_>) -> usize {
+        let deepest = match (self.target(expression), expression) {
+            (Some((rule, _)), _) => return self.levels(rule),
+            (None, Expression::List(items)) => items.iter().map(|item| self.levels(item)).max(),
+            (None, Expression::Object(members)) => members.iter().map(|(_, value)| self.levels(value)).max(),
+            (None, _) => return 0,
+        };
+        1 + deepest.unwrap_or(0)
+    }
+
     /// Returns the room that is left.
     fn expand(&self, expression: &Expression<'_>, levels: usize, room_bytes: usize) -> Result<usize, Excess> {
         let inner = |room_bytes, part: &Expression<'_>| {

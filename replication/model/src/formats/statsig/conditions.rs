@@ -53,6 +53,15 @@ pub(super) fn check(project: &Project<'_>, findings: &mut Findings) {
         if compares {
             check_target(&operator, target, &path, findings);
         }
+        if of_type == "user_bucket"
+            && WITH_SET.contains(&&*operator)
+            && target.items().iter().any(|bucket| bucket.kind() != Kind::Number)
+        {
+            let text = format_args!(
+                "a bucket is not a number, at which the SDK for Go panics, so nodes serve only numbers to legacy SDKs: write numbers"
+            );
+            findings.warning(rule::DOCUMENT_NOT_PORTABLE, &path, text);
+        }
         if of_type == "public" && !target.is_empty() {
             let text = format_args!(
                 "the type public ignores \"targetValue\", so every user meets this condition: choose a type such as user_field"

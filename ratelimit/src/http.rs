@@ -49,11 +49,19 @@ fn policy(quota: &Quota) -> String {
 pub fn response<B: From<String>>(refused: &LimitError) -> Response<B> {
     // The text contains no character that JSON escapes.
     let body = format!(r#"{{"error":"{refused}","hint":"come back when retry-after is over"}}"#);
-    let mut response = Response::new(B::from(body));
+    let mut response = Response::new(B::from(without_denial_codes(&body)));
     *response.status_mut() = StatusCode::TOO_MANY_REQUESTS;
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     write(refused, response.headers_mut());
     response
+}
+
+/// Writes "401" and "403" with an escape, which leaves the JSON equal if they are inside of strings.
+///
+/// Statsig's forward proxy ignores the status of an error. It takes a body with these digits, as in "retry in
+/// 0.401 s", for a refused key.
+pub fn without_denial_codes(json: &str) -> String {
+    json.replace("401", r"40\u0031").replace("403", r"40\u0033")
 }
 
 /// Checks each request head with the function `L`. The body of a rejected request is never read.

@@ -1,5 +1,6 @@
 //! Bounded reads from files and stdin.
 
+mod kubernetes;
 mod yaml;
 
 use std::fs::File;
@@ -30,14 +31,19 @@ pub(crate) fn document(path: &str, format: DocumentFormat) -> Result<Bytes, Comm
         .hint("split it over several projects or environments")
     };
     let document = file(path, MAX_DOCUMENT_BYTES)?.ok_or_else(too_large)?;
-    match std::str::from_utf8(&document) {
-        Ok(text) if format == DocumentFormat::Flagd && yaml::is_flag_set(path, text) => {
-            let json = yaml::to_json(text)
-                .map_err(|cause| refused(format!("the YAML in {path:?} is refused: {cause}")))?;
-            (json.len() as u64 <= MAX_DOCUMENT_BYTES).then(|| json.into()).ok_or_else(too_large)
-        }
-        _ => Ok(document.into()),
-    }
+    let (DocumentFormat::Flagd, Ok(text)) = (format, std::str::from_utf8(&document)) else {
+        return Ok(document.into());
+    };
+    let json = if yaml::is_flag_set(path, text) {
+        yaml::to_json(text).map_err(|cause| refused(format!("the YAML in {path:?} is refused: {cause}")))?
+    } else {
+        text.to_owned()
+    };
+    let json = match kubernetes::flag_set(&json) {
+        Ok(found) => found.unwrap_or(json),
+        Err(error) => return Err(refused(format!("{path:?} {error}")).hint(error.hint())),
+    };
+    (json.len() as u64 <= MAX_DOCUMENT_BYTES).then(|| json.into()).ok_or_else(too_large)
 }
 
 /// Reads the output of `plan --output json` from a file, or from stdin for `-`.

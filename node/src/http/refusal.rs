@@ -88,6 +88,18 @@ impl Refusal {
         self
     }
 
+    /// Ensures that Statsig's forward proxy takes only a denial for a refused key. The JSON stays equal.
+    pub(crate) async fn unmistakable(mut self) -> Self {
+        let may_name_numbers =
+            [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN, StatusCode::PRECONDITION_FAILED];
+        if !may_name_numbers.contains(&self.status()) {
+            let body = self.0.response.body_mut();
+            let json = axum::body::to_bytes(std::mem::take(body), usize::MAX).await.unwrap_or_default();
+            *body = meridian_ratelimit::http::without_denial_codes(&String::from_utf8_lossy(&json)).into();
+        }
+        self
+    }
+
     /// Records the denial, if it is one, and returns the response.
     pub(crate) fn record(self, access: &Access, from: Option<SocketAddr>) -> Response {
         if let Some(reason) = self.0.reason {

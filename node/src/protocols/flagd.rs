@@ -1,7 +1,7 @@
 //! `flagd.sync.v1.FlagSyncService`, for unmodified flagd and its in-process providers.
 //!
 //! The protocol has no credential, so the selector is the SDK key. A client that sends `authorization`
-//! selects `project/environment` instead.
+//! selects `project/environment` instead, or one flag set with `flagSetId=NAME`.
 //!
 //! Each message replaces the client's whole flag set, so there are no heartbeats. Only an environment without
 //! a release gives the empty set. One with another format is refused, so that clients keep their values.
@@ -15,7 +15,7 @@ use meridian_proto::flagd::{
     FetchAllFlagsRequest, GetMetadataResponse, SyncFlagsRequest, SyncFlagsResponse, flag_sync_service_server,
 };
 use meridian_replication::reads::catalog::Served;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use super::Protocol;
 use crate::admission::BytePermit;
@@ -29,6 +29,7 @@ use crate::reads::payloads::Held;
 use crate::reads::visible::Visible;
 use crate::reads::watch::{Feed, Position, Step};
 
+mod flag_sets;
 mod normalize;
 pub mod render;
 
@@ -47,6 +48,13 @@ pub(super) const PROTOCOL: Protocol = Protocol {
 
 /// Older providers send the selector in the message instead.
 const SELECTOR_HEADER: &str = "flagd-selector";
+
+/// flagd's own selectors begin with one of these.
+const BY_FLAG_SET: &str = "flagSetId=";
+const BY_SOURCE: &str = "source=";
+
+const FLAG_SET_NEEDS_KEY: &str = "the selector `flagSetId=…` needs an sdk key as `authorization: Bearer …`; a client that \
+    cannot send one takes a key from `meridian key create --target FLAG_SET` as its selector";
 
 /// Providers take at least this long to reconnect, so a fresher node has all that they received elsewhere.
 const MAX_STALENESS: Duration = Duration::from_secs(1);
@@ -80,26 +88,57 @@ async fn admit(
     let Caller { access, headers, .. } = caller;
     let consistency = Consistency::from_headers(headers)?;
     let selector = headers.get(SELECTOR_HEADER).and_then(|value| value.to_str().ok()).unwrap_or(selector);
-    let look_up = || match auth::bearer(headers) {
-        Some(_) => {
+    let has_bearer = auth::bearer(headers).is_some();
+    let flag_set = selector.strip_prefix(BY_FLAG_SET);
+    let look_up = || match (has_bearer, flag_set) {
+        (true, Some(_)) => caller.by_bearer(kind, "", ""),
+        (true, None) if selector.starts_with(BY_SOURCE) => {
+            let text = "nodes have no sources: leave the selector empty, or select `flagSetId=NAME`";
+            Err(Status::permission_denied(text).into())
+        }
+        (true, None) => {
             let (project, environment) = selector.split_once('/').unwrap_or((selector, ""));
             caller.by_bearer(kind, project, environment)
         }
-        None => caller
+        (false, Some(_)) => {
+            caller.by_key(kind, selector).map_err(|error| error.with_hint(FLAG_SET_NEEDS_KEY))
+        }
+        (false, None) => caller
             .by_key(kind, selector)
             .map_err(|error| error.with_hint("the selector must be the sdk key of an environment")),
     };
-    let reader = caller.admit(&consistency, look_up).await?;
+    let reader = caller.admit(&consistency, look_up).await.map_err(|refused| match refused.code() {
+        // An operator token implies no environment.
+        Code::InvalidArgument if flag_set.is_some() => Status::invalid_argument(FLAG_SET_NEEDS_KEY),
+        _ => refused,
+    })?;
+    let flag_set = flag_set.filter(|_| has_bearer);
+    if let Some(name) = flag_set {
+        check_target(access, &reader, name)?;
+    }
     // Clients send no version, so a lagging node would roll them back. Without a leader it serves anyway.
     if access.replica.staleness().is_none_or(|staleness| staleness > MAX_STALENESS) {
         let _ = access.checker.catch_up().await;
     }
-    let feed = FlagdFeed { position: Position::after(0) };
+    let feed = FlagdFeed { position: Position::after(0), flag_set: flag_set.map(str::to_owned) };
     Ok((reader, consistency, feed))
+}
+
+/// Refuses a flag set that a bound key does not read, because an empty set would wipe the client's flags.
+fn check_target(access: &Access, reader: &Reader, flag_set: &str) -> Result<(), Status> {
+    let view = access.replica.catalog().view();
+    match view.directory.key(reader.holder.hash()).and_then(|key| key.targets.as_ref()) {
+        Some(targets) if !targets.contains(flag_set) => Err(Status::permission_denied(format!(
+            "the selector names a flag set that is not a target of this sdk key: select one of {targets}, or use another key"
+        ))),
+        Some(_) | None => Ok(()),
+    }
 }
 
 struct FlagdFeed {
     position: Position,
+    /// The `flagSetId` that the client selects.
+    flag_set: Option<String>,
 }
 
 impl FlagdFeed {
@@ -128,7 +167,11 @@ impl Feed for FlagdFeed {
         let served = self.update(visible);
         let flags = match (self.position.step(served.map(|served| served.release.version)), served) {
             (Step::Wait, _) => return Ok(None),
-            (_, Some(served)) => render::cached(&access.renderings, served, at).await?,
+            (_, Some(served)) => match &self.flag_set {
+                // Boxed, so that other streams do not pay for the size of this future.
+                Some(name) => Box::pin(flag_sets::cached(&access.renderings, served, at, name)).await?,
+                None => render::cached(&access.renderings, served, at).await?,
+            },
             (_, None) if visible.directory().is_published(at) => {
                 return Err(Status::failed_precondition(format!(
                     "the release of {at} is not a flagd flag set: publish one with `--format flagd`"

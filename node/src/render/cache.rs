@@ -64,6 +64,10 @@ enum Key {
 pub(crate) enum Variant {
     ProtocolVersion(u8),
     Environment(EnvironmentRef),
+    /// The digests of the `flagSetId`s in a flagd document.
+    FlagSetIds,
+    /// The flags whose `flagSetId` has this digest.
+    FlagSet(EnvironmentRef, Digest),
 }
 
 #[derive(Clone, Debug)]

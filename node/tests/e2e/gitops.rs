@@ -142,6 +142,34 @@ fn yaml_saved_on_windows_is_applied_once_and_not_emptied_unasked() {
 }
 
 #[test]
+fn kubernetes_resource_is_applied_and_published_as_its_flag_set() {
+    let cluster = shared();
+    let environment = cluster.environment("resource");
+    let copy = tempfile::tempdir().unwrap();
+    let directory = copy.path().to_str().unwrap();
+    let path = copy.path().join(format!("{environment}.flagd.yaml"));
+    fs::create_dir(path.parent().unwrap()).unwrap();
+    let set = json!({"flags": {"a": {"state": "ENABLED", "variants": {"on": true}}}});
+    let head = "apiVersion: core.openfeature.dev/v1beta1\r\nkind: FeatureFlag\r\nmetadata: {name: shop}\r\n";
+    let resource = format!("{head}spec:\r\n  flagSpec: {set}\r\n");
+    fs::write(&path, format!("apiVersion: v1\r\nkind: Namespace\r\n---\r\n{resource}")).unwrap();
+    cluster.meridian(&["apply", directory]).ok();
+    assert_eq!(cluster.meridian(&["get", &environment]).json(), set);
+    cluster.meridian(&["drift", directory]).ok();
+
+    let item = json!({"apiVersion": "core.openfeature.dev/v1beta1", "kind": "FeatureFlag", "spec": {"flagSpec": set}});
+    let printed_by_kubectl = json!({"apiVersion": "v1", "kind": "List", "items": [item]}).to_string();
+    for file in [&resource, &printed_by_kubectl] {
+        assert_eq!(
+            cluster.publish(&environment, "flagd", file, &["--output", "json"]).json()["unchanged"],
+            true
+        );
+    }
+    let twice = format!("{resource}---\n{resource}");
+    cluster.publish(&environment, "flagd", &twice, &[]).fails(5, &["2 flag sets", "FeatureFlag shop"]);
+}
+
+#[test]
 fn apply_refuses_plan_of_other_cluster() {
     let cluster = shared();
     let plan = file(r#"{"cluster_id":"other","message":"","changes":[],"limits":[],"unchanged":0}"#);

@@ -115,7 +115,10 @@ async fn flagd_selector_accepts_key_or_name_with_credential() {
         (Request::new(by_message(OPERATOR)), Err((Code::PermissionDenied, "the selector must be"))),
         (with(KEY, "shop/test"), Err((Code::PermissionDenied, "another environment"))),
         (with(OPERATOR, "shop/test"), Err((Code::NotFound, "shop/test"))),
-        (with(OPERATOR, "flagSetId=a"), Err((Code::InvalidArgument, "is not a name"))),
+        (with(KEY, "flagSetId=a"), Ok(())),
+        (with(OPERATOR, "flagSetId=a"), Err((Code::InvalidArgument, "needs an sdk key"))),
+        (Request::new(by_message("flagSetId=a")), Err((Code::PermissionDenied, "--target"))),
+        (with(KEY, "source=./flags.json"), Err((Code::PermissionDenied, "no sources"))),
         (Request::new(by_message(&"x".repeat(20_000))), Err((Code::OutOfRange, "too large"))),
     ] {
         let shown = format!("{request:?}");

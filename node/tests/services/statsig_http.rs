@@ -1,14 +1,10 @@
-//! Statsig's "download config specs" over HTTP, for polling SDKs and Statsig's forward proxy.
+//! Statsig's "download config specs" over HTTP, for polling SDKs.
 
-use axum::http::Request;
-use http_body_util::BodyExt as _;
 use meridian::protocols::statsig::render::{EMPTY, NO_UPDATES};
 use meridian_proto::config::Format;
 use meridian_proto::statsig::ConfigSpecRequest;
 use reqwest::Client;
 use reqwest::header::{ACCEPT_ENCODING, CONTENT_ENCODING, VARY};
-use tonic::transport::Endpoint;
-use tower::ServiceExt as _;
 
 use crate::client::*;
 use crate::daemon::{Cluster, Daemon, ask, get, post, until};
@@ -158,7 +154,7 @@ async fn statsig_version_1_is_served_within_its_bounds() {
 }
 
 /// A project with `count` gates that pass all users.
-fn gates(count: usize) -> String {
+pub(crate) fn gates(count: usize) -> String {
     let rule = r#"{"name":"all","id":"all","salt":"all","passPercentage":100,"returnValue":true,"conditions":["everyone"],"idType":"userID"}"#;
     let gate = |n| {
         format!(
@@ -215,24 +211,5 @@ async fn statsig_poll_past_quota_gets_retry_after() {
     .await;
     assert_eq!(answer.status, 429);
     assert!(answer.header("retry-after").is_some(), "{answer:?}");
-    cluster.stop().await;
-}
-
-/// Statsig's forward proxy uses plaintext HTTP/2 with prior knowledge.
-#[tokio::test(flavor = "multi_thread")]
-async fn statsig_forward_proxy_can_poll() {
-    let cluster = Cluster::start(&["a"], &[]).await;
-    let time_ms = cluster.publish(Format::Statsig, PROJECT).await.time_ms;
-    let address = format!("http://{}", cluster.nodes[0].listen.http);
-    let proxy = Endpoint::from_shared(address.clone()).unwrap().connect_lazy();
-    for (query, is_held) in [(String::new(), false), (format!("?sinceTime={time_ms}"), true)] {
-        let request = Request::get(format!("{address}{PATH}/{KEY}.json{query}")).header("x-sfp-version", "1");
-        let answer = proxy.clone().oneshot(request.body(tonic::body::Body::empty()).unwrap()).await.unwrap();
-        assert_eq!((answer.status().as_u16(), answer.version()), (200, axum::http::Version::HTTP_2));
-        assert_eq!(answer.headers()["x-since-time"], time_ms.to_string());
-        assert_eq!(answer.headers().contains_key("x-cache-hit"), is_held);
-        let body = answer.into_body().collect().await.unwrap().to_bytes();
-        assert_eq!(body == NO_UPDATES, is_held);
-    }
     cluster.stop().await;
 }

@@ -8,6 +8,8 @@ use std::collections::{BTreeMap, HashMap};
 use saphyr_parser::{Event, Parser, ScalarStyle, StrInput};
 use serde_json::value::{RawValue, to_raw_value};
 
+use super::kubernetes;
+
 /// The depth that the cluster accepts. It also bounds the recursion here.
 const MAX_LEVELS: usize = 127;
 
@@ -24,12 +26,12 @@ pub(super) fn is_flag_set(path: &str, text: &str) -> bool {
     let is_meant = match text.trim_start().chars().next() {
         None | Some('<' | '`') => false,
         Some('{') => is_named,
-        Some(_) => is_named || has_line("flags:"),
+        Some(_) => is_named || has_line("flags:") || has_line("apiVersion:"),
     };
     is_meant && !has_line("<<<<<<<")
 }
 
-/// The error names the line and the cause.
+/// Several Kubernetes resources become one of the kind `List`. The error names the line and the cause.
 pub(super) fn to_json(text: &str) -> Result<String, String> {
     // Text from web pages has them. YAML reads one as a letter, which moves a key to another level.
     let is_disguised = |line: &str| {
@@ -55,17 +57,26 @@ struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     fn document(&mut self) -> Result<String, String> {
-        let mut document = None;
+        let mut documents = Vec::new();
         loop {
             match self.next()? {
-                Event::StreamEnd => return document.ok_or_else(|| "the file has no content".to_owned()),
+                Event::StreamEnd if documents.len() > 1 => return Ok(kubernetes::list(&documents)),
+                Event::StreamEnd => {
+                    return documents.pop().ok_or_else(|| "the file has no content".to_owned());
+                }
                 Event::StreamStart | Event::DocumentStart(_) | Event::DocumentEnd => {}
                 // The empty document after a final `---`.
                 Event::Scalar(text, ..) if text.is_empty() => {}
-                _ if document.is_some() => {
-                    return Err("a second document begins: publish one flag set".into());
+                event => {
+                    let first_line = self.line;
+                    documents.push(self.value(event, 0)?.to_string());
+                    if let [.., before, last] = &documents[..]
+                        && !(kubernetes::is_resource(before) && kubernetes::is_resource(last))
+                    {
+                        self.line = first_line;
+                        return Err("a second document begins: publish one flag set".into());
+                    }
                 }
-                event => document = Some(self.value(event, 0)?.to_string()),
             }
         }
     }

@@ -38,7 +38,7 @@ pub(super) fn normalize<'a>(published: &Object<'a>) -> serde_json::Result<Object
     Ok(set)
 }
 
-fn flag_map(set: &Object<'_>) -> serde_json::Result<Object<'static>> {
+pub(super) fn flag_map(set: &Object<'_>) -> serde_json::Result<Object<'static>> {
     let mut flags = Object::default();
     let mut insert = |key: &str, mut flag: Object<'_>| {
         let strings = STRING_MEMBERS.map(|member| flag.get::<String>(member).map(|_| member));

@@ -76,8 +76,10 @@ async fn specs(context: Context, version: SpecVersion, file: File, request: Requ
         let reader = admit(&call, file).await?;
         project(&call, &reader, version, since_ms(&head, body).await?).await
     };
-    let result = call.answering.work(work).await;
-    call.end(result)
+    match call.answering.work(work).await {
+        Ok(response) => call.end(Ok(response)),
+        Err(refusal) => call.end(Err(refusal.unmistakable().await)),
+    }
 }
 
 pub(super) async fn admit(call: &Call<'_>, file: File) -> Result<Reader, Refusal> {

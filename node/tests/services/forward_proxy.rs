@@ -11,7 +11,7 @@ use tonic::transport::Endpoint;
 use tower::ServiceExt as _;
 
 use crate::client::*;
-use crate::daemon::{Cluster, post, until};
+use crate::daemon::{Cluster, post};
 use crate::http::unpacked;
 use crate::node::{KEY, operator};
 use crate::statsig_http::gates;
@@ -136,14 +136,19 @@ async fn forward_proxy_takes_no_rate_limit_for_a_refused_key() {
     for [rate, burst] in
         [["limits.peer_per_s", "limits.peer_burst"], ["limits.key_per_s", "limits.key_burst"]]
     {
-        let cluster = Cluster::start(&["a"], &[(rate, "0.401"), (burst, "20")]).await;
+        let cluster = Cluster::start(&["a"], &[(rate, "1"), (burst, "401")]).await;
         let mut poller = Poller::new(&cluster, 2, KEY);
-        until("a limit refuses it", async || match poller.poll().await {
-            Conclusion::Project(_) | Conclusion::Unchanged => false,
-            Conclusion::Error(text) => text.contains("0.401"),
-            Conclusion::Unauthorized => panic!("{rate} reads as a refused key"),
-        })
-        .await;
+        let mut conclusion = Conclusion::Unchanged;
+        for _ in 0..1_000 {
+            conclusion = poller.poll().await;
+            if !matches!(conclusion, Conclusion::Project(_) | Conclusion::Unchanged) {
+                break;
+            }
+        }
+        assert!(
+            matches!(&conclusion, Conclusion::Error(text) if text.contains("burst 401")),
+            "{rate}: {conclusion:?}"
+        );
         cluster.stop().await;
     }
 }

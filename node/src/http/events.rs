@@ -1,14 +1,16 @@
-//! Event ingestion: `POST /v1/log_event`, in the format of Statsig's SDKs.
+//! Event ingestion: `POST /v1/log_event` for Statsig's server SDKs, and `POST /v1/rgstr` for its client SDKs.
 //!
 //! A batch is parsed, recorded in [`crate::events`], queued for the sink if there is one, and answered with
 //! 202. Oversized, malformed and excess batches are refused and counted. A malformed event is dropped alone.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::{Request, State};
+use axum::http::StatusCode;
 use axum::http::header::{ACCEPT_ENCODING, ALLOW};
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Json, Router};
@@ -17,8 +19,8 @@ use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use meridian_model::EnvironmentRef;
 use serde_json::json;
 
-use super::authenticate;
 use super::refusal::Refusal;
+use super::{KEY_PARAMETER, authenticate, parameter};
 use crate::auth::{self, Credential, Reason};
 use crate::events::Metrics;
 use crate::events::batch::{self, BATCH_BYTES};
@@ -45,7 +47,8 @@ pub fn router(access: Arc<Access>, metrics: Metrics) -> Router {
 }
 
 pub(crate) fn routes() -> Router<Receiver> {
-    Router::new().route("/v1/log_event", post(answer).fallback(only_post))
+    let events = || post(answer).fallback(only_post);
+    Router::new().route("/v1/log_event", events()).route("/v1/rgstr", events())
 }
 
 async fn only_post() -> Refusal {
@@ -69,8 +72,10 @@ async fn answer(State(receiver): State<Receiver>, request: Request) -> Response 
 impl Receiver {
     async fn take(&self, request: Request) -> Result<(), Refusal> {
         let (head, body) = request.into_parts();
-        let at = self.sender(&head.headers).await?;
-        let coding = Coding::of(&head.headers)?;
+        let at = self.sender(&head).await?;
+        // Client SDKs name their coding in the query too.
+        let is_gzip = parameter(&head, "gz").is_some_and(|value| value == "1");
+        let coding = if is_gzip { Coding::Gzip } else { Coding::of(&head.headers)? };
         let bytes = http_body::Body::size_hint(&body).exact().unwrap_or(BATCH_BYTES as u64);
         if bytes > BATCH_BYTES as u64 {
             return Err(batch::BatchError::TooLarge.into());
@@ -84,13 +89,15 @@ impl Receiver {
         Ok(intake.take(at, Upload { body, coding, session_id, room }).await?)
     }
 
-    /// The environment whose key is in the headers.
-    async fn sender(&self, headers: &HeaderMap) -> Result<EnvironmentRef, Refusal> {
-        let named = headers.get(API_KEY).and_then(|key| key.to_str().ok());
+    /// The environment whose key is in the request.
+    async fn sender(&self, head: &Parts) -> Result<EnvironmentRef, Refusal> {
+        let named = head.headers.get(API_KEY).and_then(|key| key.to_str().ok());
         let key = named
-            .or_else(|| auth::bearer(headers))
+            .or_else(|| auth::bearer(&head.headers))
+            .map(Cow::Borrowed)
+            .or_else(|| parameter(head, KEY_PARAMETER))
             .ok_or_else(|| Refusal::no_credential("no sdk key", "send an sdk key as `statsig-api-key: …`"))?;
-        match authenticate(&self.access, key).await? {
+        match authenticate(&self.access, &key).await? {
             Credential::Key(_, environment) => Ok(environment),
             Credential::Operator(_) => Err(Refusal::new(
                 StatusCode::FORBIDDEN,

@@ -48,6 +48,14 @@ fn metrics_export_over_http() {
 }
 
 #[test]
+fn redirected_metrics_count_as_lost() {
+    let collector = Collector::start(Behavior::Accepts);
+    let url = format!("http://{}/moved", collector.address);
+    let cluster = node(&[(METRICS_URL, &url), EVERY_SECOND, ("MERIDIAN_METRICS__OTLP_PROTOCOL", "http")]);
+    cluster.nodes[0].wait_counted("meridian_telemetry_metrics_lost_total");
+}
+
+#[test]
 fn metrics_export_failure_is_counted_and_harmless() {
     let failing = Collector::start(Behavior::Fails);
     let cluster = node(&[(METRICS_URL, &format!("http://{}", failing.address)), EVERY_SECOND]);

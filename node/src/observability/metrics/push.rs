@@ -155,6 +155,13 @@ impl Pusher {
                 let request = client.post(url).headers(self.headers.clone());
                 let request = request.header(CONTENT_TYPE, "application/x-protobuf");
                 let answer = request.body(message.encode_to_vec()).send().await?.error_for_status()?;
+                if answer.status().is_redirection() {
+                    let status = answer.status();
+                    return Err(format!(
+                        "the collector answers {status}: set metrics.otlp_url to the new address"
+                    )
+                    .into());
+                }
                 ExportMetricsServiceResponse::decode(answer.bytes().await?)?
             }
         };

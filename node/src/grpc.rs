@@ -16,6 +16,7 @@ use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
 use tonic_health::pb::health_server::{self, HealthServer};
 use tonic_health::server::{HealthReporter, HealthService};
+use tonic_reflection::pb::{v1, v1alpha};
 
 use crate::listener::Protocol;
 use crate::reads::access::Access;
@@ -117,12 +118,14 @@ pub const PROTOCOL: Protocol = Protocol {
 };
 
 /// The services besides those of SDKs. The descriptors also hold the peer contract, which this port lacks.
-const OTHER_SERVICES: [&str; 5] = [
+const OTHER_SERVICES: [&str; 6] = [
     admin_service_server::SERVICE_NAME,
     admin_v2_server::SERVICE_NAME,
     relay_service_server::SERVICE_NAME,
     health_server::SERVICE_NAME,
     "grpc.reflection.v1.ServerReflection",
+    // Python's client knows only this one.
+    "grpc.reflection.v1alpha.ServerReflection",
 ];
 
 /// A member makes an `admin` of its own if it shares none with a console.
@@ -134,13 +137,15 @@ pub fn service(services: Services, admin: Option<Admin>) -> anyhow::Result<Calls
     let edges = RelayServiceServer::new(edges).max_encoding_message_size(MAX_RESPONSE_BYTES);
 
     let descriptor_sets = [meridian_proto::FILE_DESCRIPTOR_SET, tonic_health::pb::FILE_DESCRIPTOR_SET];
-    let mut reflection = tonic_reflection::server::Builder::configure();
-    for encoded in descriptor_sets {
-        reflection = reflection.register_encoded_file_descriptor_set(encoded);
-    }
-    for &service in &offered {
-        reflection = reflection.with_service_name(service);
-    }
+    let reflection = || {
+        // Each version describes both, because a client may ask for every service that is listed.
+        let both = [v1::FILE_DESCRIPTOR_SET, v1alpha::FILE_DESCRIPTOR_SET];
+        let mut builder = tonic_reflection::server::Builder::configure().include_reflection_service(false);
+        for encoded in descriptor_sets.into_iter().chain(both) {
+            builder = builder.register_encoded_file_descriptor_set(encoded);
+        }
+        offered.iter().fold(builder, |builder, &service| builder.with_service_name(service))
+    };
     let methods = methods::Methods::new(&offered, &sdks, &descriptor_sets)?;
 
     // Authenticates before the body is read, so that anonymous clients cannot claim 8 MB each.
@@ -151,7 +156,8 @@ pub fn service(services: Services, admin: Option<Admin>) -> anyhow::Result<Calls
             HealthServer::new(HealthService::from_health_reporter(health))
                 .max_decoding_message_size(MAX_SDK_REQUEST_BYTES),
         )
-        .add_service(reflection.build_v1()?.max_decoding_message_size(MAX_SDK_REQUEST_BYTES));
+        .add_service(reflection().build_v1()?.max_decoding_message_size(MAX_SDK_REQUEST_BYTES))
+        .add_service(reflection().build_v1alpha()?.max_decoding_message_size(MAX_SDK_REQUEST_BYTES));
 
     let routes = match state {
         Backend::Member(handle) => {

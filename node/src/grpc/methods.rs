@@ -20,7 +20,7 @@ use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
 use prost::Message;
 use prost_types::FileDescriptorSet;
-use tonic::metadata::GRPC_CONTENT_TYPE;
+use tonic::metadata::{GRPC_CONTENT_TYPE, MetadataValue};
 use tonic::{Code, Status};
 
 use super::call::Caller;
@@ -89,7 +89,9 @@ pub(crate) fn decode<M: Message + Default>(body: Bytes) -> Result<M, Status> {
         return Err(Status::invalid_argument("the call has no message"));
     };
     if is_compressed != 0 {
-        return Err(Status::unimplemented("the message is compressed: send it as it is"));
+        let mut refusal = Status::unimplemented("the message is compressed: send it as it is");
+        refusal.metadata_mut().insert("grpc-accept-encoding", MetadataValue::from_static("identity"));
+        return Err(refusal);
     }
     if message.len() != u32::from_be_bytes(length) as usize {
         return Err(Status::invalid_argument("the call takes one message, and all of it"));
@@ -284,6 +286,13 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
+
+    #[test]
+    fn compressed_request_is_refused_with_the_accepted_encoding() {
+        let refusal = decode::<()>(Bytes::from_static(&[1, 0, 0, 0, 0])).unwrap_err().into_http::<()>();
+        assert_eq!(refusal.headers()["grpc-status"], "12");
+        assert_eq!(refusal.headers()["grpc-accept-encoding"], "identity");
+    }
 
     #[test]
     fn method_table_rejects_missing_or_mismatched_handler() {

@@ -128,6 +128,7 @@ async fn reflection_lists_all_services() {
             "flagd.sync.v1.FlagSyncService",
             "grpc.health.v1.Health",
             "grpc.reflection.v1.ServerReflection",
+            "grpc.reflection.v1alpha.ServerReflection",
             "meridian.admin.v1.AdminService",
             "meridian.admin.v2.AdminService",
             "meridian.config.v1.ConfigService",

@@ -5,7 +5,7 @@ set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
 
 [ $# -gt 0 ] || set -- chaos-upgrade chaos-full chaos-common-mode chaos-rollouts power-loss region-loss one-way rolling-restart \
-    guards-replay bench-failover bench-overload bench soak "fuzz 600" "sim-soak --seeds 2000" "sim-crashes --seeds 20" \
+    guards-replay openapi bench-failover bench-overload bench soak "fuzz 600" "sim-soak --seeds 2000" "sim-crashes --seeds 20" \
     "sim-writes --seeds 2000" "deb packaging-install" macos-check terraform-upgrade terraform-mutants
 logs=target/proof
 mkdir -p "$logs"

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::Response;
 
@@ -25,7 +26,9 @@ mod gateway;
 pub mod health;
 mod metrics;
 pub mod negotiation;
+mod no_content;
 pub(crate) mod objects;
+mod openapi;
 mod refusal;
 pub(crate) mod rollout;
 pub mod runbooks;
@@ -86,6 +89,12 @@ impl<'a> Call<'a> {
         self.answering.end(status.as_str(), status.is_server_error(), response.headers_mut());
         response
     }
+}
+
+/// Answers the other methods of a path that takes only GET. axum adds the header `allow`.
+pub(crate) async fn only_get() -> Refusal {
+    let hint = "use GET or HEAD; publish with `meridian publish`";
+    Refusal::new(StatusCode::METHOD_NOT_ALLOWED, "this path can only be read", hint)
 }
 
 /// Looks up a key or token for the routes of Statsig's SDKs.

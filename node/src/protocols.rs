@@ -11,7 +11,7 @@ use axum::Router;
 use meridian_model::Format;
 
 use crate::grpc::SdkService;
-use crate::http::Context;
+use crate::http::{Context, only_get};
 
 pub mod flagd;
 pub mod statsig;
@@ -41,5 +41,7 @@ pub(crate) fn grpc_services() -> Vec<SdkService> {
 }
 
 pub(crate) fn http_routes() -> Router<Context> {
-    Protocol::all().fold(Router::new(), |router, protocol| router.merge((protocol.http)()))
+    Protocol::all()
+        .fold(Router::new(), |router, protocol| router.merge((protocol.http)()))
+        .method_not_allowed_fallback(only_get)
 }

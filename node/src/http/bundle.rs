@@ -23,7 +23,7 @@ use meridian_model::{EnvironmentRef, Release};
 use meridian_proto::config::Freshness;
 use tower::ServiceExt as _;
 
-use super::refusal::Refusal;
+use super::{Refusal, only_get};
 use crate::admission::MeteredBody;
 use crate::grpc::wire;
 use crate::listener::Origin;
@@ -40,7 +40,8 @@ pub struct Source {
 }
 
 pub(crate) fn routes() -> Router<Source> {
-    Router::new().route("/v1/projects/{project}/environments/{environment}/bundle", get(answer))
+    Router::new()
+        .route("/v1/projects/{project}/environments/{environment}/bundle", get(answer).fallback(only_get))
 }
 
 async fn answer(

@@ -5,6 +5,7 @@
 //! | `/config` | the served release; `?since=7&wait=30s` long-polls for a newer one |
 //! | `/config/stream` | the served and later releases, as server-sent events |
 //! | `/versions/{version}` | one immutable release |
+//! | `/report` | takes what a client has done with a version |
 //!
 //! Responses support content negotiation and ETags, and carry the freshness stamp in headers. A consistency
 //! requirement that the node cannot meet gives 412.
@@ -20,13 +21,14 @@ use axum::extract::{Path, Request, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, ETAG, VARY};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum::routing::{get, post};
 use axum::{Extension, Router};
 use bytes::Bytes;
 use meridian_model::{Document, EnvironmentRef, Release, Version};
 
 use super::negotiation::{Preconditions, tag};
-use super::{Call, Context, Refusal, catch_up};
+use super::no_content::NoContent;
+use super::{Call, Context, Refusal, catch_up, only_get, openapi};
 use crate::admission::{BytePermit, Class, MeteredBody};
 use crate::auth::{self, Credential, DeniedError};
 use crate::reads::access::{Access, AccessError, Reader};
@@ -39,6 +41,7 @@ use crate::render::coding::Coding;
 mod caching;
 mod follow;
 pub mod poll;
+mod report;
 
 pub use caching::Caching;
 use poll::Poll;
@@ -71,11 +74,13 @@ pub(crate) fn routes() -> Router<Context> {
         .route("/v1/projects/{project}/environments/{environment}/config", get(newest))
         .route("/v1/projects/{project}/environments/{environment}/config/stream", get(events))
         .route("/v1/projects/{project}/environments/{environment}/versions/{version}", get(version))
+        .route(
+            "/v1/projects/{project}/environments/{environment}/report",
+            post(report::answer).fallback(report::only_post),
+        )
+        .route("/openapi.json", get(openapi::describe))
         .fallback(|| async { no_such_path() })
-        .method_not_allowed_fallback(|| async {
-            let hint = "use GET or HEAD; publish with `meridian publish`";
-            Refusal::new(StatusCode::METHOD_NOT_ALLOWED, "this path can only be read", hint)
-        })
+        .method_not_allowed_fallback(only_get)
 }
 
 fn no_such_path() -> Refusal {
@@ -132,19 +137,12 @@ impl Context {
 
     async fn answer(
         &self,
-        (project, environment): (&str, &str),
+        at: (&str, &str),
         resource: Resource<'_>,
         call: &Call<'_>,
     ) -> Result<Response, Refusal> {
         let (headers, from) = (&call.head.headers, call.from);
-        let credential = auth::bearer(headers).ok_or_else(|| {
-            let hint = "send an sdk key or an operator token as `authorization: Bearer …`";
-            Refusal::no_credential("no credential", hint)
-        })?;
-        // Checked before the credential, because a lagging node does not know every key.
-        self.access.health.answers_reads()?;
-        let environment = EnvironmentRef::parse(project, environment)
-            .map_err(|error| Refusal::new(StatusCode::BAD_REQUEST, error, "correct the path"))?;
+        let (credential, environment) = self.addressed(headers, at)?;
         let consistency = Consistency::from_headers(headers).map_err(invalid_header)?;
         let reader = self.admit(credential, environment, from).await?;
         call.charge(&reader).await?;
@@ -158,7 +156,7 @@ impl Context {
         let poll = Poll::from_query(call.head.uri.query().unwrap_or_default()).map_err(invalid_poll)?;
         if let Resource::Events = resource {
             let since = poll.resumed(headers).map_err(invalid_poll)?.since.unwrap_or(0);
-            return self.events(reader, &consistency, since, from).await;
+            return self.events(reader, &consistency, since, call).await;
         }
         if let Some(since) = poll.since {
             self.check_since(since, &reader.environment).await?;
@@ -170,6 +168,23 @@ impl Context {
         }
         let names_version = poll.since.is_some_and(|since| since > 0) || conditions.preconditions.has_tags();
         self.newest(&reader, &consistency, &conditions, Poller { headers, from, names_version }).await
+    }
+
+    /// The credential of a request and the environment that it names, if this node answers reads.
+    fn addressed<'a>(
+        &self,
+        headers: &'a HeaderMap,
+        (project, environment): (&str, &str),
+    ) -> Result<(&'a str, EnvironmentRef), Refusal> {
+        let credential = auth::bearer(headers).ok_or_else(|| {
+            let hint = "send an sdk key or an operator token as `authorization: Bearer …`";
+            Refusal::no_credential("no credential", hint)
+        })?;
+        // Checked before the credential, because a lagging node does not know every key.
+        self.access.health.answers_reads()?;
+        let environment = EnvironmentRef::parse(project, environment)
+            .map_err(|error| Refusal::new(StatusCode::BAD_REQUEST, error, "correct the path"))?;
+        Ok((credential, environment))
     }
 
     async fn admit(
@@ -247,9 +262,8 @@ impl Context {
         {
             // Names no release, because a cache copies these headers onto the response that it holds.
             stamp.write(None, &mut headers);
-            return Ok(
-                (StatusCode::NOT_MODIFIED, headers, [(ETAG, tag), (VARY, caching::VARY)]).into_response()
-            );
+            return Ok((StatusCode::NOT_MODIFIED, headers, [(ETAG, tag), (VARY, caching::VARY)], NoContent)
+                .into_response());
         }
         stamp.write(Some(&served.release), &mut headers);
         self.release_response(&visible, &served.release, outcome, headers, permit, load).await
@@ -317,10 +331,10 @@ impl Context {
             headers.insert(ETAG, tag.expect("hex digits in quotes are header text"));
         };
         match outcome {
-            Outcome::NothingNewer => Ok((StatusCode::NO_CONTENT, headers).into_response()),
+            Outcome::NothingNewer => Ok((StatusCode::NO_CONTENT, headers, NoContent).into_response()),
             Outcome::NotModified(coding) => {
                 describe(coding);
-                Ok((StatusCode::NOT_MODIFIED, headers).into_response())
+                Ok((StatusCode::NOT_MODIFIED, headers, NoContent).into_response())
             }
             Outcome::Document(coding) => {
                 describe(coding);

@@ -13,7 +13,7 @@ use axum::routing::get;
 use crate::lifecycle::Health;
 
 pub(crate) fn routes() -> Router<Health> {
-    Router::new().route("/healthz", get(check))
+    Router::new().route("/healthz", get(check).fallback(super::only_get))
 }
 
 async fn check(State(health): State<Health>) -> impl IntoResponse {

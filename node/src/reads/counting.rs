@@ -26,7 +26,7 @@ impl Reader {
         Some(u64::from_be_bytes(hash.id().0))
     }
 
-    pub(super) fn counted(&self, directory: &Directory) -> Option<Counted<'_>> {
+    pub(crate) fn counted(&self, directory: &Directory) -> Option<Counted<'_>> {
         let id = self.key_id()?;
         let is_canary = match directory.key(self.holder.hash())?.kind {
             KeyKind::Service => false,
@@ -68,7 +68,13 @@ impl Access {
         );
     }
 
-    pub(crate) fn count_report(&self, reader: &Reader, request: &ReportConfigRequest, headers: &HeaderMap) {
+    /// Returns whether the client has a stream that counts on this node.
+    pub(crate) fn count_report(
+        &self,
+        reader: &Reader,
+        request: &ReportConfigRequest,
+        headers: &HeaderMap,
+    ) -> bool {
         let report = match (request.version, request.rejected.as_deref()) {
             (version, None) => Report::Applied(version),
             (OBSTACLE_VERSION, Some(reason)) => Report::Obstacle(reason),
@@ -76,9 +82,7 @@ impl Access {
                 Report::Rejected { version, reason, old_too: headers.contains_key(OLD_TOO_METADATA) }
             }
         };
-        if let Some(key) = reader.key_id() {
-            self.uptake.clients.report(key, request.client_id, report);
-        }
+        reader.key_id().is_some_and(|key| self.uptake.clients.report(key, request.client_id, report))
     }
 }
 

@@ -142,14 +142,16 @@ impl Clients {
         }
     }
 
-    /// Applies a report to the client's newest stream.
-    pub(crate) fn report(&self, key: u64, client_id: u64, report: Report<'_>) {
+    /// Applies a report to the client's newest stream, and returns whether it has one.
+    pub(crate) fn report(&self, key: u64, client_id: u64, report: Report<'_>) -> bool {
         if client_id != 0
             && let Some(key) = self.index.read().keys.get(&key)
             && let Some(stream) = key.ledger.lock().stream_of(client_id)
         {
             stream.lock().report(report);
+            return true;
         }
+        false
     }
 
     /// Records a poll. `counted` runs only for a key that is new to this node, and says if its clients count.

@@ -18,7 +18,7 @@ use crate::client::*;
 use crate::daemon::until;
 use crate::node::{KEY, Node, PATIENCE};
 
-fn get(node: &Node, path: &str) -> RequestBuilder {
+pub(crate) fn get(node: &Node, path: &str) -> RequestBuilder {
     let url = format!("http://{}/v1/projects/shop/environments/live/{path}", node.http);
     Client::new().get(url).header(AUTHORIZATION, format!("Bearer {KEY}")).timeout(PATIENCE)
 }
@@ -94,6 +94,36 @@ async fn each_coding_has_own_etag() {
     let refused = get(&node, "config").header(ACCEPT_ENCODING, "br, *;q=0").send().await.unwrap();
     assert_uncached(&refused, StatusCode::NOT_ACCEPTABLE);
     assert!(error(refused).await.ends_with("accept identity, gzip or zstd"));
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn response_without_content_has_no_length() {
+    let node = Node::serving("[1]").await;
+    let tag = header(&fetch(&node, "config").await, "etag").to_owned();
+    let http2 =
+        tonic::transport::Endpoint::from_shared(format!("http://{}", node.http)).unwrap().connect_lazy();
+    for method in ["GET", "HEAD"] {
+        for (path, tag, status) in
+            [("config", &*tag, 304), ("versions/1", &tag, 304), ("config?since=1", "", 204)]
+        {
+            let mut request = get(&node, path).header(IF_NONE_MATCH, tag).build().unwrap();
+            *request.method_mut() = method.parse().unwrap();
+            let same = axum::http::Request::builder().method(method).uri(request.url().as_str());
+            let mut same = same.body(Body::empty()).unwrap();
+            *same.headers_mut() = request.headers().clone();
+            let first = Client::new().execute(request).await.unwrap();
+            let second = http2.clone().oneshot(same).await.unwrap();
+            for (answered, headers) in
+                [(first.status(), first.headers()), (second.status(), second.headers())]
+            {
+                assert_eq!(answered, status, "{method} {path}");
+                let has_length =
+                    headers.contains_key(CONTENT_LENGTH) || headers.contains_key("transfer-encoding");
+                assert!(!has_length, "{method} {path}: {headers:?}");
+            }
+        }
+    }
     node.stop().await;
 }
 
@@ -227,7 +257,7 @@ async fn abandoned_long_polls_free_their_slots() {
 }
 
 /// Reads until the stream contains `what`.
-async fn hear(stream: &mut Response, what: &str) -> String {
+pub(crate) async fn hear(stream: &mut Response, what: &str) -> String {
     let mut said = String::new();
     let heard = async {
         while !said.contains(what) {

@@ -1,7 +1,7 @@
 //! Long polls and server-sent events.
 //!
 //! Both are [`Watch`]es and share the stream limits with gRPC. An event's `id` is its version. The last event
-//! is `end`, with a retry delay.
+//! is `end`, with a retry delay. A client that has sent `meridian-client-id` also gets `report` events.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -12,14 +12,14 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use futures::{StreamExt as _, future, stream};
+use futures::{StreamExt as _, stream};
 use http_body::Frame;
 use http_body_util::{BodyStream, StreamBody};
 use meridian_model::Version;
 use serde_json::json;
 
 use super::caching::NO_STORE;
-use super::{Conditions, Context, Refusal, invalid_header};
+use super::{Call, Conditions, Context, Refusal, invalid_header};
 use crate::admission::MeteredBody;
 use crate::reads::access::{Access, AccessError, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
@@ -70,26 +70,28 @@ impl Context {
         reader: Reader,
         consistency: &Consistency,
         since: Version,
-        from: Option<SocketAddr>,
+        call: &Call<'_>,
     ) -> Result<Response, Refusal> {
+        let from = call.from;
         watch::check(consistency).map_err(invalid_header)?;
         let open = self.open(&reader, from)?;
         let (_, stamp) = self.access.look(consistency, &reader).await?;
         self.access.events.connected(&reader.environment, from);
         let feed = Events { position: Position::after(since), has_begun: false };
         let watch = Watch::new(self.access.clone(), reader, from, open, consistency, feed)
-            .tracked(from, ClientId::default());
+            .tracked(from, ClientId::from_headers(&call.head.headers));
         let sent = stream::try_unfold(watch, |mut watch| async {
             let sent = watch.next().await?;
             Ok::<_, Refusal>(Some((sent, watch)))
         });
         let frames = sent.flat_map(|sent| {
-            let (text, document) = match sent {
+            let (message, document) = match sent {
                 Ok(Update { message, document, permit }) => (message, MeteredBody::new(document, permit)),
-                Err(refusal) => (end_event(&refusal), MeteredBody::default()),
+                Err(refusal) => (Message::from(end_event(&refusal)), MeteredBody::default()),
             };
-            stream::once(future::ready(Ok::<_, Infallible>(Frame::data(text))))
-                .chain(BodyStream::new(document))
+            let frame =
+                |text: Option<Bytes>| stream::iter(text.map(|text| Ok::<_, Infallible>(Frame::data(text))));
+            frame(Some(message.before)).chain(BodyStream::new(document)).chain(frame(message.after))
         });
         let mut headers = HeaderMap::from_iter([UNBUFFERED, (CACHE_CONTROL, NO_STORE)]);
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
@@ -128,14 +130,27 @@ impl Feed for LongPollFeed {
     }
 }
 
-/// A message holds the fields before an event's data, or a comment.
+/// The text around a document.
+struct Message {
+    /// The fields before an event's data, or a comment.
+    before: Bytes,
+    /// The request for a report. It is an event of its own, because a resumed stream begins without a document.
+    after: Option<Bytes>,
+}
+
+impl From<Bytes> for Message {
+    fn from(before: Bytes) -> Self {
+        Self { before, after: None }
+    }
+}
+
 struct Events {
     position: Position,
     has_begun: bool,
 }
 
 impl Feed for Events {
-    type Message = Bytes;
+    type Message = Message;
     type Document = Bytes;
     type Error = Refusal;
 
@@ -149,7 +164,7 @@ impl Feed for Events {
         visible: &Visible<'_>,
         _: &Stamp,
         access: &Access,
-    ) -> Result<Option<(Bytes, Bytes)>, Refusal> {
+    ) -> Result<Option<(Message, Bytes)>, Refusal> {
         let served = visible.update_for(Held::Version(self.position.version));
         let mut text = String::new();
         if !std::mem::replace(&mut self.has_begun, true) {
@@ -166,15 +181,22 @@ impl Feed for Events {
                 Bytes::new()
             }
         };
-        Ok(Some((text.into(), data)))
+        Ok(Some((Bytes::from(text).into(), data)))
+    }
+
+    fn ask_for_report(message: &mut Message, within_ms: u32) {
+        if within_ms > 0 {
+            message.after =
+                Some(format!("event: report\ndata: {}\n\n", json!({ "within_ms": within_ms })).into());
+        }
     }
 
     fn heartbeat_interval(&self) -> Option<Duration> {
         Some(HEARTBEAT_INTERVAL)
     }
 
-    fn heartbeat(&self, _: &Stamp) -> Option<Bytes> {
-        Some(Bytes::from_static(b":\n\n"))
+    fn heartbeat(&self, _: &Stamp) -> Option<Message> {
+        Some(Bytes::from_static(b":\n\n").into())
     }
 }
 

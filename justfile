@@ -79,6 +79,14 @@ dev *ARGS:
 sdk BINARY="target/release/meridian" *SDKS="statsig flagd":
     node/tests/sdk/run.sh {{BINARY}} {{SDKS}}
 
+# Run the examples of docs/guide/any-language.md behind the agent. Needs PyPI, npm and grpcurl.
+any-language BINARY="target/release/meridian":
+    node/tests/languages/run.sh {{BINARY}}
+
+# Send requests that schemathesis makes from the OpenAPI description, and hold the answers to it. Needs PyPI.
+openapi BINARY="target/release/meridian" *ARGS:
+    node/tests/openapi/run.sh {{BINARY}} {{ARGS}}
+
 # Test the console in a browser: content, speed, accessibility. Needs Chromium and npm.
 console BINARY="target/release/meridian":
     node/tests/console/run.sh {{BINARY}}

@@ -9,12 +9,12 @@ fi
 
 conda=$(command -v micromamba conda | head -n 1) || true
 if [ -z "$conda" ]; then
-    echo "SKIPPED installing actionlint: that takes micromamba or conda"
-elif said=$("$conda" create --yes --quiet --prefix "$PWD/target/actionlint" --override-channels --channel conda-forge 'actionlint=1.7' 2>&1); then
+    echo "SKIPPED installing actionlint and grpcurl: that takes micromamba or conda"
+elif said=$("$conda" create --yes --quiet --prefix "$PWD/target/actionlint" --override-channels --channel conda-forge 'actionlint=1.7' 'grpcurl=1.9' 2>&1); then
     mkdir -p target/tools/bin
-    ln --symbolic --force "$PWD/target/actionlint/bin/actionlint" target/tools/bin/
+    ln --symbolic --force "$PWD/target/actionlint/bin/"{actionlint,grpcurl} target/tools/bin/
 else
-    echo "SKIPPED installing actionlint: ${said##*$'\n'}"
+    echo "SKIPPED installing actionlint and grpcurl: ${said##*$'\n'}"
 fi
 
 # One call, because apt-get and dpkg lock what they change.

@@ -18,7 +18,7 @@ from grpc_reflection.v1alpha.proto_reflection_descriptor_database import ProtoRe
 
 PAGE = Path(__file__).parents[3] / "docs/guide/any-language.md"
 # The first line of an example is a comment with its file name.
-EXAMPLES = {name: text for text, name in re.findall(r"^```\w+\n((?:#|//) (\w+\.\w+).*?)^```", PAGE.read_text(), re.M | re.S)}
+EXAMPLES = {name: text for text, name in re.findall(r"(?ms)^```\w+\n((?:#|//) (\w+\.\w+).*?)^```", PAGE.read_text())}
 RUNNERS = {".py": ["python"], ".mjs": ["node"], ".sh": ["bash", "-eo", "pipefail"]}
 PATIENCE_S = 60
 

@@ -133,6 +133,7 @@ async fn reflection_lists_all_services() {
             "meridian.admin.v2.AdminService",
             "meridian.config.v1.ConfigService",
             "meridian.config.v1.WatchService",
+            "meridian.relay.v1.AgentService",
             "meridian.relay.v1.RelayService",
             "statsig_forward_proxy.StatsigForwardProxy",
         ]

@@ -51,7 +51,7 @@ impl Args {
 
     pub fn upstream(&self, global: Global, config: &Config) -> Result<Options, ConfigError> {
         // A shell that has both variables has an operator's token in the second.
-        let key = self.key.clone().filter(|key| !key.expose().is_empty());
+        let key = self.key.clone().filter(|key| !key.trimmed().is_empty());
         let global = Global { token: key.or(global.token), ..global };
         let options = global.options().map_err(|error| ConfigError::source("agent", error.to_string()))?;
         if options.token.is_none() {

@@ -24,7 +24,7 @@ pub fn runtime() -> io::Result<Runtime> {
 pub fn process(config: Config, upstream: Options, reloader: Reloader, until_stdin_closes: bool) -> Process {
     Box::pin(async move {
         let stop = asked_to_stop(until_stdin_closes)?;
-        let key = KeyHash::of(upstream.token.as_ref().context("an agent needs an sdk key")?.expose()).id();
+        let key = KeyHash::of(upstream.token.as_ref().context("an agent needs an sdk key")?.trimmed()).id();
         let listeners = Listeners::bind(&config.listen)
             .map_err(|error| anyhow!("{error:#}; --base-port moves all ports of the agent"))?;
         run_with(Edge { common: config, upstream }, Follower::Agent { key }, listeners, stop, Some(reloader))

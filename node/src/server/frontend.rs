@@ -244,8 +244,11 @@ impl Frontend {
 
         let quotas = quotas::follow(admission.clone(), access.replica.catalog().clone(), stopping.clone());
         tasks.spawn("quotas", Policy::Essential, quotas);
-        let pressure = admission::watch_pressure(admission.clone(), stopping.clone());
-        tasks.spawn("pressure", Policy::Essential, pressure);
+        // An agent sheds no load, because its application has no other node to ask.
+        if !access.auth.is_agent() {
+            let pressure = admission::watch_pressure(admission.clone(), stopping.clone());
+            tasks.spawn("pressure", Policy::Essential, pressure);
+        }
         tasks.spawn("health report", Policy::Essential, grpc::report_health(services));
         let certificates = self.tls.clone().watch(self.tls_metrics.clone(), stopping.clone());
         tasks.spawn("certificates", Policy::Dispensable, certificates);

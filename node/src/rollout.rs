@@ -33,6 +33,7 @@ mod words;
 
 pub(crate) use controller::Controller;
 pub(crate) use metrics::Metrics;
+pub(crate) use survey::EdgeClients;
 pub use survey::Survey;
 
 /// The threshold of the alert `MeridianRolloutHeld`.

@@ -4,6 +4,7 @@ pub(crate) mod accept;
 pub(crate) mod backup;
 pub(crate) mod catalog;
 pub(crate) mod cluster;
+mod deletions;
 pub(crate) mod events;
 mod expired;
 pub(crate) mod id_lists;

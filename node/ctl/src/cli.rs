@@ -17,11 +17,11 @@ use crate::output::{Exit, Output};
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum Command {
-    /// Create and list projects
+    /// Create, list and delete projects
     #[command(subcommand)]
     Project(projects::ProjectCommand),
 
-    /// Create environments
+    /// Create and delete environments
     #[command(subcommand)]
     Env(projects::EnvCommand),
 

@@ -1,5 +1,6 @@
 //! One module per subject: arguments, calls, output and golden tests.
 
+mod deletions;
 pub(crate) mod doctor;
 pub(crate) mod drain;
 pub(crate) mod drill;

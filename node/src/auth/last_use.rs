@@ -70,6 +70,8 @@ impl Table for LastUse {
 
     fn prune(&self, key: &str, directory: &Directory) -> bool {
         let Ok(id) = key.parse() else { return false };
+        // An undelete brings a key back, and a later deletion asks for its last use.
+        let directory = directory.rows_with(id);
         let exists = directory.key_by_id(id).is_some()
             || directory.operator_by_id(id).is_some()
             || self.configured.contains(&id);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::FutureExt as _;
-use meridian_model::{KeyId, Name};
+use meridian_model::{EnvironmentRef, KeyId, Name};
 use meridian_proto::raft::{ActivityRequest, ActivityResponse, ServedVersion};
 use meridian_replication::reads::catalog::View;
 use meridian_replication::{Catalog, Handle};
@@ -45,7 +45,9 @@ impl ActivityResponder {
         let last_used = |id: &u64| self.last_use.get(KeyId(id.to_be_bytes())).unwrap_or(0);
         // An empty list tells the caller that this node's times are missing.
         let known = request.last_use_of.iter().filter(|_| self.last_use.is_restored());
+        let watched = EnvironmentRef::parse(&request.project, &request.streams_of).ok();
         ActivityResponse {
+            streams: watched.map(|at| self.catalog.subscribers(&at) as u64),
             last_used_at_ms: known.map(last_used).collect(),
             served: served.unwrap_or_default(),
             refused: refused.unwrap_or_default(),

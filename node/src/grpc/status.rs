@@ -213,6 +213,17 @@ pub(super) fn reason(refusal: &Refusal) -> (Code, &'static str, u64) {
     match refusal {
         Refusal::UnknownProject(_) => (Code::NotFound, reason::UNKNOWN_PROJECT, 0),
         Refusal::UnknownEnvironment(_) => (Code::NotFound, reason::UNKNOWN_ENVIRONMENT, 0),
+        Refusal::Deleted(owner) => match owner.environment {
+            Some(_) => (Code::NotFound, reason::UNKNOWN_ENVIRONMENT, 0),
+            None => (Code::NotFound, reason::UNKNOWN_PROJECT, 0),
+        },
+        Refusal::Reserved(_) => (Code::FailedPrecondition, reason::NAME_RESERVED, 0),
+        Refusal::NotDeleted(_) => (Code::FailedPrecondition, reason::NOT_DELETED, 0),
+        Refusal::DeletesRollout(_) => (Code::FailedPrecondition, reason::ROLLOUT_RUNNING, 0),
+        Refusal::ProjectInUse { .. } | Refusal::SharedToken { .. } => {
+            (Code::FailedPrecondition, reason::PROJECT_IN_USE, 0)
+        }
+        Refusal::PolicyOfDeleted { .. } => (Code::FailedPrecondition, reason::POLICY_IN_USE, 0),
         Refusal::UnknownKey(_) => (Code::NotFound, reason::UNKNOWN_KEY, 0),
         Refusal::UnknownOperator(_) => (Code::NotFound, reason::UNKNOWN_OPERATOR, 0),
         Refusal::UnknownVersion { .. } => (Code::NotFound, reason::UNKNOWN_VERSION, 0),

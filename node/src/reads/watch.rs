@@ -241,6 +241,13 @@ impl<F: Feed> Watch<F> {
         let mut permit = BytePermit::default();
         loop {
             let (visible, stamp) = self.access.look_now(&self.reader, self.at_least_version).await?;
+            // A token outlives its environment. Its client opens the stream again, and hears why that fails.
+            if self.sent_revision.is_some()
+                && visible.served().is_none()
+                && visible.directory().environment(&self.reader.environment).is_none()
+            {
+                return Err(AccessError::Aged.into());
+            }
             self.feed.prepare(&visible, &self.access).await?;
             let bytes = self.feed.weigh(&visible);
             if !permit.covers(bytes) {

@@ -58,6 +58,14 @@ pub(super) struct Node {
     pub(super) versions: BTreeMap<(String, Version), VersionUptake>,
 }
 
+/// What an edge has said about the clients of one environment.
+pub(crate) enum EdgeClients {
+    Counted(u32),
+    /// An edge learns of a question with one report, and answers with the next.
+    NotYet,
+    Silent,
+}
+
 /// A node with its counts for one version, if it has answered.
 pub(super) type Answer<'a> = (&'a Node, Option<&'a VersionUptake>);
 
@@ -141,6 +149,23 @@ impl Survey {
             *streams = streams.saturating_add(node.streams);
         }
         regions
+    }
+
+    /// Each edge that serves this environment, by name. The survey must have asked about this version.
+    pub(crate) fn clients_of_edges(
+        &self,
+        at: &EnvironmentRef,
+        version: Version,
+    ) -> Vec<(String, EdgeClients)> {
+        let asked = (at.to_string(), version);
+        let edges = self.nodes.iter().filter(|node| node.edge.is_some() && covers(&node.scope, &asked.0));
+        let clients = |node: &Node| match (node.silent_ms, node.versions.get(&asked)) {
+            (Some(EDGE_GONE_MS..), _) => None,
+            (Some(_), _) => Some(EdgeClients::Silent),
+            (None, Some(counts)) => Some(EdgeClients::Counted(counts.clients)),
+            (None, None) => Some(EdgeClients::NotYet),
+        };
+        edges.filter_map(|node| Some((node.name(), clients(node)?))).collect()
     }
 
     /// Why the leader holds this rollout.

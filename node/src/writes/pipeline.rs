@@ -294,14 +294,18 @@ impl<'a> Job<'a> {
             .then(|| Facts::new(origin, self.sender.author.principal()))
     }
 
-    /// A warning that explains the first version after a restore or a recovery.
+    /// A warning that explains the first version after a restore, a recovery or a purge.
     pub(super) fn gap_before(&self, directory: &Directory, version: Version) -> Option<Finding> {
         let floor = directory.environment(&self.write.at)?.version_floor;
         (version == floor).then(|| {
-            let text = format!(
-                "the cluster was restored or recovered, so versions continue at {floor}: clients that hold a lost \
-                 version take this one when their region serves it"
-            );
+            let text = if floor == directory.version_floor() {
+                format!(
+                    "the cluster was restored or recovered, so versions continue at {floor}: clients that hold a lost \
+                     version take this one when their region serves it"
+                )
+            } else {
+                format!("versions continue at {floor}, because clients may hold those of a purged environment")
+            };
             Finding::at_root(Severity::Warning, rule::HISTORY_GAP, text)
         })
     }

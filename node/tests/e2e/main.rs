@@ -15,6 +15,7 @@ mod bench;
 mod canary;
 mod clock;
 mod collected;
+mod deleting;
 mod dev;
 mod disks;
 mod doctor;

@@ -587,6 +587,135 @@ pub struct ListKeyKindsResponse {
     #[prost(map = "string, enumeration(KeyKind)", tag = "1")]
     pub kinds: ::std::collections::HashMap<::prost::alloc::string::String, i32>,
 }
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteRequest {
+    #[prost(uint32, tag = "1")]
+    pub needs: u32,
+    #[prost(string, tag = "2")]
+    pub project: ::prost::alloc::string::String,
+    /// Empty for the project itself, which needs a cluster admin.
+    #[prost(string, tag = "3")]
+    pub environment: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub request_id: ::prost::alloc::string::String,
+    /// For the audit log. Required with `force`.
+    #[prost(string, tag = "5")]
+    pub reason: ::prost::alloc::string::String,
+    /// Deletes an environment although it has clients, or although a member or an edge does not answer.
+    #[prost(bool, tag = "6")]
+    pub force: bool,
+    /// Refused unless this is the environment's newest version.
+    #[prost(uint64, optional, tag = "7")]
+    pub expect_version: ::core::option::Option<u64>,
+    /// Gives the answer, and changes nothing.
+    #[prost(bool, tag = "8")]
+    pub dry_run: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteResponse {
+    #[prost(message, optional, tag = "1")]
+    pub contents: ::core::option::Option<Contents>,
+    /// The cluster purges it at this time. 0 in a dry run.
+    #[prost(uint64, tag = "2")]
+    pub kept_until_ms: u64,
+}
+/// What an environment or a project holds. It is empty in the answer to a retry that comes after a later change.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Contents {
+    #[prost(uint32, tag = "1")]
+    pub releases: u32,
+    /// Valid SDK keys.
+    #[prost(uint32, tag = "2")]
+    pub keys: u32,
+    #[prost(uint32, tag = "3")]
+    pub lists: u32,
+    /// Valid tokens that are for this project alone.
+    #[prost(uint32, tag = "4")]
+    pub tokens: u32,
+    /// The deleted environments of a project.
+    #[prost(uint32, tag = "5")]
+    pub deleted_environments: u32,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UndeleteRequest {
+    #[prost(uint32, tag = "1")]
+    pub needs: u32,
+    #[prost(string, tag = "2")]
+    pub project: ::prost::alloc::string::String,
+    /// Empty for the project itself, which needs a cluster admin.
+    #[prost(string, tag = "3")]
+    pub environment: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub request_id: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UndeleteResponse {
+    /// Without the keys and tokens that have expired, were revoked, or were imported elsewhere meanwhile.
+    #[prost(message, optional, tag = "1")]
+    pub contents: ::core::option::Option<Contents>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PurgeRequest {
+    #[prost(uint32, tag = "1")]
+    pub needs: u32,
+    #[prost(string, tag = "2")]
+    pub project: ::prost::alloc::string::String,
+    /// Empty for the project itself, which needs a cluster admin.
+    #[prost(string, tag = "3")]
+    pub environment: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub request_id: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PurgeResponse {
+    #[prost(message, optional, tag = "1")]
+    pub contents: ::core::option::Option<Contents>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListDeletedRequest {
+    #[prost(uint32, tag = "1")]
+    pub needs: u32,
+    /// The names of the last entry of the previous page. Both are empty for the first page.
+    #[prost(string, tag = "2")]
+    pub after_project: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub after_environment: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListDeletedResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub deleted: ::prost::alloc::vec::Vec<Deleted>,
+    #[prost(bool, tag = "2")]
+    pub has_more: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Deleted {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    /// Empty for a project.
+    #[prost(string, tag = "2")]
+    pub environment: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub by: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "5")]
+    pub time_ms: u64,
+    #[prost(uint64, tag = "6")]
+    pub kept_until_ms: u64,
+    #[prost(message, optional, tag = "7")]
+    pub contents: ::core::option::Option<Contents>,
+}
 /// What a staged write does while another rollout runs.
 #[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -1232,6 +1361,104 @@ pub mod admin_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Takes an environment or an empty project out of service, and keeps it for seven days. Raises the state version to 4.
+        /// Refused as `in-use` while an environment has clients. The node answers RESOURCE_EXHAUSTED with a delay until its edges have
+        /// counted theirs.
+        pub async fn delete(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteRequest>,
+        ) -> std::result::Result<tonic::Response<super::DeleteResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v2.AdminService/Delete",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("meridian.admin.v2.AdminService", "Delete"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Brings back a deleted environment or project. A project comes back without its environments.
+        pub async fn undelete(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UndeleteRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UndeleteResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v2.AdminService/Undelete",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("meridian.admin.v2.AdminService", "Undelete"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Drops a deleted environment, or a deleted project with its environments, for good, and frees the name.
+        pub async fn purge(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PurgeRequest>,
+        ) -> std::result::Result<tonic::Response<super::PurgeResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v2.AdminService/Purge",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("meridian.admin.v2.AdminService", "Purge"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the deleted projects and environments that the token may read, by name.
+        pub async fn list_deleted(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListDeletedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListDeletedResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v2.AdminService/ListDeleted",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("meridian.admin.v2.AdminService", "ListDeleted"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1340,6 +1567,42 @@ pub mod admin_service_server {
             request: tonic::Request<super::ListKeyKindsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ListKeyKindsResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Takes an environment or an empty project out of service, and keeps it for seven days. Raises the state version to 4.
+        /// Refused as `in-use` while an environment has clients. The node answers RESOURCE_EXHAUSTED with a delay until its edges have
+        /// counted theirs.
+        async fn delete(
+            &self,
+            request: tonic::Request<super::DeleteRequest>,
+        ) -> std::result::Result<tonic::Response<super::DeleteResponse>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Brings back a deleted environment or project. A project comes back without its environments.
+        async fn undelete(
+            &self,
+            request: tonic::Request<super::UndeleteRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UndeleteResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Drops a deleted environment, or a deleted project with its environments, for good, and frees the name.
+        async fn purge(
+            &self,
+            request: tonic::Request<super::PurgeRequest>,
+        ) -> std::result::Result<tonic::Response<super::PurgeResponse>, tonic::Status> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Lists the deleted projects and environments that the token may read, by name.
+        async fn list_deleted(
+            &self,
+            request: tonic::Request<super::ListDeletedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListDeletedResponse>,
             tonic::Status,
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
@@ -1856,6 +2119,185 @@ pub mod admin_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListKeyKindsSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v2.AdminService/Delete" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::DeleteRequest>
+                    for DeleteSvc<T> {
+                        type Response = super::DeleteResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::delete(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v2.AdminService/Undelete" => {
+                    #[allow(non_camel_case_types)]
+                    struct UndeleteSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::UndeleteRequest>
+                    for UndeleteSvc<T> {
+                        type Response = super::UndeleteResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UndeleteRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::undelete(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UndeleteSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v2.AdminService/Purge" => {
+                    #[allow(non_camel_case_types)]
+                    struct PurgeSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::PurgeRequest> for PurgeSvc<T> {
+                        type Response = super::PurgeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PurgeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::purge(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PurgeSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v2.AdminService/ListDeleted" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListDeletedSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::ListDeletedRequest>
+                    for ListDeletedSvc<T> {
+                        type Response = super::ListDeletedResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListDeletedRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::list_deleted(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListDeletedSvc(inner);
                         let codec = crate::codec::Prost::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -20,7 +20,7 @@ pub struct Command {
     pub facts: ::core::option::Option<Facts>,
     #[prost(
         oneof = "command::Mutation",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 32, 33, 34, 36, 37, 38, 39"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 32, 33, 34, 36, 37, 38, 39, 40, 41, 42"
     )]
     pub mutation: ::core::option::Option<command::Mutation>,
 }
@@ -85,6 +85,12 @@ pub mod command {
         StepRollout(super::StepRollout),
         #[prost(message, tag = "39")]
         Amend(super::Amend),
+        #[prost(message, tag = "40")]
+        Delete(super::Delete),
+        #[prost(message, tag = "41")]
+        Undelete(super::Owner),
+        #[prost(message, tag = "42")]
+        Purge(super::Owner),
     }
 }
 /// Decodes only this field of a `Command`.
@@ -113,6 +119,25 @@ pub struct CreateEnvironment {
     pub project: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub environment: ::prost::alloc::string::String,
+}
+/// An environment, or a project if `environment` is empty.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Owner {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub environment: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Delete {
+    #[prost(message, optional, tag = "1")]
+    pub owner: ::core::option::Option<Owner>,
+    #[prost(uint64, optional, tag = "2")]
+    pub expect_version: ::core::option::Option<u64>,
+    #[prost(bool, tag = "3")]
+    pub is_forced: bool,
+    #[prost(string, tag = "4")]
+    pub reason: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateKey {
@@ -838,6 +863,31 @@ pub struct StateVersionRow {
 pub struct ProjectRow {
     #[prost(uint64, tag = "1")]
     pub created_at_ms: u64,
+    /// The audit record of its creation. 0 before state version 4.
+    #[prost(uint64, tag = "2")]
+    pub first_audit_sequence: u64,
+}
+/// See `model::deletion::Deletion`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeletionRow {
+    #[prost(uint64, tag = "1")]
+    pub time_ms: u64,
+    #[prost(string, tag = "2")]
+    pub by: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub kept_until_ms: u64,
+}
+/// See `model::deletion::Purged`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PurgedRow {
+    #[prost(uint64, tag = "1")]
+    pub version: u64,
+    #[prost(uint64, tag = "2")]
+    pub last_time_ms: u64,
+    #[prost(uint64, tag = "3")]
+    pub purged_at_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EnvironmentRow {
@@ -1634,6 +1684,9 @@ pub struct ActivityRequest {
     /// Ids of keys and tokens, as big-endian numbers.
     #[prost(fixed64, repeated, tag = "7")]
     pub last_use_of: ::prost::alloc::vec::Vec<u64>,
+    /// An environment of the project, whose open streams and long polls the member counts.
+    #[prost(string, tag = "8")]
+    pub streams_of: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ActivityResponse {
@@ -1659,6 +1712,9 @@ pub struct ActivityResponse {
     /// One for each id in `last_use_of`; 0 without a recorded use.
     #[prost(uint64, repeated, tag = "8")]
     pub last_used_at_ms: ::prost::alloc::vec::Vec<u64>,
+    /// Present if `streams_of` names an environment.
+    #[prost(uint64, optional, tag = "9")]
+    pub streams: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServedVersion {

@@ -35,7 +35,9 @@ pub mod action {
         CREATE_KEY = "create-key";
         CREATE_OPERATOR = "create-operator";
         CREATE_PROJECT = "create-project";
+        DELETE_ENVIRONMENT = "delete-environment";
         DELETE_ID_LIST = "delete-id-list";
+        DELETE_PROJECT = "delete-project";
         DRAIN = "drain";
         DROP_QUEUED = "drop-queued";
         END_PIN = "end-pin";
@@ -48,6 +50,8 @@ pub mod action {
         PAUSE_ROLLOUT = "pause-rollout";
         PUBLISH = "publish";
         PUBLISH_NOW = "publish-now";
+        PURGE_ENVIRONMENT = "purge-environment";
+        PURGE_PROJECT = "purge-project";
         QUEUE_CHANGE = "queue-change";
         RAISE_STATE_VERSION = "raise-state-version";
         REINSTATE = "reinstate";
@@ -73,6 +77,8 @@ pub mod action {
         SETTLE = "settle";
         SKIP_VERSIONS = "skip-versions";
         SUPERSEDE_ROLLOUT = "supersede-rollout";
+        UNDELETE_ENVIRONMENT = "undelete-environment";
+        UNDELETE_PROJECT = "undelete-project";
         UNDRAIN = "undrain";
         USE_ROLLOUT_POLICY = "use-rollout-policy";
     }

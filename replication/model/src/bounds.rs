@@ -52,6 +52,15 @@ pub const EXPIRED_KEPT_MS: u64 = 7 * 24 * 3_600 * 1_000;
 /// All tokens, and nine keys of each environment that the design targets. Beyond it, the oldest are dropped.
 pub const MAX_EXPIRED: usize = 100_000;
 
+/// An operator can undelete an environment or a project for this long, which covers a week of holidays.
+pub const DELETED_KEPT_MS: u64 = 7 * 24 * 3_600 * 1_000;
+
+/// The rest goes with later ticks, because each environment may have thousands of rows.
+pub const MAX_PURGED_PER_TICK: usize = 4;
+
+/// The purged names whose last version is kept: as many as there may be environments. The oldest merge into one floor.
+pub const MAX_PURGED_NAMES: usize = 20_000;
+
 pub const MAX_QUOTA_OVERRIDES: usize = 10_000;
 
 /// A whole list takes 6 MB, so that one request and one log entry can replace it.

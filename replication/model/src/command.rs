@@ -1,6 +1,7 @@
 //! Log commands. A decision depends only on the command and the state.
 
 use crate::credential::{KeyKind, Role, Targets};
+use crate::deletion::Owner;
 use crate::document::Document;
 use crate::facts::Facts;
 use crate::fleet::NodeId;
@@ -47,6 +48,22 @@ pub enum Mutation {
     },
     CreateEnvironment {
         environment: EnvironmentRef,
+    },
+    /// Takes an environment or an empty project out of service, and keeps its rows for a while.
+    Delete {
+        owner: Owner,
+        /// Refuse unless this is the environment's newest version.
+        expect_version: Option<Version>,
+        /// For the audit log: the proposer did not look for clients.
+        is_forced: bool,
+        reason: String,
+    },
+    Undelete {
+        owner: Owner,
+    },
+    /// Drops the rows of a deleted environment, or of a deleted project and its environments, and frees the name.
+    Purge {
+        owner: Owner,
     },
     CreateKey {
         environment: EnvironmentRef,
@@ -253,6 +270,7 @@ impl Mutation {
     pub fn state_version(&self) -> u32 {
         match self {
             Self::Amend { .. } | Self::Rollback { kept: Some(_), .. } => 4,
+            Self::Delete { .. } | Self::Undelete { .. } | Self::Purge { .. } => 4,
             Self::CreateKey { kind: KeyKind::Canary | KeyKind::Job, .. } => 4,
             Self::StepRollout { step: Step::Passed { .. }, .. } => 4,
             Self::SetRolloutPolicy { policy: Some(policy), .. } if policy.has_additions() => 4,

@@ -10,6 +10,7 @@
 //! | [`project`], [`rollout`], [`credential`], [`quota`], [`id_list`], [`fleet`] | the parts of the state |
 //! | [`objects`] | the gates, flags and other objects in a document: their index, and changes of them |
 //! | [`facts`], [`pin`], [`queue`] | what the leader knows about a write, what must not return, and what waits for a rollout |
+//! | [`deletion`] | deleted environments and projects |
 //! | [`checks`] | the limits on what one publish changes |
 //! | [`bounds`] | fixed sizes |
 //! | [`audit`] | the hash-chained audit log |
@@ -26,6 +27,7 @@ pub mod checks;
 pub mod checksum;
 pub mod command;
 pub mod credential;
+pub mod deletion;
 pub mod document;
 pub mod facts;
 pub mod fleet;
@@ -47,6 +49,7 @@ pub mod wire;
 
 pub use command::{Command, Mutation};
 pub use credential::{KeyKind, Operator, Role, SdkKey, Targets};
+pub use deletion::Owner;
 pub use document::{Document, Format};
 pub use fleet::{Event, Fleet, NodeId, Placement};
 pub use ids::{Digest, EnvironmentRef, KeyHash, KeyId, Name, RequestId, Version};

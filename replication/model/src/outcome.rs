@@ -1,5 +1,6 @@
 //! The results of commands. They are stored for retries, so each refusal has a stable number.
 
+use crate::deletion::Owner;
 use crate::document::Format;
 use crate::ids::Version;
 use crate::rollout::duration_text;
@@ -78,6 +79,32 @@ pub enum Refusal {
         "{environment} has no queued change of {name:?}: `meridian queue list {environment}` lists its queue"
     )]
     NotQueued { environment: String, name: String },
+    #[error("{}", way_back(.0))]
+    Deleted(Owner),
+    #[error("the name is reserved, because {}", way_back(.0))]
+    Reserved(Owner),
+    #[error("{} {} is not deleted: `meridian project list --deleted` lists what is", .0.noun(), .0)]
+    NotDeleted(Owner),
+    #[error(
+        "{0} has a running rollout: wait with `meridian rollout wait {0}`, or end it with `meridian rollout abort {0} \
+         --reason TEXT`"
+    )]
+    DeletesRollout(String),
+    #[error(
+        "the project has environments ({count} in all): delete each of them first, as with `meridian env delete \
+         {environment}`"
+    )]
+    ProjectInUse { environment: String, count: u64 },
+    #[error(
+        "token {id} is for {project} and for other projects: give its operator a token for the others with `meridian \
+         operator create`, and then run `meridian operator revoke {id}`"
+    )]
+    SharedToken { project: String, id: String },
+    #[error(
+        "rollout policy {policy} is kept for the deleted environment {environment}: `meridian env purge {environment}` \
+         frees it"
+    )]
+    PolicyOfDeleted { policy: String, environment: String },
     /// The outcome under the ticket of a queued change.
     #[error("the queued change was dropped, because {0}")]
     QueueDropped(String),
@@ -96,6 +123,11 @@ pub enum Refusal {
     Abandoned,
     #[error("the request id was used for a different request: make a new one")]
     RequestIdReused,
+}
+
+fn way_back(owner: &Owner) -> String {
+    let [undelete, purge] = ["undelete", "purge"].map(|verb| owner.command(verb));
+    format!("{} {owner} is deleted: `{undelete}` brings it back, and `{purge}` frees its name", owner.noun())
 }
 
 fn time_left(left_s: Option<u64>) -> String {

@@ -11,6 +11,8 @@ use crate::rollout::{Rollout, Staged};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Project {
     pub created_at_ms: u64,
+    /// Earlier audit records are of a purged project of this name. 0 before state version 4.
+    pub first_audit_sequence: u64,
 }
 
 /// The head of an environment. Its releases are kept beside it, by version.
@@ -24,7 +26,7 @@ pub struct Environment {
     pub served: ServedPointer,
     /// Stored, so that checking the bound needs no scan.
     pub key_count: u32,
-    /// The lowest number that a new release may get. 0 unless the cluster was restored or recovered.
+    /// The lowest number that a new release may get. 0 unless the cluster was restored or recovered, or the name was purged.
     pub version_floor: Version,
     /// Present while a rollout runs.
     pub staged: Option<Staged>,

@@ -1,5 +1,6 @@
 //! The keys of stored rows. Their values are defined in `row.proto`.
 
+use crate::deletion::Owner;
 use crate::fleet::NodeId;
 use crate::id_list::IdListRef;
 use crate::ids::{EnvironmentRef, KeyHash, KeyId, Name, Version};
@@ -34,6 +35,10 @@ use crate::quota::QuotaTarget;
 /// | 24 | pin | per pin | rarely | project, 0, name, 0, number (u64 big-endian) |
 /// | 25 | pinning | per environment with a write | every new pin | project, 0, name |
 /// | 26 | queued change | per change | pauses | as for 24 |
+/// | 27 | deletion | per deleted environment or project | jumps of the clock | project, 0, name or nothing, 0 |
+/// | 27 | deleted row | per row of those | never | as for the deletion, then the row's own key |
+/// | 28 | purged name | per environment that had a release or a list | a further purge | project, 0, name |
+/// | 29 | purged floor | one, once there are too many of 28 | purges | – |
 ///
 /// Names contain no zero byte, so encoded keys sort like their parts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,6 +68,10 @@ pub enum RowKey {
     Pin(EnvironmentRef, u64),
     Pinning(EnvironmentRef),
     Queued(EnvironmentRef, u64),
+    Deletion(Owner),
+    Deleted(Owner, Box<RowKey>),
+    Purged(EnvironmentRef),
+    PurgedFloor,
 }
 
 /// The bytes are not a row key that this version knows.
@@ -95,11 +104,27 @@ const ROLLOUT: u8 = 23;
 const PIN: u8 = 24;
 const PINNING: u8 = 25;
 const QUEUED: u8 = 26;
+const DELETED: u8 = 27;
+const PURGED: u8 = 28;
+const PURGED_FLOOR: u8 = 29;
 
 const QUOTA_OF_PROJECT: u8 = 1;
 const QUOTA_OF_KEY: u8 = 2;
 
 impl RowKey {
+    pub(crate) fn deleted(owner: &Owner, key: Self) -> Self {
+        Self::Deleted(owner.clone(), Box::new(key))
+    }
+
+    /// The id of the valid or expired key or token in this row.
+    pub(crate) fn credential(&self) -> Option<KeyId> {
+        let (Self::Key(hash) | Self::BoundKey(hash) | Self::Operator(hash) | Self::Expired(hash)) = self
+        else {
+            return None;
+        };
+        Some(hash.id())
+    }
+
     pub fn encode(&self) -> Vec<u8> {
         fn environment(kind: u8, at: &EnvironmentRef, tail: &[u8]) -> Vec<u8> {
             [&[kind], at.project.as_str().as_bytes(), &[0], at.environment.as_str().as_bytes(), tail].concat()
@@ -109,6 +134,11 @@ impl RowKey {
         }
         fn numbered(kind: u8, number: u64) -> Vec<u8> {
             [&[kind][..], &number.to_be_bytes()].concat()
+        }
+        fn deleted(owner: &Owner, tail: &[u8]) -> Vec<u8> {
+            let [project, environment] =
+                [owner.project.as_str(), owner.environment_name()].map(str::as_bytes);
+            [&[DELETED], project, &[0], environment, &[0], tail].concat()
         }
         match self {
             Self::Clock => vec![CLOCK],
@@ -127,6 +157,10 @@ impl RowKey {
             Self::Pin(at, number) => environment(PIN, at, &numbered(0, *number)),
             Self::Pinning(at) => environment(PINNING, at, &[]),
             Self::Queued(at, number) => environment(QUEUED, at, &numbered(0, *number)),
+            Self::Deletion(owner) => deleted(owner, &[]),
+            Self::Deleted(owner, key) => deleted(owner, &key.encode()),
+            Self::Purged(at) => environment(PURGED, at, &[]),
+            Self::PurgedFloor => vec![PURGED_FLOOR],
             Self::Placement => vec![PLACEMENT],
             Self::Drained(node) => numbered(DRAINED, *node),
             Self::Retired(node) => numbered(RETIRED, *node),
@@ -201,6 +235,18 @@ impl RowKey {
             PIN => numbered_in(rest, Self::Pin)?,
             PINNING => Self::Pinning(environment(rest)?),
             QUEUED => numbered_in(rest, Self::Queued)?,
+            DELETED => {
+                let mut parts = rest.splitn(3, |byte| *byte == 0);
+                let mut text = || std::str::from_utf8(parts.next()?).ok();
+                let owner = Owner::parse(text()?, text()?).ok()?;
+                match parts.next()? {
+                    [] => Self::Deletion(owner),
+                    [DELETED, ..] => return None,
+                    key => Self::Deleted(owner, Box::new(Self::parse(key)?)),
+                }
+            }
+            PURGED => Self::Purged(environment(rest)?),
+            PURGED_FLOOR if rest.is_empty() => Self::PurgedFloor,
             KEY => Self::Key(KeyHash(rest.try_into().ok()?)),
             BOUND_KEY => Self::BoundKey(KeyHash(rest.try_into().ok()?)),
             POLICY => Self::Policy(name(rest)?),
@@ -249,6 +295,10 @@ mod tests {
             (RowKey::Pin(at.clone(), 258), b"\x18web\0prod\0\0\0\0\0\0\0\x01\x02"),
             (RowKey::Pinning(at.clone()), b"\x19web\0prod"),
             (RowKey::Queued(at.clone(), 258), b"\x1aweb\0prod\0\0\0\0\0\0\0\x01\x02"),
+            (RowKey::Deletion((&at.project).into()), b"\x1bweb\0\0"),
+            (RowKey::deleted(&(&at).into(), RowKey::Pinning(at.clone())), b"\x1bweb\0prod\0\x19web\0prod"),
+            (RowKey::Purged(at.clone()), b"\x1cweb\0prod"),
+            (RowKey::PurgedFloor, b"\x1d"),
             (RowKey::Release(at, 258), b"\x04web\0prod\0\0\0\0\0\0\0\x01\x02"),
             (RowKey::Key(KeyHash([7; 32])), &[&[5][..], &[7; 32]].concat()),
             (RowKey::BoundKey(KeyHash([7; 32])), &[&[20][..], &[7; 32]].concat()),

@@ -80,6 +80,7 @@ impl State {
             .queue
             .iter()
             .map(|((at, number), change)| (RowKey::Queued(at.clone(), *number), wire::queued_row(change)));
+        let deletions = directory.deletion_keys().filter_map(|key| directory.row(&key).map(|row| (key, row)));
         clock
             .into_iter()
             .chain(projects)
@@ -105,6 +106,7 @@ impl State {
             .chain(pins)
             .chain(pinnings)
             .chain(queue)
+            .chain(deletions)
             .map(|(key, row)| (key.encode(), row))
     }
 
@@ -126,7 +128,7 @@ impl State {
             state.restore(&parsed, row).map_err(|source| Error::Row { key: parsed, source })?;
             state.tally.add(key, row);
         }
-        for release in state.directory.releases.values() {
+        for release in state.directory.with_deleted().flat_map(|rows| rows.releases.values()) {
             *state.document_uses.entry(release.digest).or_default() += 1;
         }
         state.listed_ids = state.directory.listed_ids();
@@ -173,6 +175,10 @@ impl Directory {
             RowKey::Queued(at, number) => {
                 self.queue.get(&(at.clone(), *number)).map(|it| wire::queued_row(it))
             }
+            RowKey::Deletion(owner) => self.deleted(owner).map(|it| wire::deletion_row(&it.deletion)),
+            RowKey::Deleted(owner, key) => self.deleted(owner)?.rows.row(key),
+            RowKey::Purged(at) => self.purged.get(at).copied().map(wire::purged_row),
+            RowKey::PurgedFloor => self.purged_floor.map(wire::purged_row),
             RowKey::Request(_) => None,
             RowKey::Placement => (fleet.placement.version > 0).then(|| wire::placement_row(&fleet.placement)),
             RowKey::Drained(node) => fleet.drained_since_ms(*node).map(wire::drained_row),
@@ -189,7 +195,7 @@ impl Directory {
         }
     }
 
-    /// Removes a row if it exists. Rollouts and the kinds that have a single row are never removed.
+    /// Removes a row if it exists. The kinds that have a single row are never removed.
     pub fn remove_row(&mut self, key: &RowKey) {
         match key {
             RowKey::Project(name) => drop(self.projects.remove_mut(name)),
@@ -213,8 +219,15 @@ impl Directory {
             RowKey::Pin(at, number) => drop(self.pins.remove_mut(&(at.clone(), *number))),
             RowKey::Pinning(at) => drop(self.pinnings.remove_mut(at)),
             RowKey::Queued(at, number) => drop(self.queue.remove_mut(&(at.clone(), *number))),
+            RowKey::Rollout(at) => {
+                self.rollouts.remove_mut(at);
+                self.running.remove_mut(at);
+            }
+            RowKey::Deletion(owner) => drop(self.deleted.remove_mut(owner)),
+            RowKey::Deleted(owner, key) => self.remove_deleted(owner, key),
+            RowKey::Purged(at) => drop(self.purged.remove_mut(at)),
             RowKey::Clock
-            | RowKey::Rollout(_)
+            | RowKey::PurgedFloor
             | RowKey::Request(_)
             | RowKey::VersionFloor
             | RowKey::Placement
@@ -260,6 +273,10 @@ impl Directory {
             RowKey::Queued(at, number) => {
                 self.queue.insert_mut((at.clone(), *number), Arc::new(wire::read_queued_row(row)?));
             }
+            RowKey::Deletion(owner) => self.put_deletion(owner, wire::read_deletion_row(row)?),
+            RowKey::Deleted(owner, key) => self.put_deleted(owner, key, row)?,
+            RowKey::Purged(at) => self.purged.insert_mut(at.clone(), wire::read_purged_row(row)?),
+            RowKey::PurgedFloor => self.purged_floor = Some(wire::read_purged_row(row)?),
             RowKey::Request(_) => return Err(DecodeError::Field("key")),
             RowKey::Placement => self.fleet.placement = Arc::new(wire::read_placement_row(row)?),
             RowKey::Drained(node) => self.fleet.drained.insert_mut(*node, wire::read_drained_row(row)?),

@@ -4,19 +4,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::audit::Record;
-use crate::bounds;
 use crate::command::{Command, Mutation};
 use crate::credential::{Operator, SdkKey};
 use crate::document::Document;
 use crate::facts::Facts;
-use crate::ids::{Digest, EnvironmentRef, Name, RequestId, Version};
+use crate::ids::{Digest, EnvironmentRef, RequestId, Version};
 use crate::outcome::{Outcome, Refusal};
-use crate::project::{Environment, Project, Release};
+use crate::project::{Environment, Release};
 use crate::row::RowKey;
 use crate::wire;
 
 mod audit;
 mod credentials;
+mod deleted;
+mod deletion;
 mod directory;
 mod edge_subset;
 mod expiry;
@@ -27,6 +28,7 @@ mod id_lists;
 mod keys;
 mod pins;
 mod policies;
+mod projects;
 mod publish;
 mod queue;
 mod quota;
@@ -35,6 +37,7 @@ mod rollout;
 mod tally;
 
 use credentials::{Successor, expires_at};
+pub use deleted::Deleted;
 pub use directory::Directory;
 pub(crate) use expiry::Expiring;
 use fleet::By;
@@ -170,33 +173,15 @@ impl State {
                 }
                 Ok(Outcome::Done)
             }
-            Mutation::CreateProject { project } => {
-                if self.directory.project(&project).is_some() {
-                    return Err(Refusal::Exists(format!("project {project}")));
-                }
-                within(self.directory.projects.size(), bounds::MAX_PROJECTS, "projects")?;
-                self.edit_row(RowKey::Project(project.clone()), changes, |directory| {
-                    directory.projects.insert_mut(project, Project { created_at_ms: time_ms });
-                });
-                Ok(Outcome::Done)
-            }
+            Mutation::CreateProject { project } => self.create_project(project, time_ms, changes),
             Mutation::CreateEnvironment { environment } => {
-                self.require_project(&environment.project)?;
-                if self.directory.environment(&environment).is_some() {
-                    return Err(Refusal::Exists(format!("environment {environment}")));
-                }
-                within(self.directory.environments.size(), bounds::MAX_ENVIRONMENTS, "environments")?;
-                // A lost history may have had an environment of this name.
-                let floor = self.directory.version_floor();
-                let created = Environment {
-                    created_at_ms: time_ms,
-                    version_floor: floor,
-                    last_time_ms: floor,
-                    ..Environment::default()
-                };
-                self.put_environment(environment, created, changes);
-                Ok(Outcome::Done)
+                self.create_environment(environment, time_ms, changes)
             }
+            Mutation::Delete { owner, expect_version, reason, .. } => {
+                self.delete(&owner, expect_version, reason, by, changes)
+            }
+            Mutation::Undelete { owner } => self.undelete(&owner, time_ms, changes),
+            Mutation::Purge { owner } => self.purge(&owner, time_ms, changes),
             Mutation::CreateKey { environment, hash, prefix, label, valid_for_ms, targets, kind } => {
                 let expires_at_ms = expires_at(time_ms, valid_for_ms);
                 let key = SdkKey {
@@ -296,13 +281,8 @@ impl State {
         }
     }
 
-    fn require_project(&self, name: &Name) -> Result<&Project, Refusal> {
-        self.directory.project(name).ok_or_else(|| Refusal::UnknownProject(name.to_string()))
-    }
-
     fn require_environment(&self, at: &EnvironmentRef) -> Result<Environment, Refusal> {
-        let known = self.directory.environment(at).cloned();
-        known.ok_or_else(|| Refusal::UnknownEnvironment(at.to_string()))
+        self.directory.require_environment(at).cloned()
     }
 }
 
@@ -359,15 +339,19 @@ impl State {
         let key = (at.clone(), version);
         let Some(release) = self.directory.releases.get(&key).cloned() else { return };
         self.directory.releases.remove_mut(&key);
-        if let Some(uses) = self.document_uses.get_mut(&release.digest) {
-            *uses -= 1;
-            if *uses == 0 {
-                self.document_uses.remove(&release.digest);
-                changes.dropped_documents.push(release.digest);
-            }
-        }
+        self.release_document(release.digest, changes);
         let row = wire::release_row(&release);
         self.write_row(RowKey::Release(key.0, version), Some(row), None, changes);
+    }
+
+    /// Counts one release less for a document, and drops it with the last.
+    fn release_document(&mut self, digest: Digest, changes: &mut Changes) {
+        let Some(uses) = self.document_uses.get_mut(&digest) else { return };
+        *uses -= 1;
+        if *uses == 0 {
+            self.document_uses.remove(&digest);
+            changes.dropped_documents.push(digest);
+        }
     }
 
     fn remember(&mut self, request: Remembered, changes: &mut Changes) {

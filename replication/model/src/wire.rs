@@ -12,12 +12,14 @@ use crate::document::{Document, Encoding, Format};
 use crate::ids::{Digest, EnvironmentRef, KeyHash, KeyId, Name, NameError, RequestId};
 use crate::quota::{QuotaOverride, QuotaTarget};
 
+mod deletions;
 mod facts;
 mod id_lists;
 mod outcomes;
 mod rollouts;
 mod rows;
 
+pub(crate) use deletions::{deletion_row, purged_row, read_deletion_row, read_purged_row};
 pub use facts::facts_bytes;
 pub(crate) use facts::{pin_row, pinning_row, queued_row, read_pin_row, read_pinning_row, read_queued_row};
 pub(crate) use id_lists::{id_list_chunk_row, id_list_row, read_id_list_chunk_row, read_id_list_row};
@@ -130,6 +132,9 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
         }
         Mutation::CreateProject { project } => (project.to_string(), String::new()),
         Mutation::Tick
+        | Mutation::Delete { .. }
+        | Mutation::Undelete { .. }
+        | Mutation::Purge { .. }
         | Mutation::RevokeKey { .. }
         | Mutation::RotateKey { .. }
         | Mutation::CreateOperator { .. }
@@ -154,6 +159,14 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
         Mutation::CreateEnvironment { .. } => {
             To::CreateEnvironment(pb::CreateEnvironment { project, environment })
         }
+        Mutation::Delete { owner, expect_version, is_forced, reason } => To::Delete(pb::Delete {
+            owner: Some(deletions::owner_to_proto(owner)),
+            expect_version: *expect_version,
+            is_forced: *is_forced,
+            reason: reason.clone(),
+        }),
+        Mutation::Undelete { owner } => To::Undelete(deletions::owner_to_proto(owner)),
+        Mutation::Purge { owner } => To::Purge(deletions::owner_to_proto(owner)),
         Mutation::CreateKey { hash, prefix, label, valid_for_ms, targets, kind, .. } => {
             let key = pb::CreateKey {
                 project,
@@ -291,6 +304,14 @@ fn mutation_from_proto(mutation: pb::command::Mutation) -> Result<Mutation, Deco
         From::CreateEnvironment(m) => {
             Mutation::CreateEnvironment { environment: EnvironmentRef::parse(&m.project, &m.environment)? }
         }
+        From::Delete(m) => Mutation::Delete {
+            owner: deletions::owner_from_proto(&m.owner.unwrap_or_default())?,
+            expect_version: m.expect_version,
+            is_forced: m.is_forced,
+            reason: m.reason,
+        },
+        From::Undelete(m) => Mutation::Undelete { owner: deletions::owner_from_proto(&m)? },
+        From::Purge(m) => Mutation::Purge { owner: deletions::owner_from_proto(&m)? },
         From::CreateKey(m) | From::CreateBoundKey(m) => Mutation::CreateKey {
             environment: EnvironmentRef::parse(&m.project, &m.environment)?,
             hash: KeyHash(array(&m.hash, "hash")?),

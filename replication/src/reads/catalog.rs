@@ -183,6 +183,11 @@ impl Catalog {
         self.watchers.subscribe(at, place)
     }
 
+    /// The number of open subscriptions to an environment.
+    pub fn subscribers(&self, at: &EnvironmentRef) -> usize {
+        self.watchers.count(at)
+    }
+
     /// Publishes a newer view and wakes the watchers of `touched`. `rows` are the keys of the changed rows.
     pub(crate) fn publish<'a>(
         &self,

@@ -104,8 +104,14 @@ impl AppliedState {
                 self.plant_bugs(&mut command);
                 inspect(&command);
                 // A million ids take longer than the interval of heartbeats, which share this thread.
-                let is_slow =
-                    matches!(command.mutation, Mutation::ChangeIdList { .. } | Mutation::DeleteIdList { .. });
+                let is_slow = matches!(
+                    command.mutation,
+                    Mutation::ChangeIdList { .. }
+                        | Mutation::DeleteIdList { .. }
+                        | Mutation::Delete { .. }
+                        | Mutation::Undelete { .. }
+                        | Mutation::Purge { .. }
+                );
                 let apply = || self.state.apply(command);
                 Ok(Some(if is_slow { block_in_place(apply) } else { apply() }))
             }

@@ -122,10 +122,15 @@ impl StateMachine {
         for at in &batch.touched {
             let Some(release) = self.view.directory.served(at, self.catalog.region()).cloned() else {
                 self.view.served.remove_mut(at);
+                // One batch may end a rollout and delete its environment.
+                self.view.canary.remove_mut(at);
+                self.view.standby.set(at, Vec::new());
                 continue;
             };
             let before = self.view.served.get(at);
-            if before.is_none_or(|before| before.release.version < release.version) {
+            // An undeleted release is not late, although it may be days old.
+            let is_first = || batch.documents.contains_key(&release.digest);
+            if before.map_or_else(is_first, |before| before.release.version < release.version) {
                 let stage = self.view.directory.running_rollout(at).and_then(|running| running.stages.last());
                 arrived.push(release.time_ms.max(stage.map_or(0, |stage| stage.began_at_ms)));
             }

@@ -15,6 +15,7 @@ mod overrides;
 mod pins;
 mod plan;
 mod policies;
+mod prune;
 mod release;
 mod report;
 mod token;
@@ -69,6 +70,10 @@ pub struct Apply {
     /// A message for the history
     #[arg(long, default_value = "", hide_default_value = true)]
     pub message: String,
+    /// Also delete the environments that an earlier `apply` has written, and that have no file any more. Only in the
+    /// projects of the directory
+    #[arg(long)]
+    pub prune: bool,
     /// Skip an environment that is refused, and apply the others. The exit code is that of the refusal
     #[arg(long)]
     pub keep_going: bool,
@@ -122,7 +127,7 @@ pub(crate) async fn apply(client: &Client, args: Apply, output: Output) -> Resul
         }
         (None, None) => return Err(CommandError::local("neither a directory nor a plan was given").into()),
     };
-    apply::run(Run { client, token, output, on_refusal, is_saved }, plan, invalid).await
+    apply::run(Run { client, token, output, on_refusal, is_saved, prunes: args.prune }, plan, invalid).await
 }
 
 /// Reads only the projects of the token, so that a slip of another team stops nothing.

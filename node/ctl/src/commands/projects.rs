@@ -3,10 +3,12 @@
 use std::io::{self, Write};
 
 use clap::Subcommand;
-use meridian_client::Client;
 use meridian_client::proto::admin::{self, CreateEnvironmentRequest, CreateProjectRequest};
+use meridian_client::{Client, Error};
 use serde::Serialize;
 
+use super::deletions::{self, DeleteArgs};
+use crate::error::CommandError;
 use crate::exit::examples;
 use crate::flags::Retry;
 use crate::format::format_name;
@@ -27,8 +29,36 @@ pub enum ProjectCommand {
         retry: Retry,
     },
     /// List projects and their environments
-    #[command(after_help = examples!("meridian project list"))]
-    List,
+    #[command(after_help = examples!("meridian project list", "meridian project list --deleted"))]
+    List {
+        /// List the deleted ones instead
+        #[arg(long)]
+        deleted: bool,
+    },
+    /// Delete a project that has no environments, with its limit and its tokens. It can be undeleted for seven days
+    #[command(after_help = examples!("meridian project delete shop"))]
+    Delete {
+        /// The project's name
+        name: Name,
+        #[command(flatten)]
+        args: DeleteArgs,
+    },
+    /// Bring back a deleted project. Its environments stay deleted
+    #[command(after_help = examples!("meridian project undelete shop"))]
+    Undelete {
+        /// The project's name
+        name: Name,
+        #[command(flatten)]
+        retry: Retry,
+    },
+    /// Drop a deleted project and its environments for good, and free its name
+    #[command(after_help = examples!("meridian project purge shop"))]
+    Purge {
+        /// The project's name
+        name: Name,
+        #[command(flatten)]
+        retry: Retry,
+    },
 }
 
 #[derive(Clone, Debug, Subcommand)]
@@ -42,23 +72,87 @@ pub enum EnvCommand {
         #[command(flatten)]
         retry: Retry,
     },
+    /// Delete an environment with its releases, keys and lists. It can be undeleted for seven days
+    ///
+    /// It is refused during a rollout, while streams are open, and if a key was used within a day.
+    #[command(after_help = examples!("meridian env delete shop/old", "meridian env delete shop/old --force --reason 'the shop is closed'"))]
+    Delete {
+        /// The environment's name
+        #[arg(value_name = "PROJECT/ENV")]
+        environment: EnvironmentName,
+        /// Delete it although it may have clients. Their keys stop working
+        #[arg(long, requires = "reason")]
+        force: bool,
+        #[command(flatten)]
+        args: DeleteArgs,
+    },
+    /// Bring back a deleted environment with its releases, keys and lists
+    #[command(after_help = examples!("meridian env undelete shop/old"))]
+    Undelete {
+        /// The environment's name
+        #[arg(value_name = "PROJECT/ENV")]
+        environment: EnvironmentName,
+        #[command(flatten)]
+        retry: Retry,
+    },
+    /// Drop a deleted environment for good, and free its name
+    #[command(after_help = examples!("meridian env purge shop/old"))]
+    Purge {
+        /// The environment's name
+        #[arg(value_name = "PROJECT/ENV")]
+        environment: EnvironmentName,
+        #[command(flatten)]
+        retry: Retry,
+    },
 }
 
 pub(crate) async fn project(client: &Client, command: ProjectCommand, output: Output) -> Result<(), Exit> {
     match command {
         ProjectCommand::Create { name, retry } => {
             let request = CreateProjectRequest { project: name.to_string(), request_id: retry.id() };
-            output.show(&created_project(client.create_project(request).await?))
+            output.show(&created_project(client.create_project(request).await.map_err(explain_bound)?))
         }
-        ProjectCommand::List => output.show(&Projects::from(client.projects().await?)),
+        ProjectCommand::List { deleted: false } => output.show(&Projects::from(client.projects().await?)),
+        ProjectCommand::List { deleted: true } => deletions::list(client, output).await,
+        ProjectCommand::Delete { name, args } => {
+            deletions::delete(client, name.into(), args, false, output).await
+        }
+        ProjectCommand::Undelete { name, retry } => {
+            deletions::undelete(client, name.into(), retry, output).await
+        }
+        ProjectCommand::Purge { name, retry } => deletions::purge(client, name.into(), retry, output).await,
     }
 }
 
 pub(crate) async fn environment(client: &Client, command: EnvCommand, output: Output) -> Result<(), Exit> {
-    let EnvCommand::Create { environment, retry } = command;
-    let (project, environment) = environment.parts();
-    let request = CreateEnvironmentRequest { project: project.clone(), environment, request_id: retry.id() };
-    output.show(&created_environment(project, client.create_environment(request).await?))
+    match command {
+        EnvCommand::Create { environment, retry } => {
+            let (project, environment) = environment.parts();
+            let request =
+                CreateEnvironmentRequest { project: project.clone(), environment, request_id: retry.id() };
+            output.show(&created_environment(
+                project,
+                client.create_environment(request).await.map_err(explain_bound)?,
+            ))
+        }
+        EnvCommand::Delete { environment, force, args } => {
+            deletions::delete(client, environment.into(), args, force, output).await
+        }
+        EnvCommand::Undelete { environment, retry } => {
+            deletions::undelete(client, environment.into(), retry, output).await
+        }
+        EnvCommand::Purge { environment, retry } => {
+            deletions::purge(client, environment.into(), retry, output).await
+        }
+    }
+}
+
+fn explain_bound(error: Error) -> CommandError {
+    if matches!(&error, Error::Refused { reason, .. } if reason == "limit-reached") {
+        let hint = "deleted ones count until they are purged: `meridian project list --deleted` lists them";
+        return CommandError::from(error).hint(hint);
+    }
+    error.into()
 }
 
 #[derive(Serialize)]

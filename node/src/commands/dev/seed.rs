@@ -24,8 +24,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Publishes the sample, then waits without a deadline until every node is healthy and serves it.
 pub(super) async fn until_ready(dir: &DataDir) -> anyhow::Result<()> {
     let client = dir.client(&dir.sites, START_TIMEOUT)?;
-    publish_sample(&client, &dir.record.sdk_key).await?;
-    for site in dir.sites.chunks(1) {
+    let sites_with_sample = match publish_sample(&client, &dir.record.sdk_key).await {
+        // An operator has deleted the sample in an earlier run.
+        Err(Error::Refused { reason, .. }) if reason == "name-reserved" => 0,
+        published => published.map(|()| dir.sites.len())?,
+    };
+    for site in dir.sites.chunks(1).take(sites_with_sample) {
         let region = dir.client(site, Duration::from_secs(1))?;
         while region.get_config(request(0)).await.is_err() {
             sleep(POLL_INTERVAL).await;

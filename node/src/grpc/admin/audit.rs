@@ -17,10 +17,20 @@ impl Caller {
         let project = project.map(|project| lookup::name("project", project)).transpose()?;
         let limit = super::page_size(request.limit);
         let view = self.view()?;
-        let is_shown = |link: &Link| match link.project().ok().and_then(|name| name.parse::<Name>().ok()) {
-            Some(name) => project.as_ref().is_none_or(|wanted| *wanted == name) && self.sees(&name),
-            None => project.is_none() && self.operator.may(Role::Admin, None),
+        // A purged project of the same name may have belonged to another team.
+        let first_sequence = |name: &Name| match view.directory.project(name) {
+            Some(known) if !self.operator.of_whole_cluster() => known.first_audit_sequence,
+            Some(_) | None => 0,
         };
+        let is_shown =
+            |sequence, link: &Link| match link.project().ok().and_then(|name| name.parse::<Name>().ok()) {
+                Some(name) => {
+                    project.as_ref().is_none_or(|wanted| *wanted == name)
+                        && self.sees(&name)
+                        && sequence >= first_sequence(&name)
+                }
+                None => project.is_none() && self.operator.may(Role::Admin, None),
+            };
         let records = page(&view.directory, request.after_sequence, limit, is_shown);
         Ok(ListAuditResponse { records, last_sequence: view.directory.audit_head().sequence })
     }
@@ -46,11 +56,11 @@ fn page(
     directory: &Directory,
     after_sequence: Option<u64>,
     limit: usize,
-    is_shown: impl Fn(&Link) -> bool,
+    is_shown: impl Fn(u64, &Link) -> bool,
 ) -> Vec<admin::AuditRecord> {
     // Filters before decoding, because a page may skip nearly all records.
-    let shown = |(_, link): (u64, &Link)| {
-        let record = is_shown(link).then(|| link.record())?.ok()?;
+    let shown = |(sequence, link): (u64, &Link)| {
+        let record = is_shown(sequence, link).then(|| link.record())?.ok()?;
         Some(wire::audit_record(&record, &link.hash()))
     };
     match after_sequence {
@@ -81,7 +91,7 @@ mod tests {
         }
         let directory = shop.directory();
         let check = |after, limit, expected: &[u64]| {
-            let page = page(&directory, after, limit, |link| link.project().unwrap() == "shop");
+            let page = page(&directory, after, limit, |_, link| link.project().unwrap() == "shop");
             let sequences: Vec<u64> = page.iter().map(|record| record.sequence).collect();
             assert_eq!(sequences, expected, "after {after:?}, limit {limit}");
         };

@@ -139,9 +139,9 @@ impl Caller {
     /// recognizes. A read barrier first proves that it is missing. Otherwise a new leader could let the
     /// caller remove an object of another project.
     async fn has_with_owner(&self, role: Role, id: KeyId) -> Result<(), Status> {
-        let owner = |view: &View| match view.directory.known_key(id) {
+        let owner = |view: &View| match view.directory.rows_with(id).known_key(id) {
             Some(key) => Some(vec![key.environment.project.clone()]),
-            None => Some(view.directory.known_operator(id)?.projects.clone()),
+            None => Some(view.directory.rows_with(id).known_operator(id)?.projects.clone()),
         };
         let has = |projects: &[Name]| match projects {
             [] => self.has(role, None),

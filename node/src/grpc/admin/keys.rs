@@ -135,7 +135,7 @@ impl Caller {
 
     fn sdk_key_by_id(&self, id: KeyId) -> admin::SdkKey {
         let view = self.handle().catalog().view();
-        view.directory.known_key(id).map_or_else(|| only_id(id), wire::sdk_key)
+        view.directory.rows_with(id).known_key(id).map_or_else(|| only_id(id), wire::sdk_key)
     }
 }
 

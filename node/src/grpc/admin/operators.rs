@@ -125,7 +125,10 @@ impl Caller {
     fn operator_by_id(&self, id: KeyId) -> admin::Operator {
         let view = self.handle().catalog().view();
         let gone = || admin::Operator { id: id.to_string(), ..Default::default() };
-        view.directory.known_operator(id).map_or_else(gone, |operator| wire::operator(operator, false))
+        view.directory
+            .rows_with(id)
+            .known_operator(id)
+            .map_or_else(gone, |operator| wire::operator(operator, false))
     }
 }
 

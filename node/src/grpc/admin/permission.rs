@@ -7,8 +7,9 @@ use meridian_model::Name;
 use meridian_model::credential::Role::{self, Admin, Publisher, Reader};
 use meridian_proto::admin::*;
 use meridian_proto::admin_v2::{
-    self, AmendRequest, DescribeRolloutsRequest, FinishUpgradeRequest, HistoryRequest, IssueKeyRequest,
-    ListEnvironmentsRequest, ListKeyKindsRequest, PassCheckRequest, SetPolicyRequest, WriteRequest,
+    self, AmendRequest, DeleteRequest, DescribeRolloutsRequest, FinishUpgradeRequest, HistoryRequest,
+    IssueKeyRequest, ListDeletedRequest, ListEnvironmentsRequest, ListKeyKindsRequest, PassCheckRequest,
+    PurgeRequest, SetPolicyRequest, UndeleteRequest, WriteRequest,
 };
 
 use crate::auth::{self, PermissionError};
@@ -84,6 +85,10 @@ table! {
     CreateProjectRequest => |_| Cluster(Admin);
     ListProjectsRequest => |_| Somewhere(Reader);
     CreateEnvironmentRequest => |request| Project(Admin, &request.project);
+    DeleteRequest => |request| as_for_creating(&request.project, &request.environment);
+    UndeleteRequest => |request| as_for_creating(&request.project, &request.environment);
+    PurgeRequest => |request| as_for_creating(&request.project, &request.environment);
+    ListDeletedRequest => |_| Somewhere(Reader);
 
     CreateKeyRequest => |request| Project(Admin, &request.project);
     CreateBoundKeyRequest => |request| Project(Admin, request.key.as_ref().map_or("", |key| &key.project));
@@ -163,6 +168,11 @@ table! {
     ListAuditRequest => |request| in_project_or_somewhere(Reader, &request.project, "");
     VerifyAuditRequest => |_| Cluster(Admin);
     BackupRequest => |_| Cluster(Admin);
+}
+
+/// An empty request needs the lesser of the two, as [`check_role`] expects.
+fn as_for_creating<'a>(project: &'a str, environment: &str) -> Permission<'a> {
+    if environment.is_empty() && !project.is_empty() { Cluster(Admin) } else { Project(Admin, project) }
 }
 
 fn in_project_or_somewhere<'a>(role: Role, project: &'a str, environment: &str) -> Permission<'a> {

@@ -8,8 +8,10 @@ use super::Admin;
 use super::caller::Caller;
 use crate::grpc::status;
 
+mod deletions;
 mod environments;
 mod history;
+mod in_use;
 mod wire;
 mod write;
 
@@ -38,6 +40,10 @@ calls! {
     pass_check(PassCheckRequest) -> PassCheckResponse;
     issue_key(IssueKeyRequest) -> IssueKeyResponse;
     list_key_kinds(ListKeyKindsRequest) -> ListKeyKindsResponse;
+    delete(DeleteRequest) -> DeleteResponse;
+    undelete(UndeleteRequest) -> UndeleteResponse;
+    purge(PurgeRequest) -> PurgeResponse;
+    list_deleted(ListDeletedRequest) -> ListDeletedResponse;
 }
 
 fn check_revision(needs: u32) -> Result<(), Status> {

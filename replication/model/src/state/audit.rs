@@ -8,6 +8,7 @@ use super::{Changes, State, queue};
 use crate::audit::{self, DONE, Record, action};
 use crate::command::{Amendment, Command, Mutation};
 use crate::credential::{KeyKind, Operator, Role, SdkKey, Targets};
+use crate::deletion::Owner;
 use crate::ids::{EnvironmentRef, KeyId, Name, Version};
 use crate::outcome::Outcome;
 use crate::quota::QuotaTarget;
@@ -22,6 +23,10 @@ impl Changes {
     /// Adds a record for a consequence of the command.
     pub(super) fn audit(&mut self, action: &str, environment: &EnvironmentRef, detail: String) {
         self.consequences.push(at(action, environment, detail));
+    }
+
+    pub(super) fn audit_of(&mut self, action: &str, owner: &Owner, detail: &str) {
+        self.consequences.push(of(action, owner, detail));
     }
 }
 
@@ -43,6 +48,11 @@ impl State {
             Credential::Key(hash) => self.about_key(action::EXPIRE_KEY, hash.id(), ""),
             Credential::Operator(hash) => self.about_operator(action::EXPIRE_OPERATOR, hash.id(), ""),
         };
+        Record { time_ms: clock_ms, actor: CLOCK.to_owned(), ..about }
+    }
+
+    pub(super) fn draft_purge_record(&self, owner: &Owner, clock_ms: u64) -> Record {
+        let about = self.about(&Mutation::Purge { owner: owner.clone() }).unwrap_or_default();
         Record { time_ms: clock_ms, actor: CLOCK.to_owned(), ..about }
     }
 
@@ -100,6 +110,21 @@ impl State {
                 ..plain(action::CREATE_PROJECT, project.to_string(), "")
             },
             Mutation::CreateEnvironment { environment } => at(action::CREATE_ENVIRONMENT, environment, ""),
+            Mutation::Delete { owner, is_forced, reason, .. } => {
+                let detail = joined([if *is_forced { "forced" } else { "" }, reason]);
+                match owner.at() {
+                    Some(at) => self.about_release(action::DELETE_ENVIRONMENT, &at, detail),
+                    None => of(action::DELETE_PROJECT, owner, &detail),
+                }
+            }
+            Mutation::Undelete { owner } => match owner.environment {
+                Some(_) => of(action::UNDELETE_ENVIRONMENT, owner, ""),
+                None => of(action::UNDELETE_PROJECT, owner, ""),
+            },
+            Mutation::Purge { owner } => match owner.environment {
+                Some(_) => of(action::PURGE_ENVIRONMENT, owner, ""),
+                None => of(action::PURGE_PROJECT, owner, ""),
+            },
             Mutation::CreateKey { environment, hash, prefix, label, valid_for_ms, targets, kind } => Record {
                 subject: hash.id().to_string(),
                 ..at(
@@ -266,7 +291,7 @@ impl State {
     }
 
     fn about_key(&self, action: &str, id: KeyId, detail: &str) -> Record {
-        match self.directory.known_key(id) {
+        match self.directory.rows_with(id).known_key(id) {
             Some(SdkKey { environment, prefix, label, targets, kind, .. }) => Record {
                 subject: id.to_string(),
                 ..at(
@@ -280,7 +305,7 @@ impl State {
     }
 
     fn about_operator(&self, action: &str, id: KeyId, detail: &str) -> Record {
-        match self.directory.known_operator(id) {
+        match self.directory.rows_with(id).known_operator(id) {
             Some(Operator { name, role, prefix, projects, .. }) => {
                 let who = operator_detail(*role, prefix, name, projects);
                 plain(action, id.to_string(), joined([detail, &who]))
@@ -296,6 +321,10 @@ fn plain(action: &str, subject: String, detail: impl Into<String>) -> Record {
 
 fn at(action: &str, environment: &EnvironmentRef, detail: impl Into<String>) -> Record {
     Record { project: environment.project.to_string(), ..plain(action, environment.to_string(), detail) }
+}
+
+fn of(action: &str, owner: &Owner, detail: &str) -> Record {
+    Record { project: owner.project.to_string(), ..plain(action, owner.to_string(), detail) }
 }
 
 // A detail is truncated at its end. Text chosen by the client comes last, so that it cannot displace facts.

@@ -91,6 +91,10 @@ impl State {
             self.forget_expired(id, changes);
             return Ok(Outcome::Done);
         }
+        if self.directory.key_by_id(id).is_none() && self.directory.rows_with(id).known_key(id).is_some() {
+            self.forget_deleted_credential(id, changes);
+            return Ok(Outcome::Done);
+        }
         let hash = self.require_key(id)?.hash;
         self.drop_key(&hash, changes);
         Ok(Outcome::Done)
@@ -116,10 +120,10 @@ impl State {
         operator.projects.dedup();
         within(operator.projects.len(), bounds::MAX_PROJECTS_PER_OPERATOR + 1, "projects of one operator")?;
         for project in &operator.projects {
-            self.require_project(project)?;
+            self.directory.find_project(project)?;
         }
         self.refuse_taken(&operator.hash)?;
-        within(self.directory.operators.size(), bounds::MAX_OPERATORS, "operators")?;
+        within(self.directory.held(|rows| rows.operators.size()), bounds::MAX_OPERATORS, "operators")?;
         self.put_operator(operator, changes);
         Ok(Outcome::Done)
     }
@@ -134,7 +138,7 @@ impl State {
         let ends_at_ms = successor.overlap_ends_at_ms(old.expires_at_ms)?;
         self.refuse_taken(&successor.hash)?;
         if ends_at_ms.is_some() {
-            within(self.directory.operators.size(), bounds::MAX_OPERATORS, "operators")?;
+            within(self.directory.held(|rows| rows.operators.size()), bounds::MAX_OPERATORS, "operators")?;
         }
         let new = Operator {
             hash: successor.hash,
@@ -160,6 +164,11 @@ impl State {
     pub(super) fn revoke_operator(&mut self, id: KeyId, changes: &mut Changes) -> Result<Outcome, Refusal> {
         if let Some(ExpiredCredential::Operator(_)) = self.directory.expired_by_id(id) {
             self.forget_expired(id, changes);
+            return Ok(Outcome::Done);
+        }
+        let is_valid = self.directory.operator_by_id(id).is_some();
+        if !is_valid && self.directory.rows_with(id).known_operator(id).is_some() {
+            self.forget_deleted_credential(id, changes);
             return Ok(Outcome::Done);
         }
         let operator = self.require_operator(id)?;
@@ -212,6 +221,7 @@ impl State {
     fn put_key(&mut self, key: SdkKey, changes: &mut Changes) {
         let hash = key.hash;
         self.forget_expired(hash.id(), changes);
+        self.forget_deleted_credential(hash.id(), changes);
         let old_expires_at_ms = self.directory.key(&hash).and_then(|old| old.expires_at_ms);
         self.expiring.remove(old_expires_at_ms, Credential::Key(hash));
         self.expiring.add(key.expires_at_ms, Credential::Key(hash));
@@ -221,6 +231,7 @@ impl State {
     fn put_operator(&mut self, operator: Operator, changes: &mut Changes) {
         let hash = operator.hash;
         self.forget_expired(hash.id(), changes);
+        self.forget_deleted_credential(hash.id(), changes);
         let old_expires_at_ms = self.directory.operator(&hash).and_then(|old| old.expires_at_ms);
         self.expiring.remove(old_expires_at_ms, Credential::Operator(hash));
         self.expiring.add(operator.expires_at_ms, Credential::Operator(hash));

@@ -7,9 +7,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rpds::RedBlackTreeMapSync;
 
+use super::Deleted;
 use super::keys::Keys;
 use crate::audit::{self, Chain, Link};
 use crate::credential::{Expired, ExpiredCredential, Operator, SdkKey, Targets};
+use crate::deletion::{Owner, Purged};
 use crate::document::Format;
 use crate::fleet::Fleet;
 use crate::id_list::{IdList, IdListRef};
@@ -48,6 +50,12 @@ pub struct Directory {
     pub(crate) pins: RedBlackTreeMapSync<(EnvironmentRef, u64), Arc<Pin>>,
     pub(crate) pinnings: RedBlackTreeMapSync<EnvironmentRef, Pinning>,
     pub(crate) queue: RedBlackTreeMapSync<(EnvironmentRef, u64), Arc<QueuedChange>>,
+    pub(crate) deleted: RedBlackTreeMapSync<Owner, Deleted>,
+    /// Derived from `deleted`, not stored.
+    pub(crate) deleted_credentials: RedBlackTreeMapSync<KeyId, Owner>,
+    pub(crate) purged: RedBlackTreeMapSync<EnvironmentRef, Purged>,
+    /// Stands for all names that `purged` had no room for.
+    pub(crate) purged_floor: Option<Purged>,
     pub(crate) fleet: Fleet,
     pub(crate) audit: Chain,
 }
@@ -93,6 +101,15 @@ impl Directory {
         self.projects.get(name)
     }
 
+    /// Like [`Self::project`], with a refusal that says whether it is deleted.
+    pub fn find_project(&self, name: &Name) -> Result<&Project, Refusal> {
+        if let Some(project) = self.project(name) {
+            return Ok(project);
+        }
+        self.must_not_be_deleted(name.into())?;
+        Err(Refusal::UnknownProject(name.to_string()))
+    }
+
     /// All environments, by project and name.
     pub fn environments(&self) -> impl Iterator<Item = (&EnvironmentRef, &Environment)> {
         self.environments.iter().map(|(at, environment)| (at, environment.as_ref()))
@@ -111,10 +128,16 @@ impl Directory {
 
     /// Like [`Self::environment`], with a refusal that says what is missing.
     pub fn find_environment(&self, at: &EnvironmentRef) -> Result<&Environment, Refusal> {
-        self.environment(at).ok_or_else(|| match self.project(&at.project) {
-            None => Refusal::UnknownProject(at.project.to_string()),
-            Some(_) => Refusal::UnknownEnvironment(at.to_string()),
-        })
+        self.require_environment(at).or_else(|missing| self.find_project(&at.project).and(Err(missing)))
+    }
+
+    /// Like [`Self::find_environment`], but never names the project, because the log's refusals must not change.
+    pub(super) fn require_environment(&self, at: &EnvironmentRef) -> Result<&Environment, Refusal> {
+        if let Some(environment) = self.environment(at) {
+            return Ok(environment);
+        }
+        self.must_not_be_deleted(at.into())?;
+        Err(Refusal::UnknownEnvironment(at.to_string()))
     }
 
     pub fn find_release(&self, at: &EnvironmentRef, version: Version) -> Result<Arc<Release>, Refusal> {
@@ -164,9 +187,14 @@ impl Directory {
         self.keys.iter().map(|(_, key)| key.as_ref())
     }
 
+    /// The SDK keys of an environment, by hash.
+    pub fn keys_of(&self, at: &EnvironmentRef) -> impl Iterator<Item = &SdkKey> {
+        self.keys.of(at)
+    }
+
     /// The targets of each bound key of an environment.
     pub fn key_targets(&self, at: &EnvironmentRef) -> impl Iterator<Item = &Targets> {
-        self.keys.targets_in(at)
+        self.keys.of(at).filter_map(|key| key.targets.as_ref())
     }
 
     pub fn key(&self, hash: &KeyHash) -> Option<&SdkKey> {

@@ -1,7 +1,7 @@
 //! The subset of the state that edges receive.
 //!
 //! It has projects, environments, credentials, quotas, ID lists and served releases. It excludes the fleet,
-//! the audit log, rollouts, pins, queues and older releases.
+//! the audit log, rollouts, pins, queues, older releases and what is deleted.
 
 use std::slice::from_ref;
 
@@ -36,6 +36,10 @@ impl Directory {
             pins: _,
             pinnings: _,
             queue: _,
+            deleted: _,
+            deleted_credentials: _,
+            purged: _,
+            purged_floor: _,
             fleet: _,
             audit: _,
         } = self;
@@ -86,6 +90,10 @@ impl Directory {
             | RowKey::Pin(..)
             | RowKey::Pinning(_)
             | RowKey::Queued(..)
+            | RowKey::Deletion(_)
+            | RowKey::Deleted(..)
+            | RowKey::Purged(_)
+            | RowKey::PurgedFloor
             | RowKey::Placement
             | RowKey::Drained(_)
             | RowKey::Retired(_)
@@ -123,6 +131,10 @@ impl Directory {
             | RowKey::Pin(..)
             | RowKey::Pinning(_)
             | RowKey::Queued(..)
+            | RowKey::Deletion(_)
+            | RowKey::Deleted(..)
+            | RowKey::Purged(_)
+            | RowKey::PurgedFloor
             | RowKey::Placement
             | RowKey::Drained(_)
             | RowKey::Retired(_)

@@ -4,10 +4,12 @@
 //! so that an operator can reinstate it. An id is never both valid and expired.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use super::{Changes, Directory, State};
 use crate::bounds;
 use crate::credential::{Expired, ExpiredCredential, Operator, SdkKey};
+use crate::deletion::Owner;
 use crate::ids::{KeyHash, KeyId};
 use crate::outcome::{Outcome, Refusal};
 use crate::quota::QuotaTarget;
@@ -19,12 +21,14 @@ pub(crate) enum Credential {
     Operator(KeyHash),
 }
 
-/// Indexes of credentials by time, so that a tick visits only those that are due.
+/// Indexes of credentials and deletions by time, so that a tick visits only those that are due.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Expiring {
     valid: BTreeSet<(u64, Credential)>,
     /// By [`Expired::kept_until_ms`].
     expired: BTreeSet<(u64, KeyId)>,
+    /// By [`Deletion::kept_until_ms`](crate::deletion::Deletion::kept_until_ms).
+    pub(super) deleted: BTreeSet<(u64, Owner)>,
 }
 
 impl Expiring {
@@ -33,7 +37,25 @@ impl Expiring {
         let operators = directory.operators().map(|o| (o.expires_at_ms, Credential::Operator(o.hash)));
         let valid = keys.chain(operators).filter_map(|(at_ms, credential)| Some((at_ms?, credential)));
         let expired = directory.expired.iter().map(|(hash, expired)| (expired.kept_until_ms, hash.id()));
-        Self { valid: valid.collect(), expired: expired.collect() }
+        let deleted =
+            directory.all_deleted(None).map(|(owner, it)| (it.deletion.kept_until_ms, owner.clone()));
+        Self { valid: valid.collect(), expired: expired.collect(), deleted: deleted.collect() }
+    }
+
+    /// Adds the credential of a row that `directory` has, if the row is of one.
+    pub(super) fn add_row(&mut self, directory: &Directory, key: &RowKey) {
+        self.valid.extend(valid_until(directory, key));
+        self.expired.extend(kept_until(directory, key));
+    }
+
+    /// The inverse of [`Self::add_row`].
+    pub(super) fn remove_row(&mut self, directory: &Directory, key: &RowKey) {
+        if let Some(entry) = valid_until(directory, key) {
+            self.valid.remove(&entry);
+        }
+        if let Some(entry) = kept_until(directory, key) {
+            self.expired.remove(&entry);
+        }
     }
 
     pub(super) fn add(&mut self, at_ms: Option<u64>, credential: Credential) {
@@ -56,6 +78,23 @@ impl Expiring {
     }
 }
 
+fn valid_until(directory: &Directory, key: &RowKey) -> Option<(u64, Credential)> {
+    match *key {
+        RowKey::Key(hash) | RowKey::BoundKey(hash) => {
+            Some((directory.key(&hash)?.expires_at_ms?, Credential::Key(hash)))
+        }
+        RowKey::Operator(hash) => {
+            Some((directory.operator(&hash)?.expires_at_ms?, Credential::Operator(hash)))
+        }
+        _ => None,
+    }
+}
+
+fn kept_until(directory: &Directory, key: &RowKey) -> Option<(u64, KeyId)> {
+    let RowKey::Expired(hash) = key else { return None };
+    Some((directory.expired.get(hash)?.kept_until_ms, hash.id()))
+}
+
 impl Directory {
     /// Whether a tick with this time would be a jump of the clock.
     pub fn is_jump(&self, time_ms: u64) -> bool {
@@ -71,6 +110,9 @@ impl State {
 
     /// The clock may go back, so that a new leader corrects a predecessor whose clock ran ahead.
     pub(super) fn tick(&mut self, time_ms: u64, changes: &mut Changes) {
+        if let Some(clock_ms) = self.directory.clock_ms.filter(|_| self.directory.is_jump(time_ms)) {
+            self.follow_jump(clock_ms, time_ms, changes);
+        }
         self.edit_row(RowKey::Clock, changes, |directory| {
             if directory.state_version() >= 2 && directory.is_jump(time_ms) {
                 directory.expiry_held_until_ms = time_ms.saturating_add(bounds::EXPIRY_HOLD_MS);
@@ -82,6 +124,7 @@ impl State {
             return;
         }
         self.expire(time_ms, changes);
+        self.purge_due(time_ms, changes);
         for _ in 0..bounds::MAX_EXPIRED_PER_TICK {
             let Some(id) = self.expiring.next_to_forget(time_ms) else { break };
             self.forget_expired(id, changes);
@@ -94,29 +137,45 @@ impl State {
         for _ in 0..bounds::MAX_EXPIRED_PER_TICK {
             let Some(credential) = self.expiring.next_due(clock_ms) else { break };
             let record = self.draft_expiry_record(credential, clock_ms);
-            match credential {
-                Credential::Key(hash) => {
-                    if let Some(key) = self.directory.key(&hash).cloned() {
-                        let quota = self.directory.quota(&QuotaTarget::Key(hash.id()));
-                        self.drop_key(&hash, changes);
-                        self.keep_expired(ExpiredCredential::Key(key, quota), clock_ms, changes);
-                    }
-                }
-                Credential::Operator(hash) => {
-                    if let Some(operator) = self.directory.operators.get(&hash).cloned() {
-                        self.drop_operator(&operator, changes);
-                        self.keep_expired(
-                            ExpiredCredential::Operator((*operator).clone()),
-                            clock_ms,
-                            changes,
-                        );
-                        operators.push(operator);
-                    }
-                }
-            }
+            operators.extend(self.end_credential(credential, clock_ms, changes));
             self.record(record, &Outcome::Done, changes);
         }
         self.touch_readable(&operators, changes);
+    }
+
+    /// Ends the credentials of undeleted rows whose time is over, before any client can use them.
+    pub(super) fn expire_rows(&mut self, keys: &[RowKey], time_ms: u64, changes: &mut Changes) {
+        for key in keys {
+            let due = valid_until(&self.directory, key).filter(|(at_ms, _)| *at_ms <= time_ms);
+            if let Some((_, credential)) = due {
+                changes.consequences.push(self.draft_expiry_record(credential, time_ms));
+                self.end_credential(credential, time_ms, changes);
+            }
+        }
+    }
+
+    /// Returns the operator, if the credential is a token.
+    fn end_credential(
+        &mut self,
+        credential: Credential,
+        clock_ms: u64,
+        changes: &mut Changes,
+    ) -> Option<Arc<Operator>> {
+        match credential {
+            Credential::Key(hash) => {
+                let key = self.directory.key(&hash)?.clone();
+                let quota = self.directory.quota(&QuotaTarget::Key(hash.id()));
+                self.drop_key(&hash, changes);
+                self.keep_expired(ExpiredCredential::Key(key, quota), clock_ms, changes);
+                None
+            }
+            Credential::Operator(hash) => {
+                let operator = self.directory.operators.get(&hash)?.clone();
+                self.drop_operator(&operator, changes);
+                self.keep_expired(ExpiredCredential::Operator((*operator).clone()), clock_ms, changes);
+                Some(operator)
+            }
+        }
     }
 
     fn keep_expired(&mut self, credential: ExpiredCredential, clock_ms: u64, changes: &mut Changes) {

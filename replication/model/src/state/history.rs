@@ -76,7 +76,7 @@ impl State {
         self.renew_id_list_files(floor, lost_ms, changes);
         for (at, environment) in before.environments() {
             let mut environment = environment.clone();
-            environment.version_floor = floor;
+            environment.version_floor = environment.version_floor.max(floor);
             // Times that a wrong clock has put into the future kept rising in the lost history too.
             environment.last_time_ms = environment.last_time_ms.saturating_add(lost_ms).max(floor);
             self.put_environment(at.clone(), environment, changes);

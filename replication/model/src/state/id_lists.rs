@@ -49,21 +49,22 @@ impl Directory {
         self.id_lists.keys().cloned().map(RowKey::IdList).chain(chunks)
     }
 
-    /// Replays all files.
     pub(crate) fn listed_ids(&self) -> ListedIds {
-        let replay = |at: &IdListRef| {
-            let mut ids = BTreeSet::new();
-            for chunk in self.id_list_file(at, 0) {
-                for &[sign, hash @ ..] in chunk.as_chunks::<ENTRY_BYTES>().0 {
-                    match sign {
-                        ADD => ids.insert(unpack(hash)),
-                        _ => ids.remove(&unpack(hash)),
-                    };
-                }
+        self.id_lists.keys().map(|at| (at.clone(), Arc::new(self.ids_in(at)))).collect()
+    }
+
+    /// Replays the file of a list.
+    pub(super) fn ids_in(&self, at: &IdListRef) -> BTreeSet<IdHash> {
+        let mut ids = BTreeSet::new();
+        for chunk in self.id_list_file(at, 0) {
+            for &[sign, hash @ ..] in chunk.as_chunks::<ENTRY_BYTES>().0 {
+                match sign {
+                    ADD => ids.insert(unpack(hash)),
+                    _ => ids.remove(&unpack(hash)),
+                };
             }
-            (at.clone(), Arc::new(ids))
-        };
-        self.id_lists.keys().map(replay).collect()
+        }
+        ids
     }
 }
 
@@ -87,15 +88,16 @@ impl State {
             }
             let siblings = self.directory.id_lists_of(&at.environment).count();
             within(siblings, bounds::MAX_ID_LISTS_PER_ENVIRONMENT, "lists in an environment")?;
-            within(self.directory.id_lists.size(), bounds::MAX_ID_LISTS, "lists")?;
+            within(self.directory.held(|rows| rows.id_lists.size()), bounds::MAX_ID_LISTS, "lists")?;
         }
         let (mut added, removed) = effect(&self.listed_ids.get(&at).cloned().unwrap_or_default(), change);
         let (added_count, removed_count) = (added.len() as u64, removed.len() as u64);
         check_removal(&at, &list, removed_count, change.accept_removal)?;
         if let Some(growth @ 1..) = added.len().checked_sub(removed.len()) {
-            let total: u64 = self.directory.id_lists.values().map(|list| list.ids).sum();
+            let total =
+                self.directory.held(|rows| rows.id_lists.values().map(|list| list.ids as usize).sum());
             within(list.ids as usize + growth - 1, bounds::MAX_IDS_PER_LIST, "ids in a list")?;
-            within(total as usize + growth - 1, bounds::MAX_LISTED_IDS, "ids in all lists")?;
+            within(total + growth - 1, bounds::MAX_LISTED_IDS, "ids in all lists")?;
         }
 
         let ids = Arc::make_mut(self.listed_ids.entry(at.clone()).or_default());
@@ -123,6 +125,7 @@ impl State {
                 self.remove_chunks(&at, &mut list, changes);
                 renew_file(&mut list, time_ms);
             } else if created {
+                list.file_created_at_ms = self.directory.purged(&at.environment).last_time_ms;
                 renew_file(&mut list, time_ms.max(self.directory.version_floor()));
             }
             self.append_entries(&at, &mut list, &entries, changes);
@@ -151,9 +154,19 @@ impl State {
         for (at, &(mut list)) in &self.directory.id_lists.clone() {
             // A time that a wrong clock has put into the future kept rising in the lost history too.
             list.file_created_at_ms = list.file_created_at_ms.saturating_add(lost_ms);
-            renew_file(&mut list, time_ms);
-            self.put_id_list(at.clone(), list, changes);
+            self.renew_id_list_file(at, list, time_ms, changes);
         }
+    }
+
+    pub(super) fn renew_id_list_file(
+        &mut self,
+        at: &IdListRef,
+        mut list: IdList,
+        time_ms: u64,
+        changes: &mut Changes,
+    ) {
+        renew_file(&mut list, time_ms);
+        self.put_id_list(at.clone(), list, changes);
     }
 
     fn append_entries(

@@ -6,18 +6,18 @@ use std::sync::Arc;
 use foldhash::quality::RandomState;
 use rpds::{HashTrieMapSync, RedBlackTreeMapSync};
 
-use crate::credential::{SdkKey, Targets};
+use crate::credential::SdkKey;
 use crate::ids::{EnvironmentRef, KeyHash};
 use crate::row::RowKey;
 
-/// Two maps of the same keys. Every request looks up a key, which takes fourteen cache misses in a tree of
+/// Three maps of the same keys. Every request looks up a key, which takes fourteen cache misses in a tree of
 /// ten thousand. Iteration needs the tree, because its order is the same on all nodes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Keys {
     ordered: RedBlackTreeMapSync<KeyHash, Arc<SdkKey>>,
     hashed: HashTrieMapSync<KeyHash, Arc<SdkKey>, RandomState>,
-    /// The bound keys by environment, because every publish asks for them.
-    targets: RedBlackTreeMapSync<(EnvironmentRef, KeyHash), Targets>,
+    /// Every publish asks for the bound keys of its environment.
+    by_environment: RedBlackTreeMapSync<(EnvironmentRef, KeyHash), Arc<SdkKey>>,
 }
 
 impl PartialEq for Keys {
@@ -47,9 +47,9 @@ impl Keys {
         self.ordered.values().map(Arc::as_ref).filter(|key| key.targets.is_some())
     }
 
-    pub(crate) fn targets_in(&self, at: &EnvironmentRef) -> impl Iterator<Item = &Targets> {
+    pub(crate) fn of(&self, at: &EnvironmentRef) -> impl Iterator<Item = &SdkKey> {
         let [first, last] = [0, u8::MAX].map(|byte| (at.clone(), KeyHash([byte; 32])));
-        self.targets.range(first..=last).map(|(_, targets)| targets)
+        self.by_environment.range(first..=last).map(|(_, key)| key.as_ref())
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -70,16 +70,14 @@ impl Keys {
     pub(crate) fn insert(&mut self, key: SdkKey) {
         let (hash, key) = (key.hash, Arc::new(key));
         self.remove(&hash);
-        if let Some(targets) = &key.targets {
-            self.targets.insert_mut((key.environment.clone(), hash), targets.clone());
-        }
+        self.by_environment.insert_mut((key.environment.clone(), hash), key.clone());
         self.ordered.insert_mut(hash, key.clone());
         self.hashed.insert_mut(hash, key);
     }
 
     pub(crate) fn remove(&mut self, hash: &KeyHash) {
         let Some(key) = self.hashed.get(hash) else { return };
-        self.targets.remove_mut(&(key.environment.clone(), *hash));
+        self.by_environment.remove_mut(&(key.environment.clone(), *hash));
         self.ordered.remove_mut(hash);
         self.hashed.remove_mut(hash);
     }

@@ -76,6 +76,14 @@ impl State {
             let (policy, environment) = (name.to_string(), at.to_string());
             return Err(Refusal::PolicyInUse { policy, environment, count: users.len() as u64 });
         }
+        let has_chosen =
+            |rows: &Directory| rows.rollouts().any(|(_, row)| row.policy.as_ref() == Some(&name));
+        if let Some((owner, _)) = directory.all_deleted(None).find(|(_, deleted)| has_chosen(&deleted.rows)) {
+            return Err(Refusal::PolicyOfDeleted {
+                policy: name.to_string(),
+                environment: owner.to_string(),
+            });
+        }
         self.remove_row(RowKey::Policy(name), changes);
         Ok(Outcome::Done)
     }

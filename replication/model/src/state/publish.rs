@@ -69,7 +69,7 @@ impl Directory {
         pace: &Pace,
         overrides: &Overrides,
     ) -> Result<PublishPlan, Refusal> {
-        let head = self.environment(at).ok_or_else(|| Refusal::UnknownEnvironment(at.to_string()))?;
+        let head = self.require_environment(at)?;
         self.plan(at, head, (digest, format), expect_version, pace, overrides)
     }
 

@@ -14,7 +14,7 @@ impl State {
         changes: &mut Changes,
     ) -> Result<Outcome, Refusal> {
         match &target {
-            QuotaTarget::Project(name) => _ = self.require_project(name)?,
+            QuotaTarget::Project(name) => _ = self.directory.find_project(name)?,
             QuotaTarget::Key(id) => _ = self.require_key(*id)?,
         }
         if quota.is_some() && self.directory.quota(&target).is_none() {
@@ -25,7 +25,11 @@ impl State {
     }
 
     pub(super) fn require_quota_capacity(&self) -> Result<(), Refusal> {
-        within(self.directory.quotas.size(), bounds::MAX_QUOTA_OVERRIDES, "limits of their own")
+        within(
+            self.directory.held(|rows| rows.quotas.size()),
+            bounds::MAX_QUOTA_OVERRIDES,
+            "limits of their own",
+        )
     }
 
     pub(super) fn put_quota(

@@ -2,6 +2,7 @@
 
 use meridian_proto::raft as pb;
 
+use super::deletions::owner_from_text;
 use super::{DecodeError, format_from_proto, format_to_proto};
 use crate::outcome::{Outcome, Refusal};
 
@@ -75,6 +76,15 @@ fn refusal_to_proto(refusal: &Refusal) -> pb::Refused {
         Refusal::NotQueued { environment, name } => refused(29, &format!("{environment} {name}"), 0, 0),
         Refusal::QueueDropped(why) => refused(30, why, 0, 0),
         Refusal::Stale => refused(31, "", 0, 0),
+        Refusal::Deleted(owner) => refused(32, &owner.to_string(), 0, 0),
+        Refusal::Reserved(owner) => refused(33, &owner.to_string(), 0, 0),
+        Refusal::NotDeleted(owner) => refused(34, &owner.to_string(), 0, 0),
+        Refusal::DeletesRollout(environment) => refused(35, environment, 0, 0),
+        Refusal::ProjectInUse { environment, count } => refused(36, environment, *count, 0),
+        Refusal::SharedToken { project, id } => refused(37, &format!("{project} {id}"), 0, 0),
+        Refusal::PolicyOfDeleted { policy, environment } => {
+            refused(38, &format!("{policy} {environment}"), 0, 0)
+        }
     }
 }
 
@@ -126,6 +136,19 @@ fn refusal_from_proto(refused: pb::Refused) -> Result<Refusal, DecodeError> {
         }
         30 => Refusal::QueueDropped(subject),
         31 => Refusal::Stale,
+        32 => Refusal::Deleted(owner_from_text(&subject)?),
+        33 => Refusal::Reserved(owner_from_text(&subject)?),
+        34 => Refusal::NotDeleted(owner_from_text(&subject)?),
+        35 => Refusal::DeletesRollout(subject),
+        36 => Refusal::ProjectInUse { environment: subject, count: number },
+        37 => {
+            let (project, id) = subject.split_once(' ').ok_or(DecodeError::Field("subject"))?;
+            Refusal::SharedToken { project: project.into(), id: id.into() }
+        }
+        38 => {
+            let (policy, environment) = subject.split_once(' ').ok_or(DecodeError::Field("subject"))?;
+            Refusal::PolicyOfDeleted { policy: policy.into(), environment: environment.into() }
+        }
         _ => return Err(DecodeError::Field("reason")),
     })
 }

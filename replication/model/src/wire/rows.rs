@@ -54,11 +54,13 @@ pub(super) fn known_state_version(version: u32) -> Result<u32, DecodeError> {
 }
 
 pub(crate) fn project_row(project: &Project) -> Vec<u8> {
-    pb::ProjectRow { created_at_ms: project.created_at_ms }.encode_to_vec()
+    let Project { created_at_ms, first_audit_sequence } = *project;
+    pb::ProjectRow { created_at_ms, first_audit_sequence }.encode_to_vec()
 }
 
 pub(crate) fn read_project_row(row: &[u8]) -> Result<Project, DecodeError> {
-    Ok(Project { created_at_ms: pb::ProjectRow::decode(row)?.created_at_ms })
+    let pb::ProjectRow { created_at_ms, first_audit_sequence } = pb::ProjectRow::decode(row)?;
+    Ok(Project { created_at_ms, first_audit_sequence })
 }
 
 pub(crate) fn environment_row(environment: &Environment) -> Vec<u8> {

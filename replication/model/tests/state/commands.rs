@@ -7,6 +7,7 @@ use meridian_model::{
 };
 use proptest::prelude::*;
 
+pub mod deletions;
 pub mod facts;
 pub mod rollouts;
 

@@ -4,6 +4,7 @@
 mod audit;
 mod commands;
 mod credentials;
+mod deletions;
 mod fixture;
 mod pins;
 mod properties;

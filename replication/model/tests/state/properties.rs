@@ -29,7 +29,7 @@ proptest! {
     }
 
     #[test]
-    fn commands_survive_the_log(command in prop_oneof![command(), commands::facts::command()]) {
+    fn commands_survive_the_log(command in prop_oneof![command(), commands::facts::command(), commands::deletions::command()]) {
         prop_assert_eq!(wire::decode_command(wire::encode_command(&command)).unwrap(), command);
     }
 
@@ -108,7 +108,7 @@ proptest! {
     }
 
     #[test]
-    fn state_round_trips_through_rows(commands in commands()) {
+    fn state_round_trips_through_rows(commands in prop_oneof![commands(), commands::deletions::commands()]) {
         let (state, _) = run(&commands);
         let rows: Vec<_> = state.rows().collect();
         prop_assert!(rows.is_sorted());
@@ -117,7 +117,7 @@ proptest! {
     }
 
     #[test]
-    fn changes_reproduce_rows_and_documents(commands in commands()) {
+    fn changes_reproduce_rows_and_documents(commands in prop_oneof![commands(), commands::deletions::commands()]) {
         let mut state = State::default();
         let (mut rows, mut documents) = (BTreeMap::new(), BTreeSet::new());
         for command in commands {

@@ -58,7 +58,11 @@ fn write_the_log_of_this_version() {
     }
     let mut runner = TestRunner::deterministic();
     let (mut log, mut state) = (Vec::new(), State::default());
-    let strategy = proptest::prop_oneof![commands::command(), commands::facts::command()];
+    let strategy = proptest::prop_oneof![
+        10 => commands::command(),
+        10 => commands::facts::command(),
+        1 => commands::deletions::command(),
+    ];
     for nth in 0..COMMANDS {
         let mut command = strategy.new_tree(&mut runner).unwrap().current();
         // Every tenth command reuses the previous request id.

@@ -33,10 +33,10 @@ pub struct Continuation {
 impl Continuation {
     pub(super) fn after(applied: &AppliedState, min_version: u64) -> Self {
         let directory = applied.state.directory();
-        let heads = directory.environments().map(|(_, environment)| environment.head);
-        let others = [directory.clock_ms().unwrap_or(0), directory.version_floor()];
+        let known =
+            [directory.highest_version(), directory.clock_ms().unwrap_or(0), directory.version_floor()];
         Self::above(
-            heads.chain(others).fold(applied.index() / REVISIONS_PER_MS, u64::max),
+            known.into_iter().fold(applied.index() / REVISIONS_PER_MS, u64::max),
             now_ms().max(min_version),
         )
     }

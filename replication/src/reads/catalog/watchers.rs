@@ -99,6 +99,10 @@ impl Watchers {
         Subscription { changes: shard.subscribe() }
     }
 
+    pub(super) fn count(&self, at: &EnvironmentRef) -> usize {
+        self.environments.senders.lock().by_environment.get(at).map_or(0, Shards::watchers)
+    }
+
     /// Wakes the watchers of these environments, now or on the thread.
     pub(super) fn wake(&self, touched: impl IntoIterator<Item = (Option<Cause>, EnvironmentRef)>) {
         let mut inline_wakes = self.inline_wakes;

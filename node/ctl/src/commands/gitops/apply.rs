@@ -1,6 +1,6 @@
-//! Applies a plan: first its aborts, then the checks of all else, then policies, environments and limits.
+//! Applies a plan: first its aborts, then the checks of all else, then policies, environments, limits and deletions.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::mem;
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use super::cluster::ClusterState;
 use super::overrides::Overrides;
 use super::plan::{ChangedQuota, Plan};
 use super::policies::ChangedPolicy;
+use super::prune::{self, WithoutFile};
 use super::release::{PlannedAbort, PlannedRelease};
 use super::token::Token;
 use super::undone::{Cause, Item, Ledger, is_about_one_write};
@@ -43,6 +44,7 @@ pub(super) struct Run<'a> {
     pub(super) on_refusal: OnRefusal,
     /// The plan was approved as it is, so no part of it is planned again.
     pub(super) is_saved: bool,
+    pub(super) prunes: bool,
 }
 
 pub(super) struct Applier<'a> {
@@ -53,6 +55,8 @@ pub(super) struct Applier<'a> {
     pub(super) ledger: Ledger,
     /// The rollouts that have the documents of the files, each by its version.
     pub(super) rollouts: Vec<(EnvironmentName, u64)>,
+    /// See [`Plan::reserved`].
+    pub(super) reserved: BTreeMap<String, String>,
     /// Set if stdout failed. That does not stop the changes.
     unwritten: Option<CommandError>,
 }
@@ -64,6 +68,7 @@ struct Rest {
     free: VecDeque<Work>,
     limits: VecDeque<ChangedQuota>,
     waiting: Vec<Work>,
+    deletions: VecDeque<WithoutFile>,
 }
 
 /// The run ends early. The ledger has the cause.
@@ -76,6 +81,8 @@ pub(super) async fn run(run: Run<'_>, mut plan: Plan, invalid: Ledger) -> Result
     let output = run.output;
     plan.left_out.lines().iter().for_each(|line| output.note(line));
     plan.on_its_way.iter().for_each(|release| output.note(&release.text()));
+    // An earlier run of the same plan may have deleted some.
+    plan.without_file.retain(|it| state.environments.contains_key(&it.name()));
     let mut applier = Applier {
         run,
         state,
@@ -83,6 +90,7 @@ pub(super) async fn run(run: Run<'_>, mut plan: Plan, invalid: Ledger) -> Result
         overrides: mem::take(&mut plan.overrides),
         ledger: invalid,
         rollouts: Vec::new(),
+        reserved: BTreeMap::new(),
         unwritten: None,
     };
     if !output.is_text() && !plan.left_out.skipped_projects.is_empty() {
@@ -94,11 +102,16 @@ pub(super) async fn run(run: Run<'_>, mut plan: Plan, invalid: Ledger) -> Result
     if let Err(error) = applier.prepare(&mut plan).await {
         applier.ledger.fail(Item::default(), error);
     }
+    plan.without_file.retain(WithoutFile::is_pruned);
+    if !applier.run.prunes {
+        plan.without_file.drain(..).for_each(|it| output.note(&it.text()));
+    }
     let mut rest = Rest {
         free: Work::take_all(&mut plan)?.into(),
         policies: plan.rollouts.policies.into(),
         limits: plan.limits.into(),
         waiting: Vec::new(),
+        deletions: plan.without_file.into(),
     };
     if applier.apply(&mut rest).await.is_err() {
         rest.list_in(&mut applier.ledger);
@@ -216,6 +229,11 @@ impl Applier<'_> {
         plan.rollouts.must_know_choices(state)?;
         if self.run.is_saved {
             plan.check_bounds(self.run.client, state).await?;
+            plan.reserved = prune::reserved(self.run.client, state, plan).await?;
+        }
+        self.reserved = mem::take(&mut plan.reserved);
+        if self.run.prunes {
+            prune::check(self, &plan.without_file)?;
         }
         Ok(())
     }
@@ -245,10 +263,21 @@ impl Applier<'_> {
                 self.failed(Item::limit(&limit.project), error)?;
             }
         }
-        match self.run.on_refusal {
-            OnRefusal::Wait { limit } => wait::run(self, mem::take(&mut rest.waiting), limit).await,
-            OnRefusal::Stop | OnRefusal::Skip => Ok(()),
+        if let OnRefusal::Wait { limit } = self.run.on_refusal {
+            wait::run(self, mem::take(&mut rest.waiting), limit).await?;
         }
+        while let Some(deletion) = rest.deletions.pop_front() {
+            // The failed change may be the other half of a rename.
+            if self.ledger.has_undone_in(&deletion.project) {
+                self.ledger.add(deletion.item(), Vec::new());
+                continue;
+            }
+            match deletion.delete(self, false).await {
+                Ok(view) => self.made(&view),
+                Err(error) => self.failed(deletion.item(), error)?,
+            }
+        }
+        Ok(())
     }
 
     /// Moves what is refused into the ledger, and what has to wait into `waiting`.
@@ -289,6 +318,7 @@ impl Applier<'_> {
         }
         for limit in mem::take(&mut rest.limits) {
             let mut problems = Vec::from_iter(limit.lacks(&self.run.token).map(check::not_allowed));
+            problems.extend(check::reserved(self, &limit.project));
             if self.state.limits.get(&limit.project) != limit.now.as_ref() {
                 is_outdated = true;
                 problems.push(check::outdated(format!("the limit of {} was changed", limit.project)));
@@ -296,6 +326,14 @@ impl Applier<'_> {
             match problems.is_empty() {
                 true => rest.limits.push_back(limit),
                 false => self.ledger.add(Item::limit(&limit.project), problems),
+            }
+        }
+        for _ in 0..rest.deletions.len() {
+            let Some(deletion) = rest.deletions.pop_front() else { break };
+            match deletion.delete(self, true).await {
+                Ok(_) => rest.deletions.push_back(deletion),
+                Err(error) if is_about_one_write(&error) => self.ledger.fail(deletion.item(), error),
+                Err(error) => self.failed(deletion.item(), error)?,
             }
         }
         let stops = is_outdated || self.run.on_refusal == OnRefusal::Stop && !self.ledger.is_empty();
@@ -316,7 +354,12 @@ impl Rest {
         let policies = self.policies.iter().map(|policy| Item::policy(&policy.name));
         let environments = self.free.iter().chain(&self.waiting).map(Work::item);
         let limits = self.limits.iter().map(|limit| Item::limit(&limit.project));
-        policies.chain(environments).chain(limits).for_each(|item| ledger.add(item, Vec::new()));
+        let deletions = self.deletions.iter().map(WithoutFile::item);
+        policies
+            .chain(environments)
+            .chain(limits)
+            .chain(deletions)
+            .for_each(|item| ledger.add(item, Vec::new()));
     }
 }
 

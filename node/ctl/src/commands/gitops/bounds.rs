@@ -81,14 +81,14 @@ fn sums(state: &ClusterState, plan: &Plan) -> Vec<Sum> {
             state.projects.len(),
             plan.new_projects(state).len(),
             MAX_PROJECTS,
-            "use fewer projects",
+            "`meridian project delete` and `meridian project purge` make room",
         ),
         sum(
             "environments",
             state.environments.len(),
             plan.new_environments(state).len(),
             MAX_ENVIRONMENTS,
-            "use fewer environments",
+            "`meridian env delete` and `meridian env purge` make room",
         ),
         sum(
             "limits of their own",

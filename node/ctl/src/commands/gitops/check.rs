@@ -48,6 +48,7 @@ pub(super) async fn problems(applier: &Applier<'_>, work: &mut Work) -> Result<V
         place += 1;
     }
     if work.has_changes() {
+        problems.extend(reserved(applier, work.at.project.as_str()).or_else(|| reserved(applier, &name)));
         let lacks = state.lacks_to_create(&run.token, &name);
         let lacks = lacks.or_else(|| work.choice.as_ref()?.lacks(&run.token));
         problems.extend(
@@ -55,6 +56,11 @@ pub(super) async fn problems(applier: &Applier<'_>, work: &mut Work) -> Result<V
         );
     }
     Ok(problems)
+}
+
+/// The problem of a project or an environment that cannot be created, because it is deleted.
+pub(super) fn reserved(applier: &Applier<'_>, name: &str) -> Option<Problem> {
+    Some(problem(Cause::Failed, Kind::Failed, "name-reserved", applier.reserved.get(name)?.clone(), ""))
 }
 
 pub(super) fn outdated(message: String) -> Problem {

@@ -15,6 +15,7 @@ use super::id_lists::{self, Compared, PlannedList};
 use super::overrides::Overrides;
 use super::pins::{self, OtherPin};
 use super::policies::PolicyChanges;
+use super::prune::{self, WithoutFile};
 use super::release::{self, Candidate, PlannedRelease, digest};
 use super::token::{Right, Token};
 use super::undone::{Item, Ledger, is_about_one_write};
@@ -46,6 +47,12 @@ pub(super) struct Plan {
     /// The projects and environments that do not exist yet.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) creates: Vec<String>,
+    /// They do not count as changes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) without_file: Vec<WithoutFile>,
+    /// The deleted projects and environments that have files, each with a sentence for people.
+    #[serde(skip_deserializing, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) reserved: BTreeMap<String, String>,
     /// The changes for which the planning token's role is too low, unless it is a reader's.
     #[serde(skip_deserializing, skip_serializing_if = "Vec::is_empty")]
     pub(super) not_allowed: Vec<String>,
@@ -105,6 +112,7 @@ pub(super) async fn make_plan(
         Err(error) => refuse(Item::default(), error)?,
     }
     let environments = directory.environments();
+    let chosen = BTreeSet::from_iter(directory.choices.iter().map(|(at, _)| at.to_string()));
     let Directory { configs, lists, limits, left_out, projects, .. } = directory;
     for file in &lists {
         if let Err(error) = plan.add_list(client, &state, file).await {
@@ -132,7 +140,10 @@ pub(super) async fn make_plan(
     }
     plan.left_out = left_out;
     plan.projects = projects;
-    plan.creates = plan.new_projects(&state).into_iter().chain(plan.new_environments(&state)).collect();
+    plan.without_file = WithoutFile::all(&state, &plan, &environments, &chosen);
+    plan.reserved = prune::reserved(client, &state, &plan).await?;
+    let new_names = plan.new_projects(&state).into_iter().chain(plan.new_environments(&state));
+    plan.creates = new_names.filter(|name| !plan.reserved.contains_key(name)).collect();
     plan.not_allowed = plan.missing_rights(&state, token);
     let stopping = plan.stopping_pins();
     plan.other_pins = state.other_pins(client, &environments, &stopping).await?;
@@ -178,6 +189,7 @@ impl Plan {
         self.rollouts.policy_choices.retain(|it| !others.contains(&it.project));
         self.on_its_way.retain(|it| !others.contains(&it.project));
         self.agreements.retain(|it| !others.contains(&it.project));
+        self.without_file.retain(|it| !others.contains(&it.project));
         self.left_out.skipped_projects.extend(others);
         Ok(())
     }

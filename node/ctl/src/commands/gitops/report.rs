@@ -41,6 +41,8 @@ impl View for PlanView<'_> {
         for release in &plan.on_its_way {
             writeln!(to, "{}", release.text())?;
         }
+        self.remarks(plan.without_file.iter().map(|it| it.text()).collect(), to)?;
+        self.remarks(plan.reserved.values().map(|why| format!("refused: {why}")).collect(), to)?;
         OtherPin::write_all(&plan.other_pins, to)?;
         self.remarks(plan.unused_over().iter().map(|name| unused_over(name)).collect(), to)?;
         self.remarks(

@@ -16,7 +16,7 @@ const MAX_ERRORS_SHOWN: usize = 30;
 pub(super) struct Item {
     pub(super) project: Option<String>,
     pub(super) environment: Option<String>,
-    /// `document`, `list/NAME`, `policy`, `policy/NAME`, `limit`, `abort/VERSION` or `rollout/VERSION`.
+    /// `document`, `list/NAME`, `policy`, `policy/NAME`, `limit`, `delete`, `abort/VERSION` or `rollout/VERSION`.
     pub(super) changes: Vec<String>,
 }
 
@@ -68,6 +68,8 @@ pub(super) fn is_about_one_write(error: &CommandError) -> bool {
 }
 
 impl Item {
+    pub(super) const DELETE: &str = "delete";
+
     pub(super) fn of(project: &str, environment: &str, change: String) -> Self {
         Self {
             project: Some(project.to_owned()),
@@ -99,6 +101,12 @@ impl Ledger {
 
     pub(super) fn is_empty(&self) -> bool {
         self.entries.is_empty()
+    }
+
+    /// Whether a change of this project is left undone, other than a deletion.
+    pub(super) fn has_undone_in(&self, project: &str) -> bool {
+        let mut items = self.entries.iter().map(|entry| &entry.item);
+        items.any(|item| item.project.as_deref() == Some(project) && item.changes != [Item::DELETE])
     }
 
     /// Prints each error on its own, and fails with the last.

@@ -19,7 +19,7 @@ use crate::grpc::admin::change;
 use crate::grpc::{lookup, status};
 
 /// Several round trips to the leader, and half of a client's attempt.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Caller {
     /// A node without a leader responds from its own state.

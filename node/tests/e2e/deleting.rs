@@ -1,0 +1,193 @@
+//! Deleting environments and projects, by command and with `apply --prune`.
+
+use std::fs;
+
+use serde_json::json;
+
+use super::support::{CommandOutput, ManualCluster, Process, Staged, Team, meridian, meridian_with, until};
+
+fn run(cluster: &ManualCluster, line: &str) -> CommandOutput {
+    cluster.meridian(&Vec::from_iter(line.split(' ')))
+}
+
+#[test]
+fn deleted_environment_cuts_off_its_clients_and_comes_back_whole() {
+    let at = Staged::new("gone", "json", r#"{"cart":{"enabled":true}}"#);
+    at.run("flag disable ENV cart --now --reason fire").ok();
+    at.write("ids.txt", "ann");
+    at.run("list add ENV beta DIR/ids.txt").ok();
+    let key = at.cluster.key(&at.environment);
+    at.run("env delete ENV --dry-run").says(&["would delete gone/live: 2 releases, 1 key, 1 list"]);
+    let watch = |token: &str| {
+        let mut watch = Process::start([
+            "watch",
+            "gone/live",
+            "--output",
+            "json",
+            "--token",
+            token,
+            "--endpoints",
+            at.cluster.solo(),
+        ]);
+        assert_eq!(watch.json_line()["version"], 2);
+        watch
+    };
+    let of_key = watch(&key);
+    let of_token = watch(&at.cluster.operator_token);
+    at.run("env delete ENV")
+        .fails(1, &["open streams (2)", "was used", "env delete gone/live --force --reason TEXT"]);
+    at.run("env delete ENV --force").fails(2, &["--reason"]);
+
+    let delete = "env delete ENV --force --reason closed --request-id 7d444840-9dc0-41d1-b245-5ffdce74fad2";
+    for _attempt in 0..2 {
+        at.run(delete).says(&["deleted gone/live: 2 releases, 1 key, 1 list", "in 7d"]);
+    }
+    assert_eq!([of_key.finish().0, of_token.finish().0], [6, 3]);
+    at.run("project list --deleted").says(&["gone/live", "closed"]);
+    at.run("get ENV").fails(3, &["`meridian env undelete gone/live`"]);
+    at.run("env create ENV --output json").fails(1, &["name-reserved", "`meridian env purge gone/live`"]);
+
+    at.run("env undelete ENV").says(&["undeleted gone/live: 2 releases, 1 key, 1 list"]);
+    at.run(&format!("get ENV --token {key}")).says(&["false"]);
+    at.run("pin list ENV").says(&["fire"]);
+    at.run("list remove ENV beta DIR/ids.txt --accept removed").says(&["1 removed"]);
+    at.run("env purge ENV").fails(1, &["is not deleted"]);
+}
+
+#[test]
+fn deletion_waits_for_a_rollout_and_pauses_the_queue() {
+    let team = Team::staged("closing");
+    team.ann.run("env delete ENV").fails(6, &["admin"]);
+    team.ann.publish(11, 1, "").ok();
+    team.bob.run("flag disable ENV cart --queue").ok();
+    team.admin
+        .run("env delete ENV --force --reason now")
+        .fails(4, &["`meridian rollout abort closing/live --reason TEXT`"]);
+    team.admin.run("rollout abort ENV --reason TEXT").ok();
+    team.admin.run("env delete ENV").ok();
+    team.bob.run("queue resume ENV").fails(3, &["is deleted"]);
+    team.admin.run("env undelete ENV").ok();
+    assert_eq!(team.bob.json("queue list ENV")["queue"][0]["paused"], true);
+}
+
+#[test]
+fn purged_project_leaves_its_successor_only_its_versions() {
+    let at = Staged::new("handed", "json", "1");
+    let token = |name: &str, project: &str| {
+        at.run(&format!("operator create {name} --role admin --project {project}")).ok().trim().to_owned()
+    };
+    let old = token("old", "handed");
+    let stranger = token("stranger", "demo");
+    at.cluster.key(&at.environment);
+    let id = at.run("key list ENV --output json").json()["keys"][0]["id"].as_str().unwrap().to_owned();
+    at.run("project delete handed").fails(1, &["`meridian env delete handed/live`"]);
+    at.run(&format!("env delete ENV --token {old}")).ok();
+    at.run(&format!("project delete handed --token {old}")).fails(6, &[]);
+    for line in ["env undelete ENV", "env purge ENV", &format!("key revoke {id}")] {
+        at.run(&format!("{line} --token {stranger}")).fails(6, &[]);
+    }
+    assert_eq!(
+        at.run(&format!("project list --deleted --token {stranger} --output json")).json(),
+        json!({"deleted": []})
+    );
+
+    at.run("project delete handed").says(&["1 token, 1 deleted environment"]);
+    at.run(&format!("whoami --token {old}")).fails(6, &[]);
+    at.run("project undelete handed").ok();
+    at.run(&format!("whoami --token {old}")).ok();
+    at.run("project delete handed").ok();
+    at.run("project purge handed").ok();
+
+    at.cluster.environment("handed");
+    at.run(&format!("whoami --token {old}")).fails(6, &[]);
+    at.cluster.publish(&at.environment, "json", "1", &[]).says(&["version 2", "purged environment"]);
+    let seen = at.run(&format!("audit tail --token {}", token("new", "handed"))).says(&["create-project"]);
+    assert!(!seen.contains("purge"), "{seen}");
+    at.run("audit tail --project handed").says(&["purge-project", "purge-environment"]);
+}
+
+#[test]
+fn prune_deletes_what_apply_wrote_and_refuses_a_wrong_directory() {
+    let at = Staged::new("pruned", "json", "1");
+    let rename = |from: &str, to: &str| fs::rename(at.path(from), at.path(to)).unwrap();
+    at.run("apply DIR --prune").fails(1, &["holds no configs"]);
+    at.write("pruned/staging.json", "2");
+    at.run("apply DIR").ok();
+    at.says("plan DIR", 0, &["pruned/live has no file: only `meridian env delete pruned/live`"]);
+
+    rename("pruned/staging.json", "pruned/preprod.json");
+    at.says("plan DIR", 2, &["pruned/staging has no file: `apply --prune` deletes it"]);
+    at.write(".plan", at.run("plan DIR --output json").stdout);
+    let publisher = at.run("operator create pruner --role publisher --project pruned").ok();
+    at.run(&format!("apply DIR --prune --token {}", publisher.trim()))
+        .fails(6, &["deleting pruned/staging needs an admin"]);
+    at.run("apply --plan DIR/.plan --prune")
+        .says(&["published pruned/preprod", "deleted pruned/staging: 1 release"]);
+    at.run("apply --plan DIR/.plan --prune").ok();
+    at.run("get ENV").ok();
+
+    rename("pruned/preprod.json", "pruned/staging.json");
+    at.says("plan DIR", 2, &["refused: pruned/staging is deleted"]);
+    at.run("apply DIR --prune --keep-going")
+        .fails(1, &["`meridian env undelete pruned/staging`", "pruned/preprod: delete"]);
+
+    fs::remove_file(at.path("pruned/staging.json")).unwrap();
+    at.write("pruned/other.json", "3");
+    at.run("apply DIR --prune --keep-going")
+        .fails(5, &["pruned/preprod", "--accept removed", "nothing was changed"]);
+    at.run(&format!("get pruned/preprod --token {}", at.cluster.key("pruned/preprod"))).ok();
+    at.run("apply DIR --prune --accept removed").fails(1, &["may be in use", "nothing was changed"]);
+    at.run("apply DIR").ok();
+    at.says("plan DIR", 0, &["pruned/preprod has no file"]);
+}
+
+#[test]
+fn deletion_reaches_edges_and_survives_a_restore() {
+    let mut cluster = ManualCluster::seeded(1, "1");
+    let key = run(&cluster, "key create shop/live").ok().trim().to_owned();
+    let token = run(&cluster, "operator create edges --role edge").ok();
+    let mut edge = cluster.edge(0, &cluster.endpoints(), token.trim());
+    edge.start_ready();
+    let endpoint = edge.listen.grpc.to_string();
+    let variables = [("MERIDIAN_ENDPOINTS", endpoint.as_str()), ("MERIDIAN_TOKEN", key.as_str())];
+    let mut watch = Process::start_with(&variables, ["watch", "shop/live", "--output", "json"]);
+    assert_eq!(watch.json_line()["version"], 1);
+    until("the edge reports its client", || {
+        run(&cluster, "env delete shop/live --dry-run").stderr.contains("has clients (1)")
+    });
+    run(&cluster, "env delete shop/live --force --reason closed").ok();
+    assert_eq!(watch.finish().0, 6);
+
+    let files = tempfile::tempdir().unwrap();
+    let backup = files.path().join("backup").to_str().unwrap().to_owned();
+    cluster.meridian(&["backup", &backup]).ok();
+    run(&cluster, "env purge shop/live").ok();
+    let node = &mut cluster.nodes[0];
+    node.kill();
+    fs::remove_dir_all(&node.data_dir).unwrap();
+    let restored =
+        meridian(&["restore", &backup, "--config", node.config.to_str().unwrap(), "--output", "json"]).json();
+    node.start_ready();
+    run(&cluster, "env undelete shop/live").says(&["1 release, 1 key"]);
+    until("the edge serves it again", || {
+        meridian_with(&variables, &["get", "shop/live"]).stdout.trim() == "1"
+    });
+    cluster
+        .publish("2")
+        .says(&[&format!("versions continue at {}", restored["continuation"]["next_version"])]);
+    run(&cluster, "audit verify").ok();
+}
+
+#[test]
+fn deletion_below_state_version_4_is_refused() {
+    let cluster = ManualCluster::new(1).start_with(&[("MERIDIAN_MAX_STATE_VERSION", "3")]);
+    cluster.seed_release("1");
+    run(&cluster, "env delete shop/live --output json").fails(1, &["upgrade-needed"]);
+    run(&cluster, "env undelete shop/live").fails(1, &["is not deleted"]);
+    let files = tempfile::tempdir().unwrap();
+    fs::create_dir(files.path().join("shop")).unwrap();
+    fs::write(files.path().join("shop/new.json"), "1").unwrap();
+    cluster
+        .meridian(&["apply", files.path().to_str().unwrap(), "--prune"])
+        .fails(1, &["`meridian upgrade finish`", "nothing was changed"]);
+}

@@ -11,9 +11,11 @@ use meridian_replication::Replica;
 use crate::admission::Admission;
 use crate::auth::{Auth, Holder, Reason};
 use crate::events::Events;
+use crate::intake::Intake;
 use crate::lifecycle::{Health, NotServingError};
 use crate::objects::Objects;
 use crate::observability::telemetry::Requests;
+use crate::reads::agents::Agents;
 use crate::reads::consistency::{Consistency, ConsistencyChecker, ConsistencyError, Stamp, Stamper};
 use crate::reads::payloads::{PayloadError, Payloads};
 use crate::reads::streams::{StreamPermit, Streams};
@@ -36,6 +38,8 @@ pub struct Access {
     pub streams: Arc<Streams>,
     pub requests: Requests,
     pub(crate) uptake: Arc<Uptake>,
+    pub(crate) agents: Agents,
+    pub(crate) intake: Intake,
 }
 
 /// A client that is authorized for one environment.
@@ -98,7 +102,8 @@ impl Access {
         // A key that was revoked before a linearizable read must not read.
         let key = self.reauthorize(reader, &view.directory)?;
         let kind = key.map_or(KeyKind::Service, |key| key.kind);
-        let Some(targets) = key.and_then(|key| key.targets.clone()) else {
+        // An agent's release is the payload already.
+        let Some(targets) = key.and_then(|key| key.targets.clone()).filter(|_| !self.auth.is_agent()) else {
             return Ok((Visible::whole(view, at, kind), stamp));
         };
         // Boxed, so that other readers do not pay for the size of this future.

@@ -1,9 +1,10 @@
-//! Keeps an edge's copy up to date from one upstream, and switches when that is lost or stale.
+//! Keeps the copy of an edge or an agent up to date from one upstream. The client library replaces a lost or stale one.
 
 use std::convert::Infallible;
 use std::time::Duration;
 
-use meridian_client::{News, Upstream, Witness};
+use meridian_client::{Error, News, Upstream, Witness};
+use meridian_model::{KeyId, Version};
 use meridian_proto::formats;
 use meridian_replication::edge::{self, EdgeReplica, Receiver, Taken};
 use meridian_replication::platform::offload;
@@ -12,20 +13,15 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
 use prost::Message as _;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
-
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// An upstream that sent invalid state, or that of another cluster, would send it again at once. The pause
 /// doubles up to the maximum, because each attempt transfers all rows.
 const MIN_INVALID_STATE_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_INVALID_STATE_BACKOFF: Duration = Duration::from_secs(60);
-
-/// Caps the backoff between switches while all upstreams are stale. Each switch transfers all rows.
-const MAX_STAY: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Debug, Default)]
 pub struct Metrics {
@@ -56,45 +52,57 @@ impl Metrics {
     }
 }
 
+#[derive(Clone, Copy)]
+pub(crate) enum Follower {
+    Edge,
+    #[cfg_attr(feature = "simulation", expect(dead_code, reason = "the simulation has no agents"))]
+    Agent {
+        key: KeyId,
+    },
+}
+
 pub(crate) struct UpstreamSync {
+    follower: Follower,
     upstream: Upstream,
     receiver: Receiver,
     replica: EdgeReplica,
     metrics: Metrics,
-    /// The staleness beyond which the edge looks for another upstream.
-    stale_after: Duration,
-    /// The minimum time on an upstream, even a stale one.
-    stay: Duration,
     invalid_state_backoff: Duration,
-    connected_at: Option<Instant>,
     /// Whether the lag of this upstream was logged.
     logged_behind: bool,
+    /// The version that an agent has logged last.
+    logged_version: Option<Version>,
+    logged_refusal: bool,
 }
 
 /// Opens the copy on disk off the runtime, because that may take seconds.
 pub(crate) async fn open(
     config: &Config,
+    follower: Follower,
     upstream: Upstream,
     metrics: Metrics,
 ) -> Result<(EdgeReplica, UpstreamSync), StartError> {
     let ask = ask(upstream.witness());
     let Config { data_dir, cluster_id, region, .. } = config.clone();
-    let opened = offload(move || edge::open(&data_dir, &cluster_id, &region, ask)).await;
+    let opened = offload(move || match follower {
+        Follower::Edge => edge::open(&data_dir, &cluster_id, &region, ask),
+        Follower::Agent { key } => edge::open_for_key(&data_dir, key, &region, ask),
+    })
+    .await;
     let (replica, receiver) =
         opened.unwrap_or_else(|panicked| std::panic::resume_unwind(panicked.into_panic()))?;
-    let stale_after = config.freshness.degraded_after;
-    let follower = UpstreamSync {
-        upstream,
+    let sync = UpstreamSync {
+        follower,
+        upstream: upstream.stale_after(config.freshness.degraded_after),
         receiver,
         replica: replica.clone(),
         metrics,
-        stale_after,
-        stay: stale_after,
         invalid_state_backoff: MIN_INVALID_STATE_BACKOFF,
-        connected_at: None,
         logged_behind: false,
+        logged_version: None,
+        logged_refusal: false,
     };
-    Ok((replica, follower))
+    Ok((replica, sync))
 }
 
 fn ask(witness: Witness) -> ProofSource {
@@ -115,36 +123,20 @@ fn ask(witness: Witness) -> ProofSource {
 
 impl UpstreamSync {
     pub(crate) async fn run(mut self, stopping: CancellationToken) -> Result<(), Infallible> {
+        self.note_version();
         while stopping.run_until_cancelled(self.step()).await.is_some() {}
         Ok(())
     }
 
     async fn step(&mut self) {
-        let Self { upstream, receiver, replica, connected_at, stale_after, stay, .. } = self;
-        let outstayed = async {
-            loop {
-                sleep(POLL_INTERVAL).await;
-                let is_stale = replica.staleness().is_none_or(|staleness| staleness > *stale_after);
-                if is_stale && connected_at.is_some_and(|at| at.elapsed() > *stay) {
-                    return;
-                }
-            }
-        };
-        let news = tokio::select! {
-            news = upstream.next(|| receiver.begin()) => news,
-            () = outstayed => {
-                self.stay = (self.stay * 2).min(MAX_STAY);
-                self.leave("it may have missed something for too long");
-                return;
-            }
-        };
-        match news {
+        match self.upstream.next(|| self.receiver.begin()).await {
             Ok(News::Connected { endpoint }) => {
                 tracing::info!(%endpoint, "following");
                 self.replica.waits_for(format!("{endpoint} has begun to send one"));
                 self.metrics.connects.inc();
                 self.metrics.connected.set(1);
-                (self.connected_at, self.logged_behind) = (Some(Instant::now()), false);
+                self.logged_behind = false;
+                self.logged_refusal = false;
             }
             Ok(News::Message(message)) => {
                 self.metrics.received.inc_by(message.encoded_len() as u64);
@@ -152,9 +144,7 @@ impl UpstreamSync {
                     Ok(Taken::Part) => {}
                     Ok(Taken::Shown(_)) => {
                         self.invalid_state_backoff = MIN_INVALID_STATE_BACKOFF;
-                        if self.replica.staleness().is_some_and(|staleness| staleness <= self.stale_after) {
-                            self.stay = self.stale_after;
-                        }
+                        self.note_version();
                     }
                     Ok(Taken::Behind { told, shown }) => self.note_behind(told, shown),
                     Err(error) => {
@@ -166,8 +156,34 @@ impl UpstreamSync {
                 }
             }
             Ok(News::Disconnected { endpoint, why, .. }) => self.note_lost(&format!("{endpoint}: {why}")),
+            Err(refused @ Error::PermissionDenied { .. }) => self.note_refused(&refused.to_string()),
             Err(error) => self.note_lost(&error.to_string()),
         }
+    }
+
+    fn note_version(&mut self) {
+        let Follower::Agent { key } = self.follower else { return };
+        let view = self.replica.catalog().view();
+        let Some(environment) = view.directory.key_by_id(key).map(|key| &key.environment) else { return };
+        let version = view.served(environment).map_or(0, |served| served.release.version);
+        if self.logged_version.replace(version) != Some(version) {
+            match version {
+                0 => tracing::warn!(%environment, "the environment has no release yet: publish one"),
+                _ => tracing::info!(%environment, version, "serving"),
+            }
+        }
+    }
+
+    /// Logs once, because the refusal repeats until an operator acts.
+    fn note_refused(&mut self, why: &str) {
+        if !std::mem::replace(&mut self.logged_refusal, true) {
+            tracing::error!(
+                why,
+                "the upstream refuses the credential, so no change arrives: restart with a valid one"
+            );
+        }
+        self.replica.waits_for(why);
+        self.metrics.connected.set(0);
     }
 
     /// Usually brief, while a restarted upstream catches up.
@@ -177,8 +193,8 @@ impl UpstreamSync {
             tracing::warn!(
                 told,
                 shown,
-                "the upstream has an earlier state than this edge serves: ignored until it has caught up; if \
-                 the cluster was founded anew, empty this edge's data_dir"
+                "the upstream has an earlier state than the copy: ignored until it has caught up; if the cluster \
+                 was founded anew, empty this edge's data_dir or this agent's --cache-dir"
             );
         }
     }
@@ -194,6 +210,5 @@ impl UpstreamSync {
         tracing::warn!(why, "no upstream: serving the local copy");
         self.replica.waits_for(why);
         self.metrics.connected.set(0);
-        self.connected_at = None;
     }
 }

@@ -1,4 +1,4 @@
-//! Deleted environments and projects, and what stays of a purged name (ADR 0029).
+//! Deleted environments and projects, and what stays of a purged name (ADR 0030).
 
 use std::fmt;
 

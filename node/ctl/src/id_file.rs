@@ -1,15 +1,21 @@
-//! Reads a file with one id per line, as editors and spreadsheets save it.
+//! Reads a file with one id per line, as editors, spreadsheets and databases save it.
 //!
-//! A doubtful line refuses the whole file, because the hash of a garbled id would silently match no user. Double
-//! quotes, as in CSV, mark an id that is meant as it is.
+//! The hash of a garbled id silently matches no user. So a line that cannot be an id refuses the whole file, and
+//! one that may be meant gets a warning. Double quotes, as in CSV, turn a refusal into a warning at most.
+
+mod doubt;
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use meridian_client::IdSet;
+use meridian_client::proto::admin::{Finding, finding::Severity};
 
 use crate::error::{CommandError, Kind};
 use crate::input;
 use crate::names::beginning;
+use crate::text::counted;
+use doubt::Doubt;
 
 /// Matches the cluster's bound.
 const MAX_IDS: usize = 1_000_000;
@@ -20,20 +26,100 @@ const MAX_ID_BYTES: usize = 256;
 /// Holds the largest list of the longest ids.
 const MAX_FILE_BYTES: u64 = 256 << 20;
 
-/// The ids in this file, or on stdin for `-`.
-pub(crate) fn read(path: &str) -> Result<IdSet, CommandError> {
+#[derive(Debug)]
+pub(crate) struct IdFile {
+    pub(crate) ids: IdSet,
+    /// The first and the last id as they are hashed. They show the mistakes that no rule knows.
+    pub(crate) first: Option<String>,
+    pub(crate) last: Option<String>,
+    /// At most one for each kind of doubt.
+    pub(crate) warnings: Vec<Finding>,
+    name: String,
+}
+
+/// The lines that raise one doubt.
+struct Doubted {
+    first_line: u64,
+    first_id: String,
+    lines: usize,
+}
+
+/// Reads this file, or stdin for `-`.
+pub(crate) fn read(path: &str) -> Result<IdFile, CommandError> {
+    let name = if path == "-" { "stdin" } else { path };
     let bytes = input::file(path, MAX_FILE_BYTES)?;
     let bytes =
         bytes.ok_or_else(|| format!("it has more than {MAX_FILE_BYTES} bytes: split it over several lists"));
-    bytes.and_then(|bytes| parse(&bytes, MAX_IDS)).map_err(|why| {
+    bytes.and_then(|bytes| parse(name, &bytes, MAX_IDS)).map_err(|why| {
         CommandError::new(Kind::DocumentRefused, why)
-            .about(if path == "-" { "stdin" } else { path })
+            .about(name)
             .reason("invalid-id-list")
             .hint("nothing was changed; write one id per line, in double quotes if it has unusual characters")
     })
 }
 
-fn parse(bytes: &[u8], max_ids: usize) -> Result<IdSet, String> {
+impl IdFile {
+    pub(crate) fn summary(&self) -> String {
+        let read = format!("read {} from {}", counted(self.ids.len(), "id"), self.name);
+        match (&self.first, &self.last) {
+            (Some(only), _) if self.ids.len() == 1 => format!("{read}: {only:?}"),
+            (Some(first), Some(last)) => format!("{read}: first {first:?}, last {last:?}"),
+            _ => read,
+        }
+    }
+
+    /// A warning about this file.
+    pub(crate) fn warning(&self, rule: &str, message: String) -> Finding {
+        Finding {
+            path: self.name.clone(),
+            rule: rule.to_owned(),
+            message,
+            severity: Severity::Warning.into(),
+        }
+    }
+}
+
+fn parse(name: &str, bytes: &[u8], max_ids: usize) -> Result<IdFile, String> {
+    let ids = lines(bytes)?.map(|(number, line)| match id(line) {
+        Ok(id) => Ok((number, id)),
+        Err(why) => Err(format!("line {number} is not an id, because {why}: {:?}", beginning(line))),
+    });
+    let mut doubts = BTreeMap::new();
+    let mut long_numbers = 0;
+    let mut first = None;
+    let mut last = None;
+    let ids = ids.map(|read| {
+        let (number, id) = read?;
+        if let Some(doubt) = Doubt::of(&id) {
+            let new = || Doubted { first_line: number, first_id: beginning(&id), lines: 0 };
+            doubts.entry(doubt).or_insert_with(new).lines += 1;
+        }
+        long_numbers += usize::from(doubt::is_long_number(&id));
+        first.get_or_insert_with(|| id.to_string());
+        last = Some(id.clone());
+        Ok(id)
+    });
+    let ids: IdSet = ids.collect::<Result<_, String>>()?;
+    if ids.len() > max_ids {
+        return Err(format!(
+            "it has {} ids, and a list holds {max_ids}: split it over several lists",
+            ids.len()
+        ));
+    }
+    // Some long numbers end in zeros by chance. After a spreadsheet, all do.
+    doubts.retain(|doubt, doubted| *doubt != Doubt::CutDigits || doubted.lines == long_numbers);
+    let last = last.map(Cow::into_owned);
+    let mut file = IdFile { ids, first, last, warnings: Vec::new(), name: name.to_owned() };
+    for (doubt, Doubted { first_line, first_id, lines }) in doubts {
+        let more = if lines > 1 { format!(" and {} more", lines - 1) } else { String::new() };
+        let message = format!("line {first_line}{more}: {first_id:?} {}", doubt.advice());
+        file.warnings.push(file.warning("id-list/doubtful-id", message));
+    }
+    Ok(file)
+}
+
+/// The lines that have content, with their numbers.
+fn lines(bytes: &[u8]) -> Result<impl Iterator<Item = (u64, &str)>, String> {
     let text = match bytes {
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [_, 0, ..] | [0, ..] => {
             Err("it is UTF-16: save it as UTF-8".to_owned())
@@ -48,17 +134,8 @@ fn parse(bytes: &[u8], max_ids: usize) -> Result<IdSet, String> {
     let lines = text.split(if text.contains('\n') { '\n' } else { '\r' });
     // Concatenated files have a byte order mark each.
     let lines = (1u64..).zip(lines.map(|line| line.trim_start_matches('\u{feff}').trim()));
-    let ids = lines.filter(|(_, line)| !line.is_empty()).map(|(number, line)| {
-        id(line).map_err(|why| format!("line {number} is not an id, because {why}: {:?}", beginning(line)))
-    });
-    let ids: IdSet = ids.collect::<Result<_, _>>()?;
-    if ids.len() > max_ids {
-        return Err(format!(
-            "it has {} ids, and a list holds {max_ids}: split it over several lists",
-            ids.len()
-        ));
-    }
-    Ok(ids)
+    // In a file of one column, pandas and sqlite3 write an empty cell as two quotes.
+    Ok(lines.filter(|(_, line)| !matches!(*line, "" | "\"\"")))
 }
 
 fn id(line: &str) -> Result<Cow<'_, str>, &'static str> {
@@ -66,25 +143,26 @@ fn id(line: &str) -> Result<Cow<'_, str>, &'static str> {
         return Err("it has more than 256 bytes");
     }
     if let Some(quoted) = line.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'))
-        && !quoted.is_empty()
         && !quoted.replace("\"\"", "").contains('"')
     {
         return Ok(quoted.replace("\"\"", "\"").into());
     }
-    let is_number = || line.replace(',', ".").parse::<f64>().is_ok();
     let why = match line.as_bytes() {
         [b'<', b'<', b'<', ..] | [b'=', b'=', b'=', ..] | [b'>', b'>', b'>', ..] => {
             Some("it marks a merge conflict")
         }
         [b'#', ..] | [b'/', b'/', ..] => Some("it is a comment or a spreadsheet's error value"),
         [b'<' | b'{' | b'[', ..] => Some("it looks like HTML or JSON"),
-        [.., b'E' | b'e', b'+', _, _] if is_number() => Some("a spreadsheet has rounded this number"),
+        [b'(', ..] if line.ends_with(" rows)") || line.ends_with(" row)") => {
+            Some("it is the footer of a table, which `psql -At` leaves out")
+        }
+        _ if doubt::is_rounded(line) => Some("the export has rounded this number"),
         _ => line.chars().find_map(|character| match character {
             ',' | ';' | '\t' => Some("it has several columns"),
             '"' => Some("its quotes do not enclose one id"),
             '!'..='~' => None,
             _ if character.is_whitespace() => Some("it has a space"),
-            '\0'..='\u{9f}' | '\u{200b}'..='\u{200f}' | '\u{feff}' => Some("it has an invisible character"),
+            _ if doubt::is_invisible(character) => Some("it has an invisible character"),
             _ => None,
         }),
     };
@@ -105,9 +183,27 @@ mod tests {
             ("a\rb\r", &["a", "b"]),
             ("\"Acme, Inc.\"\n\"#5\"\"\"", &["Acme, Inc.", "#5\""]),
             ("+4930123\n12e45", &["+4930123", "12e45"]),
+            ("a\n\"\"\nb", &["a", "b"]),
+            ("1234567890123450\n1234567890123451", &["1234567890123450", "1234567890123451"]),
         ] {
-            assert_eq!(parse(text.as_bytes(), 2), Ok(ids.iter().collect()), "{text:?}");
+            let file = parse("ids", text.as_bytes(), 2).unwrap();
+            assert_eq!((file.ids, file.warnings), (ids.iter().collect(), Vec::new()), "{text:?}");
         }
+    }
+
+    #[test]
+    fn id_file_keeps_doubtful_ids_and_warns_once_for_each_kind() {
+        let file = parse("ids", b"user_id\n\n1001.0\n1002.0\n\"1.2E+15\"\n", 9).unwrap();
+        assert_eq!(file.ids, ["user_id", "1001.0", "1002.0", "1.2E+15"].iter().collect());
+        assert_eq!(file.summary(), r#"read 4 ids from ids: first "user_id", last "1.2E+15""#);
+        assert_eq!(
+            Vec::from_iter(file.warnings.iter().map(|warning| warning.message.as_str())),
+            [
+                r#"line 1: "user_id" looks like the heading of a column: export without headings"#,
+                r#"line 5: "1.2E+15" looks like a rounded number: export the column as text"#,
+                r#"line 3 and 1 more: "1001.0" is read with its decimal places: export the column as text or as integers"#,
+            ]
+        );
     }
 
     #[test]
@@ -119,6 +215,10 @@ mod tests {
             (b"a\xe2\x80\x8b", "invisible"),
             (b"1.23457E+15", "rounded"),
             (b"1,23457E+15", "rounded"),
+            (b"1.23457e+011", "rounded"),
+            (b"1.23456789012E11", "rounded"),
+            ("\u{202a}u1\u{202c}".as_bytes(), "invisible"),
+            (b" id \n----\n u1\n(1 row)\n", "psql -At"),
             (b"#N/A", "error value"),
             (b"<<<<<<< HEAD", "merge conflict"),
             (b"[\"a\"]", "JSON"),
@@ -128,7 +228,7 @@ mod tests {
             (b"PK\x03\x04", "workbook"),
             (b"a\nb\nc", "it has 3 ids, and a list holds 2"),
         ] {
-            let why = parse(bytes, 2).unwrap_err();
+            let why = parse("ids", bytes, 2).unwrap_err();
             assert!(why.contains(expected), "{expected}: {why}");
         }
     }

@@ -173,6 +173,31 @@ fn id_list_commands_apply_all_or_nothing() {
 }
 
 #[test]
+fn id_list_export_that_matches_no_user_is_shown() {
+    const WARNING: &str = r#"line 1 and 1 more: "1001.0" is read with its decimal places"#;
+    let (cluster, configs) = (shared(), tempfile::tempdir().unwrap());
+    let (at, directory) = (cluster.environment("exports"), configs.path().to_str().unwrap());
+    let export = format!("{directory}/{at}.lists/beta.txt");
+    fs::create_dir_all(format!("{directory}/{at}.lists")).unwrap();
+    fs::write(&export, "1001.0\n1002.0\n").unwrap();
+    let run = |verb: &str, path: &str, more: &[&str]| {
+        cluster.meridian(&[&["list", verb, &at, "beta", path], more].concat())
+    };
+    let added = run("add", file("1001\n1002\n").path().to_str().unwrap(), &[]);
+    assert!(added.stderr.ends_with(": first \"1001\", last \"1002\"\n"), "{added:?}");
+
+    run("set", &export, &[]).fails(5, &[WARNING, "--accept removed"]);
+    let removed = run("remove", &export, &["--output", "json"]).json();
+    assert_eq!([&removed["first_id"], &removed["last_id"]], ["1001.0", "1002.0"]);
+    let rules = removed["warnings"].as_array().unwrap().iter().map(|warning| &warning["rule"]);
+    assert_eq!(Vec::from_iter(rules), ["id-list/none-removed", "id-list/doubtful-id"]);
+    for command in ["plan", "apply"] {
+        let said = cluster.meridian(&[command, directory, "--accept", "removed", "--over", "beta"]);
+        assert!(format!("{}{}", said.stdout, said.stderr).contains(WARNING), "{said:?}");
+    }
+}
+
+#[test]
 fn id_list_in_directory_is_planned_applied_and_watched() {
     let (cluster, configs) = (ManualCluster::new(1).start(), tempfile::tempdir().unwrap());
     let (directory, lists) = (configs.path().to_str().unwrap(), configs.path().join("shop/live.lists"));

@@ -15,11 +15,11 @@ use super::write;
 use crate::error::{CommandError, FindingView};
 use crate::exit::examples;
 use crate::flags::Retry;
-use crate::id_file;
+use crate::id_file::{self, IdFile};
 use crate::names::{EnvironmentName, Name};
 use crate::output::{Exit, Output};
 use crate::table::Column;
-use crate::text::age;
+use crate::text::{age, clean};
 use crate::view::{self, View};
 use difference::{Difference, ListName};
 
@@ -115,21 +115,30 @@ pub struct Removal {
 pub(crate) async fn run(client: &Client, command: ListCommand, output: Output) -> Result<(), Exit> {
     match command {
         ListCommand::Add { ids: Ids { list, file, message }, retry } => {
+            let file = read(&file, output)?;
             let mut change = ListChange::default();
-            change.added = id_file::read(&file)?.to_bytes();
-            output.show(&list.write(client, change, options(message, None), &retry).await?)
+            change.added = file.ids.to_bytes();
+            output.show(&list.write(client, change, options(message, None), &retry).await?.of(file, output))
         }
         ListCommand::Remove { ids: Ids { list, file, message }, removal, retry } => {
+            let file = read(&file, output)?;
             let mut change = ListChange::default();
-            change.removed = id_file::read(&file)?.to_bytes();
-            output.show(&list.write(client, change, options(message, Some(removal)), &retry).await?)
+            change.removed = file.ids.to_bytes();
+            let mut changed = list.write(client, change, options(message, Some(removal)), &retry).await?;
+            if changed.removed == 0 && file.first.is_some() {
+                let message =
+                    "the list has none of these ids: check their spelling, and the name of the list";
+                changed.warnings.push(file.warning("id-list/none-removed", message.to_owned()).into());
+            }
+            output.show(&changed.of(file, output))
         }
         ListCommand::Set { ids: Ids { list, file, message }, removal } => {
-            let difference = Difference::of(client, list.name(), &id_file::read(&file)?).await?;
+            let file = read(&file, output)?;
+            let difference = Difference::of(client, list.name(), &file.ids).await?;
             let hint = "the change may have been made; it is safe to repeat the command";
             let response = client.write(difference.request(options(message, Some(removal)))?).await;
             let response = response.map_err(|error| CommandError::hint_if_unknown(error, hint))?;
-            output.show(&Changed::new(difference.summary.list, response))
+            output.show(&Changed::new(difference.summary.list, response).of(file, output))
         }
         ListCommand::Show { environment } => output.show(&show(client, environment).await?),
         ListCommand::Check { list, ids } => output.show(&check(client, list.name(), ids).await?),
@@ -140,6 +149,14 @@ pub(crate) async fn run(client: &Client, command: ListCommand, output: Output) -
             output.show(&Changed { is_deleted: true, ..deleted })
         }
     }
+}
+
+/// Shows how the file is read before the change, because a misread file also explains a refusal.
+fn read(path: &str, output: Output) -> Result<IdFile, CommandError> {
+    let file = id_file::read(path)?;
+    output.note(&clean(&file.summary()));
+    file.warnings.iter().for_each(|warning| output.note(&FindingView::from(warning.clone()).text()));
+    Ok(file)
 }
 
 fn options(message: String, removal: Option<Removal>) -> Options {
@@ -177,6 +194,10 @@ pub(super) struct Changed {
     ids: u64,
     created: bool,
     revision: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    first_id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_id: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<FindingView>,
     #[serde(skip)]
@@ -187,7 +208,28 @@ impl Changed {
     pub(super) fn new(list: ListName, response: WriteResponse) -> Self {
         let IdListChanged { added, removed, ids, created, revision } = response.list.unwrap_or_default();
         let warnings = response.warnings.into_iter().map(FindingView::from).collect();
-        Self { list, added, removed, ids, created, revision, warnings, is_deleted: false }
+        Self {
+            list,
+            added,
+            removed,
+            ids,
+            created,
+            revision,
+            first_id: None,
+            last_id: None,
+            warnings,
+            is_deleted: false,
+        }
+    }
+
+    /// Adds to the JSON what [`read`] has already shown as text.
+    fn of(mut self, file: IdFile, output: Output) -> Self {
+        if !output.is_text() {
+            self.first_id = file.first;
+            self.last_id = file.last;
+            self.warnings.extend(file.warnings.into_iter().map(FindingView::from));
+        }
+        self
     }
 }
 

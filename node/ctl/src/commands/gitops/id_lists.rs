@@ -10,8 +10,8 @@ use super::directory::ListFile;
 use super::pins::Stop;
 use super::writes;
 use crate::commands::id_lists::difference::{Difference, ListName, Summary};
-use crate::error::CommandError;
-use crate::id_file;
+use crate::error::{CommandError, FindingView};
+use crate::id_file::{self, IdFile};
 
 pub(super) enum Compared {
     Equal { checksum: u64 },
@@ -28,6 +28,9 @@ pub(super) struct PlannedList {
     /// The environment has a policy with stages, which the list does not follow.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) skips_stages: bool,
+    /// About the ids in the file.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) warnings: Vec<String>,
 }
 
 /// What the change of a list adds to the cluster.
@@ -44,12 +47,13 @@ pub(super) async fn compare(
 ) -> Result<Compared, CommandError> {
     let path = path.to_string_lossy();
     let about = |error: CommandError| error.about(&path);
-    let wanted = id_file::read(&path)?;
+    let IdFile { ids: wanted, warnings, .. } = id_file::read(&path)?;
     if checksum(client, list).await.map_err(about)? == Some(wanted.checksum()) {
         return Ok(Compared::Equal { checksum: wanted.checksum() });
     }
     let difference = Difference::of(client, list.clone(), &wanted).await.map_err(about)?;
-    let mut planned = PlannedList { difference, pins: Vec::new(), skips_stages: false };
+    let warnings = warnings.into_iter().map(|warning| FindingView::from(warning).text()).collect();
+    let mut planned = PlannedList { difference, pins: Vec::new(), skips_stages: false, warnings };
     planned.find_pins(client, state).await.map_err(about)?;
     Ok(Compared::Different(Box::new(planned)))
 }

@@ -125,6 +125,7 @@ impl PlanView<'_> {
         let summary = list.summary();
         let advice = if summary.removes_most() { " (apply it with --accept removed)" } else { "" };
         writeln!(to, "{summary}{advice}")?;
+        self.remarks(list.warnings.clone(), to)?;
         if list.skips_stages {
             writeln!(
                 to,

@@ -91,6 +91,7 @@ impl Work {
             if !may_be_source {
                 options.set_origin(Origin::Unspecified);
             }
+            list.warnings.iter().for_each(|warning| applier.run.output.note(warning));
             let response = client.write(list.difference.request(options)?).await.map_err(writes::failed)?;
             applier.made(&Changed::new(list.name().clone(), response));
             self.lists.pop_front();

@@ -4,6 +4,7 @@
 //! read back with the right checksum.
 
 mod retention;
+mod s3;
 pub mod schedule;
 mod target;
 

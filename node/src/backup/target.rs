@@ -7,20 +7,25 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
-use futures::TryStreamExt as _;
-use futures::stream::BoxStream;
-use object_store::aws::{AmazonS3Builder, Checksum};
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt as _, TryStreamExt as _};
+use object_store::aws::AmazonS3Builder;
 use object_store::buffered::BufWriter;
 use object_store::local::LocalFileSystem;
 use object_store::path::PathPart;
-use object_store::{ObjectStore, ObjectStoreExt as _};
+use object_store::{GetOptions, GetRange, ObjectStore, ObjectStoreExt as _};
 use sha2::{Digest as _, Sha256};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-/// The part size of a multipart upload. Object stores require at least 5 MB.
+use super::s3;
+
+/// The part size of a multipart upload. S3 takes 10,000 parts of at least 5 MB, and a snapshot has up to 64 GiB.
 const PART_BYTES: usize = 8 << 20;
+
+/// Each part waits in memory, and all share the link.
+const PARTS_AT_ONCE: usize = 4;
 
 /// One backup, or a directory of backups (see [`Target::child`]).
 #[derive(Clone, Debug)]
@@ -29,6 +34,14 @@ pub struct Target {
     path: object_store::path::Path,
     local: Option<PathBuf>,
     shown: String,
+}
+
+struct Download {
+    /// Tells this object from a later one of the same name.
+    tag: Option<String>,
+    pieces: BoxStream<'static, object_store::Result<Bytes>>,
+    resumed_at: u64,
+    offset: u64,
 }
 
 impl Target {
@@ -43,7 +56,7 @@ impl Target {
                 let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
                 Self::directory(parent.unwrap_or(Path::new(".")), text)?.child(name)
             }
-            Some(_) => Self::bucket(text),
+            Some(_) => Self::bucket(text, AmazonS3Builder::from_env()),
         }
     }
 
@@ -51,7 +64,7 @@ impl Target {
     pub fn place(text: &str) -> anyhow::Result<Self> {
         match scheme(text) {
             None => Self::directory(Path::new(text.strip_prefix("file://").unwrap_or(text)), text),
-            Some(_) => Self::bucket(text),
+            Some(_) => Self::bucket(text, AmazonS3Builder::from_env()),
         }
     }
 
@@ -67,16 +80,14 @@ impl Target {
         })
     }
 
-    fn bucket(text: &str) -> anyhow::Result<Self> {
+    fn bucket(text: &str, settings: AmazonS3Builder) -> anyhow::Result<Self> {
         let key = match (scheme(text), text.split_once("://").and_then(|(_, rest)| rest.split_once('/'))) {
             (Some("s3"), key) => key.map_or("", |(_, key)| key),
             _ => bail!(unknown(text)),
         };
         let path =
             object_store::path::Path::parse(key.trim_end_matches('/')).ok().with_context(|| unknown(text))?;
-        // With a checksum, the store refuses a part that was corrupted in transit.
-        let builder = AmazonS3Builder::from_env().with_url(text).with_checksum_algorithm(Checksum::SHA256);
-        let store = builder.build().with_context(|| format!("cannot use {text}"))?;
+        let store = s3::open(settings.with_url(text)).with_context(|| format!("cannot use {text}"))?;
         Ok(Self { store: Arc::new(store), path, local: None, shown: text.trim_end_matches('/').to_owned() })
     }
 
@@ -116,7 +127,8 @@ impl Target {
     pub(super) async fn put(&self, from: &Path) -> anyhow::Result<[u8; 32]> {
         let file = tokio::fs::File::open(from).await;
         let mut file = file.with_context(|| format!("cannot open {}", from.display()))?;
-        let mut writer = BufWriter::with_capacity(self.store.clone(), self.path.clone(), PART_BYTES);
+        let mut writer = BufWriter::with_capacity(self.store.clone(), self.path.clone(), PART_BYTES)
+            .with_max_concurrency(PARTS_AT_ONCE);
         let mut hash = Sha256::new();
         loop {
             let mut piece = Vec::with_capacity(PART_BYTES);
@@ -155,9 +167,37 @@ impl Target {
         file.flush().await.with_context(cannot_write)
     }
 
-    async fn read(&self) -> anyhow::Result<BoxStream<'static, object_store::Result<Bytes>>> {
+    /// Resumes a broken download for as long as it gets further, because the store's client counts its retries
+    /// over the whole download.
+    async fn read(&self) -> anyhow::Result<BoxStream<'_, anyhow::Result<Bytes>>> {
         let found = self.store.get(&self.path).await.with_context(|| format!("cannot read {self}"))?;
-        Ok(found.into_stream())
+        let download =
+            Download { tag: found.meta.e_tag.clone(), pieces: found.into_stream(), resumed_at: 0, offset: 0 };
+        let pieces = stream::try_unfold(download, move |mut download| async move {
+            Ok(self.next_piece(&mut download).await?.map(|piece| (piece, download)))
+        });
+        Ok(pieces.boxed())
+    }
+
+    async fn next_piece(&self, download: &mut Download) -> anyhow::Result<Option<Bytes>> {
+        loop {
+            match download.pieces.try_next().await {
+                Ok(piece) => {
+                    download.offset += piece.as_ref().map_or(0, |piece| piece.len() as u64);
+                    return Ok(piece);
+                }
+                Err(error) if download.offset == download.resumed_at => return Err(error.into()),
+                Err(_) => {}
+            }
+            let rest = GetOptions { range: Some(GetRange::Offset(download.offset)), ..GetOptions::default() };
+            let found = self.store.get_opts(&self.path, rest).await?;
+            ensure!(
+                found.meta.e_tag == download.tag,
+                "it was replaced while it was read: repeat the command"
+            );
+            download.pieces = found.into_stream();
+            download.resumed_at = download.offset;
+        }
     }
 
     /// Lists the files directly in this directory.
@@ -201,6 +241,9 @@ fn is_kept_as_written(name: &PathPart<'_>) -> bool {
     let kept = LocalFileSystem::new().path_to_filesystem(&path);
     kept.is_ok_and(|kept| kept.file_name() == Some(name.as_ref().as_ref()))
 }
+
+#[cfg(test)]
+mod link_tests;
 
 #[cfg(test)]
 mod tests {

@@ -31,7 +31,7 @@ mod resource;
 mod sample_gossip;
 mod sampler;
 
-pub(crate) use export::Export;
+pub(crate) use export::{Export, collector_channel};
 pub use metrics::Metrics;
 pub use requests::Requests;
 pub(crate) use requests::{RequestTrace, set_project};

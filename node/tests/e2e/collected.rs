@@ -60,6 +60,17 @@ fn metrics_export_failure_is_counted_and_harmless() {
 }
 
 #[test]
+fn metrics_export_that_is_redirected_counts_as_lost() {
+    let collector = Collector::start(Behavior::Accepts);
+    let url = format!("http://{}/moved", collector.address);
+    let cluster = node(&[(METRICS_URL, &url), EVERY_SECOND, ("MERIDIAN_METRICS__OTLP_PROTOCOL", "http")]);
+    cluster.nodes[0].wait_counted("meridian_telemetry_metrics_lost_total");
+    let (_, page) = cluster.nodes[0].http("/metrics").unwrap();
+    assert!(page.contains("\nmeridian_telemetry_metrics_pushed_total 0\n"), "{page}");
+    assert!(collector.metric("meridian_ready").is_none(), "the node followed the redirect");
+}
+
+#[test]
 fn events_export_as_otlp_logs() {
     let collector = Collector::start(Behavior::Accepts);
     let url = format!("http://{}/v1/logs", collector.address);

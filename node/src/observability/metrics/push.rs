@@ -9,7 +9,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Context as _;
 use axum::http::header::CONTENT_TYPE;
-use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Response};
+use http_body_util::{BodyExt as _, Limited};
 use meridian_replication::platform::offload;
 use opentelemetry_proto::tonic::collector::metrics::v1::metrics_service_client::MetricsServiceClient;
 use opentelemetry_proto::tonic::collector::metrics::v1::{
@@ -25,14 +26,17 @@ use prost::Message as _;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataMap;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 
 use super::otlp::{self, Period};
 use super::{Format, Metrics};
 use crate::config::{Collector, MetricsPush, Protocol};
-use crate::observability::telemetry::with_causes;
+use crate::observability::telemetry::{collector_channel, with_causes};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A response holds a count and a message.
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 /// Shorter, because a stopping node waits for the last push.
 const LAST_PUSH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -85,7 +89,7 @@ impl Pusher {
         let MetricsPush { collector: Collector { url, protocol }, interval } = push.clone();
         let transport = match protocol {
             Protocol::Grpc => Transport::Grpc(MetricsServiceClient::new(
-                Endpoint::from_shared(url).context("cannot send metrics to metrics.otlp_url")?.connect_lazy(),
+                collector_channel(url).context("cannot send metrics to metrics.otlp_url")?,
             )),
             // The headers may hold credentials, which must not follow a redirect.
             Protocol::Http => {
@@ -154,8 +158,12 @@ impl Pusher {
             Transport::Http(client, url) => {
                 let request = client.post(url).headers(self.headers.clone());
                 let request = request.header(CONTENT_TYPE, "application/x-protobuf");
-                let answer = request.body(message.encode_to_vec()).send().await?.error_for_status()?;
-                ExportMetricsServiceResponse::decode(answer.bytes().await?)?
+                let answer = Response::from(request.body(message.encode_to_vec()).send().await?);
+                if !answer.status().is_success() {
+                    return Err(format!("it answers {}: check metrics.otlp_url", answer.status()).into());
+                }
+                let body = Limited::new(answer.into_body(), MAX_RESPONSE_BYTES).collect().await?;
+                ExportMetricsServiceResponse::decode(body.to_bytes())?
             }
         };
         match answer.partial_success {

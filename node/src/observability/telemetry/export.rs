@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use opentelemetry::trace::{Link, SpanKind, TraceContextExt as _, TraceId};
 use opentelemetry::{Context, KeyValue, global};
-use opentelemetry_otlp::{SpanExporter, WithExportConfig as _, WithHttpConfig as _};
+use opentelemetry_otlp::{SpanExporter, WithExportConfig as _, WithHttpConfig as _, WithTonicConfig as _};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::{OTelSdkError, OTelSdkResult};
 use opentelemetry_sdk::propagation::TraceContextPropagator;
@@ -19,6 +19,7 @@ use opentelemetry_sdk::trace::{
 };
 use tokio::runtime::Handle;
 use tokio::time::timeout;
+use tonic::transport::{Channel, Endpoint};
 
 use super::metrics::{Metrics, Reason};
 use super::resource;
@@ -33,6 +34,9 @@ const BATCH_DELAY: Duration = Duration::from_secs(1);
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Longer than any response may take, because gRPC servers close a connection that pings often.
+const PING_AFTER: Duration = Duration::from_secs(10);
+
 /// How long a stopping node waits for the export of its last spans.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -45,7 +49,9 @@ impl Export {
         let exporter = SpanExporter::builder();
         let exporter = match collector.protocol {
             Protocol::Grpc => {
-                exporter.with_tonic().with_endpoint(&collector.url).with_timeout(RESPONSE_TIMEOUT).build()
+                let channel = collector_channel(collector.url.clone());
+                let channel = channel.context("cannot send spans to telemetry.otlp_url")?;
+                exporter.with_tonic().with_channel(channel).with_timeout(RESPONSE_TIMEOUT).build()
             }
             Protocol::Http => {
                 // The headers may hold credentials, which must not follow a redirect.
@@ -85,6 +91,12 @@ impl Export {
             tracing::warn!(%error, "the last spans did not get to their collector");
         }
     }
+}
+
+/// Connects lazily. Pings end a connection that has died in silence, which the kernel would keep for many minutes.
+pub(crate) fn collector_channel(url: String) -> Result<Channel, tonic::transport::Error> {
+    let endpoint = Endpoint::from_shared(url)?.connect_timeout(RESPONSE_TIMEOUT).timeout(RESPONSE_TIMEOUT);
+    Ok(endpoint.http2_keep_alive_interval(PING_AFTER).keep_alive_timeout(RESPONSE_TIMEOUT).connect_lazy())
 }
 
 /// Propagates traces by W3C Trace Context.

@@ -81,6 +81,10 @@ impl Collector {
         let http = Router::new()
             .route("/v1/traces", post(spans_over_http))
             .route("/v1/metrics", post(metrics_over_http))
+            .route(
+                "/moved",
+                post(|| async { (StatusCode::PERMANENT_REDIRECT, [("location", "/v1/metrics")]) }),
+            )
             .route("/v1/logs", post(logs_over_http))
             .with_state(service.clone());
         let grpc = Routes::new(TraceServiceServer::new(service.clone()));
